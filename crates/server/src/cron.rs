@@ -1,9 +1,9 @@
 //! Periodic work: active expiry, memory figures, `maxmemory-clients`. On a thread of its own, since it waits for
 //! partitions that a slow command may hold for long; it holds none for long itself.
 
-use crate::deployment::Shared;
-use crate::deployment::cluster::{announce_name, clean, rebalance, use_spares};
 use redoubt_config::Values;
+use redoubt_deployment::Shared;
+use redoubt_deployment::cluster::{announce_name, clean, rebalance, use_spares};
 use redoubt_engine::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::expiry::{expire_own_key, expire_slice, sample_ttls};
 use redoubt_engine::vital::VitalThread;
@@ -66,10 +66,10 @@ async fn run(shared: Arc<Shared>) {
             shared.memory.calibrate();
         }
         redoubt_store::free_replaced_arrays();
-        crate::process::grown_to(shared.memory.used());
+        redoubt_system::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.
-        let _ = crate::process::keep_oom_score(&values, shared.follows());
-        crate::files::aof::rewrite::look(&shared);
+        let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());
+        redoubt_files::aof::rewrite::look(&shared);
         shared.aof.bound(&shared);
         // No command may come for a while.
         make_room_idle(&shared, &values);

@@ -1,16 +1,16 @@
 //! What the server's parts know of one client beside its session, and what the engine leaves to them.
 
-use crate::deployment::cluster;
-use crate::deployment::forward::{ForwardingState, may_split};
-use crate::deployment::{Shared, admit};
 use crate::ops::{self, Call};
-use crate::replication::ReplicaState;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
+use redoubt_deployment::cluster;
+use redoubt_deployment::forward::{ForwardingState, may_split};
+use redoubt_deployment::{Shared, admit};
 use redoubt_engine::client::flag;
 use redoubt_engine::session::{Admission, Batch, Host, Outcome, Session};
+use redoubt_links::ReplicaState;
 use std::sync::Arc;
 
 /// What the subsystems of the server know of one client.
@@ -77,7 +77,7 @@ impl Host for ClientState {
     }
 
     fn emptied(&self) {
-        crate::files::snapshot::emptied(&self.shared);
+        redoubt_files::snapshot::emptied(&self.shared);
     }
 
     fn another(&self) -> Box<dyn Host + Send> {

@@ -51,64 +51,50 @@
 //! for Redoubt's own tools; they stay where they are, but nobody else should need them.
 
 mod cron;
-mod deployment;
-#[doc(hidden)]
-pub mod digest;
 mod embed;
-mod files;
 mod host;
 mod http;
 #[doc(hidden)]
 pub mod info;
-mod listen;
 #[doc(hidden)]
 pub mod load;
-pub mod logging;
 mod net;
 mod ops;
-mod page;
-#[doc(hidden)]
-pub mod process;
-#[doc(hidden)]
-pub mod remote;
-#[doc(hidden)]
-pub mod replication;
 mod server;
-mod settings;
 mod shutdown;
-mod socket;
-mod tls;
-mod worker_activity;
 
-pub use deployment::{SecretFiles, ha};
-#[doc(hidden)]
-pub use deployment::{forward, sentinel};
 pub use embed::{CallError, LocalClient, Message, NodeRole, RoleChanges, Subscription, Value};
-#[doc(hidden)]
-pub use files::{aof, disk};
 #[doc(hidden)]
 pub use redoubt_commands as commands;
 pub use redoubt_config as config;
 #[doc(hidden)]
 pub use redoubt_consensus as raft;
+pub use redoubt_deployment::{SecretFiles, ha};
+#[doc(hidden)]
+pub use redoubt_deployment::{forward, sentinel};
 #[doc(hidden)]
 pub use redoubt_engine::{
     client, histogram, latency, log, memory, pubsub, refusal, scripts, slowlog, stats, version,
 };
 #[doc(hidden)]
+pub use redoubt_files::{aof, disk};
+#[doc(hidden)]
+pub use redoubt_links::{self as replication, apply, digest};
+#[doc(hidden)]
 pub use redoubt_persistence as persistence;
 #[doc(hidden)]
 pub use redoubt_store as store;
+pub use redoubt_system::logging;
+pub use redoubt_system::tls::check as check_certificates;
 #[doc(hidden)]
-pub use replication::apply;
+pub use redoubt_system::{process, remote};
 pub use server::{Builder, Handle, Server, StartError};
-pub use tls::check as check_certificates;
 
 /// What all threads of a server share.
 #[doc(hidden)]
 pub mod shared {
-    pub use crate::deployment::Shared;
     pub use redoubt_clock::{steady_ms, unix_ms};
+    pub use redoubt_deployment::Shared;
     pub use redoubt_engine::garbage::LazyFreed;
     pub use redoubt_engine::pause::Pause;
 }
@@ -116,6 +102,6 @@ pub mod shared {
 /// Snapshots of the data, and the end of the server.
 #[doc(hidden)]
 pub mod snapshot {
-    pub use crate::files::snapshot::*;
     pub use crate::shutdown::{Shutdown, shut_down};
+    pub use redoubt_files::snapshot::*;
 }

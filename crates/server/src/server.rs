@@ -1,19 +1,19 @@
 //! Starting and ending a server.
 
 use crate::cron;
-use crate::deployment::ha;
-use crate::deployment::{SecretFiles, Shared, follow_secrets};
 use crate::embed::{self, CallError, LocalClient, NodeRole, RoleChanges, Subscription, Value};
 use crate::http;
-use crate::listen::{self, Listeners, Opened, Places, Reopen};
 use crate::net::entrance::Entrance;
 use crate::net::{accept, worker};
-use crate::settings;
 use crate::shutdown::{Shutdown, shut_down};
 use redoubt_config::{Config, ConfigError};
+use redoubt_deployment::ha;
+use redoubt_deployment::settings;
+use redoubt_deployment::{SecretFiles, Shared, follow_secrets};
 use redoubt_engine::client::flag;
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
+use redoubt_system::listen::{self, Listeners, Opened, Places, Reopen};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -379,13 +379,13 @@ fn start_control(
     let runtime = runtime.map_err(StartError::Thread)?;
     // On a thread of its own: the caller may be an async program, whose threads must not enter another runtime.
     let started = std::thread::scope(|scope| {
-        scope.spawn(|| runtime.block_on(crate::deployment::ha::start(&shared))).join()
+        scope.spawn(|| runtime.block_on(redoubt_deployment::ha::start(&shared))).join()
     });
     let ha = started.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(StartError::Ha)?;
     let (reopen, requests) = unbounded_channel();
     shared.control.begin(reopen);
     let cron = cron::start(Arc::clone(&shared)).map_err(StartError::Thread)?;
-    let replication = crate::replication::start_cron(Arc::clone(&shared)).map_err(StartError::Thread)?;
+    let replication = redoubt_links::start_cron(Arc::clone(&shared)).map_err(StartError::Thread)?;
     // The data are loaded from here on.
     shared.memory.recalibrate();
     shared.memory.mark_startup();
@@ -410,7 +410,7 @@ async fn control(
     entrance: Entrance,
     listeners: Listeners,
     mut reopen: UnboundedReceiver<Reopen>,
-    ha: Option<crate::deployment::ha::Started>,
+    ha: Option<redoubt_deployment::ha::Started>,
 ) {
     let shared = Arc::clone(entrance.shared());
     let mut tasks = JoinSet::new();
@@ -418,11 +418,11 @@ async fn control(
     let backlog = shared.values().tcp_backlog;
     let mut places = Places::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
     if ha.is_some() {
-        tasks.spawn(crate::deployment::forward::watch(Arc::clone(&shared)));
+        tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
     }
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
-    tasks.spawn(crate::deployment::sentinel::watch(Arc::clone(&shared)));
-    crate::deployment::ha::know_oneself(&shared).await;
+    tasks.spawn(redoubt_deployment::sentinel::watch(Arc::clone(&shared)));
+    redoubt_deployment::ha::know_oneself(&shared).await;
     accept_on(&mut tcp, listeners.tcp, 0, &entrance);
     accept_on(&mut tcp, listeners.sentinel, flag::SENTINEL, &entrance);
     accept_on(&mut tcp, listeners.tls, flag::TLS, &entrance);

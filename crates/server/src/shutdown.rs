@@ -2,10 +2,10 @@
 //! everything stops.
 //! <https://redis.io/docs/latest/commands/shutdown/>
 
-use crate::deployment::Shared;
-use crate::deployment::forward::linger;
-use crate::files::snapshot;
 use redoubt_clock::{steady_ms, unix_ms};
+use redoubt_deployment::Shared;
+use redoubt_deployment::forward::linger;
+use redoubt_files::snapshot;
 use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

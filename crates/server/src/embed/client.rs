@@ -3,11 +3,11 @@
 use super::value::Value;
 use super::wait::block_on;
 use crate::net::entrance::{Entrance, Origin};
-use crate::socket::Accepted;
 use redis_protocol::resp2::decode::decode;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
 use redoubt_resp::{Reply, ReplyScanner};
+use redoubt_system::socket::Accepted;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 /// Bytes that may be on their way in each direction.

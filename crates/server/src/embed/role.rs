@@ -1,9 +1,9 @@
 //! What the server is at present, and news of that.
 
 use super::wait::{block_on, within};
-use crate::deployment::ha::View;
-use crate::deployment::{Shared, reported_role};
-use crate::replication::ReportedRole;
+use redoubt_deployment::ha::View;
+use redoubt_deployment::{Shared, reported_role};
+use redoubt_links::ReportedRole;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -1,12 +1,12 @@
 //! Who may see metrics and the status page: the users of the server, by HTTP's basic authentication.
 
-use crate::deployment::Shared;
 use base64ct::{Base64, Encoding};
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
 use redoubt_acl::{DEFAULT, User};
 use redoubt_commands::Args;
 use redoubt_commands::table::find;
+use redoubt_deployment::Shared;
 use std::net::IpAddr;
 
 /// Why somebody may not.

@@ -1,7 +1,7 @@
 //! What probes are told. No lock that a command may hold is taken.
 
-use crate::deployment::Shared;
-use crate::deployment::ha::Ha;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::Ha;
 use std::time::{Duration, Instant};
 
 /// A node that has heard of no deployment for so long is about to begin one: whoever starts nodes one after the other, each when the

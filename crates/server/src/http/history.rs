@@ -1,8 +1,8 @@
 //! What was, for the curves of the status page: a few minutes of samples, and the last changes of the primary.
 
-use crate::deployment::Shared;
-use crate::deployment::ha::Failover;
 use parking_lot::Mutex;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::Failover;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};

@@ -16,7 +16,6 @@ mod names;
 mod status;
 mod verdict;
 
-use crate::deployment::Shared;
 use crate::net::entrance::Entrance;
 use facts::Facts;
 use history::History;
@@ -29,6 +28,7 @@ use hyper::header::{
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use redoubt_deployment::Shared;
 use std::convert::Infallible;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;

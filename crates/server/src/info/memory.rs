@@ -15,9 +15,9 @@ pub(super) fn memory(facts: &Facts<'_>, page: &mut Page) {
     let clients: usize = facts.shared.clients.iter().map(|client| client.memory_bytes()).sum();
     let startup = facts.shared.memory.startup().min(used);
     let overhead = (startup + clients as u64).min(used);
-    page.bytes("used_memory", used);
-    page.bytes("used_memory_rss", rss);
-    page.bytes("used_memory_peak", peak);
+    print_size(page, "used_memory", used);
+    print_size(page, "used_memory_rss", rss);
+    print_size(page, "used_memory_peak", peak);
     page.field("used_memory_peak_perc", format_args!("{:.2}%", ratio(used, peak) * 100.0));
     page.field("used_memory_overhead", overhead);
     page.field("used_memory_startup", startup);
@@ -29,12 +29,12 @@ pub(super) fn memory(facts: &Facts<'_>, page: &mut Page) {
     page.field("allocator_active", allocator.active);
     page.field("allocator_resident", allocator.resident);
     page.field("allocator_muzzy", muzzy_bytes());
-    page.bytes("total_system_memory", kilobytes_of("/proc/meminfo", "MemTotal:"));
+    print_size(page, "total_system_memory", kilobytes_of("/proc/meminfo", "MemTotal:"));
     if let Some(limit) = available_memory() {
         page.field("redoubt_memory_limit", limit);
     }
     scripts(facts, page);
-    page.bytes("maxmemory", facts.values.maxmemory);
+    print_size(page, "maxmemory", facts.values.maxmemory);
     page.field("maxmemory_policy", facts.values.maxmemory_policy);
     fragmentation(page, &allocator, used, rss);
     page.field("mem_not_counted_for_evict", facts.shared.memory.not_counted().min(used));
@@ -64,16 +64,16 @@ fn scripts(facts: &Facts<'_>, page: &mut Page) {
     };
     let (vm, vm_functions) = shared.scripts.memory.figures();
     let vm_eval = vm.saturating_sub(vm_functions);
-    page.bytes("used_memory_lua", vm_eval as u64);
+    print_size(page, "used_memory_lua", vm_eval as u64);
     page.field("used_memory_vm_eval", vm_eval);
     page.field("used_memory_scripts_eval", bytes);
     page.field("number_of_cached_scripts", count);
     page.field("number_of_functions", functions);
     page.field("number_of_libraries", libraries);
     page.field("used_memory_vm_functions", vm_functions);
-    page.bytes("used_memory_vm_total", vm as u64);
+    print_size(page, "used_memory_vm_total", vm as u64);
     page.field("used_memory_functions", code);
-    page.bytes("used_memory_scripts", (bytes + code) as u64);
+    print_size(page, "used_memory_scripts", (bytes + code) as u64);
 }
 
 fn fragmentation(page: &mut Page, allocator: &Allocator, used: u64, rss: u64) {
@@ -127,12 +127,10 @@ fn kilobytes_of(path: &str, label: &str) -> u64 {
     number.unwrap_or_default() * 1024
 }
 
-impl Page {
-    /// A number of bytes, and the same for people ("used_memory_human").
-    fn bytes(&mut self, name: &str, bytes: u64) {
-        self.field(name, bytes);
-        self.field(&format!("{name}_human"), human(bytes));
-    }
+/// A number of bytes, and the same for people ("used_memory_human").
+fn print_size(page: &mut Page, name: &str, bytes: u64) {
+    page.field(name, bytes);
+    page.field(&format!("{name}_human"), human(bytes));
 }
 
 /// `710.41K`, `13.88M`; whole bytes below 1024.

@@ -12,9 +12,9 @@ pub(crate) use memory::{Allocator, ratio, resident_bytes};
 pub(crate) use node::mode;
 pub use redoubt_engine::rates::{PerSecond, Rates, Totals};
 
-use crate::deployment::Shared;
-use crate::page::Page;
 use redoubt_config::Values;
+use redoubt_deployment::Shared;
+use redoubt_system::page::Page;
 
 /// Keys of one database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 //! Absent: `gcc_version` and `redis_build_id` (the compiler is rustc, builds have no id).
 
 use super::{Facts, Page};
-use crate::files::snapshot::Purpose;
-use crate::process::{Whose, cpu_seconds};
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
 use redoubt_engine::version::{REDOUBT_VERSION, announced};
+use redoubt_files::snapshot::Purpose;
+use redoubt_system::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -182,12 +182,12 @@ fn loading(facts: &Facts<'_>, page: &mut Page) {
 }
 
 pub(super) fn replication(facts: &Facts<'_>, page: &mut Page) {
-    let role = crate::deployment::reported_role(facts.shared);
-    crate::replication::print(facts.shared, facts.values, &role, page);
+    let role = redoubt_deployment::reported_role(facts.shared);
+    redoubt_links::print(facts.shared, facts.values, &role, page);
 }
 
 pub(super) fn ha(facts: &Facts<'_>, page: &mut Page) {
-    crate::deployment::print(facts.shared, page);
+    redoubt_deployment::print(facts.shared, page);
 }
 
 pub(super) fn cpu(facts: &Facts<'_>, page: &mut Page) {

@@ -3,8 +3,8 @@
 //! There is no tilt mode (leases are counted on a clock that does not jump) and there are no scripts.
 
 use super::{Facts, Page};
-use crate::deployment::sentinel::{Moment, Sentinels};
 use redoubt_config::join_host_port;
+use redoubt_deployment::sentinel::{Moment, Sentinels};
 
 pub(super) fn sentinel(facts: &Facts<'_>, page: &mut Page) {
     let Some(ha) = &facts.shared.ha else { return };

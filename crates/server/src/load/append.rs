@@ -2,10 +2,10 @@
 
 use super::LoadError;
 use super::rdb::{self, Options};
-use crate::apply::{self, Applier};
-use crate::replication::Origin;
-use crate::replication::Replicated;
 use redoubt_engine::loading::Loaded;
+use redoubt_links::Origin;
+use redoubt_links::Replicated;
+use redoubt_links::apply::{self, Applier};
 use redoubt_persistence::aof::{CommandReader, Directory, Entry, FileKind};
 use redoubt_persistence::disk::Source;
 use redoubt_persistence::{Error, ErrorKind};

@@ -1,6 +1,6 @@
 //! Why data could not be loaded.
 
-use crate::apply::ApplyErrorKind;
+use redoubt_links::apply::ApplyErrorKind;
 use redoubt_persistence::Error;
 use std::io;
 

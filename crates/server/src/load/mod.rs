@@ -18,8 +18,8 @@ pub use rdb::{Options, load};
 pub use redoubt_engine::loading::{Loaded, Loading, Progress};
 pub(crate) use reload::{Reload, load_append_only, reload};
 
-use crate::replication::Replicated;
 use newest::Source;
+use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
 use std::io;
 use std::sync::Arc;
@@ -54,8 +54,8 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     }
     if values.appendonly {
         let begun = match log {
-            Some(directory) => crate::files::aof::start(shared, directory),
-            None => crate::files::aof::start_anew(shared),
+            Some(directory) => redoubt_files::aof::start(shared, directory),
+            None => redoubt_files::aof::start_anew(shared),
         };
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
     }
@@ -88,9 +88,9 @@ fn remember_scripts(shared: &Replicated, loaded: &Loaded) {
 }
 
 /// Takes over what the file says beside its keys.
-fn adopt(shared: &Arc<Replicated>, loaded: Loaded) -> crate::replication::Origin {
+fn adopt(shared: &Arc<Replicated>, loaded: Loaded) -> redoubt_links::Origin {
     let replica = !shared.values().replication.replicaof.is_empty();
-    let mut origin = crate::replication::Origin::default();
+    let mut origin = redoubt_links::Origin::default();
     loaded.aux.iter().for_each(|(name, value)| origin.note(name, value));
     remember_scripts(shared, &loaded);
     shared.replication.restore(shared, &origin, replica);

@@ -5,8 +5,8 @@
 //! got when it was made. Where it does not, because another server made it, the times of the files decide.
 
 use super::LoadError;
-use crate::files::{AppendPosition, BESIDE_FIELD};
-use crate::replication::Replicated;
+use redoubt_files::{AppendPosition, BESIDE_FIELD};
+use redoubt_links::Replicated;
 use redoubt_persistence::aof::{Directory, Mark, find_others};
 use redoubt_persistence::disk::Folder;
 use redoubt_persistence::rdb::{Part, Reader, Record};

@@ -3,9 +3,9 @@
 use super::error::LoadError;
 use super::failure::Failure;
 use super::workers::{Found, Insert, Placed, Pool};
-use crate::replication::Replicated;
 use redoubt_clock::unix_ms;
 use redoubt_engine::loading::Loaded;
+use redoubt_links::Replicated;
 use redoubt_persistence::Error;
 use redoubt_persistence::rdb::{KeyRecord, Part, RawKey, Reader, Record};
 use std::io::Read;

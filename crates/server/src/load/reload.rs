@@ -2,10 +2,10 @@
 //! Commands on data are answered -LOADING meanwhile, and nothing of a primary's stream is applied.
 
 use super::{LoadError, Options, append, snapshot};
-use crate::files::snapshot::Busy;
-use crate::replication::Replicated;
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
+use redoubt_files::snapshot::Busy;
+use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
 use redoubt_store::{Garbage, Signal, Txn};
 use std::sync::Arc;
@@ -120,7 +120,7 @@ pub(crate) fn load_append_only(shared: &Arc<Replicated>) -> Result<(), CommandEr
 
 fn save(shared: &Arc<Replicated>) -> Result<(), CommandError> {
     loop {
-        match crate::files::snapshot::save(shared) {
+        match redoubt_files::snapshot::save(shared) {
             Ok(()) => return Ok(()),
             Err(Some(Busy(_))) => shared.snapshots.wait_for_running(),
             Err(None) => return Err(NOT_SAVED),

@@ -1,10 +1,10 @@
 //! The admission of connections. Runs on the control thread.
 
 use super::entrance::{Entrance, Origin};
-use crate::socket::Accepted;
-use crate::tls::Terms;
 use redoubt_config::{AuthClients, Values};
 use redoubt_engine::client::flag;
+use redoubt_system::socket::Accepted;
+use redoubt_system::tls::Terms;
 use socket2::TcpKeepalive;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};

@@ -1,9 +1,9 @@
 //! How connections come in: each is counted, and goes to the worker that has the fewest.
 
-use crate::deployment::Shared;
-use crate::socket::Accepted;
 use redoubt_clock::unix_ms;
+use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
+use redoubt_system::socket::Accepted;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc::UnboundedSender;
@@ -54,7 +54,7 @@ impl Entrance {
     /// Has a worker serve the connection. Gives it back if there are too many.
     pub(crate) fn admit(&self, socket: Accepted, origin: Origin) -> Result<(), Accepted> {
         let (shared, Origin { addr, laddr, fd, flags }) = (&self.shared, origin);
-        let has_room = shared.ha.is_none() || crate::process::is_for_clients(fd);
+        let has_room = shared.ha.is_none() || redoubt_system::process::is_for_clients(fd);
         let (count, most) = (shared.connected.fetch_add(1, Relaxed), shared.values().maxclients);
         let is_full = count >= most || !has_room;
         // Other nodes get in all the same, and nobody knows yet who this is.

@@ -3,9 +3,9 @@
 use super::connection::Connection;
 use super::entrance::{Arrival, Door};
 use super::worker_state::WorkerState;
-use crate::deployment::Shared;
-use crate::worker_activity::WorkerActivity;
+use redoubt_deployment::Shared;
 use redoubt_engine::core::Core;
+use redoubt_system::worker_activity::WorkerActivity;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

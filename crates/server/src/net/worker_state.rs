@@ -1,10 +1,10 @@
 //! What the connections of one worker share without locks.
 
 use super::turn::Turn;
-use crate::deployment::forward::SharedConnections;
-use crate::worker_activity::WorkerActivity;
+use redoubt_deployment::forward::SharedConnections;
 use redoubt_engine::core::Core;
 use redoubt_engine::local::Local;
+use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! ACL: <https://redis.io/docs/latest/commands/?group=server>
 
 use super::Call;
-use crate::deployment::users::{Change, agree};
 use redoubt_acl::{DEFAULT, Selector, User, Users, merge_selectors};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::AclOp;
 use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
+use redoubt_deployment::users::{Change, agree};
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_resp::Reply;
 use std::fmt::Write;

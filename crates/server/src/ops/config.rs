@@ -1,10 +1,10 @@
 //! CONFIG GET, SET, RESETSTAT, REWRITE, HELP. <https://redis.io/docs/latest/commands/config/>
 
 use super::Call;
-use crate::settings::change;
 use redoubt_commands::operation::ConfigOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, ConfigError};
+use redoubt_deployment::settings::change;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
 use redoubt_engine::session::{Outcome, RunStatus};
@@ -76,7 +76,7 @@ fn set(call: &mut Call<'_, '_>) -> Outcome {
     }
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("config-set", move || {
-        crate::deployment::ha::agree(&shared, agreed)
+        redoubt_deployment::ha::agree(&shared, agreed)
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
 }

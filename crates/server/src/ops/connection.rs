@@ -1,16 +1,16 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, QUIT, RESET, READONLY, READWRITE, and TIME.
 
 use super::Call;
-use crate::deployment::reported_role;
 use crate::info::mode;
-use crate::replication::ReportedRole;
 use redoubt_acl::Context;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
+use redoubt_deployment::reported_role;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_engine::version::announced;
+use redoubt_links::ReportedRole;
 use redoubt_resp::Reply;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -4,12 +4,12 @@
 
 use super::Call;
 use super::config::is_local;
-use crate::digest::Digest;
 use crate::load::{self, Reload};
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Allow;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_engine::version::REDIS_VERSION;
+use redoubt_links::digest::Digest;
 use redoubt_resp::Reply;
 use redoubt_store::{Expiry, Str, ValueRef};
 use std::sync::Arc;

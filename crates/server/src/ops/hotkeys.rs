@@ -1,12 +1,12 @@
 //! HOTKEYS: <https://redis.io/docs/latest/commands/hotkeys/>
 
 use super::Call;
-use crate::process::{Whose, cpu_seconds};
 use redoubt_commands::operation::HotkeysOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_engine::hotkeys::{Options, Report};
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
+use redoubt_system::process::{Whose, cpu_seconds};
 
 /// Keys answered unless told otherwise, and at most.
 const COUNT: usize = 10;

@@ -3,18 +3,18 @@
 //! Clients go on meanwhile. A key is removed here once the other server has it as it is; if it has changed since, it is sent again.
 
 use super::{Call, cluster};
-use crate::deployment::Shared;
-use crate::deployment::ha::View;
-use crate::remote::Client;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_clock::unix_ms;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::View;
 use redoubt_engine::foreign::remove_if;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_persistence::rdb;
 use redoubt_store::{Key, Txn, WatchMark, slot_of};
+use redoubt_system::remote::Client;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;

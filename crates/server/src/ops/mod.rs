@@ -23,13 +23,13 @@ mod replication;
 mod sentinel;
 mod slowlog;
 
-use crate::deployment::Shared;
-use crate::deployment::forward::ForwardingState;
-use crate::replication::ReplicaState;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::{Args, CommandError};
+use redoubt_deployment::Shared;
+use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
 use redoubt_engine::session::{Batch, Outcome, RunStatus, Session};
+use redoubt_links::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN: <https://redis.io/docs/latest/commands/?group=server>
 
 use super::Call;
-use crate::files::aof::rewrite::{self, NotBegun};
-use crate::files::snapshot::{self, Busy, Purpose};
 use crate::shutdown::{self, Shutdown, shut_down};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PersistenceOp;
 use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_files::aof::rewrite::{self, NotBegun};
+use redoubt_files::snapshot::{self, Busy, Purpose};
 use std::sync::Arc;
 
 const IN_PROGRESS: CommandError = CommandError::text("ERR Background save already in progress");

@@ -2,22 +2,22 @@
 
 use super::Call;
 use super::failover::fail_over_to;
-use crate::deployment::cluster;
-use crate::deployment::forward::FOR_USER;
-use crate::deployment::ha::{FOLLOW, Ha, agree};
-use crate::deployment::{Shared, reported_role};
-use crate::replication::{
-    FailoverRequest, Follow, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, ReportedRole, WaitOutcome, Waiting, Wanted,
-    alike,
-};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Source;
+use redoubt_deployment::cluster;
+use redoubt_deployment::forward::FOR_USER;
+use redoubt_deployment::ha::{FOLLOW, Ha, agree};
+use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
 use redoubt_engine::session::{Outcome, RELAY, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
+use redoubt_links::{
+    FailoverRequest, Follow, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, ReportedRole, WaitOutcome, Waiting, Wanted,
+    alike,
+};
 use redoubt_replication::Ask;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;

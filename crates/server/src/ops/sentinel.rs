@@ -1,13 +1,13 @@
 //! SENTINEL. <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinel-commands>
 
 use super::{Call, info};
-use crate::deployment::Shared;
-use crate::deployment::ha::{Request, View};
-use crate::deployment::sentinel::{self, Fields, Moment, Sentinels, run_id};
 use redoubt_commands::operation::{SentinelOp, SentinelQuery};
 use redoubt_commands::table::unknown_command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::{Request, View};
+use redoubt_deployment::sentinel::{self, Fields, Moment, Sentinels, run_id};
 use redoubt_engine::job::BackgroundJob;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_resp::Reply;

@@ -4,8 +4,8 @@ use crate::process::{cargo, output};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-/// Crates of ours a crate may depend on. A crate that is not here is a developer's tool and may use all of them,
-/// but none of these may use it. A new edge needs a decision record.
+/// Crates of ours a crate may depend on. A crate that is not here or in `SERVER_FLOORS` is a developer's tool and
+/// may use all of them, but none of these may use it. A new edge needs a decision record.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-resp", &[]),
     ("redoubt-json", &[]),
@@ -38,25 +38,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "redoubt-store",
         ],
     ),
-    (
-        "redoubt-server",
-        &[
-            "redoubt-acl",
-            "redoubt-config",
-            "redoubt-clock",
-            "redoubt-consensus",
-            "redoubt-engine",
-            "redoubt-resp",
-            "redoubt-store",
-            "redoubt-ha",
-            "redoubt-persistence",
-            "redoubt-replication",
-            "redoubt-script",
-            "redoubt-commands",
-        ],
-    ),
     ("redoubt-daemon", &["redoubt-server"]),
 ];
+
+/// The crates above the engine, the lowest first. Each may use those before it, and the libraries in `ALLOWED`.
+const SERVER_FLOORS: &[&str] =
+    &["redoubt-system", "redoubt-files", "redoubt-links", "redoubt-deployment", "redoubt-server"];
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
 const PURE: &[&str] = &[
@@ -98,6 +85,11 @@ fn may_use(name: &str, dependency: &str, ours: &[&str]) -> bool {
     if PURE.contains(&name) && IMPURE_PACKAGES.contains(&dependency) {
         return false;
     }
+    if let Some(floor) = SERVER_FLOORS.iter().position(|floor| *floor == name) {
+        let is_library =
+            dependency != "redoubt-daemon" && ALLOWED.iter().any(|(name, _)| *name == dependency);
+        return !ours.contains(&dependency) || is_library || SERVER_FLOORS[..floor].contains(&dependency);
+    }
     match ALLOWED.iter().find(|(crate_name, _)| *crate_name == name) {
         Some((_, allowed)) => !ours.contains(&dependency) || allowed.contains(&dependency),
         None => true,
@@ -116,12 +108,17 @@ mod tests {
             "redoubt-commands",
             "redoubt-server",
             "redoubt-daemon",
+            "redoubt-files",
             "xtask",
         ];
         assert!(may_use("redoubt-commands", "redoubt-store", &ours));
         assert!(!may_use("redoubt-store", "redoubt-commands", &ours));
         assert!(!may_use("redoubt-store", "tokio", &ours));
         assert!(!may_use("redoubt-daemon", "xtask", &ours));
+        assert!(may_use("redoubt-server", "redoubt-files", &ours));
+        assert!(may_use("redoubt-files", "redoubt-store", &ours));
+        assert!(!may_use("redoubt-system", "redoubt-files", &ours));
+        assert!(!may_use("redoubt-files", "xtask", &ours));
         assert!(may_use("xtask", "redoubt-server", &ours));
         assert!(may_use("redoubt-store", "hashbrown", &ours));
     }

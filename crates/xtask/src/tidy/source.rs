@@ -20,8 +20,6 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/redoubt/src/allocator.rs",
     "crates/script/src/readonly.rs",
     "crates/script/src/host.rs",
-    "crates/server/src/process.rs",
-    "crates/server/src/socket.rs",
     "crates/store/src/buffer.rs",
     "crates/store/src/cut/mod.rs",
     "crates/store/src/entry.rs",
@@ -40,11 +38,20 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/store/src/waiting.rs",
     "crates/store/src/value.rs",
     "crates/store/src/whole.rs",
+    "crates/system/src/process.rs",
+    "crates/system/src/socket.rs",
     "crates/vectors/src/kernel.rs",
 ];
 
 /// Where state is shared: a struct has either no field that other modules see, or no other ones.
-const GUARDED: &[&str] = &["crates/engine/src/", "crates/server/src/"];
+const GUARDED: &[&str] = &[
+    "crates/engine/src/",
+    "crates/system/src/",
+    "crates/files/src/",
+    "crates/links/src/",
+    "crates/deployment/src/",
+    "crates/server/src/",
+];
 
 /// Structs that have both all the same: what programs reach through `Handle::shared()`, and what the way of a request
 /// reads and writes at every command.

@@ -6,7 +6,15 @@ use syn::visit::{self, Visit};
 use syn::{Attribute, ItemFn, ItemMod, LitStr};
 
 /// Where commands are answered.
-const FOLDERS: &[&str] = &["crates/commands/src/", "crates/engine/src/", "crates/server/src/"];
+const FOLDERS: &[&str] = &[
+    "crates/commands/src/",
+    "crates/engine/src/",
+    "crates/system/src/",
+    "crates/files/src/",
+    "crates/links/src/",
+    "crates/deployment/src/",
+    "crates/server/src/",
+];
 
 /// Error texts, each with the first place it was found in.
 #[derive(Default)]

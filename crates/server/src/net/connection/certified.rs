@@ -1,9 +1,9 @@
 //! Clients whose certificate says who they are.
 
 use super::Connection;
-use crate::tls;
 use redoubt_acl::Context;
 use redoubt_config::CertificateName;
+use redoubt_system::tls;
 
 impl Connection {
     /// Logs the client in as the user that its certificate names, if there is one who may log in (`tls-auth-clients-user`).

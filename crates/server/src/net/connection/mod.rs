@@ -9,20 +9,20 @@ mod writing;
 
 use super::turn::give_way;
 use super::worker_state::WorkerState;
-use crate::deployment::Shared;
-use crate::deployment::forward::{Relay, UpstreamEvent};
 use crate::host::ClientState;
-use crate::replication::WaitOutcome;
-use crate::socket::Socket;
 use reading::{READ_BYTES, Requests};
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Audience;
+use redoubt_deployment::Shared;
+use redoubt_deployment::forward::{Relay, UpstreamEvent};
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
 use redoubt_engine::local::{BATCH, recycled};
 use redoubt_engine::output::{self, FLUSH_BYTES, Output};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart, StatsSlot};
+use redoubt_links::WaitOutcome;
 use redoubt_resp::{Limits, Reply};
+use redoubt_system::socket::Socket;
 use smallvec::SmallVec;
 use std::future::poll_fn;
 use std::io::{self};
@@ -482,7 +482,7 @@ impl Connection {
             // `move_parked` follows.
             return;
         }
-        if let Some(error) = crate::deployment::cluster::moved(&self.state.shared, slot) {
+        if let Some(error) = redoubt_deployment::cluster::moved(&self.state.shared, slot) {
             let mut local = self.worker.local.borrow_mut();
             self.session.redirect(&mut local, &error, &mut self.replies.output);
         }

@@ -5,9 +5,9 @@
 
 use super::Connection;
 use super::reading::Request;
-use crate::deployment::forward::Split;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
+use redoubt_deployment::forward::Split;
 use redoubt_engine::scripts::Script;
 use redoubt_ha::ids::ShardId;
 use redoubt_resp::Reply;

@@ -1,11 +1,11 @@
 //! Requests on their way in: bytes as the client sent them, found to be requests, and dropped once these have run.
 
 use super::super::ahead::ReadAhead;
-use crate::socket::{Socket, poll_fill};
 use bytes::Bytes;
 use redoubt_engine::local::BATCH;
 use redoubt_engine::output;
 use redoubt_resp::{Limits, ProtocolError, RequestParser, Span, Status};
+use redoubt_system::socket::{Socket, poll_fill};
 use std::cell::Cell;
 use std::io;
 use std::task::{Context, Poll};

@@ -6,17 +6,17 @@
 use super::Connection;
 use super::placed::Aim;
 use super::reading::Request;
-use crate::deployment::down;
-use crate::deployment::forward::{
-    Received, Relay, RelayAction, RequestTraits, UpstreamEvent, bound_in, carries_freely, concerns_data,
-    exec_request, is_about_login, may_share, only_reads, traits_of, unblock_request,
-};
-use crate::deployment::ha::Route;
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_config::Routing;
+use redoubt_deployment::down;
+use redoubt_deployment::forward::{
+    Received, Relay, RelayAction, RequestTraits, UpstreamEvent, bound_in, carries_freely, concerns_data,
+    exec_request, is_about_login, may_share, only_reads, traits_of, unblock_request,
+};
+use redoubt_deployment::ha::Route;
 use redoubt_engine::client::flag;
 use redoubt_engine::local::BATCH;
 use redoubt_engine::session::{Flow, ReplyMode};

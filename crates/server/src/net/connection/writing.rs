@@ -1,11 +1,11 @@
 //! Replies on their way out: when they may leave, and how much may wait.
 
 use crate::host::ClientState;
-use crate::socket::Socket;
 use redoubt_config::OutputLimit;
 use redoubt_engine::client::Client;
 use redoubt_engine::log::ReplyWait;
 use redoubt_engine::output::Output;
+use redoubt_system::socket::Socket;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

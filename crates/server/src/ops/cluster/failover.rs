@@ -2,9 +2,9 @@
 //! TAKEOVER a whole deployment without the majority of its nodes.
 
 use super::Call;
-use crate::deployment::Shared;
-use crate::deployment::ha::{Ha, Request, View, new_name};
 use redoubt_commands::CommandError;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::{Ha, Request, View, new_name};
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_ha::quorum_loss::{Loss, Missing, Survivors};
 use redoubt_ha::topology::Shard;

@@ -4,18 +4,18 @@
 //! A node that knows nobody is a deployment of its own. By CLUSTER MEET it leaves that and joins another, with its slots and its keys.
 
 use super::{Call, NOT_QUEUED, named, slot};
-use crate::deployment::Shared;
-use crate::deployment::ha::{Ha, Invitation, Request, Role, View};
-use crate::remote::{self, Client};
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
+use redoubt_deployment::Shared;
+use redoubt_deployment::ha::{Ha, Invitation, Request, Role, View};
 use redoubt_engine::foreign::filled_slots;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_ha::claims::{claims, ranges};
 use redoubt_ha::entry::Entry;
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{NodeId, ShardId};
+use redoubt_system::remote::{self, Client};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 //! the one that is to get them (<https://redis.io/docs/latest/commands/cluster-migration/>).
 
 use super::{Call, slot};
-use crate::deployment::cluster::Plan;
-use crate::deployment::ha::View;
-use crate::deployment::sentinel::run_id;
 use redoubt_commands::{Args, CommandError};
+use redoubt_deployment::cluster::Plan;
+use redoubt_deployment::ha::View;
+use redoubt_deployment::sentinel::run_id;
 use redoubt_engine::slots::SlotRange;
 use redoubt_ha::NodeId;
 use std::collections::BTreeSet;

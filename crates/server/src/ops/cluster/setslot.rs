@@ -5,8 +5,8 @@
 //! move together (`SlotQueue`).
 
 use super::{Call, NOT_QUEUED, named};
-use crate::deployment::ha::View;
 use redoubt_commands::CommandError;
+use redoubt_deployment::ha::View;
 use redoubt_engine::session::{Outcome, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! The other side of a move of slots: REPLCONF from the primary that has them.
 
 use super::{Call, slot};
-use crate::deployment::cluster::{empty, new_name};
-use crate::deployment::ha::View;
 use redoubt_commands::{Args, CommandError};
+use redoubt_deployment::cluster::{empty, new_name};
+use redoubt_deployment::ha::View;
 use redoubt_engine::client::flag;
 use redoubt_engine::foreign::filled_slots;
 use redoubt_engine::session::{Outcome, RunStatus};

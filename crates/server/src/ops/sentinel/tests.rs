@@ -1,10 +1,10 @@
 //! Answers to views made by hand.
 
 use super::*;
-use crate::deployment::sentinel::sample;
 use redoubt_commands::find;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::spec::Run;
+use redoubt_deployment::sentinel::sample;
 
 fn moment() -> Moment {
     Moment { now: redoubt_ha::Time(10_000_000), unix_ms: 0, up_ms: 0, failing_over: false }

@@ -1,0 +1,24 @@
+//! This node as one of a cluster: 16384 hash slots, dealt out to shards.
+//!
+//! Nothing is decided here. Who has which slots is a fact that all nodes agree on, as who leads a shard is.
+//!
+//! - `broadcast`: messages of PUBLISH on their way to the other nodes.
+//! - `moving`: slots on their way to another shard.
+//! - `names`: what nodes are called.
+//! - `slot_route`: where commands on keys of a hash slot go.
+//! - `describe`: the cluster in the words of CLUSTER NODES, SLOTS, SHARDS and INFO.
+
+mod broadcast;
+mod describe;
+mod moving;
+mod names;
+mod slot_route;
+
+pub(crate) use broadcast::Broadcast;
+pub use broadcast::GREETING;
+pub use describe::{Description, shard_id};
+pub use moving::{END, Plan, VOID, clean, empty, fills_slots, new_name, rebalance, use_spares};
+pub(crate) use moving::{Jobs, Spares};
+pub use names::announce_name;
+pub(crate) use slot_route::{LATE, admit_filling, slot_route, tell};
+pub use slot_route::{forwards, moved};

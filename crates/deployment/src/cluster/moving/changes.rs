@@ -1,0 +1,138 @@
+//! Changes of slots that move, as replicas are told of them: the log, without what is about others.
+
+use super::coverage::{Coverage, Touched};
+use super::link::Link;
+use crate::Shared;
+use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::{DatabaseUse, Flags, KeyFlags, Run, internal};
+use redoubt_commands::table::{Audience, Command, table};
+use redoubt_commands::{Args, CommandError};
+use redoubt_links::LogCursor;
+use redoubt_resp::{Limits, RequestParser, Span, Status};
+
+/// Bytes of the log that are parsed at once.
+const PIECE: usize = 256 * 1024;
+
+/// The changes of slots from some moment on.
+pub(super) struct Changes<'m> {
+    shared: &'m Shared,
+    cursor: LogCursor,
+    input: Vec<u8>,
+    parser: RequestParser,
+    spans: Vec<Span>,
+    limits: Limits,
+    /// The database of the next command.
+    db: usize,
+    /// Databases were emptied or exchanged as a whole.
+    is_emptied: bool,
+}
+
+impl<'m> Changes<'m> {
+    /// The changes that come from now on.
+    ///
+    /// # Errors
+    /// If this node leads no shard.
+    pub(super) fn new(shared: &'m Shared) -> Result<Changes<'m>, String> {
+        let cursor = shared.replication.log_cursor().ok_or("this node is not the primary any more")?;
+        // Before that nothing was copied, and no database matters.
+        shared.log.reselect();
+        let (input, parser, spans) = (Vec::new(), RequestParser::new(), Vec::new());
+        // A word may be as long as one of a client.
+        let limits = Limits { bulk_len_max: usize::MAX >> 1, ..Limits::default() };
+        Ok(Changes { shared, cursor, input, parser, spans, limits, db: 0, is_emptied: false })
+    }
+
+    /// Bytes that are not read yet.
+    pub(super) fn lag(&self) -> u64 {
+        self.cursor.lag()
+    }
+
+    /// Whether all that was copied has gone, or is something else.
+    pub(super) fn is_emptied(&self) -> bool {
+        self.is_emptied
+    }
+
+    /// Reads the next bytes, no more than these, and adds what the other side is to repeat to what the link sends next.
+    ///
+    /// # Errors
+    /// When the log has begun anew, or has something else than commands.
+    pub(super) fn read(&mut self, most: u64, coverage: &mut Coverage, link: &mut Link) -> Result<(), String> {
+        let mut left = usize::try_from(most.min(self.lag())).unwrap_or(usize::MAX);
+        while left > 0 {
+            let read =
+                self.cursor.read(&mut self.input, left.min(PIECE)).map_err(|error| error.to_string())?;
+            left = left.saturating_sub(read);
+            self.pass_on(coverage, link)?;
+        }
+        Ok(())
+    }
+
+    fn pass_on(&mut self, coverage: &mut Coverage, link: &mut Link) -> Result<(), String> {
+        loop {
+            let from = self.parser.consumed();
+            self.spans.clear();
+            match self.parser.parse(&mut self.input, &mut self.spans, &self.limits) {
+                Ok(Status::Complete { end }) => {
+                    self.judge(from..end, coverage, link).map_err(|error| error.to_string())?
+                }
+                Ok(Status::Incomplete) => break,
+                Err(error) => return Err(format!("the log is broken: {error}")),
+            }
+        }
+        let consumed = self.parser.consumed();
+        self.input.drain(..consumed);
+        self.parser.rebase(consumed);
+        Ok(())
+    }
+
+    /// Adds the command that stands there, unless it is about other keys.
+    fn judge(
+        &mut self,
+        place: std::ops::Range<usize>,
+        coverage: &mut Coverage,
+        link: &mut Link,
+    ) -> Result<(), CommandError> {
+        let words: Vec<&[u8]> = self.spans.iter().map(|span| span.of(&self.input)).collect();
+        if words.is_empty() {
+            return Ok(());
+        }
+        let args = Args::new(&words);
+        let command = table().seen_by(Audience::Stream).find(&args)?;
+        let writes = matches!(command.spec.run, Run::Data(_)) && command.spec.flags.has(Flags::WRITE);
+        if matches!(command.spec.run, Run::Engine(EngineOp::Select)) {
+            self.db = usize::try_from(args.int(1)?).unwrap_or_default();
+        } else if writes && command.spec.flags.has(internal::ALL_PARTITIONS) {
+            self.is_emptied = true;
+        } else if writes {
+            let keys = touched(self.shared, self.db, command, &args)?;
+            if !keys.is_empty() && coverage.repeats(&keys) {
+                link.add_frames(self.db, &self.input[place]);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The keys that a command is about, in every database that it may be about.
+fn touched<'a>(
+    shared: &Shared,
+    db: usize,
+    command: &Command,
+    args: &Args<'a>,
+) -> Result<Vec<Touched<'a>>, CommandError> {
+    let mut keys = KeyList::new();
+    keys_of(command.spec, args, &mut keys).map_err(|_| CommandError::Syntax)?;
+    let databases = match command.spec.databases {
+        DatabaseUse::Selected => db..db + 1,
+        _ => 0..shared.keyspace.databases(),
+    };
+    let of_database = |db| {
+        keys.iter().map(move |at| Touched {
+            db,
+            key: shared.keyspace.key(args.get(at.index)),
+            is_written: !at.flags.has(KeyFlags::RO),
+        })
+    };
+    Ok(databases.flat_map(of_database).collect())
+}

@@ -1,0 +1,151 @@
+//! The keys of some slots on their way to another server while clients change them: a copy made piece by piece, and the changes of
+//! what was copied.
+
+use super::changes::Changes;
+use super::coverage::{Coverage, Name};
+use super::link::Link;
+use super::task::Move;
+use crate::Shared;
+use redoubt_engine::slots::SlotRange;
+use redoubt_persistence::{PartPlace, aof, rdb};
+use redoubt_store::{Lasting, Txn, Value};
+
+/// Bytes of values that are made while their partition is locked.
+const SLICE_BYTES: usize = 32 * 1024;
+/// Elements from which on a value is copied as a whole, and put into commands when the lock is let go.
+const LONG_FROM: usize = 2048;
+/// Bytes of the log that are read at once.
+const PIECE_BYTES: u64 = 256 * 1024;
+/// Bytes of the log that are read while the partition is locked.
+const TAIL_BYTES: u64 = 128 * 1024;
+
+/// A key that was copied as a whole: its value and for how long it stays, or nothing if it has gone.
+type Copied = (Name, Option<(Value, Lasting)>);
+
+/// A copy of slots of one partition.
+pub(super) struct SlotCopy<'m> {
+    shared: &'m Shared,
+    task: &'m Move,
+    slots: SlotRange,
+    coverage: Coverage,
+    changes: Changes<'m>,
+}
+
+impl<'m> SlotCopy<'m> {
+    /// A copy that begins now.
+    ///
+    /// # Errors
+    /// If this node leads no shard.
+    pub(super) fn new(shared: &'m Shared, task: &'m Move, slots: SlotRange) -> Result<SlotCopy<'m>, String> {
+        let coverage = Coverage::new(slots, shared.keyspace.databases());
+        Ok(SlotCopy { shared, task, slots, coverage, changes: Changes::new(shared)? })
+    }
+
+    /// Whether the other side has all keys, as they were when the changes were read last.
+    pub(super) fn is_complete(&self) -> bool {
+        self.coverage.is_complete()
+    }
+
+    /// Whether all keys were removed meanwhile: it has to begin anew.
+    pub(super) fn is_emptied(&self) -> bool {
+        self.changes.is_emptied()
+    }
+
+    /// Sends what has changed, and the next keys. Afterwards everything that was sent is as it was at one moment in between.
+    ///
+    /// # Errors
+    /// Why it cannot go on.
+    pub(super) fn step(&mut self, link: &mut Link) -> Result<(), String> {
+        while self.changes.lag() > TAIL_BYTES {
+            self.check()?;
+            self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
+            link.flow().map_err(|error| error.to_string())?;
+        }
+        let (shared, first) = (self.shared, self.slots.0);
+        // Nobody changes these slots meanwhile: what is read here is all, and comes before what is copied here.
+        let copied = shared.look_at(first, 0, |txn| {
+            txn.judge_nothing();
+            self.changes.read(self.changes.lag(), &mut self.coverage, link)?;
+            self.walk(txn, link)?;
+            let lacking = self.coverage.take_lacking().into_iter();
+            Ok::<Vec<Copied>, String>(lacking.map(|name| copy(txn, name)).collect())
+        })?;
+        link.flow().map_err(|error| error.to_string())?;
+        copied.into_iter().try_for_each(|copied| self.send(copied, link))
+    }
+
+    /// Adds the next keys to what is sent, those of many slots if there are few.
+    fn walk(&mut self, txn: &mut Txn<'_>, link: &mut Link) -> Result<(), String> {
+        let (mut bytes, mut failed) = (0, None);
+        while let Some((db, slot, place)) = self.coverage.next().filter(|_| bytes < SLICE_BYTES) {
+            txn.set_db(db);
+            let coverage = &mut self.coverage;
+            let next = txn.walk_slot(slot, place, LONG_FROM, |key, value, lasting| {
+                let Some(value) = value else { return coverage.put_off(db, key.bytes) };
+                match rdb::dump(value) {
+                    Ok(value) => {
+                        let at = lasting.expire_ms.unwrap_or(0).to_string();
+                        link.add(db, &[b"RESTORE", key.bytes, at.as_bytes(), &value, b"REPLACE", b"ABSTTL"]);
+                        if lasting.is_blessed {
+                            aof::write_blessing(link.select(db), key.bytes);
+                        }
+                        bytes += key.bytes.len() + value.len();
+                        self.task.count(key.bytes.len() + value.len());
+                    }
+                    Err(error) => failed = Some(error.to_string()),
+                }
+            });
+            if let Some(why) = failed {
+                return Err(why);
+            }
+            self.coverage.advance(next);
+        }
+        Ok(())
+    }
+
+    /// Sends a key as the commands that make it, a part at a time.
+    fn send(&self, ((db, name), value): Copied, link: &mut Link) -> Result<(), String> {
+        link.add(db, &[b"UNLINK", &name]);
+        let Some((value, lasting)) = value else { return Ok(()) };
+        let (mut place, mut bytes, mut more) = (PartPlace::default(), 0, true);
+        while more {
+            self.check()?;
+            let out = link.select(db);
+            let before = out.len();
+            more = aof::write_key_part(out, &name, value.as_ref(), lasting.expire_ms, &mut place);
+            if lasting.is_blessed && !more {
+                aof::write_blessing(out, &name);
+            }
+            bytes += out.len() - before;
+            let is_text = matches!(value, Value::Int(_) | Value::Bytes(_) | Value::Raw(_));
+            let sent = if more && is_text { link.send() } else { link.flow() };
+            sent.map_err(|error| error.to_string())?;
+        }
+        self.task.count(bytes);
+        Ok(())
+    }
+
+    /// Whether it may go on.
+    fn check(&self) -> Result<(), String> {
+        if self.task.is_cancelled() {
+            return Err("cancelled".into());
+        }
+        let (lag, limit) = (self.changes.lag(), self.shared.values().client_output_buffer_limit.replica);
+        self.task.note_lag(lag);
+        if limit.hard_bytes != 0 && lag > limit.hard_bytes {
+            return Err(format!(
+                "the other node is too slow: {lag} bytes of changes wait for it, more than client-output-buffer-limit grants a replica"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn copy(txn: &mut Txn<'_>, name: Name) -> Copied {
+    txn.set_db(name.0);
+    let key = txn.key(&name.1);
+    let copied = txn.copy_of(&key);
+    let is_blessed = txn.is_blessed(&key);
+    let copied = copied.map(|(value, expire_ms)| (value, Lasting { expire_ms, is_blessed }));
+    (name, copied)
+}

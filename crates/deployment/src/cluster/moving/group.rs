@@ -1,0 +1,199 @@
+//! One group of slots on its way to another shard.
+
+use super::copy::SlotCopy;
+use super::imports::{BEGIN, END, VOID};
+use super::link::Link;
+use super::task::Move;
+use crate::Shared;
+use crate::ha::{Ha, Request};
+use redoubt_engine::client::Mail;
+use redoubt_engine::slots::SlotRange;
+use redoubt_ha::slot_move::{SlotMove, Verdict};
+use redoubt_ha::{Epoch, ShardId};
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long sending what has changed may take for the next time to be the last, while clients wait.
+const LAST_ROUND: Duration = Duration::from_millis(10);
+/// Rounds after which the last comes although they take longer, unless clients would not wait so long.
+const ROUNDS_MAX: usize = 50;
+/// Between two tries to have the nodes agree.
+const AGAIN: Duration = Duration::from_millis(100);
+/// Between two looks at what they have agreed on.
+const LOOK: Duration = Duration::from_micros(100);
+/// Part of the answer of a node that knows no `BEGIN`.
+const UNKNOWN: &str = "Unrecognized REPLCONF option";
+
+/// Where slots come from and go to, and in which epochs that was decided.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Way {
+    pub(super) from: (ShardId, Epoch),
+    pub(super) to: (ShardId, Epoch),
+}
+
+/// Moves slots of one partition.
+pub(super) struct Group<'m> {
+    pub(super) shared: &'m Arc<Shared>,
+    pub(super) ha: &'m Ha,
+    pub(super) task: &'m Move,
+    pub(super) way: Way,
+    pub(super) slots: SlotRange,
+}
+
+impl Group<'_> {
+    /// Moves the group. When this fails the slots are where they were.
+    pub(super) fn run(&self, link: &mut Link) -> Result<(), String> {
+        let outcome = loop {
+            match self.attempt(link) {
+                Ok(true) => break Ok(()),
+                // There is nothing left of what was copied.
+                Ok(false) => {}
+                Err(why) => break Err(why),
+            }
+        };
+        if outcome.is_err() && !*self.shared.stop.borrow() {
+            // Without it the other side keeps what it has got for longer.
+            let _ = self.end(link, &[VOID.as_bytes()]);
+        }
+        outcome
+    }
+
+    /// Copies the group and hands it over. False if all data were removed meanwhile.
+    fn attempt(&self, link: &mut Link) -> Result<bool, String> {
+        self.begin(link)?;
+        let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
+        let mut rounds = 0;
+        loop {
+            self.check()?;
+            let began = Instant::now();
+            copy.step(link)?;
+            if copy.is_emptied() {
+                return Ok(false);
+            }
+            if !copy.is_complete() {
+                continue;
+            }
+            link.settle().map_err(|error| error.to_string())?;
+            rounds += 1;
+            if began.elapsed() < LAST_ROUND {
+                break;
+            }
+            if rounds == ROUNDS_MAX {
+                let patience = Duration::from_micros(self.ha.view().timing.handover.0 / 2);
+                if began.elapsed() > patience {
+                    return Err("clients change the slots faster than the other node takes it".into());
+                }
+                break;
+            }
+        }
+        self.hand_over(&mut copy, link)
+    }
+
+    fn begin(&self, link: &mut Link) -> Result<(), String> {
+        let Way { to, from } = self.way;
+        let cluster = self.ha.view().cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
+        let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
+        let numbers = [to.0.0, to.1.0, first, last, from.0.0, from.1.0].map(|number| number.to_string());
+        let ranges = self.task.ranges(" ");
+        let mut words: Vec<&[u8]> = vec![b"REPLCONF", BEGIN.as_bytes(), cluster.as_bytes()];
+        words.extend(numbers.iter().map(String::as_bytes));
+        words.extend([self.task.name().as_bytes(), ranges.as_bytes()]);
+        link.call(&words).map_err(|error| match error.to_string() {
+            text if text.contains(UNKNOWN) => {
+                "the other node is of an earlier version, which takes no slots from this one: upgrade it first".into()
+            }
+            text => text,
+        })
+    }
+
+    /// Whether it goes on.
+    fn check(&self) -> Result<(), String> {
+        if self.task.is_cancelled() {
+            return Err("cancelled".into());
+        }
+        if !self.ha.gate.is_serving() {
+            return Err("this node is not the primary any more".into());
+        }
+        Ok(())
+    }
+
+    /// Has the clients of the slots wait, sends the last of it, and has all nodes agree. The clients go on at whoever has the slots.
+    /// False if all data were removed meanwhile.
+    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut Link) -> Result<bool, String> {
+        let Some(slots) = &self.shared.slots else { return Err("this is no cluster".into()) };
+        // Clients would wait as long as a script that holds the partition now.
+        self.shared.scripts.send_away();
+        self.shared.look_at(self.slots.0, 0, |_| ());
+        let began = Instant::now();
+        slots.hold(vec![self.slots]);
+        self.shared.scripts.send_away();
+        // What was admitted before has ended then, scripts on other threads too: they have the partition.
+        self.shared.renew();
+        self.shared.quiesce_blocking();
+        let outcome = self.finish(copy, link).and_then(|is_whole| match is_whole {
+            true => self.agree().map(|()| true),
+            false => Ok(false),
+        });
+        if outcome == Ok(true) {
+            // Clients are sent there once that node knows, too. If it does not say so, they find out.
+            if let Err(error) = self.end(link, &[]) {
+                let (first, last) = self.slots;
+                tracing::warn!("slots {first} to {last} have moved, and their new owner is silent: {error}");
+            }
+        }
+        // While it stops it may not know who has them: then nobody is answered any more.
+        if !*self.shared.stop.borrow() {
+            slots.release();
+        }
+        self.task.note_held(began.elapsed());
+        for client in &self.shared.clients {
+            client.mailbox.post(Mail::SlotsMoved);
+        }
+        outcome
+    }
+
+    /// Sends the last changes: nobody makes more. False if all data were removed meanwhile.
+    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut Link) -> Result<bool, String> {
+        loop {
+            self.check()?;
+            copy.step(link)?;
+            if copy.is_emptied() {
+                return Ok(false);
+            }
+            if copy.is_complete() {
+                return link.settle().map(|()| true).map_err(|error| error.to_string());
+            }
+        }
+    }
+
+    /// Tells the other side that it is certain who has the slots.
+    fn end(&self, link: &mut Link, more: &[&[u8]]) -> io::Result<()> {
+        let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
+        let words: [&[u8]; 4] = [b"REPLCONF", END.as_bytes(), first.as_bytes(), last.as_bytes()];
+        link.call(&[&words, more].concat())
+    }
+
+    /// Returns when it is certain who has the slots. An entry that got lost may still be on its way: the next is the same, and
+    /// only one of them can count.
+    fn agree(&self) -> Result<(), String> {
+        let Way { from, to } = self.way;
+        let plan = SlotMove { slots: self.slots, from, to };
+        loop {
+            let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
+            let end = Instant::now() + AGAIN;
+            // What was agreed on shows here within a moment.
+            while Instant::now() < end {
+                match plan.verdict(&self.ha.view().topology) {
+                    Verdict::Moved => return Ok(()),
+                    Verdict::Void(why) => return Err(why.into()),
+                    Verdict::Open => {}
+                }
+                std::thread::sleep(LOOK);
+            }
+            if *self.shared.stop.borrow() {
+                return Err(outcome.err().unwrap_or_else(|| "the server stops".into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The side that gets slots, and keys in slots that are another shard's: what is left of moves.
+
+use super::task::{Move, State};
+use crate::Shared;
+use parking_lot::Mutex;
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::foreign::{filled_slots, remove_slice};
+use redoubt_engine::slots::SlotRange;
+use redoubt_ha::entry::Entry;
+use redoubt_ha::slot_move::{SlotMove, Verdict};
+use redoubt_ha::topology::Topology;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};
+use std::time::{Duration, Instant};
+
+/// `REPLCONF` with this begins to fill slots: keys, and commands that change them.
+pub(super) const BEGIN: &str = "redoubt-slot-stream";
+/// `BEGIN` of earlier versions, which send each key again when it has changed.
+const BEGIN_BEFORE: &str = "redoubt-slots";
+/// `REPLCONF` with this ends it.
+pub const END: &str = "redoubt-slots-end";
+/// The last word of `END` if the slots have not moved, and never will by what was sent.
+pub const VOID: &str = "void";
+
+/// Why slots have not come, as far as this side knows.
+const GIVEN_UP: &str =
+    "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
+
+/// How long what may have been decided is waited for after the other side has gone.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Whether `REPLCONF` with this word begins to fill slots.
+pub fn fills_slots(word: &[u8]) -> bool {
+    [BEGIN, BEGIN_BEFORE].iter().any(|begin| word.eq_ignore_ascii_case(begin.as_bytes()))
+}
+
+/// Slots that are coming, or were.
+#[derive(Default)]
+pub struct Imports {
+    all: Mutex<Vec<Import>>,
+    /// Whether a thread removes what is left of moves.
+    cleans: AtomicBool,
+}
+
+/// Slots that a client fills: the primary that has them.
+struct Import {
+    client: Arc<Client>,
+    plan: SlotMove,
+    /// The move that the import belongs to.
+    task: Arc<Move>,
+    /// When the client has gone without a last word.
+    left: Option<Instant>,
+    /// Whether this node has learnt since then what was decided before.
+    is_settled: bool,
+}
+
+impl Import {
+    fn has(&self, slot: u16) -> bool {
+        (self.plan.slots.0..=self.plan.slots.1).contains(&slot)
+    }
+
+    fn is_from(&self, client: u64) -> bool {
+        self.client.id == client && self.left.is_none()
+    }
+
+    fn is_due(&self) -> bool {
+        !self.is_settled && self.left.is_some_and(|left| left.elapsed() > GRACE)
+    }
+
+    /// Whether nothing can come of it any more. Until then what was sent is kept: the source may be cut off from everybody, and have the
+    /// slots moved once it is back.
+    fn is_over(&self, topology: &Topology) -> bool {
+        self.is_settled && self.plan.verdict(topology) != Verdict::Open
+    }
+}
+
+impl Imports {
+    /// The client fills these slots from now on. Whether another was at it: what it has sent and was not read yet is older, and must not
+    /// come on top of what is sent now.
+    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<Move>) -> bool {
+        self.abandon(client.id);
+        let mut imports = self.all.lock();
+        // The source knew what had become of it before it began the same again.
+        imports.retain(|import| import.left.is_none() || import.plan != plan);
+        let (first, last) = plan.slots;
+        let overlaps = |import: &Import| {
+            import.left.is_none() && import.plan.slots.0 <= last && first <= import.plan.slots.1
+        };
+        let mut replaces = false;
+        for import in imports.iter_mut().filter(|import| overlaps(import)) {
+            import.client.set(flag::CUT_OFF, true);
+            import.left = Some(Instant::now());
+            replaces = true;
+        }
+        imports.push(Import { client: Arc::clone(client), plan, task, left: None, is_settled: false });
+        replaces
+    }
+
+    /// Ends an import. `have_come`: its slots belong to this node's shard now.
+    pub fn end(&self, client: u64, have_come: bool) {
+        let mut imports = self.all.lock();
+        for import in imports.iter().filter(|import| import.is_from(client)) {
+            let (task, (first, last)) = (&import.task, import.plan.slots);
+            if have_come {
+                task.has_moved(u64::from(last - first) + 1);
+            }
+            match have_come {
+                true if task.left() == 0 => task.enter(State::Success, String::new()),
+                true => {}
+                false => task.fail(State::Failed, GIVEN_UP),
+            }
+        }
+        imports.retain(|import| !import.is_from(client));
+    }
+
+    /// The client fills others now. Whether the slots have come is not known.
+    fn abandon(&self, client: u64) {
+        let mut imports = self.all.lock();
+        let live = imports.iter_mut().filter(|import| import.is_from(client));
+        live.for_each(|import| import.left = Some(Instant::now()));
+    }
+
+    /// The client has gone.
+    pub fn leave(&self, client: u64) {
+        let imports = self.all.lock();
+        let live = imports.iter().filter(|import| import.is_from(client));
+        live.for_each(|import| import.task.fail(State::Failed, GIVEN_UP));
+        drop(imports);
+        self.abandon(client);
+    }
+
+    /// Takes nothing more for this move.
+    pub(super) fn refuse(&self, task: &Arc<Move>) {
+        for import in self.all.lock().iter().filter(|import| Arc::ptr_eq(&import.task, task)) {
+            import.client.set(flag::CUT_OFF, true);
+        }
+        task.fail(State::Cancelled, "");
+    }
+
+    /// Whether slots were to come, and this node has yet to find out what became of it.
+    fn are_due(&self, topology: &Topology) -> bool {
+        self.all.lock().iter().any(|import| import.is_due() || import.is_over(topology))
+    }
+
+    /// Forgets those whose source has gone, once it is certain what became of them.
+    fn settle(&self, shared: &Shared) {
+        let Some(ha) = &shared.ha else { return };
+        let due: Vec<u64> =
+            self.all.lock().iter().filter(|import| import.is_due()).map(|import| import.client.id).collect();
+        let is_known = due.is_empty() || knows_all(shared);
+        let topology = &ha.view().topology;
+        let mut imports = self.all.lock();
+        let settled =
+            |import: &&mut Import| is_known && import.left.is_some() && due.contains(&import.client.id);
+        imports.iter_mut().filter(settled).for_each(|import| import.is_settled = true);
+        imports.retain(|import| !import.is_over(topology));
+    }
+}
+
+/// Has an entry agreed on that changes nothing, and waits until this node has it: what was agreed on before it knows, too.
+fn knows_all(shared: &Shared) -> bool {
+    let Some(ha) = &shared.ha else { return false };
+    let nothing = Entry::MoveSlots { ranges: Vec::new(), from: None, to: None, epochs: Vec::new() };
+    let Ok(index) = ha.agreed_blocking(nothing) else { return false };
+    let end = Instant::now() + GRACE;
+    while ha.applied() < index && Instant::now() < end {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    ha.applied() >= index
+}
+
+/// Removes keys in slots that another shard has, on a thread of its own if there are any.
+pub fn clean(shared: &Arc<Shared>) {
+    let Some(ha) = &shared.ha else { return };
+    let imports = shared.jobs.imports();
+    let is_needed = || imports.are_due(&ha.view().topology) || !foreign_slots(shared).is_empty();
+    if !ha.gate.is_serving() || shared.slots.is_none() || !is_needed() || imports.cleans.swap(true, AcqRel) {
+        return;
+    }
+    let own = Arc::clone(shared);
+    let work = move || {
+        own.jobs.imports().settle(&own);
+        foreign_slots(&own).into_iter().for_each(|slot| clean_slot(&own, slot));
+        own.jobs.imports().cleans.store(false, Release);
+    };
+    if let Err(error) = std::thread::Builder::new().name("slots".into()).spawn(work) {
+        tracing::warn!("keys of slots that have moved stay for now: {error}");
+        imports.cleans.store(false, Release);
+    }
+}
+
+fn foreign_slots(shared: &Shared) -> Vec<u16> {
+    match shared.keyspace.hidden().is_empty() {
+        true => Vec::new(),
+        false => filled_slots(shared, |slot| shared.keyspace.hidden().has(slot)),
+    }
+}
+
+/// Each slice looks again whether the slot is coming back.
+fn clean_slot(shared: &Shared, slot: u16) {
+    let leads = || shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
+    loop {
+        let imports = shared.jobs.imports().all.lock();
+        let is_foreign = shared.keyspace.hidden().has(slot) && leads();
+        if !is_foreign || imports.iter().any(|import| import.has(slot)) || !remove_slice(shared, slot) {
+            return;
+        }
+    }
+}
+
+/// Removes everything from slots that are about to be filled.
+pub fn empty(shared: &Shared, slots: SlotRange) {
+    for slot in filled_slots(shared, |slot| (slots.0..=slots.1).contains(&slot)) {
+        while remove_slice(shared, slot) {}
+    }
+}

@@ -1,0 +1,236 @@
+//! What was asked to move, and how far it is.
+
+use super::group::{Group, Way};
+use super::imports::Imports;
+use super::link::Link;
+use super::queue::SlotQueue;
+use super::task::{Direction, Move, Plan, State, new_name};
+use crate::Shared;
+use crate::ha::{Ha, View};
+use crate::sentinel::run_id;
+use parking_lot::Mutex;
+use redoubt_engine::slots::SlotRange;
+use redoubt_ha::NodeId;
+use redoubt_resp::Reply;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Slots that change their owner at once: their clients wait a moment for it.
+const GROUP: u16 = 64;
+/// Ended moves that are remembered.
+const REMEMBERED: usize = 1000;
+
+/// All moves from this node and to it, the newest first.
+#[derive(Default)]
+pub struct Jobs {
+    moves: Mutex<VecDeque<Arc<Move>>>,
+    /// Held by the one that is running.
+    turn: Mutex<()>,
+    queue: SlotQueue,
+    imports: Imports,
+}
+
+impl Jobs {
+    pub fn imports(&self) -> &Imports {
+        &self.imports
+    }
+
+    pub fn queue(&self) -> &SlotQueue {
+        &self.queue
+    }
+
+    fn remember(&self, one: Move) -> Arc<Move> {
+        let (one, mut all) = (Arc::new(one), self.moves.lock());
+        all.push_front(Arc::clone(&one));
+        while all.len() > REMEMBERED && all.back().is_some_and(|oldest| oldest.is_over()) {
+            all.pop_back();
+        }
+        one
+    }
+
+    /// Begins to move slots, one plan after the other, on another thread. What is gentle rests half of the time. `name`: what the other node
+    /// calls it.
+    pub fn start(
+        &self,
+        shared: &Arc<Shared>,
+        plans: Vec<Plan>,
+        name: Option<String>,
+        is_gentle: bool,
+    ) -> io::Result<()> {
+        let Some(ha) = &shared.ha else { return Ok(()) };
+        let source = ha.view().me.node;
+        let begin = |plan| {
+            let name = name.clone().unwrap_or_else(new_name);
+            self.remember(Move::new(name, Direction::Export, plan, source))
+        };
+        let moves: Vec<Arc<Move>> = plans.into_iter().map(begin).collect();
+        let shared = Arc::clone(shared);
+        let work = move || moves.iter().for_each(|one| drop(run(&shared, one, is_gentle)));
+        std::thread::Builder::new().name("slots".into()).spawn(work).map(drop)
+    }
+
+    /// Moves slots, and returns when they have moved.
+    ///
+    /// # Errors
+    /// Why they have not, or not all of them.
+    pub(super) fn run(&self, shared: &Arc<Shared>, plan: Plan) -> Result<(), String> {
+        let Some(ha) = &shared.ha else { return Ok(()) };
+        let one = self.remember(Move::new(new_name(), Direction::Export, plan, ha.view().me.node));
+        run(shared, &one, false)
+    }
+
+    /// Has slots come from another primary to this one, on another thread. Returns the name of the move.
+    ///
+    /// # Errors
+    /// When there is no thread for it.
+    pub fn fetch(&self, shared: &Arc<Shared>, slots: Vec<SlotRange>, source: NodeId) -> io::Result<String> {
+        let Some(ha) = &shared.ha else { return Ok(String::new()) };
+        let plan = (slots, ha.view().me.node);
+        let one = self.remember(Move::new(new_name(), Direction::Import, plan, source));
+        let (shared, name) = (Arc::clone(shared), one.name().to_owned());
+        let work = move || {
+            if let Err(why) = ask(&shared, &one) {
+                one.fail(State::Failed, &why);
+            }
+        };
+        std::thread::Builder::new().name("slots".into()).spawn(work).map(|_| name)
+    }
+
+    /// The move of this name to this node, which may have been asked for here.
+    ///
+    /// # Errors
+    /// If it was cancelled here.
+    pub fn arriving(&self, name: &str, plan: Plan, source: NodeId) -> Result<Arc<Move>, &'static str> {
+        let known = self.moves.lock().iter().find(|one| one.is_called(name)).cloned();
+        let one =
+            known.unwrap_or_else(|| self.remember(Move::new(name.into(), Direction::Import, plan, source)));
+        if one.is_cancelled() {
+            return Err("the move was cancelled at its target");
+        }
+        if !one.has_begun() {
+            one.enter(State::Moving, String::new());
+        }
+        Ok(one)
+    }
+
+    /// Moves that are not over.
+    fn running(&self) -> Vec<Arc<Move>> {
+        self.moves.lock().iter().filter(|one| !one.is_over()).cloned().collect()
+    }
+
+    fn leaving_moves(&self) -> impl Iterator<Item = Arc<Move>> {
+        self.running().into_iter().filter(|one| one.direction == Direction::Export)
+    }
+
+    /// How many slots are yet to move from here.
+    pub(crate) fn leaving(&self) -> u64 {
+        self.leaving_moves().map(|one| one.left()).sum()
+    }
+
+    /// Whether slots are moving from here, or are about to.
+    pub(crate) fn are_busy(&self) -> bool {
+        self.leaving() > 0
+    }
+
+    /// Ends the move of this name, or all, that are not over. Returns how many.
+    pub fn cancel(&self, name: Option<&str>) -> usize {
+        let is_meant = |one: &Arc<Move>| name.is_none_or(|name| one.is_called(name));
+        let moves: Vec<Arc<Move>> = self.running().into_iter().filter(is_meant).collect();
+        for one in &moves {
+            one.cancel();
+            if one.direction == Direction::Import {
+                self.imports.refuse(one);
+            }
+        }
+        moves.len()
+    }
+
+    /// CLUSTER GETSLOTMIGRATIONS.
+    pub fn describe(&self, reply: &mut Reply<'_>) {
+        let moves = self.moves.lock();
+        reply.array(moves.len());
+        moves.iter().for_each(|one| one.describe(reply));
+    }
+
+    /// CLUSTER MIGRATION STATUS of the move of this name, or of all.
+    pub fn describe_tasks(&self, name: Option<&str>, reply: &mut Reply<'_>) {
+        let moves = self.moves.lock();
+        let moves = moves.iter().filter(|one| name.is_none_or(|name| one.is_called(name)));
+        reply.array(moves.clone().count());
+        moves.for_each(|one| one.describe_task(reply));
+    }
+}
+
+/// Asks the primary that has the slots for them.
+fn ask(shared: &Arc<Shared>, one: &Move) -> Result<(), String> {
+    let Some(ha) = &shared.ha else { return Ok(()) };
+    let endpoint = ha.view().endpoint(one.source).ok_or("the slots' owner has no address")?;
+    let numbers = one.slots.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]);
+    let (numbers, target): (Vec<String>, String) = (numbers.collect(), run_id(one.target));
+    let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
+    words.extend(numbers.iter().map(String::as_bytes));
+    words.extend([b"NODE", target.as_bytes(), b"NAME", one.name().as_bytes()]);
+    let asked = Link::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
+    asked.map_err(|error| format!("{}:{}: {error}", endpoint.host, endpoint.port))
+}
+
+fn run(shared: &Arc<Shared>, one: &Move, is_gentle: bool) -> Result<(), String> {
+    let _turn = shared.jobs.turn.lock();
+    one.enter(State::Moving, String::new());
+    let outcome = match &shared.ha {
+        Some(ha) => move_all(shared, ha, one, is_gentle),
+        None => Ok(()),
+    };
+    match &outcome {
+        Ok(()) => one.enter(State::Success, String::new()),
+        Err(_) if one.is_cancelled() => one.enter(State::Cancelled, String::new()),
+        Err(why) => {
+            tracing::warn!("slots did not move: {why}");
+            one.enter(State::Failed, why.clone());
+        }
+    }
+    outcome
+}
+
+/// The shards of two primaries, as they are now.
+fn way(view: &View, one: &Move) -> Result<Way, String> {
+    let led = |node: NodeId| {
+        let found = view.topology.shard_of(node).filter(|(_, shard)| shard.primary.node == node);
+        found.map(|(id, shard)| (id, shard.epoch))
+    };
+    let from = led(one.source).ok_or("this node is not the primary any more")?;
+    Ok(Way { from, to: led(one.target).ok_or("the other node is not the primary any more")? })
+}
+
+fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &Move, is_gentle: bool) -> Result<(), String> {
+    let view = ha.view();
+    let way = way(&view, one)?;
+    let endpoint = view.endpoint(one.target).ok_or("the other node has no address")?;
+    let mut link = Link::connect(shared, &endpoint).map_err(|error| error.to_string())?;
+    for &(first, last) in &one.slots {
+        let mut slot = first;
+        while slot <= last {
+            let (began, begin) = (Instant::now(), slot);
+            let partition = shared.keyspace.partition_of(slot);
+            let is_near = |other: &u16| {
+                *other < slot + GROUP && *other <= last && shared.keyspace.partition_of(*other) == partition
+            };
+            let end = (slot..slot + GROUP).take_while(|other| is_near(other)).last().unwrap_or(slot);
+            // Another move may have come before.
+            if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(way.from.0)) {
+                return Err("some of the slots were taken away meanwhile".into());
+            }
+            Group { shared, ha, task: one, way, slots: (slot, end) }.run(&mut link)?;
+            slot = end + 1;
+            one.has_moved(u64::from(slot - begin));
+            if is_gentle {
+                std::thread::sleep(began.elapsed());
+            }
+        }
+    }
+    let (keys, bytes) = one.sent();
+    tracing::info!("{keys} keys, {bytes} bytes have moved to {}:{}", endpoint.host, endpoint.port);
+    Ok(())
+}

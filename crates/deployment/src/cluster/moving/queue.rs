@@ -1,0 +1,299 @@
+//! Slots that tools move one by one, with CLUSTER SETSLOT and MIGRATE.
+//!
+//! All nodes have to agree on a new owner, which takes several writes to disks. So a tool waits for its first slot, and the next ones gather
+//! while others move, and move together. Until then they have no keys any more for the tool, and all for clients.
+//!
+//! A tool tells every node. Whoever has a slot waits for no other node to give slots away: two that did would wait for each other.
+
+use super::link::Link;
+use crate::Shared;
+use crate::ha::{Ha, View};
+use crate::sentinel::run_id;
+use parking_lot::{Condvar, Mutex};
+use redoubt_ha::claims::{claims, ranges};
+use redoubt_ha::{NodeId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A tool may be ahead of the moves by what is expected to take so long.
+const AHEAD: Duration = Duration::from_millis(500);
+/// So many slots move together, ...
+const GROUP: usize = 64;
+/// ... or fewer, if no other comes for so long.
+const GATHER: Duration = Duration::from_millis(20);
+/// A tool that asks for nothing for so long has ended: the first slot of the next one is waited for again.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Time that another node may take to give its slots away.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A tool tells all nodes of a slot. One that does not have it leaves it to the others for so long.
+const LEAVES_IT: Duration = Duration::from_millis(300);
+/// Time after which a node that has not answered is asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// Longest time that a question about all slots waits for those that are on their way.
+const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+
+/// Slots that are to move: the shard that had each when that was asked for, and the primary that is to get it.
+type Slots = BTreeMap<u16, (Option<ShardId>, NodeId)>;
+
+/// Owner of slots that are to move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whose {
+    /// This node's.
+    Own,
+    /// Another's, or nobody's.
+    Others,
+}
+
+/// The slots that tools move through this node.
+#[derive(Default)]
+pub struct SlotQueue {
+    /// Slots that tools are about to move.
+    announced: Mutex<BTreeMap<u16, NodeId>>,
+    own: Lane,
+    others: Lane,
+}
+
+/// Slots that one thread moves.
+#[derive(Default)]
+struct Lane {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    waiting: Slots,
+    moving: Slots,
+    /// True while a thread moves slots, or waits for the next ones.
+    is_running: bool,
+    /// Time that each of the last slots took.
+    pace: Duration,
+    /// Why slots have not moved, until the tool is told.
+    failure: Option<String>,
+}
+
+impl State {
+    fn has(&self, slot: u16) -> bool {
+        self.waiting.contains_key(&slot) || self.moving.contains_key(&slot)
+    }
+
+    fn slots(&self) -> impl Iterator<Item = u16> + '_ {
+        self.waiting.keys().chain(self.moving.keys()).copied()
+    }
+
+    /// True if a tool may go on before its slots have moved.
+    fn may_go_on(&self) -> bool {
+        let ahead = (self.waiting.len() + self.moving.len()) as u32;
+        self.failure.is_none() && self.pace * ahead < AHEAD
+    }
+
+    /// True if there is no reason to wait for more.
+    fn is_due(&self) -> bool {
+        self.waiting.len() >= GROUP || !self.may_go_on()
+    }
+
+    fn outcome(&mut self) -> Result<(), String> {
+        self.failure.take().map_or(Ok(()), Err)
+    }
+}
+
+impl SlotQueue {
+    fn lane(&self, whose: Whose) -> &Lane {
+        if whose == Whose::Own { &self.own } else { &self.others }
+    }
+
+    /// Notes where a tool is about to move a slot; nothing: nowhere any more.
+    pub fn announce(&self, shared: &Shared, slot: u16, to: Option<NodeId>) {
+        match to {
+            Some(to) => drop(self.announced.lock().insert(slot, to)),
+            None => drop(self.announced.lock().remove(&slot)),
+        }
+        self.own.state.lock().waiting.remove(&slot);
+        self.own.changed.notify_all();
+        self.show(shared);
+    }
+
+    /// Node that a tool has said the slot goes to.
+    pub fn announced(&self, slot: u16) -> Option<NodeId> {
+        self.announced.lock().get(&slot).copied()
+    }
+
+    /// Has a slot move to this primary. Returns what the tool has to wait for, if anything.
+    ///
+    /// # Errors
+    /// Why earlier slots have not moved.
+    pub fn add(&self, shared: &Arc<Shared>, slot: u16, to: NodeId) -> Result<Option<Whose>, String> {
+        let Some(ha) = &shared.ha else { return Ok(None) };
+        let view = ha.view();
+        let from = view.topology.owner_of(slot);
+        let is_own = from.is_some_and(|from| view.topology.shards[&from].primary == view.me);
+        let whose = if is_own { Whose::Own } else { Whose::Others };
+        let lane = self.lane(whose);
+        let mut state = lane.state.lock();
+        state.outcome()?;
+        if !state.is_running {
+            let shared = Arc::clone(shared);
+            let thread = std::thread::Builder::new().name("slots".into()).spawn(move || run(&shared, whose));
+            thread.map_err(|error| format!("no thread for it: {error}"))?;
+            (state.is_running, state.pace) = (true, AHEAD);
+        }
+        if state.moving.get(&slot) != Some(&(from, to)) {
+            state.waiting.insert(slot, (from, to));
+        }
+        let may_go_on = state.may_go_on();
+        let wakes = state.waiting.len() == 1 || state.is_due();
+        drop(state);
+        if wakes {
+            lane.changed.notify_all();
+        }
+        self.show(shared);
+        Ok((!may_go_on).then_some(whose))
+    }
+
+    /// Returns when the slot has moved, or the tool may go on before.
+    ///
+    /// # Errors
+    /// Why slots have not moved.
+    pub fn wait_for(&self, whose: Whose, slot: u16) -> Result<(), String> {
+        let lane = self.lane(whose);
+        let mut state = lane.state.lock();
+        lane.changed.wait_while(&mut state, |state| state.has(slot) && !state.may_go_on());
+        state.outcome()
+    }
+
+    /// True while slots are on their way.
+    pub fn is_busy(&self) -> bool {
+        [&self.own, &self.others].iter().any(|lane| lane.state.lock().slots().next().is_some())
+    }
+
+    /// Returns when the slots have moved that are on their way now, or after some seconds.
+    pub fn settle(&self) {
+        let end = Instant::now() + SETTLES_WITHIN;
+        for lane in [&self.own, &self.others] {
+            let mut state = lane.state.lock();
+            let slots: Vec<u16> = state.slots().collect();
+            let is_on_its_way = |state: &mut State| slots.iter().any(|slot| state.has(*slot));
+            lane.changed.wait_while_until(&mut state, is_on_its_way, end);
+        }
+    }
+
+    /// Shows tools no keys of the slots that leave this node.
+    fn show(&self, shared: &Shared) {
+        let state = self.own.state.lock();
+        shared.keyspace.leaving().set(state.slots());
+    }
+}
+
+impl Lane {
+    /// The slots that move next, and whether a tool waits for them; nothing if there are none for a while.
+    fn next(&self) -> Option<(Slots, bool)> {
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| state.waiting.is_empty(), PAUSE);
+        let mut count = 0;
+        while count < state.waiting.len() && !state.is_due() {
+            count = state.waiting.len();
+            self.changed.wait_while_for(&mut state, |state| !state.is_due(), GATHER);
+        }
+        let is_urgent = !state.may_go_on();
+        state.moving = std::mem::take(&mut state.waiting);
+        state.is_running = !state.moving.is_empty();
+        if !state.is_running {
+            // Whoever asks next did not ask for these slots.
+            state.failure = None;
+        }
+        state.is_running.then(|| (state.moving.clone(), is_urgent))
+    }
+
+    fn end(&self, took: Duration, outcome: Result<(), String>) {
+        let mut state = self.state.lock();
+        let slots = std::mem::take(&mut state.moving);
+        state.pace = took / slots.len().max(1) as u32;
+        if let Err(why) = outcome {
+            // What has gathered meanwhile was asked for by whoever is told now.
+            state.waiting.clear();
+            state.failure = Some(why);
+        }
+        drop(state);
+        self.changed.notify_all();
+    }
+}
+
+/// Slots of one shard that go to another primary.
+struct Way {
+    from: Option<ShardId>,
+    to: NodeId,
+    slots: BTreeSet<u16>,
+}
+
+impl Way {
+    /// Those that have not moved, wherever to: somebody may have asked for something else since.
+    fn left(&self, view: &View) -> BTreeSet<u16> {
+        let stays = |slot: &&u16| view.topology.owner_of(**slot) == self.from;
+        self.slots.iter().filter(stays).copied().collect()
+    }
+}
+
+fn run(shared: &Arc<Shared>, whose: Whose) {
+    let (queue, Some(ha)) = (shared.jobs.queue(), &shared.ha) else { return };
+    while let Some((slots, is_urgent)) = queue.lane(whose).next() {
+        let began = Instant::now();
+        let mut ways: BTreeMap<(Option<ShardId>, NodeId), BTreeSet<u16>> = BTreeMap::new();
+        for (slot, way) in slots {
+            ways.entry(way).or_default().insert(slot);
+        }
+        let ways = ways.into_iter().map(|((from, to), slots)| Way { from, to, slots });
+        let outcome = ways.into_iter().try_for_each(|way| match whose {
+            Whose::Own => match way.left(&ha.view()) {
+                left if left.is_empty() => Ok(()),
+                left => shared.jobs.run(shared, (ranges(left), way.to)),
+            },
+            Whose::Others => take(shared, ha, &way, is_urgent),
+        });
+        queue.lane(whose).end(began.elapsed(), outcome);
+        queue.show(shared);
+    }
+}
+
+/// Whoever has the slots gives them away; those that nobody serves are taken.
+fn take(shared: &Arc<Shared>, ha: &Ha, way: &Way, is_urgent: bool) -> Result<(), String> {
+    let (view, now) = (ha.view(), redoubt_consensus::now());
+    let home = view.topology.shard_of(way.to).map(|(id, _)| id);
+    let free = claims(&view.topology, way.left(&view), home, |shard| view.is_lost(shard, now));
+    free.iter().try_for_each(|entry| ha.decide(entry))?;
+    let have_moved = |view: &View| way.left(view).is_empty();
+    // The tool tells their owner as well.
+    if !is_urgent && ha.await_view(have_moved, LEAVES_IT).is_ok() {
+        return Ok(());
+    }
+    let end = Instant::now() + PATIENCE;
+    while !have_moved(&ha.view()) {
+        ask(shared, ha, way)?;
+        match ha.await_view(have_moved, ASK_AGAIN) {
+            Err(late) if Instant::now() > end => return Err(late),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Asks the primary that has the slots to give them away.
+fn ask(shared: &Arc<Shared>, ha: &Ha, way: &Way) -> Result<(), String> {
+    let view = ha.view();
+    let owner = way.from.and_then(|from| view.topology.shards.get(&from));
+    let owner = owner.ok_or("the slots have no owner")?.primary.node;
+    let endpoint = view.endpoint(owner).ok_or("the slots' owner has no address")?;
+    let asked = Link::connect(shared, &endpoint).and_then(|mut link| {
+        for slot in way.left(&view) {
+            let (slot, to) = (slot.to_string(), run_id(way.to));
+            link.add(0, &[b"CLUSTER", b"SETSLOT", slot.as_bytes(), b"NODE", to.as_bytes()]);
+        }
+        link.settle()
+    });
+    // A large slot takes its time.
+    match asked.err().filter(|error| error.kind() != io::ErrorKind::TimedOut) {
+        Some(error) => Err(format!("{}:{}: {error}", endpoint.host, endpoint.port)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,60 @@
+//! Slots move by themselves until all shards have equally many (`cluster-auto-rebalance`), and away from shards that end because nodes are to
+//! leave (`cluster-drain`).
+
+use super::task::Plan;
+use crate::Shared;
+use crate::ha::{Ha, View};
+use redoubt_ha::draining::Draining;
+use redoubt_ha::{ShardId, placement};
+use std::sync::Arc;
+
+/// Begins what this node's shard has to give away, if anything.
+pub fn rebalance(shared: &Arc<Shared>) {
+    let Some(ha) = shared.ha.as_ref().filter(|ha| ha.gate.is_serving()) else { return };
+    if shared.slots.is_none() || shared.jobs.are_busy() {
+        return;
+    }
+    let (view, values) = (ha.view(), shared.values());
+    let draining = Draining::new(&view.topology, values.ha.cluster.copies());
+    step_aside(ha, &view, &draining);
+    let plans = plans(&view, &draining, values.ha.cluster.rebalances);
+    if plans.is_empty() {
+        return;
+    }
+    let slots = |(ranges, _): &Plan| ranges.iter().map(|(first, last)| last - first + 1).sum::<u16>();
+    tracing::info!(
+        "{} slots go to shards that have fewer (cluster-auto-rebalance)",
+        plans.iter().map(slots).sum::<u16>()
+    );
+    if let Err(error) = shared.jobs.start(shared, plans, None, true) {
+        tracing::warn!("the slots stay for now: {error}");
+    }
+}
+
+/// Hands over where another is to lead the shard because nodes are to leave.
+fn step_aside(ha: &Ha, view: &View, draining: &Draining) {
+    let Some((home, _)) = view.topology.shard_of(view.me.node) else { return };
+    let successors = draining.successors(&view.topology, home);
+    if let Some(successor) = successors.into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok()) {
+        tracing::info!("Nodes are to leave the cluster: another becomes the primary (cluster-drain)");
+        // If nothing comes of it, it is asked for again.
+        let _ = ha.fail_over(Some(successor));
+    }
+}
+
+/// What this shard has to give away: to even out the slots, or all of them because it ends.
+fn plans(view: &View, draining: &Draining, rebalances: bool) -> Vec<Plan> {
+    let topology = &view.topology;
+    let Some((home, _)) = topology.shard_of(view.me.node) else { return Vec::new() };
+    let ends = draining.shards.contains(&home);
+    if !rebalances && !ends {
+        return Vec::new();
+    }
+    // Slots are to be as safe as before: a new shard gets its replicas first.
+    let copies = |id: ShardId| topology.shards[&id].in_sync.len();
+    let is_ready = |to: ShardId| ends || copies(to) >= copies(home).min(2);
+    let own = placement::even_out(topology, &draining.shards)
+        .into_iter()
+        .filter(|(_, from, to)| *from == home && is_ready(*to));
+    own.map(|(ranges, _, to)| (ranges, topology.shards[&to].primary.node)).collect()
+}

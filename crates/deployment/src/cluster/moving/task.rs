@@ -1,0 +1,225 @@
+//! One move that was asked for, and how far it is.
+
+use crate::sentinel::run_id;
+use parking_lot::Mutex;
+use redoubt_clock::unix_ms;
+use redoubt_engine::slots::SlotRange;
+use redoubt_ha::NodeId;
+use redoubt_resp::Reply;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Slots that are to move, and to whom.
+pub type Plan = (Vec<SlotRange>, NodeId);
+
+/// Direction of a move, seen from this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    /// This node gets the slots.
+    Import,
+    /// This node gives them away.
+    Export,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Waiting,
+    Moving,
+    Success,
+    Failed,
+    Cancelled,
+}
+
+impl State {
+    /// The words of Valkey and of Redis.
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            State::Waiting => ("waiting", "none"),
+            State::Moving => ("moving", "streaming-buffer"),
+            State::Success => ("success", "completed"),
+            State::Failed => ("failed", "failed"),
+            State::Cancelled => ("cancelled", "canceled"),
+        }
+    }
+}
+
+/// One move.
+pub struct Move {
+    name: String,
+    pub(super) direction: Direction,
+    pub(super) slots: Vec<SlotRange>,
+    pub(super) source: NodeId,
+    pub(super) target: NodeId,
+    /// Unix ms, as the next ones; 0 before it has begun.
+    created: i64,
+    began: AtomicI64,
+    updated: AtomicI64,
+    state: Mutex<(State, String)>,
+    cancelled: AtomicBool,
+    /// Slots that have not moved yet.
+    left: AtomicU64,
+    keys: AtomicU64,
+    bytes: AtomicU64,
+    /// Bytes of changes that are not sent yet.
+    lag: AtomicU64,
+    /// The longest time for which clients have waited, ms.
+    held: AtomicU64,
+}
+
+/// A name that no other move has, 40 digits.
+pub fn new_name() -> String {
+    let mut rng = fastrand::Rng::new();
+    (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect()
+}
+
+impl Move {
+    pub(super) fn new(name: String, direction: Direction, (slots, target): Plan, source: NodeId) -> Move {
+        let count = |(first, last): &SlotRange| u64::from(last - first) + 1;
+        let now = unix_ms();
+        Move {
+            left: AtomicU64::new(slots.iter().map(count).sum()),
+            name,
+            direction,
+            slots,
+            source,
+            target,
+            created: now,
+            began: AtomicI64::new(0),
+            updated: AtomicI64::new(now),
+            state: Mutex::new((State::Waiting, String::new())),
+            cancelled: AtomicBool::new(false),
+            keys: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            lag: AtomicU64::new(0),
+            held: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn enter(&self, state: State, message: String) {
+        let now = unix_ms();
+        if state == State::Moving {
+            self.began.store(now, Relaxed);
+        }
+        *self.state.lock() = (state, message);
+        self.updated.store(now, Relaxed);
+    }
+
+    /// The same, unless it is over.
+    pub(super) fn fail(&self, state: State, why: &str) {
+        if !self.is_over() {
+            self.enter(state, why.to_owned());
+        }
+    }
+
+    pub(super) fn is_called(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A key was sent, of so many bytes.
+    pub(super) fn count(&self, bytes: usize) {
+        self.keys.fetch_add(1, Relaxed);
+        self.bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn note_lag(&self, bytes: u64) {
+        self.lag.store(bytes, Relaxed);
+    }
+
+    /// Clients had to wait for the slots for so long.
+    pub(super) fn note_held(&self, time: Duration) {
+        self.held.fetch_max(time.as_millis() as u64, Relaxed);
+    }
+
+    pub(super) fn has_moved(&self, slots: u64) {
+        self.left.fetch_sub(slots, Relaxed);
+    }
+
+    pub(super) fn left(&self) -> u64 {
+        self.left.load(Relaxed)
+    }
+
+    /// Keys and bytes.
+    pub(super) fn sent(&self) -> (u64, u64) {
+        (self.keys.load(Relaxed), self.bytes.load(Relaxed))
+    }
+
+    pub(super) fn cancel(&self) {
+        self.cancelled.store(true, Relaxed);
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Relaxed)
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.state.lock().0 != State::Waiting
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        matches!(self.state.lock().0, State::Success | State::Failed | State::Cancelled)
+    }
+
+    /// The slots as words, with this between two ranges.
+    pub(super) fn ranges(&self, between: &str) -> String {
+        let ranges = self.slots.iter().map(|(first, last)| format!("{first}-{last}"));
+        ranges.collect::<Vec<_>>().join(between)
+    }
+
+    /// As Valkey 9 tells of it in CLUSTER GETSLOTMIGRATIONS, and how much was sent.
+    pub(super) fn describe(&self, reply: &mut Reply<'_>) {
+        let (state, message) = self.state.lock().clone();
+        let updated = self.updated.load(Relaxed) / 1000;
+        let operation = if self.direction == Direction::Import { "IMPORT" } else { "EXPORT" };
+        reply.map(14);
+        text(reply, "name", &self.name);
+        text(reply, "operation", operation);
+        text(reply, "slot_ranges", &self.ranges(" "));
+        text(reply, "target_node", &run_id(self.target));
+        text(reply, "source_node", &run_id(self.source));
+        number(reply, "create_time", self.created / 1000);
+        number(reply, "last_update_time", updated);
+        number(reply, "last_ack_time", updated);
+        text(reply, "state", state.names().0);
+        text(reply, "message", &message);
+        // Nothing forks.
+        number(reply, "cow_size", 0);
+        number(reply, "remaining_repl_size", self.lag.load(Relaxed) as i64);
+        number(reply, "keys_sent", self.keys.load(Relaxed) as i64);
+        number(reply, "bytes_sent", self.bytes.load(Relaxed) as i64);
+    }
+
+    /// As Redis 8.4 tells of it in CLUSTER MIGRATION STATUS.
+    pub(super) fn describe_task(&self, reply: &mut Reply<'_>) {
+        let (state, message) = self.state.lock().clone();
+        let ended = if self.is_over() { self.updated.load(Relaxed) } else { 0 };
+        let operation = if self.direction == Direction::Import { "import" } else { "migrate" };
+        reply.map(12);
+        text(reply, "id", &self.name);
+        text(reply, "slots", &self.ranges(" "));
+        text(reply, "source", &run_id(self.source));
+        text(reply, "dest", &run_id(self.target));
+        text(reply, "operation", operation);
+        text(reply, "state", state.names().1);
+        text(reply, "last_error", &message);
+        // What fails stays so until somebody asks for it again.
+        number(reply, "retries", 0);
+        number(reply, "create_time", self.created);
+        number(reply, "start_time", self.began.load(Relaxed));
+        number(reply, "end_time", ended);
+        number(reply, "write_pause_ms", self.held.load(Relaxed) as i64);
+    }
+}
+
+fn text(reply: &mut Reply<'_>, name: &str, value: &str) {
+    reply.bulk(name.as_bytes());
+    reply.bulk(value.as_bytes());
+}
+
+fn number(reply: &mut Reply<'_>, name: &str, value: i64) {
+    reply.bulk(name.as_bytes());
+    reply.int(value);
+}

@@ -1,0 +1,156 @@
+//! Choice of the node that gets commands on keys of a hash slot.
+
+use super::describe::told_host;
+use super::names::name_of;
+use crate::Shared;
+use crate::forward::{ForwardingState, await_route};
+use crate::ha::{Endpoint, Route, View};
+use crate::placement::CallTraits;
+use redoubt_commands::CommandError;
+use redoubt_commands::needs::Needs;
+use redoubt_commands::operation::EngineOp;
+use redoubt_commands::spec::{Flags, Run};
+use redoubt_commands::table::Command;
+use redoubt_config::{ClusterValues, Routing, Values};
+use redoubt_engine::errors::READ_ONLY;
+use redoubt_engine::session::{Admission, Session};
+
+/// What a command is about to do.
+#[derive(Clone, Copy, Debug, Default)]
+struct Intent {
+    /// It changes keys.
+    writes: bool,
+    /// The client reads from replicas, too.
+    reads_here: bool,
+    /// It is about the channels of a slot, not about its keys.
+    has_channel: bool,
+}
+
+const DOWN: &str = "CLUSTERDOWN The cluster is down";
+const ONLY_READS: &str = "CLUSTERDOWN The cluster is down and only accepts read commands";
+const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
+const WATCHED_APART: CommandError =
+    CommandError::text("CROSSSLOT Keys in request and watched keys are in different shards");
+/// The answer to a command that has waited too long for a primary of its shard.
+pub(crate) const LATE: CommandError = CommandError::text("CLUSTERDOWN The slot's shard has no primary yet");
+
+/// Admits a command on keys of slots that are being filled: who fills them runs here, and others wait while they change hands.
+/// None: it goes where the slot's commands go. Inner none: this node judges it as usual.
+///
+/// # Errors
+/// The reason for a refusal.
+pub(crate) fn admit_filling(
+    shared: &Shared,
+    state: &ForwardingState,
+    session: &mut Session,
+    slot: u16,
+) -> Result<Option<Option<Admission>>, CommandError> {
+    let Some(ha) = &shared.ha else { return Ok(None) };
+    if state.filled.is_some() && session.is_cut_off() {
+        return Err(CommandError::text("ERR another connection fills these slots now"));
+    }
+    if state.filled.is_some_and(|(first, last)| (first..=last).contains(&slot)) {
+        return if ha.gate.is_serving() { Ok(Some(None)) } else { Err(READ_ONLY) };
+    }
+    if shared.slots.as_ref().is_some_and(|slots| slots.is_held(slot)) {
+        let patience_ms = (ha.view().timing.handover.0 / 1000) as i64;
+        return await_route(session, patience_ms, LATE).map(Some);
+    }
+    Ok(None)
+}
+
+/// Returns the node for a command on keys of this slot.
+///
+/// # Errors
+/// When nobody could run it, because keys of another shard are watched.
+pub(crate) fn slot_route(
+    shared: &Shared,
+    state: &ForwardingState,
+    session: &Session,
+    (command, call): (&'static Command, CallTraits),
+    (view, slot): (&View, u16),
+    values: &Values,
+) -> Result<Route, CommandError> {
+    let intent = Intent {
+        // A message to a shard's channel goes the way of its writes.
+        writes: call.needs.intersects(Needs::WRITE)
+            || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
+        reads_here: state.reads_here,
+        has_channel: command.spec.flags.has(Flags::PUBSUB),
+    };
+    if !keeps_to_watched(state, session, call, (view, slot)) {
+        return Err(WATCHED_APART);
+    }
+    let serves = shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
+    Ok(direct(view, &values.ha.cluster, serves, slot, intent))
+}
+
+/// Whether clients of this node are carried to where their keys are, rather than told.
+pub fn forwards(state: &ForwardingState, values: &Values) -> bool {
+    values.ha.route == Routing::Forward && !state.relays
+}
+
+/// Whether keys that are watched on another node are in the same shard as those that a WATCH or EXEC is about: only that
+/// shard can compare them.
+fn keeps_to_watched(
+    state: &ForwardingState,
+    session: &Session,
+    call: CallTraits,
+    (view, slot): (&View, u16),
+) -> bool {
+    let compares = call.is_exec || call.is_watch;
+    let watched = state.watched.filter(|_| compares && session.watches_elsewhere());
+    watched.is_none_or(|watched| view.topology.owner_of(watched) == view.topology.owner_of(slot))
+}
+
+/// The error that sends a client to the node that has a slot.
+pub(crate) fn tell(view: &View, slot: u16, to: &Endpoint, values: &Values) -> String {
+    let name = name_of(&view.topology, to.node);
+    let host = told_host(&to.host, name, values.ha.cluster.preferred_endpoint_type).unwrap_or_default();
+    format!("MOVED {slot} {host}:{}", to.port)
+}
+
+/// What a client is told that waits for keys of a slot, if the slot is another shard's now.
+pub fn moved(shared: &Shared, slot: u16) -> Option<String> {
+    let view = shared.ha.as_ref()?.view();
+    let owner = view.topology.owner_of(slot)?;
+    let shard = view.topology.shards.get(&owner).filter(|shard| !shard.replicas.contains(&view.me.node))?;
+    Some(tell(&view, slot, &view.endpoint(shard.primary.node)?, &shared.values()))
+}
+
+fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: Intent) -> Route {
+    let now = redoubt_consensus::now();
+    let Some(owner) = view.topology.owner_of(slot) else { return Route::Down(UNSERVED) };
+    let Some(shard) = view.topology.shards.get(&owner) else { return Route::Down(UNSERVED) };
+    let is_ours = shard.replicas.contains(&view.me.node);
+    if view.is_cut_off || (values.require_full_coverage && !view.is_covered(now, values.node_timeout)) {
+        return match intent {
+            Intent { has_channel: true, .. } if values.allow_pubsubshard_when_down && is_ours => Route::Local,
+            Intent { has_channel: true, .. } => Route::Down(DOWN),
+            _ if !values.allow_reads_when_down => Route::Down(DOWN),
+            Intent { writes: true, .. } => Route::Down(ONLY_READS),
+            _ if is_ours => Route::Local,
+            _ => lead_to(view, shard.primary.node),
+        };
+    }
+    let follows = is_ours && shard.primary.node != view.me.node;
+    if is_ours && !follows && serves {
+        return Route::Local;
+    }
+    if follows && !intent.writes && (intent.reads_here || intent.has_channel) {
+        return Route::Local;
+    }
+    if view.is_lost(shard, now) {
+        return Route::Down(UNSERVED);
+    }
+    // A client that is sent to a node that is gone asks for the nodes anew, and finds the same one: it had better wait.
+    let is_led = view.topology.is_current(shard.primary) && !view.is_down(shard.primary.node, now);
+    if !is_led || shard.primary.node == view.me.node {
+        return Route::Wait;
+    }
+    lead_to(view, shard.primary.node)
+}
+
+fn lead_to(view: &View, node: redoubt_ha::NodeId) -> Route {
+    view.endpoint(node).map_or(Route::Wait, Route::To)
+}

@@ -1,0 +1,227 @@
+//! Where a relayed client's requests go now: pure.
+
+use crate::ha::{Endpoint, Route};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often it is looked whether a primary is there, where no change of the view tells.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// Everything that the decision depends on.
+#[derive(Debug)]
+pub(super) struct Facts<'a> {
+    /// Where commands on data go. `Local` only while this node serves as the primary.
+    pub(super) route: &'a Route,
+    /// The node that the relay is connected to, or is connecting to.
+    pub(super) upstream: Option<&'a Endpoint>,
+    /// Whether the connection is ready for requests.
+    pub(super) is_ready: bool,
+    /// Whether part of an unanswered request was sent on the connection.
+    pub(super) in_flight: bool,
+    /// Whether any request is not answered.
+    pub(super) unanswered: bool,
+    /// How long requests have waited to be sent, or the connection has taken so far.
+    pub(super) waited: Duration,
+    /// How long the connected node has no longer been the primary.
+    pub(super) strayed: Duration,
+    /// A connection has just failed, and the next attempt comes later.
+    pub(super) rests: bool,
+    pub(super) limits: Limits,
+}
+
+/// Time limits.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// How long requests wait for a primary.
+    pub(super) patience: Duration,
+    /// How long a node that is no longer the primary may take to answer requests it has received.
+    pub(super) grace: Duration,
+    /// How long connecting may take.
+    pub(super) connect: Duration,
+}
+
+/// What may end without anything happening.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deadlines {
+    /// When it was last decided what to do. What has ended since has been decided by nobody.
+    pub(super) decided_at: Instant,
+    /// Until when no further attempt at a connection is made.
+    pub(super) rests_until: Option<Instant>,
+    /// Requests wait, and it is unclear for which node.
+    pub(super) looks_again: bool,
+    /// Since when requests wait to be sent.
+    pub(super) waits_since: Option<Instant>,
+    /// Since when the node that has requests is no longer the primary.
+    pub(super) strays_since: Option<Instant>,
+    /// Since when a connection is being made.
+    pub(super) connects_since: Option<Instant>,
+}
+
+impl Deadlines {
+    /// When there is something to decide again: in the past if that is overdue.
+    pub(super) fn first(&self, now: Instant, limits: &Limits) -> Option<Instant> {
+        let ends = |at: Option<Instant>, limit: Duration| at.map(|at| at + limit);
+        let is_undecided = |at: &Instant| *at > self.decided_at;
+        [
+            self.rests_until.filter(is_undecided),
+            self.looks_again.then(|| now + LOOK_AGAIN),
+            ends(self.strays_since, limits.grace).filter(is_undecided),
+            ends(self.waits_since, limits.patience),
+            ends(self.connects_since, limits.connect),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+}
+
+/// What the relay does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RelayAction {
+    /// Nothing.
+    Keep,
+    /// Close the connection.
+    Disconnect,
+    /// Connect to this node.
+    Connect(Endpoint),
+    /// Run the requests on this node: it is the primary.
+    ExecuteLocally,
+    /// Answer all waiting requests with this error.
+    Fail(&'static str),
+}
+
+/// The error for requests that have waited too long for a primary.
+pub(super) const LATE: &str = "CLUSTERDOWN no primary could be reached in time";
+
+/// Chooses what the relay does next.
+pub(super) fn next_action(facts: &Facts<'_>) -> RelayAction {
+    match facts.upstream {
+        Some(upstream) => with_upstream(facts, upstream),
+        None => without(facts),
+    }
+}
+
+fn with_upstream(facts: &Facts<'_>, upstream: &Endpoint) -> RelayAction {
+    let leads = matches!(facts.route, Route::To(primary) if primary == upstream);
+    if leads {
+        let late = !facts.is_ready && facts.waited >= facts.limits.connect;
+        return if late { RelayAction::Disconnect } else { RelayAction::Keep };
+    }
+    let limit = match facts.route {
+        // It may well lead again.
+        Route::Wait if facts.in_flight || !facts.unanswered => facts.limits.patience,
+        Route::Wait => {
+            return if facts.waited >= facts.limits.patience {
+                RelayAction::Disconnect
+            } else {
+                RelayAction::Keep
+            };
+        }
+        _ if facts.in_flight => facts.limits.grace,
+        _ => return RelayAction::Disconnect,
+    };
+    if facts.in_flight && facts.strayed >= limit { RelayAction::Disconnect } else { RelayAction::Keep }
+}
+
+fn without(facts: &Facts<'_>) -> RelayAction {
+    match facts.route {
+        Route::Local => RelayAction::ExecuteLocally,
+        _ if !facts.unanswered => RelayAction::Keep,
+        Route::Down(why) => RelayAction::Fail(why),
+        _ if facts.waited >= facts.limits.patience => RelayAction::Fail(LATE),
+        Route::To(primary) if !facts.rests => RelayAction::Connect(primary.clone()),
+        Route::To(_) | Route::Wait => RelayAction::Keep,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_ha::NodeId;
+
+    const LIMITS: Limits = Limits {
+        patience: Duration::from_millis(4000),
+        grace: Duration::from_millis(250),
+        connect: Duration::from_millis(500),
+    };
+
+    fn node(number: u64) -> Endpoint {
+        Endpoint { node: NodeId(number), host: "127.0.0.1".into(), port: 7000 + number as u16 }
+    }
+
+    fn facts<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> Facts<'a> {
+        Facts {
+            route,
+            upstream,
+            is_ready: true,
+            in_flight: false,
+            unanswered: true,
+            waited: Duration::ZERO,
+            strayed: Duration::ZERO,
+            rests: false,
+            limits: LIMITS,
+        }
+    }
+
+    #[test]
+    fn without_a_connection() {
+        let to = Route::To(node(1));
+        assert_eq!(next_action(&facts(&to, None)), RelayAction::Connect(node(1)));
+        assert_eq!(next_action(&Facts { rests: true, ..facts(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&Facts { unanswered: false, ..facts(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&facts(&Route::Local, None)), RelayAction::ExecuteLocally);
+        assert_eq!(next_action(&facts(&Route::Down("why"), None)), RelayAction::Fail("why"));
+        assert_eq!(next_action(&facts(&Route::Wait, None)), RelayAction::Keep);
+        for route in [&Route::Wait, &to] {
+            let late = Facts { waited: LIMITS.patience, ..facts(route, None) };
+            assert_eq!(next_action(&late), RelayAction::Fail(LATE));
+        }
+    }
+
+    #[test]
+    fn a_connection_to_the_primary_stays_unless_it_is_not_made() {
+        let (to, one) = (Route::To(node(1)), node(1));
+        assert_eq!(next_action(&facts(&to, Some(&one))), RelayAction::Keep);
+        let slow = Facts { is_ready: false, waited: LIMITS.connect, ..facts(&to, Some(&one)) };
+        assert_eq!(next_action(&slow), RelayAction::Disconnect);
+    }
+
+    #[test]
+    fn a_node_that_leads_no_more_may_answer_for_a_moment() {
+        let (to, one) = (Route::To(node(2)), node(1));
+        for route in [&to, &Route::Local, &Route::Down("why")] {
+            assert_eq!(next_action(&facts(route, Some(&one))), RelayAction::Disconnect);
+            let flying = |strayed| Facts { in_flight: true, strayed, ..facts(route, Some(&one)) };
+            assert_eq!(next_action(&flying(Duration::ZERO)), RelayAction::Keep);
+            assert_eq!(next_action(&flying(LIMITS.grace)), RelayAction::Disconnect);
+        }
+        let wait = |strayed| Facts { in_flight: true, strayed, ..facts(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&wait(LIMITS.grace)), RelayAction::Keep);
+        assert_eq!(next_action(&wait(LIMITS.patience)), RelayAction::Disconnect);
+        let unsent = Facts { waited: LIMITS.patience, ..facts(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&unsent), RelayAction::Disconnect);
+        let idle = Facts { unanswered: false, ..facts(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&idle), RelayAction::Keep);
+    }
+
+    #[test]
+    fn what_ends_between_the_decision_and_the_timer_is_not_missed() {
+        let decided_at = Instant::now();
+        let [soon, now] = [5, 9].map(|ms| decided_at + Duration::from_millis(ms));
+        let none = Deadlines {
+            decided_at,
+            rests_until: None,
+            looks_again: false,
+            waits_since: Some(decided_at),
+            strays_since: None,
+            connects_since: None,
+        };
+        assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
+        assert_eq!(Deadlines { rests_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
+        let strays = Deadlines { strays_since: Some(soon - LIMITS.grace), ..none };
+        assert_eq!(strays.first(now, &LIMITS), Some(soon));
+        // Once it was decided on, it wakes nobody again and again.
+        let decided = Deadlines { decided_at: now, rests_until: Some(soon), ..strays };
+        assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
+    }
+}

@@ -1,0 +1,646 @@
+//! A relayed client's connection to the primary: made when there is something to send, kept while its node leads.
+
+use super::Figures;
+use super::action::{Deadlines, Facts, Limits, RelayAction, next_action};
+use super::admit::ForwardingState;
+use super::machine::{Machine, RequestTraits};
+use super::shared_connection::{SharedConnections, SharedPlace};
+use super::split::Split;
+use super::state::{Commands, State, encode};
+use super::upstream_event::UpstreamEvent;
+use crate::Shared;
+use crate::ha::{Endpoint, Route, View};
+use redoubt_engine::output::Output;
+use redoubt_engine::renames::Renames;
+use redoubt_engine::session::{Multi, Session};
+use redoubt_system::socket::{Socket, poll_fill};
+use rustls::ClientConfig;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Bytes asked for in one read, at first and at most.
+const READ_BYTES: usize = 16 * 1024;
+const READ_BYTES_MAX: usize = 256 * 1024;
+/// Between two attempts at a connection, at first and at most.
+const REST: Duration = Duration::from_millis(5);
+const REST_MAX: Duration = Duration::from_millis(100);
+/// A client with more than this many bytes under way, or in one reply, gets a connection of its own, so that others do
+/// not wait for it.
+const SHARED_BYTES_MAX: usize = 64 * 1024;
+
+type Connecting = Pin<Box<dyn Future<Output = io::Result<Socket>>>>;
+
+enum Link {
+    Connecting(Connecting),
+    Up(Socket),
+    /// One that others use, too.
+    Shared(SharedPlace),
+}
+
+struct Upstream {
+    endpoint: Endpoint,
+    link: Link,
+    /// When it was begun, or was last told of a change of the client's state.
+    since: Instant,
+    state: State,
+    /// Keys were watched on it, and the node has said so.
+    watches: bool,
+}
+
+/// A request that must be answered before the next one is sent.
+pub struct ExclusiveRequest {
+    /// For EXEC: the transaction, whose commands are sent together with it.
+    pub transaction: Option<Multi>,
+    /// The client wants no reply.
+    pub muted: bool,
+    /// It is done in parts, one shard after the other.
+    pub split: Option<Box<Split>>,
+    /// It is WATCH.
+    pub watches: bool,
+}
+
+/// The way of one client's requests to the primary.
+pub struct Relay {
+    shared: Arc<Shared>,
+    /// State machine of the forwarded connection.
+    pub machine: Machine,
+    upstream: Option<Upstream>,
+    /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
+    slot: Option<u16>,
+    /// Whether that shard is this node's.
+    is_home: bool,
+    /// Connections to the primaries of other shards, where nothing is under way.
+    others: Vec<Upstream>,
+    /// Buffer of replies for the client.
+    pub replies: Vec<u8>,
+    read_bytes: usize,
+    /// Whether the client can use a shared connection, because it has sent nothing that needs one of its own.
+    shares: bool,
+    /// The client needs another connection and gets it once nothing is under way.
+    moves: bool,
+    views: watch::Receiver<Arc<View>>,
+    route: Route,
+    limits: Limits,
+    /// The request that must be answered first.
+    pub special: Option<ExclusiveRequest>,
+    /// The client's state may differ from that of the connection.
+    pub changed: bool,
+    waits_since: Option<Instant>,
+    strays_since: Option<Instant>,
+    is_held_up: bool,
+    /// Since when nodes have refused requests, without a reply in between.
+    refused_since: Option<Instant>,
+    rests_until: Option<Instant>,
+    rest: Duration,
+    /// When it was last decided what to do: what ends later wakes the client's task.
+    decided_at: Instant,
+}
+
+impl Relay {
+    /// For a client of a node whose failover is switched on.
+    pub fn new(shared: &Arc<Shared>) -> Option<Box<Relay>> {
+        let views = shared.ha.as_ref()?.watch();
+        let limits = limits(&views.borrow());
+        shared.forward.relayed.fetch_add(1, Relaxed);
+        shared.forward.total.fetch_add(1, Relaxed);
+        Some(Box::new(Relay {
+            shared: Arc::clone(shared),
+            machine: Machine::default(),
+            upstream: None,
+            slot: None,
+            is_home: true,
+            others: Vec::new(),
+            replies: Vec::new(),
+            read_bytes: READ_BYTES,
+            shares: true,
+            moves: false,
+            views,
+            route: Route::Wait,
+            limits,
+            special: None,
+            changed: true,
+            waits_since: None,
+            strays_since: None,
+            is_held_up: false,
+            refused_since: None,
+            rests_until: None,
+            rest: REST,
+            decided_at: Instant::now(),
+        }))
+    }
+
+    /// The counts of all relays.
+    #[inline]
+    pub fn figures(&self) -> &Figures {
+        &self.shared.forward
+    }
+
+    /// Memory of its buffers, bytes.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        self.machine.memory() + self.replies.capacity() + size_of::<Relay>()
+    }
+
+    /// Whether there is nothing to decide: all goes to the primary.
+    #[inline]
+    pub fn is_settled(&self, serving: bool) -> bool {
+        !serving
+            && !self.changed
+            && !self.moves
+            && self.waits_since.is_none()
+            && self.strays_since.is_none()
+            && self.machine.is_ready()
+            && !self.views.has_changed().unwrap_or(false)
+    }
+
+    /// Whether this node answers what is under way, if it serves.
+    #[inline]
+    pub fn is_home(&self) -> bool {
+        // Parts of a call go to their shard like all others, be it this one's.
+        self.is_home && self.special.as_ref().is_none_or(|special| special.split.is_none())
+    }
+
+    /// The slot that requests are about.
+    #[inline]
+    pub fn slot(&self) -> Option<u16> {
+        self.slot
+    }
+
+    /// What comes next is about this slot. Nothing is under way.
+    pub fn aim(&mut self, slot: Option<u16>) {
+        if self.slot == slot {
+            return;
+        }
+        let view = Arc::clone(&self.views.borrow());
+        self.slot = slot;
+        self.is_home = slot.is_none_or(|slot| view.has_slot(slot));
+        let endpoint = view.endpoint_of(slot);
+        let strays = |upstream: &mut Upstream| endpoint.as_ref() != Some(&upstream.endpoint);
+        let Some(upstream) = self.upstream.take_if(strays) else { return };
+        if self.machine.is_ready() && !self.moves {
+            self.others.push(upstream);
+        }
+        self.machine.refused();
+        self.hang_up();
+        self.upstream = endpoint.and_then(|endpoint| self.take_other(&endpoint));
+        if self.upstream.is_some() {
+            self.machine.attach(Vec::new(), 0);
+        }
+    }
+
+    /// Keys are watched on this connection.
+    #[inline]
+    pub fn note_watch(&mut self) {
+        if let Some(upstream) = &mut self.upstream {
+            upstream.watches = true;
+        }
+    }
+
+    /// Whether this connection is the one that keys are watched on: another says nothing of their changes.
+    #[inline]
+    pub fn watches(&self) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.watches)
+    }
+
+    /// A connection to this node that was used before.
+    fn take_other(&mut self, endpoint: &Endpoint) -> Option<Upstream> {
+        let at = self.others.iter().position(|other| other.endpoint == *endpoint)?;
+        let other = self.others.swap_remove(at);
+        let is_there = match &other.link {
+            Link::Connecting(_) => false,
+            // Whatever is there to be read, it answers nothing.
+            Link::Up(stream) => stream.is_quiet(),
+            Link::Shared(place) => self.shares && place.is_open(),
+        };
+        is_there.then_some(other)
+    }
+
+    /// What is to be done, by what is known of the deployment.
+    pub fn next_action(&mut self, serving: bool, now: Instant) -> RelayAction {
+        self.decided_at = now;
+        let has_changed = self.views.has_changed().unwrap_or(false);
+        if has_changed {
+            self.rests_until = None;
+        }
+        if self.moves && !self.machine.is_in_flight() {
+            self.machine.refused();
+            self.hang_up();
+        }
+        let view = Arc::clone(&self.views.borrow_and_update());
+        self.limits = limits(&view);
+        if has_changed {
+            self.is_home = self.slot.is_none_or(|slot| view.has_slot(slot));
+            self.others.retain(|other| view.leads(other.endpoint.node));
+        }
+        self.route = match view.route_of(self.slot) {
+            _ if serving && self.is_home() => Route::Local,
+            // The gate opens in a moment, or this is part of a call.
+            Route::Local => {
+                view.endpoint(view.me.node).filter(|_| !self.is_home()).map_or(Route::Wait, Route::To)
+            }
+            route => route,
+        };
+        let leads = self.is_led();
+        let is_ready = self.machine.is_ready();
+        let unanswered = !self.machine.is_idle();
+        if !unanswered {
+            // What was refused has its answer: the next request has a patience of its own.
+            self.refused_since = None;
+        }
+        self.note_waiting(unanswered && !(leads && is_ready), now);
+        if leads || self.upstream.is_none() {
+            self.strays_since = None;
+        } else {
+            self.strays_since.get_or_insert(now);
+        }
+        let since = |at: Option<Instant>| at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
+        let connecting = self.upstream.as_ref().filter(|_| leads).map(|upstream| upstream.since);
+        next_action(&Facts {
+            route: &self.route,
+            upstream: self.upstream.as_ref().map(|upstream| &upstream.endpoint),
+            is_ready,
+            in_flight: self.machine.is_in_flight(),
+            unanswered,
+            waited: since(connecting.or(self.waits_since)),
+            strayed: since(self.strays_since),
+            rests: self.rests_until.is_some_and(|until| until > now),
+            limits: self.limits,
+        })
+    }
+
+    fn note_waiting(&mut self, waits: bool, now: Instant) {
+        if !waits {
+            self.waits_since = None;
+        } else if self.waits_since.is_none() {
+            self.waits_since = Some(self.refused_since.unwrap_or(now));
+            self.figures().waits.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Whether the connection is to the primary, as far as is known.
+    fn is_led(&self) -> bool {
+        matches!((&self.route, &self.upstream), (Route::To(primary), Some(upstream)) if *primary == upstream.endpoint)
+    }
+
+    /// Begins to make a connection, or takes part in one.
+    pub fn connect(
+        &mut self,
+        endpoint: Endpoint,
+        now: Instant,
+        (session, forwarding): (&Session, &ForwardingState),
+        shared_connections: &mut SharedConnections,
+    ) {
+        self.replies.clear();
+        let common = if self.shares { State::of(session, forwarding).common() } else { None };
+        let link = match common {
+            Some(state) => Link::Shared(shared_connections.board(&self.shared, &endpoint, state)),
+            None => Link::Connecting(open(&endpoint, self.shared.tls.to_nodes())),
+        };
+        self.upstream =
+            Some(Upstream { endpoint, link, since: now, state: State::default(), watches: false });
+    }
+
+    /// The connection is made: says who is speaking.
+    pub fn greet(&mut self, session: &Session, forwarding: &ForwardingState) {
+        let Some(upstream) = &mut self.upstream else { return };
+        if matches!(upstream.link, Link::Shared(_)) {
+            self.machine.attach(Vec::new(), 0);
+            // The client's state may be another by now.
+            self.changed = true;
+            return;
+        }
+        upstream.state = State::of(session, forwarding);
+        let Commands { bytes, count, .. } = upstream.state.greeting(&self.shared);
+        self.machine.attach(bytes, count);
+        self.changed = false;
+    }
+
+    /// Gives the connection the client's state, before anything else is sent.
+    pub fn adjust(&mut self, session: &Session, forwarding: &ForwardingState) {
+        let Some(upstream) = self.upstream.as_mut().filter(|_| self.changed && self.machine.is_ready())
+        else {
+            return;
+        };
+        if self.machine.is_in_flight() {
+            return;
+        }
+        self.changed = false;
+        let wanted = State::of(session, forwarding);
+        if let Link::Shared(place) = &upstream.link {
+            self.moves |= wanted.common().as_ref() != Some(place.state());
+            return;
+        }
+        let Commands { bytes, count, .. } = upstream.state.changes(&wanted, self.shared.renamed.as_ref());
+        upstream.state = wanted;
+        if count > 0 {
+            upstream.since = Instant::now();
+            self.machine.begin(bytes, count);
+        }
+    }
+
+    /// Something is sent that needs a connection of its own.
+    #[inline]
+    pub fn keep_apart(&mut self) {
+        self.shares = false;
+        self.moves |= matches!(&self.upstream, Some(Upstream { link: Link::Shared(_), .. }));
+    }
+
+    /// Whether the connection is to be exchanged.
+    #[inline]
+    pub fn is_moving(&self) -> bool {
+        self.moves && !self.machine.is_in_flight()
+    }
+
+    /// A transaction was executed: what it has changed of the connection's state.
+    #[inline]
+    pub fn note_transaction(&mut self, db: Option<usize>) {
+        if let Some(upstream) = &mut self.upstream {
+            (upstream.state.watches, upstream.watches) = (false, false);
+            upstream.state.db = db.unwrap_or(upstream.state.db);
+        }
+    }
+
+    /// The client is to wait no longer (CLIENT UNBLOCK): has the primary told.
+    #[inline]
+    pub fn unblock(&mut self, with_error: bool) {
+        self.machine.interrupt(unblock_request(with_error, self.shared.renamed.as_ref()));
+    }
+
+    /// Closes the connection, if there is one. The machine has been told.
+    pub fn hang_up(&mut self) {
+        if let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream
+            && !place.is_open()
+        {
+            // Who comes next would wait for the same connection again.
+            place.retire();
+        }
+        self.upstream = None;
+        self.strays_since = None;
+        self.replies.clear();
+        self.changed = true;
+        self.moves = false;
+    }
+
+    /// The node could not be reached, or refused: it is left alone for a moment.
+    #[inline]
+    pub fn rest(&mut self, now: Instant) {
+        self.rests_until = Some(now + self.rest);
+        self.rest = (self.rest * 2).min(REST_MAX);
+    }
+
+    /// The client logs in differently from now on, so nothing speaks against another attempt.
+    #[inline]
+    pub fn rest_no_more(&mut self) {
+        self.rests_until = None;
+    }
+
+    /// A node said that it is not the primary.
+    #[inline]
+    pub fn note_refusal(&mut self, now: Instant) {
+        if let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream {
+            place.retire();
+        }
+        self.refused_since.get_or_insert(now);
+        self.figures().rerouted.fetch_add(1, Relaxed);
+    }
+
+    /// A request was answered, or part of it.
+    #[inline]
+    pub fn note_progress(&mut self) {
+        self.refused_since = None;
+        self.rest = REST;
+        self.spare();
+    }
+
+    /// Notes whether the client takes nothing of what comes. Meanwhile nothing is read, and nobody can be called silent.
+    #[inline]
+    pub fn note_held_up(&mut self, is_held_up: bool) {
+        if std::mem::replace(&mut self.is_held_up, is_held_up) || is_held_up {
+            self.spare();
+        }
+    }
+
+    /// A node that leads no more may end the reply that it is in, however long that is, unless it falls silent.
+    #[inline]
+    fn spare(&mut self) {
+        if self.strays_since.is_some() && self.machine.is_within_reply() {
+            self.strays_since = Some(Instant::now());
+        }
+    }
+
+    /// When there is something to decide although nothing happens.
+    pub fn wakes_at(&self, now: Instant) -> Option<Instant> {
+        if self.machine.is_idle() && self.upstream.is_none() {
+            return None;
+        }
+        let is_settled = matches!(self.route, Route::To(_));
+        let deadlines = Deadlines {
+            decided_at: self.decided_at,
+            rests_until: self.rests_until.filter(|_| self.upstream.is_none()),
+            looks_again: self.waits_since.is_some() && !is_settled,
+            waits_since: self.waits_since,
+            strays_since: self.strays_since.filter(|_| self.machine.is_in_flight()),
+            connects_since: self
+                .upstream
+                .as_ref()
+                .filter(|_| !self.machine.is_ready())
+                .map(|upstream| upstream.since),
+        };
+        deadlines.first(now, &self.limits)
+    }
+
+    /// Waits for the connection. Reads only if there is `room` for replies.
+    pub fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
+        let Some(upstream) = &mut self.upstream else { return Poll::Pending };
+        match &mut upstream.link {
+            Link::Connecting(connecting) => {
+                return match connecting.as_mut().poll(cx) {
+                    Poll::Pending => Poll::Pending,
+                    Poll::Ready(Ok(stream)) => {
+                        upstream.link = Link::Up(stream);
+                        Poll::Ready(UpstreamEvent::Connected)
+                    }
+                    Poll::Ready(Err(error)) => {
+                        let Endpoint { host, port, .. } = &upstream.endpoint;
+                        tracing::debug!("no connection to {host}:{port}: {error}");
+                        Poll::Ready(UpstreamEvent::Lost)
+                    }
+                };
+            }
+            Link::Shared(place) => match place.poll(cx, room, &mut self.replies) {
+                Poll::Ready(happened) => return Poll::Ready(self.note_shared(happened)),
+                Poll::Pending => return self.poll_write(cx),
+            },
+            Link::Up(_) => {}
+        }
+        if room && let Poll::Ready(happened) = self.poll_read(cx) {
+            return Poll::Ready(happened);
+        }
+        self.poll_write(cx)
+    }
+
+    /// Something happened to the shared connection.
+    fn note_shared(&mut self, happened: UpstreamEvent) -> UpstreamEvent {
+        let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream else { return happened };
+        match happened {
+            UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(place.unwritten()),
+            UpstreamEvent::Read if self.replies.len() >= SHARED_BYTES_MAX => self.keep_apart(),
+            _ => {}
+        }
+        happened
+    }
+
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
+        let Some(Upstream { link: Link::Up(stream), .. }) = &mut self.upstream else { return Poll::Pending };
+        self.replies.reserve(self.read_bytes);
+        let read = poll_fill(&mut self.replies, |buf| stream.poll_read(cx, buf));
+        let filled = match read {
+            Poll::Pending => return Poll::Pending,
+            Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(UpstreamEvent::Lost),
+            Poll::Ready(Ok(filled)) => filled,
+        };
+        if filled >= self.read_bytes {
+            self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
+        } else if filled < self.read_bytes / 4 {
+            self.read_bytes = (self.read_bytes / 2).max(READ_BYTES);
+        }
+        Poll::Ready(UpstreamEvent::Read)
+    }
+
+    /// Writes what there is, as far as the socket takes it.
+    pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
+        let may_send = self.is_led() && !self.moves;
+        let stream = match &mut self.upstream {
+            Some(Upstream { link: Link::Up(stream), .. }) => stream,
+            Some(Upstream { link: Link::Shared(_), .. }) => return self.push(may_send),
+            _ => return Poll::Pending,
+        };
+        let mut wrote = false;
+        loop {
+            let bytes = self.machine.unsent(may_send);
+            if bytes.is_empty() {
+                break;
+            }
+            match stream.poll_write(cx, bytes) {
+                Poll::Ready(Ok(n)) if n > 0 => self.machine.wrote(n),
+                Poll::Pending => break,
+                Poll::Ready(_) => return Poll::Ready(UpstreamEvent::Lost),
+            }
+            wrote = true;
+        }
+        if wrote { Poll::Ready(UpstreamEvent::Wrote) } else { Poll::Pending }
+    }
+
+    /// Hands all there is to the shared connection.
+    fn push(&mut self, may_send: bool) -> Poll<UpstreamEvent> {
+        if self.machine.unsent(may_send).len() > SHARED_BYTES_MAX {
+            self.keep_apart();
+            return Poll::Ready(UpstreamEvent::Wrote);
+        }
+        let bytes = self.machine.unsent(may_send);
+        let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream else { return Poll::Pending };
+        // Its end is yet to be heard of, and what it was given now would count as sent.
+        if bytes.is_empty() || place.is_lost() {
+            return Poll::Pending;
+        }
+        place.push(bytes, self.machine.unsent_replies());
+        self.machine.wrote(bytes.len());
+        Poll::Ready(UpstreamEvent::Wrote)
+    }
+
+    /// Takes over the transaction that EXEC ends, to be sent in one piece.
+    pub fn carry_transaction(&mut self, transaction: Multi, nature: RequestTraits) {
+        self.keep_apart();
+        let mut request = Commands::new(self.shared.renamed.as_ref());
+        request.add(b"MULTI", &[]);
+        transaction.queue().iter().for_each(|queued| encode(&queued.words(), &mut request.bytes));
+        let count = transaction.queue().len();
+        request.add(b"EXEC", &[]);
+        self.machine.carry(&request.bytes, RequestTraits { skips: count + 1, ..nature });
+        self.special = Some(ExclusiveRequest {
+            transaction: Some(transaction),
+            muted: nature.muted,
+            split: None,
+            watches: false,
+        });
+    }
+
+    /// Takes a request that must be answered before another goes.
+    #[inline]
+    pub fn carry_special(&mut self, words: &[&[u8]], nature: RequestTraits) {
+        self.keep_apart();
+        let mut request = Vec::new();
+        encode(words, &mut request);
+        self.machine.carry(&request, nature);
+        self.special =
+            Some(ExclusiveRequest { transaction: None, muted: nature.muted, split: None, watches: false });
+    }
+
+    /// Takes the next parts of a call that is done in parts. Gives it back if there are none.
+    pub fn carry_parts(&mut self, mut split: Box<Split>, muted: bool) -> Option<Box<Split>> {
+        let Some(slot) = split.next_slot() else { return Some(split) };
+        self.aim(Some(slot));
+        let view = Arc::clone(&self.views.borrow());
+        let owner = view.topology.owner_of(slot);
+        let together = |other: u16| other == slot || view.topology.owner_of(other) == owner;
+        for (request, nature) in split.requests(together) {
+            self.machine.carry(&request, nature);
+        }
+        self.special =
+            Some(ExclusiveRequest { transaction: None, muted, split: Some(split), watches: false });
+        None
+    }
+
+    /// The requests under way, and where their replies go: to the client, or to the call that they are parts of.
+    pub fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut Machine, &'r mut Output) {
+        let split = self.special.as_mut().and_then(|special| special.split.as_mut());
+        (&mut self.machine, split.map_or(client, |split| &mut split.replies))
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.shared.forward.relayed.fetch_sub(1, Relaxed);
+    }
+}
+
+fn open(endpoint: &Endpoint, tls: Option<Arc<ClientConfig>>) -> Connecting {
+    let (host, port) = (endpoint.host.clone(), endpoint.port);
+    Box::pin(async move {
+        let stream = Socket::connect(&host, port, tls).await?;
+        if !redoubt_system::process::is_for_clients(stream.fd()) {
+            return Err(std::io::Error::other("too many open files: the rest is for the nodes"));
+        }
+        Ok(stream)
+    })
+}
+
+fn limits(view: &View) -> Limits {
+    let time = |span: redoubt_ha::Span| Duration::from_micros(span.0);
+    Limits {
+        patience: 2 * time(view.timing.handover),
+        grace: time(view.timing.reachable),
+        connect: time(view.timing.node_timeout),
+    }
+}
+
+/// What a node that relays a client says behind a command that waits, to have it wait no longer. It is not answered.
+pub fn unblock_request(with_error: bool, renames: Option<&Renames>) -> Vec<u8> {
+    let mut request = Commands::new(renames);
+    request.add(b"REPLCONF", &[b"redoubt-unblock", if with_error { b"error" } else { b"timeout" }]);
+    request.bytes
+}
+
+/// The request EXEC.
+pub fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
+    let mut request = Commands::new(renames);
+    request.add(b"EXEC", &[]);
+    request.bytes
+}

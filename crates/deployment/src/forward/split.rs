@@ -1,0 +1,257 @@
+//! A call on keys of several hash slots, done slot by slot, and its parts' replies made into one. No sockets.
+
+use super::admit::traits_of;
+use super::machine::RequestTraits;
+use redoubt_commands::Args;
+use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::spec::Flags;
+use redoubt_commands::table::Command;
+use redoubt_engine::output::Output;
+use redoubt_resp::{Reply, ReplyScanner};
+use redoubt_store::slot_of;
+use std::collections::HashMap;
+
+/// How the replies of the parts become one: what Redis says of the command in COMMAND INFO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Join {
+    /// One value for each key, in the order of the keys.
+    Values,
+    Sum,
+    /// All have succeeded.
+    Ok,
+}
+
+struct Part {
+    slot: u16,
+    words: Vec<u8>,
+    count: usize,
+    /// Which of the call's keys these are.
+    keys: Vec<usize>,
+    is_done: bool,
+}
+
+/// The call, with those of its parts that are still to be done.
+pub struct Split {
+    join: Join,
+    nature: RequestTraits,
+    name: Vec<u8>,
+    parts: Vec<Part>,
+    /// The parts whose replies come next.
+    under_way: Vec<usize>,
+    /// What has come of them.
+    pub(super) replies: Output,
+    values: Vec<Vec<u8>>,
+    sum: i64,
+    error: Option<String>,
+}
+
+/// Whether a call may be done in parts.
+pub fn may_split(command: &Command, args: &Args<'_>) -> bool {
+    let mut keys = KeyList::new();
+    let are_found = keys_of(command.spec, args, &mut keys).is_ok() && !keys.is_empty();
+    // One that lacks a value fails as a whole.
+    join_of(command).is_some() && are_found && (args.len() - 1).is_multiple_of(keys.len())
+}
+
+fn join_of(command: &Command) -> Option<Join> {
+    let tips = command.spec.tips;
+    // Where keys are counted, something follows them that holds for all.
+    let counts = command.spec.flags.has(Flags::MOVABLEKEYS);
+    let is_plain = tips.contains(&"request_policy:multi_shard") && !counts;
+    let join = match () {
+        () if tips.contains(&"response_policy:agg_sum") => Join::Sum,
+        () if tips.contains(&"response_policy:all_succeeded") => Join::Ok,
+        () => Join::Values,
+    };
+    is_plain.then_some(join)
+}
+
+impl Split {
+    /// Nothing: such a call cannot be done in parts.
+    pub fn new(command: &Command, words: &[&[u8]]) -> Option<Split> {
+        let join = join_of(command)?;
+        let mut keys = KeyList::new();
+        keys_of(command.spec, &Args::new(words), &mut keys).ok()?;
+        let mut parts: Vec<Part> = Vec::new();
+        let mut places: HashMap<u16, usize> = HashMap::new();
+        for (number, key) in keys.iter().enumerate() {
+            let slot = slot_of(words[key.index]);
+            let end = keys.get(number + 1).map_or(words.len(), |next| next.index);
+            let at = *places.entry(slot).or_insert(parts.len());
+            if at == parts.len() {
+                parts.push(Part { slot, words: Vec::new(), count: 0, keys: Vec::new(), is_done: false });
+            }
+            let part = &mut parts[at];
+            words[key.index..end].iter().for_each(|word| Reply::new(&mut part.words, false).bulk(word));
+            part.count += end - key.index;
+            part.keys.push(number);
+        }
+        Some(Split {
+            join,
+            nature: traits_of(command),
+            name: words[0].to_vec(),
+            parts,
+            under_way: Vec::new(),
+            replies: Output::default(),
+            values: vec![Vec::new(); keys.len()],
+            sum: 0,
+            error: None,
+        })
+    }
+
+    /// A slot that has a part to be done; nothing once there is no more to do.
+    pub(crate) fn next_slot(&self) -> Option<u16> {
+        let next = self.parts.iter().find(|part| !part.is_done)?;
+        self.error.is_none().then_some(next.slot)
+    }
+
+    /// The requests for the slots that are `together`, which one connection takes.
+    pub(crate) fn requests(&mut self, together: impl Fn(u16) -> bool) -> Vec<(Vec<u8>, RequestTraits)> {
+        let mut requests = Vec::new();
+        for (number, part) in self.parts.iter_mut().enumerate() {
+            if part.is_done || !together(part.slot) {
+                continue;
+            }
+            part.is_done = true;
+            self.under_way.push(number);
+            let mut request = Vec::new();
+            Reply::new(&mut request, false).array(1 + part.count);
+            Reply::new(&mut request, false).bulk(&self.name);
+            request.append(&mut part.words);
+            requests.push((request, self.nature));
+        }
+        requests
+    }
+
+    /// Takes the replies to what was under way.
+    pub fn take_replies(&mut self) {
+        let replies = std::mem::take(&mut self.replies.buffer);
+        self.replies.discard();
+        let mut rest = &replies[..];
+        for number in std::mem::take(&mut self.under_way) {
+            let Some(frame) = next_frame(&mut rest) else {
+                self.error.get_or_insert_with(|| "ERR a part of the call was not answered".into());
+                return;
+            };
+            self.take_reply(number, frame);
+        }
+    }
+
+    fn take_reply(&mut self, part: usize, frame: &[u8]) {
+        let line = |frame: &[u8]| {
+            let end = frame.iter().position(|byte| *byte == b'\r').unwrap_or(frame.len());
+            String::from_utf8_lossy(&frame[1..end]).into_owned()
+        };
+        match (self.join, frame[0]) {
+            (_, b'-') => {
+                self.error.get_or_insert_with(|| line(frame));
+            }
+            (Join::Sum, _) => self.sum += line(frame).parse().unwrap_or(0),
+            (Join::Ok, _) => {}
+            (Join::Values, _) => {
+                let header = frame.iter().position(|byte| *byte == b'\n').map_or(frame.len(), |end| end + 1);
+                let mut rest = &frame[header..];
+                for key in &self.parts[part].keys {
+                    self.values[*key] = next_frame(&mut rest).unwrap_or_default().to_vec();
+                }
+            }
+        }
+    }
+
+    /// The reply to the whole call.
+    #[inline]
+    pub fn answer(&self, reply: &mut Reply<'_>) {
+        match (&self.error, self.join) {
+            (Some(error), _) => reply.error(error),
+            (None, Join::Sum) => reply.int(self.sum),
+            (None, Join::Ok) => reply.ok(),
+            (None, Join::Values) => {
+                reply.array(self.values.len());
+                self.values.iter().for_each(|value| reply.raw(value));
+            }
+        }
+    }
+}
+
+/// Takes the first frame.
+fn next_frame<'f>(rest: &mut &'f [u8]) -> Option<&'f [u8]> {
+    let end = ReplyScanner::default().next(rest).ok().flatten()?;
+    let (frame, behind) = rest.split_at(end);
+    *rest = behind;
+    Some(frame)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_commands::table::lookup;
+
+    fn split(call: &str) -> Split {
+        let words: Vec<&[u8]> = call.split(' ').map(str::as_bytes).collect();
+        let command = lookup(words[0]).unwrap();
+        assert!(may_split(command, &Args::new(&words)));
+        Split::new(command, &words).unwrap()
+    }
+
+    /// Has each part answered by `answer`, shard by shard: slots below `border` are in one, the others in another.
+    fn run(split: &mut Split, border: u16, mut answer: impl FnMut(&str) -> String) -> String {
+        while let Some(slot) = split.next_slot() {
+            let requests = split.requests(|other| (other < border) == (slot < border));
+            assert!(!requests.is_empty());
+            for (request, _) in requests {
+                let text = String::from_utf8(request).unwrap();
+                let words: Vec<&str> = text.split("\r\n").skip(2).step_by(2).collect();
+                split.replies.buffer.extend(answer(&words.join(" ")).bytes());
+            }
+            split.take_replies();
+        }
+        let mut out = Vec::new();
+        split.answer(&mut Reply::new(&mut out, false));
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn replies_become_one() {
+        let get = |request: &str| {
+            let keys: Vec<&str> = request.split(' ').skip(1).collect();
+            let values = keys.iter().map(|key| match *key {
+                "none" => "$-1\r\n".to_owned(),
+                key => format!("${}\r\n{key}\r\n", key.len()),
+            });
+            format!("*{}\r\n{}", keys.len(), values.collect::<String>())
+        };
+        for border in [0, 5000, 16384] {
+            let values = run(&mut split("MGET a{x} none b a{y} c{x}"), border, get);
+            assert_eq!(values, "*5\r\n$4\r\na{x}\r\n$-1\r\n$1\r\nb\r\n$4\r\na{y}\r\n$4\r\nc{x}\r\n");
+            let count = |request: &str| format!(":{}\r\n", request.split(' ').count() - 1);
+            assert_eq!(run(&mut split("DEL a b c d{a} e"), border, count), ":5\r\n");
+            let mut seen = Vec::new();
+            let set = |request: &str| {
+                seen.push(request.to_owned());
+                "+OK\r\n".into()
+            };
+            assert_eq!(run(&mut split("MSET a 1 b 2 c{a} 3"), border, set), "+OK\r\n");
+            seen.sort();
+            assert_eq!(seen, ["MSET a 1 c{a} 3", "MSET b 2"]);
+        }
+    }
+
+    #[test]
+    fn the_first_error_ends_it() {
+        let mut parts = 0;
+        let fail = |_: &str| {
+            parts += 1;
+            "-OOM no\r\n".into()
+        };
+        assert_eq!(run(&mut split("MSET a 1 b 2"), 5000, fail), "-OOM no\r\n");
+        assert_eq!(parts, 1, "a and b are on either side of the border");
+    }
+
+    #[test]
+    fn what_depends_on_all_keys_is_not_split() {
+        for call in ["MSETNX a 1 b 2", "MSETEX 2 a 1 b 2", "SINTER a b", "RENAME a b", "MSET a 1 b"] {
+            let words: Vec<&[u8]> = call.split(' ').map(str::as_bytes).collect();
+            assert!(!may_split(lookup(words[0]).unwrap(), &Args::new(&words)), "{call}");
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! What the settings say of this node and its peers.
+
+use redoubt_config::Values;
+use redoubt_system::listen::look_up;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+
+/// What the nodes of a deployment know and others do not.
+pub(super) fn password(values: &Values) -> &str {
+    match values.replication.masterauth.as_str() {
+        "" => &values.requirepass,
+        password => password,
+    }
+}
+
+/// Whether this node is the one at that address.
+pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
+    if peer.1 != values.client_port() {
+        return false;
+    }
+    // Another server on this machine may have the same port at another address.
+    let bound: Vec<IpAddr> = look_up(values, 0).into_iter().flatten().map(|address| address.ip()).collect();
+    let has_all = bound.is_empty() || bound.iter().any(IpAddr::is_unspecified);
+    let is_here =
+        |at: SocketAddr| (has_all || bound.contains(&at.ip())) && UdpSocket::bind((at.ip(), 0)).is_ok();
+    addresses(peer).any(is_here)
+}
+
+pub(super) fn addresses((host, port): &(String, u16)) -> impl Iterator<Item = SocketAddr> + use<> {
+    (host.as_str(), *port).to_socket_addrs().into_iter().flatten()
+}

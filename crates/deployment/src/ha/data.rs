@@ -1,0 +1,168 @@
+//! The data plane as the driver sees it: orders, carried out one after the other by a thread that may block, and what
+//! streams tell in return.
+
+use crate::Shared;
+use parking_lot::Mutex;
+use redoubt_engine::vital::VitalThread;
+use redoubt_ha::node::Order;
+use redoubt_ha::{Epoch, Process};
+use redoubt_links::{Membership, Watcher};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire, Ordering::Release};
+use std::sync::mpsc;
+use tokio::sync::Notify;
+
+/// An order, with what the data plane needs beside it.
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) number: u64,
+    pub(super) order: Order,
+    /// The deployment.
+    pub(super) cluster: u128,
+    /// Where the primary is that is to be followed.
+    pub(super) address: Option<(String, u16)>,
+}
+
+/// What streams have told since it was last looked at.
+#[derive(Debug, Default)]
+pub(super) struct News {
+    acks: Mutex<BTreeMap<(Process, Epoch), u64>>,
+    receiving: Mutex<BTreeSet<(Process, Epoch)>>,
+    /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
+    resync: AtomicU64,
+    loaded: AtomicBool,
+    /// The last order that was carried out.
+    done: AtomicU64,
+    /// The last of the drains that are over.
+    drained: AtomicU64,
+    pub(super) arrived: Notify,
+}
+
+impl News {
+    pub(super) fn take_acks(&self) -> BTreeMap<(Process, Epoch), u64> {
+        std::mem::take(&mut self.acks.lock())
+    }
+
+    pub(super) fn take_receiving(&self) -> BTreeSet<(Process, Epoch)> {
+        std::mem::take(&mut self.receiving.lock())
+    }
+
+    pub(super) fn take_resync(&self) -> Option<Epoch> {
+        self.resync.swap(0, Acquire).checked_sub(1).map(Epoch)
+    }
+
+    /// The data is loaded: orders are carried out from now on.
+    pub(super) fn loaded(&self) {
+        self.loaded.store(true, Release);
+        self.arrived.notify_one();
+    }
+
+    /// Every thread that serves clients has been between two batches since this drain began.
+    pub(super) fn drained(&self, number: u64) {
+        self.drained.fetch_max(number, Release);
+        self.arrived.notify_one();
+    }
+
+    /// The last drain that is over.
+    pub(super) fn last_drained(&self) -> u64 {
+        self.drained.load(Acquire)
+    }
+
+    /// The last order that was carried out.
+    pub(super) fn last_done(&self) -> u64 {
+        self.done.load(Acquire)
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.loaded.load(Acquire)
+    }
+}
+
+impl Watcher for News {
+    fn acked(&self, from: Process, epoch: Epoch, offset: u64) {
+        let mut acks = self.acks.lock();
+        let ack = acks.entry((from, epoch)).or_default();
+        *ack = offset.max(*ack);
+        drop(acks);
+        self.arrived.notify_one();
+    }
+
+    fn receives(&self, from: Process, epoch: Epoch) {
+        // The next tick is soon enough.
+        self.receiving.lock().insert((from, epoch));
+    }
+
+    fn moved(&self) {
+        self.arrived.notify_one();
+    }
+
+    fn resync_needed(&self, epoch: Epoch) {
+        self.resync.store(epoch.0 + 1, Release);
+        self.arrived.notify_one();
+    }
+}
+
+/// Gives orders.
+#[derive(Debug)]
+pub(super) struct Orders {
+    sender: mpsc::Sender<Task>,
+    waiting: Option<mpsc::Receiver<Task>>,
+    news: Arc<News>,
+}
+
+impl Orders {
+    pub(super) fn new(news: Arc<News>) -> Orders {
+        let (sender, waiting) = mpsc::channel();
+        Orders { sender, waiting: Some(waiting), news }
+    }
+
+    /// Gives an order. That it is carried out is told by [`News::last_done`].
+    pub(super) fn give(&self, task: Task) {
+        // The thread ends when the server does; nobody misses what it leaves undone.
+        let _ = self.sender.send(task);
+    }
+
+    /// Begins to carry them out, once the data is loaded.
+    pub(super) fn start(&mut self, shared: &Arc<Shared>) -> std::io::Result<()> {
+        let Some(waiting) = self.waiting.take_if(|_| self.news.is_loaded()) else { return Ok(()) };
+        let (shared, news) = (Arc::clone(shared), Arc::clone(&self.news));
+        let vital = VitalThread::new(&shared, "the thread that leads and follows");
+        let carry_out = move || {
+            let _vital = vital;
+            for task in waiting {
+                let number = task.number;
+                carry_out(&shared, task);
+                news.done.store(number, Release);
+                news.arrived.notify_one();
+            }
+        };
+        std::thread::Builder::new().name("ha-data".into()).spawn(carry_out).map(drop)
+    }
+}
+
+fn carry_out(shared: &Arc<Shared>, task: Task) {
+    let Task { order, cluster, address, .. } = task;
+    let replication = &shared.replication;
+    match order {
+        Order::Lead { me, shard, epoch } => {
+            replication.lead_epoch(shared, Membership { cluster, shard, epoch, me });
+        }
+        Order::Follow { me, shard, epoch, .. } => {
+            let Some((host, port)) = address else {
+                return tracing::error!(
+                    "The primary says no address to copy from: see its replica-announce-ip"
+                );
+            };
+            let membership = Membership { cluster, shard, epoch, me };
+            if let Err(error) = replication.follow_epoch(shared, membership, &host, port) {
+                tracing::error!("Replication from {host}:{port} could not be started: {error}");
+            }
+        }
+        Order::Rest => replication.rest(shared),
+        Order::NewLife(me) => replication.new_life(me),
+        Order::Discard => replication.discard(),
+        Order::Empty => replication.begin_empty(shared),
+        Order::Settings(settings) => super::settings::take_over(shared, &settings),
+    }
+}

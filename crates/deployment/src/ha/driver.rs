@@ -1,0 +1,704 @@
+//! The driver: tells the node (`redoubt_ha::node`) what happens, and carries out what it wants. One task on the control
+//! thread; nothing in it waits for data threads.
+
+use super::address::{is_own, password};
+use super::data::{News, Orders, Task};
+use super::key::NodeKey;
+use super::peers::{Group, Invitation};
+use super::place::OwnPlace;
+use super::shown::Shown;
+use super::view::is_covered;
+use super::watchdog::Watchdog;
+use super::{Done, Ha, Request, message, peers, settings};
+use crate::Shared;
+use redoubt_config::host_and_port;
+use redoubt_consensus::{self, GroupError, Inbox, Peer, Secret, Standing};
+use redoubt_engine::client::Mail;
+use redoubt_engine::situation::Situation;
+use redoubt_ha::entry::Entry;
+use redoubt_ha::group::GroupStep;
+use redoubt_ha::message::Message;
+use redoubt_ha::node::{self, Beginning, Effect, Input, Node, Order, Sender, Surroundings};
+use redoubt_ha::quorum_loss::Survivors;
+use redoubt_ha::topology::{Announcement, SlotRange, Topology};
+use redoubt_ha::{Incarnation, NodeId, Process, Rules, Span, Timing};
+use std::sync::Arc;
+use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::MissedTickBehavior;
+
+/// Runs one node: tells it what happens, and carries out what it decides.
+pub(crate) struct Driver {
+    pub(super) shared: Arc<Shared>,
+    pub(super) group: Group,
+    pub(super) node: Node,
+    pub(super) shown: Shown,
+    pub(super) timing: Timing,
+    orders: Orders,
+    news: Arc<News>,
+    watchdog: Watchdog,
+    promise: peers::Promise,
+    /// What the nodes' secret was made of.
+    password: String,
+    pub(super) addresses: mpsc::Receiver<Vec<String>>,
+    /// A step of a change of the group.
+    regrouping: Option<JoinHandle<()>>,
+    /// Another led the shard when this node was last part of one.
+    was_replica: bool,
+    /// This node has no place in its deployment any more: it begins anew.
+    departure: Option<Departure>,
+    /// What it was told before it came to this deployment.
+    pub(super) invitation: Invitation,
+    /// Where it looks for other nodes, beside `ha-peers`.
+    pub(super) places: Vec<String>,
+    /// The last entry of the log that this node was told of.
+    applied: u64,
+    /// Slots that nobody serves and this node is to have, and when it last asked for them.
+    pub(super) claims: Vec<(u16, u16)>,
+    /// Number of requests for slots.
+    pub(super) asked_for_slots: u64,
+    pub(super) claimed: Option<std::time::Instant>,
+    /// Since when it listens to the others.
+    pub(super) began: redoubt_ha::Time,
+    key: NodeKey,
+    place: OwnPlace,
+    /// The slots of this node's shard, in a cluster, as the data threads know them.
+    slots: Vec<SlotRange>,
+    /// Whether they answer for them.
+    is_up: bool,
+    /// This tick is between two heartbeats: what can wait is left for the next.
+    is_between: bool,
+    /// When replicas were last at work on what clients wait for.
+    gets_on: redoubt_ha::Time,
+}
+
+/// What a node is started with, beside what it finds on its disk.
+pub(crate) struct Opened {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) group: Group,
+    pub(crate) announcement: Announcement,
+}
+
+/// Why a node begins anew.
+#[derive(Clone, Debug)]
+pub(super) enum Departure {
+    /// The deployment has removed it: nobody will ever listen to it again.
+    Forgotten {
+        /// It had a copy of what another led.
+        was_replica: bool,
+    },
+    /// It joins another deployment.
+    Invited(Invitation),
+    /// A majority is gone for good: it begins the deployment anew, under this name, for the nodes that are left.
+    Refounds(u128, Survivors),
+}
+
+/// What outlives a node that begins anew in the same process: the way to its data.
+pub(crate) struct PreviousNode {
+    orders: Orders,
+    news: Arc<News>,
+    asked: u64,
+}
+
+impl PreviousNode {
+    /// Ready when the data threads have done all that this node wanted.
+    pub(super) fn settled(&self) -> impl Future<Output = ()> + use<> {
+        let (news, asked) = (Arc::clone(&self.news), self.asked);
+        async move {
+            while news.last_done() < asked {
+                news.arrived.notified().await;
+            }
+        }
+    }
+}
+
+impl Driver {
+    /// For a node that has just started, or was another before.
+    pub(crate) async fn new(opened: Opened, former: Option<PreviousNode>) -> Driver {
+        let Opened { shared, group, announcement } = opened;
+        let values = shared.values();
+        let initialised = group.is_initialised().await.unwrap_or(false);
+        let promise = peers::Promise::read(&group).await;
+        if let Some(ha) = &shared.ha {
+            *ha.connections.lock() = group.connections();
+        }
+        let PreviousNode { orders, news, asked } = former.unwrap_or_else(|| {
+            let news = Arc::new(News::default());
+            shared.replication.watch(Arc::clone(&news) as _);
+            PreviousNode { orders: Orders::new(Arc::clone(&news)), news, asked: 0 }
+        });
+        let invitation = Invitation::read(&group).await;
+        let beginning = Beginning {
+            me: group.me(),
+            announcement,
+            timing: values.ha.timing.clone(),
+            expect: values.ha.bootstrap_expect,
+            shards: if values.ha.cluster.enabled { values.ha.cluster.shards } else { 1 },
+            joins: peers::only_joins(&group).await
+                || values.ha.joining.iter().any(|peer| is_own(&values, peer)),
+            promised: promise.kept(),
+            initialised,
+            asked,
+            rules: Rules::default(),
+        };
+        Driver {
+            node: Node::new(redoubt_consensus::now(), beginning),
+            shown: Shown::default(),
+            timing: values.ha.timing.clone(),
+            orders,
+            news,
+            watchdog: Watchdog::default(),
+            promise,
+            password: password(&values).to_owned(),
+            addresses: peers::look_up(values.ha.peers.clone(), invitation.peers.clone()),
+            regrouping: None,
+            was_replica: false,
+            departure: None,
+            invitation,
+            places: Vec::new(),
+            applied: 0,
+            claims: Vec::new(),
+            asked_for_slots: shared.ha.as_ref().map_or(0, |ha| ha.claims.0.load(Acquire)),
+            claimed: None,
+            began: redoubt_consensus::now(),
+            key: NodeKey::default(),
+            place: OwnPlace::new(&shared),
+            slots: Vec::new(),
+            is_up: false,
+            is_between: true,
+            gets_on: redoubt_consensus::now(),
+            group,
+            shared,
+        }
+    }
+
+    /// Told when the data is loaded.
+    pub(crate) fn news(&self) -> Arc<News> {
+        Arc::clone(&self.news)
+    }
+
+    pub(super) fn ha(&self) -> &Ha {
+        self.shared.ha.as_ref().expect("a node runs where failover is switched on")
+    }
+
+    /// Runs until the server stops, or this node has no place in its deployment any more: then something is left for who begins
+    /// anew.
+    pub(crate) async fn run(
+        mut self,
+        mut inbox: Inbox<Topology>,
+        requests: &mut mpsc::UnboundedReceiver<Request>,
+    ) -> Option<(PreviousNode, Departure)> {
+        let half = std::time::Duration::from_micros((self.timing.heartbeat.0 / 2).max(1000));
+        let mut ticks = tokio::time::interval_at(redoubt_consensus::next_beat(half), half);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut stop = self.shared.stop.subscribe();
+        let news = Arc::clone(&self.news);
+        while self.departure.is_none() {
+            tokio::select! {
+                () = stopped(&mut stop) => break,
+                Some(applied) = inbox.applied.recv() => {
+                    self.on_applied(applied).await;
+                    while let Ok(applied) = inbox.applied.try_recv() {
+                        self.on_applied(applied).await;
+                    }
+                }
+                () = news.arrived.notified() => self.tell_news().await,
+                Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
+                Ok(()) = inbox.standing.changed() => {
+                    let standing = inbox.standing.borrow_and_update().clone();
+                    self.on_standing(standing).await;
+                }
+                Some(request) = requests.recv() => self.on_request(request).await,
+                Some(addresses) = self.addresses.recv() => self.tell(Input::Addresses(addresses)).await,
+                _ = ticks.tick() => self.tick().await,
+            }
+            self.publish();
+            self.ha().applied.store(self.applied, Release);
+        }
+        if self.ha().gate.leads() {
+            // Once: what was released before a fence may still be on its way to clients, and a second one stops it.
+            self.fence();
+        }
+        self.give_up_leadership(&mut inbox).await;
+        self.group.stop().await;
+        self.departure.map(|departure| {
+            let asked = self.node.asked() + 1;
+            self.orders.give(Task { number: asked, order: Order::Rest, cluster: 0, address: None });
+            (PreviousNode { orders: self.orders, news: self.news, asked }, departure)
+        })
+    }
+
+    /// A leader of the group that stops hands over, so that nobody has to wait for its lease to end.
+    async fn give_up_leadership(&mut self, inbox: &mut Inbox<Topology>) {
+        let standing = inbox.standing.borrow_and_update().clone();
+        let Some(to) = standing.heir(self.node.me().node) else { return };
+        if self.group.transfer_leader(to).await.is_ok() {
+            let limit = std::time::Duration::from_micros(self.timing.election_max.0);
+            // Whoever does not take it in time is elected the slow way.
+            let _ = tokio::time::timeout(limit, inbox.standing.wait_for(|standing| !standing.leads)).await;
+        }
+    }
+
+    async fn tick(&mut self) {
+        if let Err(error) = self.orders.start(&self.shared) {
+            tracing::error!("could not start a thread: {error}");
+        }
+        self.is_between = !self.is_between;
+        if !self.is_between {
+            self.look_around().await;
+        }
+        // Whoever gets nothing of the stream any more says nothing either: the end of the log is looked at all the same.
+        self.tell_news().await;
+        // A failover could have helped meanwhile.
+        let patience = self.timing.replica_timeout.0 + self.timing.handover.0;
+        let now = redoubt_consensus::now();
+        if self.shared.replication.is_confirming() || self.node.awaits_work(now) {
+            self.gets_on = now;
+        } else if now.since(self.gets_on) > self.timing.replica_timeout {
+            self.shared.log.give_up_after((patience / 1000) as i64);
+        }
+        let waits_for_disk = Span(self.shared.aof.hung_for().as_micros() as u64);
+        let applies_for = self.shared.replication.applies_for();
+        let lacks_space = self.group.lacks_space();
+        let heard = self.group.leader_heard();
+        let surroundings = Surroundings {
+            stalled_for: self
+                .watchdog
+                .look(&self.shared, self.timing.heartbeat)
+                .max(waits_for_disk)
+                .max(applies_for),
+            writable: !self.shared.refusal.is_on() && !lacks_space && self.news.is_loaded(),
+            lacks_space,
+            priority: self.shared.values().replication.replica_priority,
+            clients: self.place.now(&self.shared),
+            initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
+            cluster: self.group.cluster(),
+            leader_heard: heard.map(|heard| Span(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
+            regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
+        };
+        self.tell(Input::Tick(surroundings)).await;
+    }
+
+    /// Does what need not be done at once.
+    async fn look_around(&mut self) {
+        self.shown.may_differ();
+        self.guard();
+        self.place_slots();
+        self.claim_slots().await;
+        if self.node.standing().leads
+            && let Some(entry) = self.key.missing(self.node.topology())
+        {
+            self.propose(entry);
+        }
+        if self.node.topology().shard_of(self.node.me().node).is_some() {
+            self.shared.users.unknown(&self.shared).into_iter().for_each(|user| self.propose_anywhere(user));
+        }
+    }
+
+    /// Who is let in by other nodes follows the settings as they are now.
+    fn guard(&mut self) {
+        let values = self.shared.values();
+        let password = password(&values);
+        self.group.protect(values.protected_mode && password.is_empty());
+        if password != self.password {
+            password.clone_into(&mut self.password);
+            let (group, password) = (self.group.clone(), self.password.clone());
+            // It takes some milliseconds on purpose.
+            tokio::task::spawn_blocking(move || group.set_secret(Secret::derive(password.as_bytes())));
+        }
+    }
+
+    /// An entry of the log, or a snapshot of it, was applied.
+    async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
+        self.applied = applied.index;
+        if matches!(applied.outcome, Some(Err(_))) {
+            return;
+        }
+        self.shown.note_change(self.node.me(), self.node.topology(), &applied.facts);
+        if applied.facts.slots != self.node.topology().slots {
+            // Something has come of what was proposed.
+            self.claimed = None;
+        }
+        self.shared.users.take_over(&self.shared, &applied.facts.users);
+        self.key.take_over(&applied.facts, self.shared.replication.nodes(), &self.group);
+        for (&node, member) in &applied.facts.members {
+            let process = Process { node, incarnation: member.incarnation };
+            self.group.learn(process, &member.announcement.peers);
+        }
+        let me = self.node.me().node;
+        if let Some((id, shard)) = applied.facts.shard_of(me) {
+            self.was_replica = shard.primary.node != me;
+            let is_followed = self.node.agent().follows() == Some((shard.primary, shard.epoch));
+            let primary = applied.facts.members.get(&shard.primary.node).filter(|_| is_followed);
+            if let Some((host, port)) = primary.and_then(|node| host_and_port(&node.announcement.clients)) {
+                self.shared.replication.primary_is_at((id, shard.epoch), host, port);
+            }
+        }
+        self.tell(Input::Applied(applied.facts)).await;
+        self.follow_names();
+        self.place_slots();
+    }
+
+    /// Tells the data threads which slots they answer for: those of this node's shard, as long as the cluster is up.
+    fn place_slots(&mut self) {
+        let Some(slots) = &self.shared.slots else { return };
+        let topology = self.node.topology();
+        let shard = topology.shard_of(self.node.me().node).map(|(id, _)| id);
+        let cluster = &self.shared.values().ha.cluster;
+        let (heard, now) = (self.node.heard(), redoubt_consensus::now());
+        let silent = |node: NodeId| now.since(heard.get(&node).map_or(self.began, |heard| heard.at));
+        let is_up = !cluster.require_full_coverage || is_covered(topology, silent, cluster.node_timeout);
+        let own = topology.slots.iter().filter(|range| Some(range.shard) == shard);
+        if !own.clone().eq(&self.slots) || is_up != self.is_up {
+            (self.slots, self.is_up) = (own.copied().collect(), is_up);
+            // First, and whether the cluster is up or not: keys in hidden slots are removed.
+            let foreign = topology.slots.iter().filter(|range| Some(range.shard) != shard);
+            self.shared.keyspace.hidden().set(foreign.flat_map(|range| range.first..=range.last));
+            let open = self.slots.iter().filter(|_| is_up);
+            slots.set(open.map(|range| (range.first, range.last)).collect());
+            // Some may listen to channels of slots that have gone.
+            self.shared.clients.iter().for_each(|client| client.mailbox.post(Mail::SlotsMoved));
+        }
+    }
+
+    async fn tell_news(&mut self) {
+        // Before the position is looked at: nobody acknowledges what is not there, and nothing is written after a drain.
+        let (done, drained) = (self.news.last_done(), self.news.last_drained());
+        let (resync, acks) = (self.news.take_resync(), self.news.take_acks());
+        let position =
+            self.news.is_loaded().then(|| self.shared.replication.position(&self.shared)).flatten();
+        let shard = self.shared.replication.held_shard(&self.shared, self.group.cluster());
+        let is_void = self.news.is_loaded() && self.shared.replication.has_given_up(&self.shared);
+        let acks = acks.into_iter().map(|((from, epoch), offset)| (from, epoch, offset)).collect();
+        let receiving = self.news.take_receiving().into_iter().collect();
+        let news = node::News { done, drained, resync, position, shard, is_void, acks, receiving };
+        self.tell(Input::News(news)).await;
+    }
+
+    /// A node as people know it, or where other nodes find it while the deployment does not know it yet.
+    fn name(&self, node: NodeId) -> String {
+        let topology = self.node.topology();
+        let other = self.group.address_of(node).filter(|_| !topology.members.contains_key(&node));
+        other.unwrap_or_else(|| super::events::name(topology, node))
+    }
+
+    async fn on_standing(&mut self, standing: Standing) {
+        self.shown.may_differ();
+        if standing.leader != self.node.standing().leader && standing.failed.is_none() {
+            match standing.leader {
+                // It says so itself, once it may.
+                Some(leader) if leader == self.node.me().node => {}
+                Some(leader) => tracing::info!("{} decides for the deployment", self.name(leader)),
+                None => tracing::info!("The nodes choose who decides for the deployment"),
+            }
+        }
+        if let Some(why) = &standing.failed {
+            self.fence();
+            self.shared.fail(&format!("this node cannot take part in its deployment any more: {why}"));
+            return;
+        }
+        self.tell(Input::Standing(standing)).await;
+    }
+
+    async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
+        let sender = Sender { node: NodeId(from.node), address: from.address, cluster: from.cluster };
+        match message::decode(bytes) {
+            Ok(message) => self.tell(Input::Message(sender, message)).await,
+            Err(error) => {
+                let why = "sent a message that this version does not understand";
+                tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
+            }
+        }
+    }
+
+    async fn on_request(&mut self, request: Request) {
+        let (wanted, done) = match request {
+            Request::Failover { to, leaving, done } => (node::Request::FailOver { to, leaving }, done),
+            Request::Leave { stops: true, done } => (node::Request::Leave, done),
+            Request::Leave { stops: false, done } => (node::Request::Stay, done),
+            Request::Forget { node, done } => (node::Request::Forget(node), done),
+            Request::Refound { cluster, done } => (node::Request::Refound(cluster), done),
+            Request::Find { address, done } => return answer(done, self.find(address).await),
+            Request::Claim { slots, done } => {
+                self.claims.extend(slots);
+                self.asked_for_slots += 1;
+                return answer(done, Ok(()));
+            }
+            Request::Set { name, value, done } => return self.decide(Entry::Set { name, value }, done),
+            Request::Decide { entry, done } => return self.decide(entry, done),
+            Request::Settle { entry, done } => {
+                let group = self.group.clone();
+                tokio::spawn(async move {
+                    let outcome = group.propose_anywhere(&entry).await;
+                    // Whoever asked may have given up waiting.
+                    let _ = done.send(outcome.map(|(index, _)| index).map_err(|error| error.to_string()));
+                });
+                return;
+            }
+            Request::BeginAnew { done } => {
+                if self.node.topology().members.contains_key(&self.node.me().node) {
+                    return answer(done, Err("this node is a member still".into()));
+                }
+                self.leave();
+                return answer(done, Ok(()));
+            }
+            Request::Join { invitation, done } => {
+                self.departure = Some(Departure::Invited(invitation));
+                return answer(done, Ok(()));
+            }
+        };
+        let mut effects = Vec::new();
+        let outcome = self.node.request(redoubt_consensus::now(), wanted, &mut effects);
+        self.carry_out(effects).await;
+        answer(done, outcome.map_err(ToOwned::to_owned));
+    }
+
+    /// The deployment does without this node.
+    fn leave(&mut self) {
+        self.departure = Some(Departure::Forgotten { was_replica: self.was_replica });
+    }
+
+    /// Has all nodes agree on something that no controller has decided.
+    fn decide(&self, entry: Entry, done: Done) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            let outcome = match group.propose_anywhere(&entry).await {
+                Ok((_, Ok(_))) => Ok(()),
+                // A setting is what it was.
+                Ok((_, Err(_))) if matches!(entry, Entry::Set { .. }) => Ok(()),
+                Ok((_, Err(void))) => Err(void.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            answer(done, outcome);
+        });
+    }
+
+    pub(super) fn propose_anywhere(&self, entry: Entry) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            // What comes of it is seen when it is applied; what is lost is proposed again.
+            if let Err(error) = group.propose_anywhere(&entry).await {
+                tracing::debug!("{entry:?} was not proposed: {error}");
+            }
+        });
+    }
+
+    async fn tell(&mut self, input: Input) {
+        let mut effects = Vec::new();
+        self.node.step(redoubt_consensus::now(), input, &mut effects);
+        self.carry_out(effects).await;
+    }
+
+    async fn carry_out(&mut self, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::NewLife(incarnation) => {
+                    if !self.new_life(incarnation).await {
+                        // Nothing may leave any more: the number is not this process's.
+                        return self.group.stop().await;
+                    }
+                }
+                Effect::Hello(addresses, hello, promised) => {
+                    if self.promise.keep(&self.group, promised).await {
+                        addresses.iter().for_each(|address| self.send_to(address, &Message::Hello(hello)));
+                    }
+                }
+                Effect::Initialise(places) => {
+                    if peers::initialise(&self.group, places).await {
+                        settings::begin(&self.shared.config.read(), &self.group);
+                    }
+                }
+                effect => self.carry_out_at_once(effect),
+            }
+        }
+    }
+
+    fn carry_out_at_once(&mut self, effect: Effect) {
+        match effect {
+            Effect::Tell(nodes, message) => self.send(&nodes, &message),
+            Effect::TellAt(address, message) => self.send_to(&address, &message),
+            Effect::Propose(entry) => self.propose(entry),
+            Effect::Regroup(step) => self.regroup(step),
+            Effect::Transfer(to) => self.transfer(to),
+            Effect::Order(number, order) => self.order(number, order),
+            Effect::Hold(on) => self.ha().hold(&self.shared, on),
+            Effect::Release(offset) => self.ha().release(offset),
+            Effect::WatchEnd(on) => {
+                if self.shared.replication.watch_end(on) {
+                    self.news.arrived.notify_one();
+                }
+            }
+            Effect::Keep(from) => self.shared.replication.keep_for_others(from),
+            Effect::InSync(members) => self.shared.replication.set_in_sync(members),
+            Effect::Writes(writes) => {
+                self.ha().gate.set_writes(writes);
+                self.refresh_gate();
+            }
+            Effect::Serve(until) => {
+                let served = self.ha().gate.serve(until);
+                self.shared.log.leased(self.ha().gate.leases());
+                if !served {
+                    self.refresh_gate();
+                }
+            }
+            Effect::Lapse => self.lapse(),
+            Effect::Fence => self.fence(),
+            Effect::Drain(number) => self.drain(number),
+            Effect::Event(event) => super::events::tell(&event, &self.ha().view()),
+            Effect::Meeting(decision) => {
+                super::events::tell_meeting(&decision, &self.shared.values().ha);
+            }
+            Effect::StartOver => self.leave(),
+            Effect::Learn(process, address) => self.group.learn(process, &address),
+            Effect::Refound(cluster, left) => self.departure = Some(Departure::Refounds(cluster, left)),
+            Effect::Rejoin(cluster, address) => {
+                let invitation = Invitation {
+                    peers: vec![address],
+                    cluster: Some(cluster),
+                    keeps_data: true,
+                    ..Invitation::default()
+                };
+                self.departure = Some(Departure::Invited(invitation));
+            }
+            Effect::NewLife(_) | Effect::Hello(..) | Effect::Initialise(_) => {
+                unreachable!("what waits for the disk is carried out by the caller")
+            }
+        }
+    }
+
+    /// On the disk before anybody hears of it. Nothing else is done meanwhile: if that takes long, another may lead the group.
+    /// Says whether the number is this process's.
+    async fn new_life(&mut self, incarnation: Incarnation) -> bool {
+        let group = self.group.clone();
+        let mut written = std::pin::pin!(group.new_life(incarnation));
+        let mut stop = self.shared.stop.subscribe();
+        let limit = std::time::Duration::from_micros(self.timing.lease.0);
+        let outcome = loop {
+            tokio::select! {
+                outcome = &mut written => break outcome,
+                () = stopped(&mut stop) => return false,
+                () = tokio::time::sleep(limit) => {
+                    if let Some(to) = self.node.standing().heir(self.node.me().node) {
+                        self.transfer(to);
+                    }
+                }
+            }
+        };
+        if let Err(error) = &outcome {
+            self.shared.fail(&format!("the disk does not take a new incarnation: {error}"));
+        }
+        outcome.is_ok()
+    }
+
+    fn send(&self, nodes: &[NodeId], message: &Message) {
+        match message::encode(message) {
+            Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
+            Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
+        }
+    }
+
+    fn send_to(&self, address: &str, message: &Message) {
+        match message::encode(message) {
+            Ok(bytes) => self.group.control_to(address, bytes),
+            Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
+        }
+    }
+
+    fn propose(&self, entry: Entry) {
+        let group = self.group.clone();
+        tokio::spawn(async move {
+            // What comes of it is seen when it is applied; what is lost is proposed again.
+            if let Err(error) = group.propose(&entry).await {
+                tracing::debug!("{entry:?} was not proposed: {error}");
+            }
+        });
+    }
+
+    fn transfer(&self, to: NodeId) {
+        let group = self.group.clone();
+        // Whether it was taken is told by the standing.
+        tokio::spawn(async move { drop(group.transfer_leader(to).await) });
+    }
+
+    fn regroup(&mut self, step: GroupStep) {
+        if let GroupStep::Learn(process, address) = &step {
+            self.group.learn(*process, address);
+        }
+        let done = super::events::regrouped(&step, |node| self.name(node));
+        self.regrouping = Some(tokio::spawn(regroup(self.group.clone(), step, done)));
+    }
+
+    fn order(&mut self, number: u64, order: Order) {
+        let address = match &order {
+            Order::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
+            _ => None,
+        };
+        let address = address.and_then(|member| host_and_port(&member.announcement.clients));
+        let cluster = self.group.cluster().unwrap_or_default();
+        self.orders.give(Task { number, order, cluster, address });
+    }
+
+    /// Commands on data and their replies wait for the next lease.
+    fn lapse(&self) {
+        // First, as in `fence`.
+        self.shared.situation.set(Situation::GATED, true);
+        self.ha().gate.lapse();
+        self.refresh_gate();
+    }
+
+    /// No reply leaves any more that has not been released.
+    fn fence(&self) {
+        // First: a batch that begins after the fence is to see that it has to look more closely.
+        self.shared.situation.set(Situation::GATED, true);
+        self.ha().gate.fence();
+        self.shared.log.void();
+        self.refresh_gate();
+    }
+
+    /// Has commands looked at more closely unless all is well, and has those look again that wait.
+    fn refresh_gate(&self) {
+        self.shared.situation.set(Situation::GATED, !self.ha().gate.is_open());
+        for client in &self.shared.clients {
+            client.mailbox.wake();
+        }
+    }
+
+    /// Every thread that serves clients is asked, and answers between two batches: what it had admitted has ended then.
+    fn drain(&self, number: u64) {
+        let (workers, news) = (self.shared.ask_workers(), Arc::clone(&self.news));
+        tokio::spawn(async move {
+            for worker in workers {
+                // A worker that is gone runs nothing any more.
+                let _ = worker.await;
+            }
+            news.drained(number);
+        });
+    }
+}
+
+/// `done` says what has changed then.
+async fn regroup(group: Group, step: GroupStep, done: String) {
+    let outcome = match &step {
+        GroupStep::End => group.end_change().await,
+        GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,
+        GroupStep::Vote(voters) => group.change_voters(voters.clone()).await,
+        GroupStep::Remove(node) => group.remove(*node).await,
+    };
+    match outcome {
+        Ok(()) => tracing::info!("{done}"),
+        // The controller wants it again if it is still needed.
+        Err(GroupError::Busy | GroupError::NotLeader(_)) => {}
+        Err(error) => tracing::warn!("Not yet, and tried again: {done} ({error})"),
+    }
+}
+
+fn answer(done: Done, outcome: Result<(), String>) {
+    // Whoever asked may have given up waiting.
+    let _ = done.send(outcome);
+}
+
+async fn stopped(stop: &mut tokio::sync::watch::Receiver<bool>) {
+    // The sender lives as long as the server.
+    let _ = stop.wait_for(|stop| *stop).await;
+}

@@ -1,0 +1,52 @@
+//! The key by which the nodes of a deployment know each other, whatever becomes of users and passwords. They agree on it as on a setting.
+
+use super::peers::Group;
+use super::settings::HOST_NAME;
+use redoubt_consensus::Secret;
+use redoubt_ha::entry::Entry;
+use redoubt_ha::topology::Topology;
+use redoubt_links::NodeLogin;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+/// Its name begins as those that nodes of earlier versions do not take for settings.
+static NAME: LazyLock<String> = LazyLock::new(|| format!("{HOST_NAME}all nodes, proved by"));
+
+/// Between two proposals.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// The key, as this node has it.
+#[derive(Debug, Default)]
+pub(super) struct NodeKey {
+    key: String,
+    proposed: Option<Instant>,
+}
+
+/// Whether an agreed fact is the key, and not what a node is called.
+pub(crate) fn is_key(fact: &str) -> bool {
+    fact == *NAME
+}
+
+impl NodeKey {
+    /// The entry that gives a deployment a key which has none.
+    pub(super) fn missing(&mut self, topology: &Topology) -> Option<Entry> {
+        if topology.settings.contains_key(&*NAME) || self.proposed.is_some_and(|at| at.elapsed() < AGAIN) {
+            return None;
+        }
+        self.proposed = Some(Instant::now());
+        let mut bytes = [0; 32];
+        getrandom::fill(&mut bytes).ok()?;
+        let key = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(Entry::Set { name: NAME.clone(), value: Some(key) })
+    }
+
+    /// Lives by the key that was agreed on.
+    pub(super) fn take_over(&mut self, facts: &Topology, nodes: &NodeLogin, group: &Group) {
+        let Some(key) = facts.settings.get(&*NAME).filter(|key| **key != self.key) else { return };
+        self.key.clone_from(key);
+        nodes.agree(key);
+        let (group, key) = (group.clone(), key.clone());
+        // It takes some milliseconds on purpose.
+        tokio::task::spawn_blocking(move || group.set_agreed_secret(Secret::derive(key.as_bytes())));
+    }
+}

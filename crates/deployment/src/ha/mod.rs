@@ -1,0 +1,462 @@
+//! Failover built in: this node as one of a deployment. The decisions are `redoubt_ha`'s; here are the clocks, sockets,
+//! files and threads they lack.
+//!
+//! - [`View`]: what this node knows of the deployment, for everybody who wants to look.
+//! - [`Gate`]: what the threads that serve clients compare before a reply leaves.
+//! - [`Request`]: what operators want of the deployment, through whichever node.
+//! - `driver`: one task on the control thread that tells the node (`redoubt_ha::node`) of Raft's entries, messages, acknowledgements
+//!   and time, and carries out what the node decides.
+//! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
+//! - `peers` finds the other nodes, `settings` brings CONFIG SET to all of them.
+
+mod address;
+mod data;
+mod driver;
+mod encryption;
+mod events;
+mod finding;
+mod key;
+mod message;
+mod peers;
+mod place;
+mod settings;
+mod show;
+mod shown;
+mod start;
+mod view;
+mod watchdog;
+
+pub(crate) use key::is_key;
+pub use peers::Invitation;
+#[doc(hidden)]
+pub use peers::new_name;
+pub use redoubt_engine::gate::{Gate, Tenure};
+pub(crate) use settings::HOST_NAME;
+#[doc(hidden)]
+pub use settings::{FOLLOW, agree};
+#[doc(hidden)]
+pub use start::{Started, know_oneself, start};
+pub use view::{Endpoint, Failover, Heard, Role, Route, View};
+
+use crate::Shared;
+use parking_lot::Mutex;
+use redoubt_config::HaValues;
+use redoubt_consensus::{Connection, Connections, Traffic};
+use redoubt_engine::log::ReleaseGate;
+use redoubt_ha::NodeId;
+use redoubt_ha::claims::ranges;
+use redoubt_ha::entry::Entry;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// Time that this node may take to learn what all have agreed on.
+const TAKE_OVER: Duration = Duration::from_secs(5);
+
+/// What an operator wants. The answer says what became of it, or why nothing will.
+#[derive(Debug)]
+pub enum Request {
+    /// Another primary, as planned; nobody named: whoever has everything first. Answered when the deployment has accepted
+    /// it, not when it is done: the view tells that.
+    Failover {
+        /// Who is to lead.
+        to: Option<NodeId>,
+        /// Whether this node is about to stop.
+        leaving: bool,
+        /// The answer.
+        done: Done,
+    },
+    /// This node, a replica, is about to stop: it leaves the in-sync set, or comes back since it does not stop after all.
+    Leave {
+        /// Whether it stops.
+        stops: bool,
+        /// The answer.
+        done: Done,
+    },
+    /// The node is gone for good.
+    Forget {
+        /// Who.
+        node: NodeId,
+        /// The answer.
+        done: Done,
+    },
+    /// A majority of the voters is gone for good: the nodes that are left go on as another deployment.
+    Refound {
+        /// Its name.
+        cluster: u128,
+        /// The answer, when they begin to.
+        done: Done,
+    },
+    /// A node of this deployment is at another address now.
+    Find {
+        /// Where it talks to nodes.
+        address: String,
+        /// The answer, once that is known.
+        done: Done,
+    },
+    /// This node is to have these slots, as far as nobody serves them.
+    Claim {
+        /// First and last of each range.
+        slots: Vec<(u16, u16)>,
+        /// The answer, before anybody has agreed on it.
+        done: Done,
+    },
+    /// All nodes are to agree on this.
+    Decide {
+        /// What.
+        entry: Entry,
+        /// The answer, once they do or it is void.
+        done: Done,
+    },
+    /// An entry is to go through the log.
+    Settle {
+        /// What.
+        entry: Entry,
+        /// Its index.
+        done: oneshot::Sender<Result<u64, String>>,
+    },
+    /// This node was forgotten, and need not find that out by itself.
+    BeginAnew {
+        /// The answer, when it begins to.
+        done: Done,
+    },
+    /// This node leaves its deployment, which is itself alone, and joins another.
+    Join {
+        /// Which.
+        invitation: Invitation,
+        /// The answer, when it begins to.
+        done: Done,
+    },
+    /// A setting of the whole deployment; no value: its default.
+    Set {
+        /// Its name.
+        name: String,
+        /// Its value.
+        value: Option<String>,
+        /// The answer, once it is agreed on.
+        done: Done,
+    },
+}
+
+/// Where the answer to a request goes.
+pub type Done = oneshot::Sender<Result<(), String>>;
+
+/// Failover, as the rest of the server sees it. Part of `Shared`, where it is switched on.
+pub struct Ha {
+    /// What the threads that serve clients look at.
+    pub gate: Arc<Gate>,
+    view: watch::Sender<Arc<View>>,
+    requests: mpsc::UnboundedSender<Request>,
+    /// Holds replies back until the in-sync set has what they tell of, while this node leads.
+    hold: Mutex<Option<ReleaseGate>>,
+    /// Told when the data is loaded.
+    news: OnceLock<Arc<data::News>>,
+    /// What may be missing since the deployment has gone on without a majority; until whoever asked for that is told.
+    pub missing: Mutex<String>,
+    /// Index of the last entry that the view tells of.
+    applied: AtomicU64,
+    /// Number of requests for slots in transactions, and of those that are settled.
+    claims: (AtomicU64, AtomicU64),
+    /// This node knew its deployment when it started.
+    had_record: AtomicBool,
+    /// Those of the node that runs; it is another after it began anew.
+    connections: Mutex<Arc<Connections>>,
+    /// Taken by the driver when it starts.
+    pending: Mutex<Option<mpsc::UnboundedReceiver<Request>>>,
+}
+
+impl Ha {
+    pub(crate) fn new(values: &HaValues) -> Ha {
+        let (requests, pending) = mpsc::unbounded_channel();
+        Ha {
+            gate: Arc::default(),
+            view: watch::Sender::new(Arc::new(View::new(values))),
+            requests,
+            hold: Mutex::default(),
+            news: OnceLock::new(),
+            missing: Mutex::default(),
+            applied: AtomicU64::new(0),
+            claims: Default::default(),
+            had_record: AtomicBool::new(true),
+            connections: Mutex::default(),
+            pending: Mutex::new(Some(pending)),
+        }
+    }
+
+    /// What is known now.
+    #[must_use]
+    pub fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    /// The connections between this node and others, on the port for nodes.
+    pub fn connections(&self) -> Vec<Connection> {
+        self.connections.lock().list()
+    }
+
+    /// What has gone over them.
+    #[inline]
+    pub fn traffic(&self) -> Traffic {
+        self.connections.lock().traffic()
+    }
+
+    /// Tells of every change of what is known.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<Arc<View>> {
+        self.view.subscribe()
+    }
+
+    /// Asks the driver for something.
+    ///
+    /// # Errors
+    /// Why it was refused.
+    pub async fn request(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
+        let (done, answer) = oneshot::channel();
+        let gone = || "the server is shutting down".to_owned();
+        self.requests.send(make(done)).map_err(|_| gone())?;
+        answer.await.map_err(|_| gone())?
+    }
+
+    /// Begins a planned change of primary; nobody named: to whoever has everything first. Returns at once.
+    ///
+    /// # Errors
+    /// Why that makes no sense now.
+    pub fn fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
+        self.view().may_fail_over(to)?;
+        self.ask(|done| Request::Failover { to, leaving: false, done })
+    }
+
+    /// Has another node become the primary, as planned, and returns when it is; nobody named: whoever has everything first. For
+    /// threads that may block.
+    ///
+    /// # Errors
+    /// Why the primary is the one that it was.
+    pub fn fail_over_blocking(&self, to: Option<NodeId>) -> Result<(), String> {
+        let epoch = || self.view().shard().map(|shard| shard.epoch);
+        let (before, limit) = (epoch(), Duration::from_micros(self.view().timing.handover.0) * 2);
+        let end = Instant::now() + limit;
+        self.request_blocking(|done| Request::Failover { to, leaving: false, done })?;
+        while epoch() == before {
+            if Instant::now() > end {
+                return Err(format!(
+                    "the primary has not handed over in {limit:?}: a command still runs there, or the replica lacks too much"
+                ));
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
+    }
+
+    /// Asks the driver for something, and does not wait for what comes of it.
+    ///
+    /// # Errors
+    /// When there is no driver any more.
+    pub(crate) fn ask(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
+        let (done, _) = oneshot::channel();
+        self.requests.send(make(done)).map_err(|_| "the server is shutting down".to_owned())
+    }
+
+    /// Has this node get slots, as far as nobody serves them, and does not wait for it.
+    ///
+    /// # Errors
+    /// When there is no driver any more.
+    pub fn claim(&self, slots: Vec<(u16, u16)>) -> Result<(), String> {
+        self.claims.0.fetch_add(1, AcqRel);
+        self.ask(|done| Request::Claim { slots, done })
+    }
+
+    /// True while such slots are on their way.
+    pub fn is_claiming(&self) -> bool {
+        self.claims.0.load(Acquire) > self.claims.1.load(Acquire)
+    }
+
+    /// Has all nodes agree on an entry, whatever comes of it. Returns its index.
+    ///
+    /// # Errors
+    /// Why that is not known.
+    pub(crate) fn agreed_blocking(&self, entry: Entry) -> Result<u64, String> {
+        let (done, answer) = oneshot::channel();
+        let gone = || "the server is shutting down".to_owned();
+        self.requests.send(Request::Settle { entry, done }).map_err(|_| gone())?;
+        answer.blocking_recv().map_err(|_| gone())?
+    }
+
+    /// Whether this is the name of the deployment, as nodes say it to each other.
+    pub fn is_of(&self, deployment: &[u8]) -> bool {
+        self.view().cluster.is_some_and(|id| format!("{id:032x}").as_bytes() == deployment)
+    }
+
+    /// Index of the last entry that the view tells of.
+    pub(crate) fn applied(&self) -> u64 {
+        self.applied.load(Acquire)
+    }
+
+    /// As `request`, for threads that may block.
+    ///
+    /// # Errors
+    /// Why it was refused.
+    pub fn request_blocking(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
+        let (done, answer) = oneshot::channel();
+        let gone = || "the server is shutting down".to_owned();
+        self.requests.send(make(done)).map_err(|_| gone())?;
+        answer.blocking_recv().map_err(|_| gone())?
+    }
+
+    /// Has all nodes agree on an entry. Returns when whoever asks this node next finds it done.
+    ///
+    /// # Errors
+    /// Why it was refused.
+    pub fn decide(&self, entry: &Entry) -> Result<(), String> {
+        self.request_blocking(|done| Request::Decide { entry: entry.clone(), done })?;
+        self.await_view(|view| view.shows(entry), TAKE_OVER)
+    }
+
+    /// Returns when this node knows of something that was agreed on.
+    ///
+    /// # Errors
+    /// When it does not in time.
+    pub fn await_view(&self, done: impl Fn(&View) -> bool, limit: Duration) -> Result<(), String> {
+        let end = Instant::now() + limit;
+        while !done(&self.view()) {
+            if Instant::now() > end {
+                return Err("agreed on, but not taken over by this node yet".into());
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// Waits until a node that may have been stopped a moment ago is silent for so long that it counts as gone.
+    ///
+    /// # Errors
+    /// When it is heard again.
+    fn await_silence(&self, node: NodeId) -> Result<(), String> {
+        let asked = redoubt_consensus::now();
+        let on_its_way = self.view().timing.heartbeat.times(2);
+        while !self.view().is_down(node, redoubt_consensus::now()) {
+            let heard = self.view().heard.get(&node).map(|heard| heard.at);
+            if heard > Some(asked.plus(on_its_way)) {
+                return Err("This node is alive: stop it before it is forgotten".into());
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
+    /// Removes a node for good. Returns when it is no member any more. `may_live`: nobody misses it, whether it runs or not.
+    ///
+    /// # Errors
+    /// Why it still is one.
+    pub fn forget(&self, node: NodeId, may_live: bool) -> Result<(), String> {
+        if !may_live {
+            self.await_silence(node)?;
+        }
+        let end = Instant::now() + Duration::from_secs(5);
+        loop {
+            // The request may get lost on its way to the leader.
+            let asked = self.request_blocking(|done| Request::Forget { node, done });
+            for _ in 0..20 {
+                if !self.view().topology.members.contains_key(&node) {
+                    return Ok(());
+                }
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            // Tools tell every node: by now the node would be gone if another had been told before.
+            asked?;
+            if Instant::now() > end {
+                return Err("the deployment has not agreed to it yet".into());
+            }
+        }
+    }
+
+    /// This node is about to stop: where it is the primary, another takes over first; where it is a replica, it leaves the
+    /// in-sync set, so that no write waits for it. Returns when that has happened, or when it was not to be had in time.
+    pub fn leave(&self) {
+        let view = self.view();
+        let outcome = match view.role {
+            Role::Primary { .. } => {
+                self.request_blocking(|done| Request::Failover { to: None, leaving: true, done })
+            }
+            Role::Replica { .. } => self.request_blocking(|done| Request::Leave { stops: true, done }),
+            Role::Nobody => return,
+        };
+        let goes_alone = outcome.is_err();
+        if let Err(why) = outcome {
+            tracing::warn!("This node leaves without the others having agreed: {why}");
+        }
+        let is_missed =
+            |now: &View| now.holds_vote() || (!goes_alone && (now.is_counted_on() || now.awaits_successor()));
+        let limit = Duration::from_micros(view.timing.handover.0);
+        let end = Instant::now() + limit;
+        while is_missed(&self.view()) && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    /// This node does not stop after all.
+    pub fn stay(&self) {
+        // Without a driver there is nothing to come back to.
+        let _ = self.request_blocking(|done| Request::Leave { stops: false, done });
+    }
+
+    /// Takes in the data that a node of a cluster has loaded without its record of the cluster. Where people make the cluster, it
+    /// answers for the slots of these keys, as in Redis.
+    ///
+    /// # Errors
+    /// Why it must not start with them: elsewhere nobody knows whose they are, and whatever does not belong to the shard that it would
+    /// come to is deleted.
+    pub fn accept_data(&self, shared: &Shared) -> Result<(), String> {
+        if shared.slots.is_none() || self.had_record.load(Relaxed) {
+            return Ok(());
+        }
+        let filled = redoubt_engine::foreign::filled_slots(shared, |_| true);
+        let values = shared.values();
+        if filled.is_empty() {
+            return Ok(());
+        }
+        if values.ha.cluster.is_by_hand() {
+            tracing::warn!(
+                "This node knows of no cluster, and answers for the {} slots of its keys",
+                filled.len()
+            );
+            return self.ask(|done| Request::Claim { slots: ranges(filled), done });
+        }
+        let (keys, folder) = (shared.count_keys(), values.dir.display());
+        Err(format!(
+            "the files in {folder} have {keys} keys of a cluster, and raft.redb is missing there, which says whose they are. Put it \
+             back. Or start this node with an empty folder, and a server by itself on this one ('redoubt-server --dir {folder} --port \
+             7000'), and move the keys: 'redis-cli --cluster import <this node> --cluster-from 127.0.0.1:7000 --cluster-copy \
+             --cluster-replace'"
+        ))
+    }
+
+    /// The data is loaded.
+    pub fn loaded(&self) {
+        if let Some(news) = self.news.get() {
+            news.loaded();
+        }
+    }
+
+    fn show(&self, view: View) {
+        self.gate.set_follows(matches!(view.role, Role::Replica { .. }));
+        self.view.send_replace(Arc::new(view));
+    }
+
+    /// Whether replies that are written from now on wait for copies. What waits for them goes on waiting.
+    fn hold(&self, shared: &Shared, on: bool) {
+        let mut hold = self.hold.lock();
+        if on {
+            *hold = Some(shared.log.hold());
+        } else if let Some(hold) = &*hold {
+            shared.log.switch(hold, false);
+        }
+    }
+
+    fn release(&self, offset: u64) {
+        if let Some(hold) = &*self.hold.lock() {
+            hold.release(offset);
+        }
+    }
+}

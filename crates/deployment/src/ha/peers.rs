@@ -1,0 +1,162 @@
+//! Where the nodes of `ha-peers` are, and what this node has promised them before there is a deployment (rule 8).
+
+use redoubt_consensus::codec::{self, RecordKind};
+use redoubt_ha::NodeId;
+use redoubt_ha::bootstrap::Attempt;
+use redoubt_ha::topology::Topology;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use tokio::sync::mpsc;
+
+/// One node of the Raft group of a deployment.
+pub(super) type Group = redoubt_consensus::Driver<Topology>;
+
+/// What is kept on the disk of what was promised.
+const KEPT: &str = "bootstrap";
+/// The Raft port is the client port and this.
+pub(super) const RAFT_PORT_OFFSET: u16 = 10_000;
+const LOOK_UP: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Looks the peers' names up, again and again: the addresses behind them change. Ends with the receiver.
+/// `met`: where nodes are that this one was told to meet.
+pub(super) fn look_up(peers: Vec<(String, u16)>, met: Vec<String>) -> mpsc::Receiver<Vec<String>> {
+    let (found, addresses) = mpsc::channel(1);
+    tokio::spawn(look_up_for(peers, met, found));
+    addresses
+}
+
+async fn look_up_for(peers: Vec<(String, u16)>, met: Vec<String>, found: mpsc::Sender<Vec<String>>) {
+    let mut complained = false;
+    loop {
+        let mut addresses = met.clone();
+        for (host, port) in &peers {
+            let port = port.saturating_add(RAFT_PORT_OFFSET);
+            match tokio::net::lookup_host((host.as_str(), port)).await {
+                Ok(all) => addresses.extend(all.map(|address: SocketAddr| address.to_string())),
+                Err(error) if !complained => {
+                    complained = true;
+                    tracing::info!("{host} has no address yet: {error}");
+                }
+                Err(_) => {}
+            }
+        }
+        addresses.sort();
+        addresses.dedup();
+        if found.send(addresses).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(LOOK_UP).await;
+    }
+}
+
+/// How often this node has tried to begin a deployment, and whose try it takes part in.
+type Promised = (u64, Option<Attempt>);
+
+/// What was promised, as the disk has it.
+pub(super) struct Promise(Option<Vec<u8>>);
+
+impl Promise {
+    pub(super) async fn read(group: &Group) -> Promise {
+        Promise(group.kept(KEPT).await)
+    }
+
+    pub(super) fn kept(&self) -> Promised {
+        self.0.as_deref().and_then(|kept| codec::decode(RecordKind::Control, kept).ok()).unwrap_or_default()
+    }
+
+    /// Says whether the disk has it.
+    pub(super) async fn keep(&mut self, group: &Group, promised: Option<Promised>) -> bool {
+        let Some(promised) = promised else { return true };
+        let Ok(kept) = codec::encode(RecordKind::Control, &promised) else { return false };
+        if self.0.as_ref() == Some(&kept) {
+            return true;
+        }
+        if let Err(error) = group.keep(KEPT, kept.clone()).await {
+            tracing::error!("raft.redb cannot be written, so this node begins no deployment: {error}");
+            return false;
+        }
+        self.0 = Some(kept);
+        true
+    }
+}
+
+/// Kept by a node that was forgotten and starts over: it never begins a deployment.
+const JOINS: &str = "joins";
+
+/// Notes that this node joins a deployment and begins none.
+pub(super) async fn only_join(group: &Group) -> std::io::Result<()> {
+    group.keep(JOINS, vec![1]).await
+}
+
+/// Whether that was noted.
+pub(super) async fn only_joins(group: &Group) -> bool {
+    group.kept(JOINS).await.is_some()
+}
+
+/// Kept by a node that was told to join a deployment, until it is a member with its slots.
+const INVITED: &str = "invited";
+
+/// What a node takes along that leaves its deployment for another.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Invitation {
+    /// Where nodes of the other deployment talk to each other.
+    pub peers: Vec<String>,
+    /// The slots that it had, first and last of each range.
+    pub slots: Vec<(u16, u16)>,
+    /// The name of the other deployment, where it is to join no other.
+    pub cluster: Option<u128>,
+    /// Whether it brings its data.
+    pub keeps_data: bool,
+}
+
+impl Invitation {
+    /// What this node was told before it left its last deployment.
+    pub(super) async fn read(group: &Group) -> Invitation {
+        let kept = group.kept(INVITED).await;
+        let (peers, slots) =
+            kept.and_then(|kept| codec::decode(RecordKind::Control, &kept).ok()).unwrap_or_default();
+        Invitation { peers, slots, ..Invitation::default() }
+    }
+
+    /// What the node remembers of its last deployment.
+    pub(super) fn notes(&self) -> std::io::Result<BTreeMap<String, Vec<u8>>> {
+        let kept = codec::encode(RecordKind::Control, &(&self.peers, &self.slots))?;
+        Ok([(INVITED.to_owned(), kept), (JOINS.to_owned(), vec![1])].into())
+    }
+
+    /// Has the disk say what it says now.
+    pub(super) async fn keep(&self, group: &Group) -> std::io::Result<()> {
+        let kept = codec::encode(RecordKind::Control, &(&self.peers, &self.slots))?;
+        group.keep(INVITED, kept).await
+    }
+
+    /// The slots are this node's again.
+    pub(super) async fn settled(&mut self, group: &Group) {
+        self.slots.clear();
+        if let Err(error) = self.keep(group).await {
+            tracing::error!(
+                "raft.redb cannot be written: this node asks for its slots again when it starts: {error}"
+            );
+        }
+    }
+}
+
+/// A name that no other deployment has.
+pub fn new_name() -> std::io::Result<u128> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).map_err(std::io::Error::other)?;
+    Ok(u128::from_le_bytes(id))
+}
+
+/// Begins a deployment of these nodes. Says whether it has begun.
+pub(super) async fn initialise(group: &Group, places: BTreeMap<NodeId, String>) -> bool {
+    let name = match new_name() {
+        Ok(name) => name,
+        Err(error) => {
+            tracing::error!("The system gives no random numbers, so no deployment begins: {error}");
+            return false;
+        }
+    };
+    let outcome = group.initialise(name, places).await;
+    outcome.inspect_err(|error| tracing::error!("The deployment could not begin: {error}")).is_ok()
+}

@@ -1,0 +1,99 @@
+//! Where clients reach this node: it changes when somebody changes its port or address while it runs.
+
+use super::address::addresses;
+use crate::Shared;
+use parking_lot::Mutex;
+use redoubt_config::{Values, join_host_port};
+use redoubt_ha::topology::Announcement;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// What says where a node is, among the settings, and the port it listens on.
+fn seen(values: &Values, port: u16) -> impl PartialEq + use<> {
+    let (replication, cluster) = (&values.replication, &values.ha.cluster);
+    let ports = (port, replication.replica_announce_port, cluster.announce_port);
+    let addresses = [&replication.replica_announce_ip, &cluster.announce_ip, &values.ha.announce_clients];
+    (ports, addresses.map(Clone::clone), values.bind.clone())
+}
+
+/// Looks again where this node is when its settings have changed.
+pub(super) struct OwnPlace {
+    settings: Arc<Values>,
+    port: u16,
+    /// What was found then; empty: nothing has changed since the start.
+    found: Arc<Mutex<String>>,
+}
+
+impl OwnPlace {
+    /// Of a node that has just said where it is.
+    pub(super) fn new(shared: &Shared) -> OwnPlace {
+        OwnPlace { settings: shared.values(), port: shared.port.load(Relaxed) as u16, found: Arc::default() }
+    }
+
+    /// `host:port`; empty as long as it is where it was at the start.
+    pub(super) fn now(&mut self, shared: &Shared) -> String {
+        let (settings, port) = (shared.values(), shared.port.load(Relaxed) as u16);
+        if Arc::ptr_eq(&settings, &self.settings) && port == self.port {
+            return self.found.lock().clone();
+        }
+        // While the sockets are exchanged there is no port.
+        if port != 0 && seen(&settings, port) != seen(&self.settings, self.port) {
+            let (settings, found) = (Arc::clone(&settings), Arc::clone(&self.found));
+            // It may have to look names up. Where nodes reach each other stays as it is.
+            tokio::task::spawn_blocking(move || *found.lock() = announcement(&settings, port, 0).clients);
+        }
+        (self.settings, self.port) = (settings, port);
+        self.found.lock().clone()
+    }
+}
+
+/// What a node says of itself that has these settings and ports.
+pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Announcement {
+    let host = own_host(values);
+    let (replication, cluster) = (&values.replication, &values.ha.cluster);
+    let reached = |ip: &str, announced: u16, port: u16| {
+        let port = if announced == 0 { port } else { announced };
+        join_host_port(if ip.is_empty() { &host } else { ip }, port)
+    };
+    let (ip, announced, bus) = match cluster.enabled {
+        true => (&cluster.announce_ip, cluster.announce_port, cluster.announce_bus_port),
+        false => (&replication.replica_announce_ip, replication.replica_announce_port, 0),
+    };
+    let clients = reached(ip, announced, client_port);
+    Announcement {
+        clients: if values.ha.announce_clients.is_empty() {
+            clients
+        } else {
+            values.ha.announce_clients.clone()
+        },
+        peers: match values.ha.announce_peers.as_str() {
+            "" if cluster.enabled => reached(ip, bus, port),
+            "" => reached("", 0, port),
+            text => text.to_owned(),
+        },
+        zone: values.ha.zone.clone(),
+        priority: replication.replica_priority,
+    }
+}
+
+/// The address others reach this machine at: the one listened on, or the one from which the peers are reached.
+fn own_host(values: &Values) -> String {
+    let bound = values.bind.iter().map(|bind| bind.trim_start_matches('-'));
+    let mut bound = bound.filter_map(|bind| bind.parse::<IpAddr>().ok());
+    let loopback_is_enough =
+        values.ha.peers.iter().all(|peer| addresses(peer).all(|at| at.ip().is_loopback()));
+    if let Some(ip) = bound.find(|ip| !ip.is_unspecified() && (loopback_is_enough || !ip.is_loopback())) {
+        return ip.to_string();
+    }
+    let mut peers = values.ha.peers.iter().flat_map(addresses);
+    peers.find_map(source).map_or_else(|| "127.0.0.1".into(), |ip| ip.to_string())
+}
+
+/// The address this machine sends from to get there. Nothing is sent.
+fn source(to: SocketAddr) -> Option<IpAddr> {
+    let any: SocketAddr = if to.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
+    let socket = UdpSocket::bind(any).ok()?;
+    socket.connect(to).ok()?;
+    socket.local_addr().ok().map(|address| address.ip())
+}

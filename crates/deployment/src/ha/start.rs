@@ -1,0 +1,276 @@
+//! Starting a node: its file, its sockets, where it says it is.
+
+use super::address::{is_own, password};
+use super::driver::{Departure, Driver, Opened, PreviousNode};
+use super::encryption::NodeEncryption;
+use super::peers::RAFT_PORT_OFFSET;
+use super::place::announcement;
+use super::{Request, Route, View};
+use crate::Shared;
+use redoubt_config::Values;
+use redoubt_consensus::{self, Inbox, Secret, Settings};
+use redoubt_engine::vital::VitalThread;
+use redoubt_ha::topology::Topology;
+use redoubt_system::listen::open_tcp;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::mpsc;
+
+/// Attempts to listen again, and the time between them: sockets take a moment to close.
+const ATTEMPTS: usize = 100;
+const ATTEMPT: std::time::Duration = std::time::Duration::from_millis(50);
+
+/// A node that is ready to run.
+pub struct Started {
+    shared: Arc<Shared>,
+    driver: Driver,
+    inbox: Inbox<Topology>,
+    requests: mpsc::UnboundedReceiver<Request>,
+}
+
+impl Started {
+    /// Runs until the server stops. A node that was forgotten begins anew, as another that has its data.
+    pub async fn run(self) {
+        let Started { shared, mut driver, mut inbox, mut requests } = self;
+        let _vital = VitalThread::new(&shared, "the node of the deployment");
+        while let Some((former, departure)) = driver.run(inbox, &mut requests).await {
+            match begin_anew(&shared, former, &departure).await {
+                Ok(begun) => (driver, inbox) = begun,
+                Err(error) => {
+                    return shared.fail(&format!("the node cannot begin anew: {error}"));
+                }
+            }
+        }
+    }
+}
+
+/// Longest time for which clients of a node wait until it knows itself: who looks for what is wrong must get an answer.
+const UNKNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Returns when this node can say who it is. One that is a deployment by itself takes writes then: `redis-cli --cluster create` looks
+/// at nodes as soon as they answer a PING.
+pub async fn know_oneself(shared: &Shared) {
+    let Some(ha) = &shared.ha else { return };
+    let values = shared.values();
+    let is_alone = values.ha.peers.is_empty();
+    let is_led = |view: &View| matches!(view.route(), Route::Local | Route::To(_));
+    let knows = |view: &Arc<View>| view.own.is_some() && (!is_alone || is_led(view));
+    let (mut views, mut stop) = (ha.watch(), shared.stop.subscribe());
+    tokio::select! {
+        _ = views.wait_for(knows) => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = tokio::time::sleep(UNKNOWN_MAX) => {}
+    }
+}
+
+async fn begin_anew(
+    shared: &Arc<Shared>,
+    former: PreviousNode,
+    departure: &Departure,
+) -> Result<(Driver, Inbox<Topology>), String> {
+    let dir = shared.values().dir.clone();
+    // Where people make the cluster, who is forgotten is by itself again, without what it had copied, and whoever joins brings nothing.
+    let is_by_hand = shared.values().ha.cluster.is_by_hand();
+    match departure {
+        Departure::Forgotten { .. } => {
+            let next = if is_by_hand { "it begins anew, by itself" } else { "it joins again, as another" };
+            tracing::warn!("The deployment has forgotten this node: {next}");
+            redoubt_consensus::discard(&dir).map_err(|error| error.to_string())?;
+        }
+        Departure::Invited(invitation) => {
+            tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
+            let left = invitation
+                .notes()
+                .and_then(|notes| redoubt_consensus::leave_for(&dir, invitation.cluster, notes));
+            left.map_err(|error| error.to_string())?;
+        }
+        Departure::Refounds(cluster, left) => {
+            tracing::warn!("A majority is given up. Nodes that go on as a new deployment: {}", left.len());
+            let begun =
+                redoubt_consensus::refound(&dir, *cluster, |facts: &mut Topology| facts.keep_only(left));
+            begun.map_err(|error| error.to_string())?;
+        }
+    }
+    let begins_empty = match departure {
+        Departure::Forgotten { was_replica } => *was_replica,
+        Departure::Invited(invitation) => !invitation.keeps_data,
+        Departure::Refounds(..) => false,
+    };
+    if is_by_hand && begins_empty {
+        former.settled().await;
+        let shared = Arc::clone(shared);
+        let emptied = tokio::task::spawn_blocking(move || shared.replication.begin_empty(&shared)).await;
+        emptied.map_err(|error| error.to_string())?;
+    }
+    let mut attempts = 0;
+    let (opened, inbox) = loop {
+        match open(shared).await {
+            Ok(open) => break open,
+            Err(error) if attempts == ATTEMPTS => return Err(error),
+            Err(_) => attempts += 1,
+        }
+        tokio::time::sleep(ATTEMPT).await;
+    };
+    if !is_by_hand && !matches!(departure, Departure::Refounds(..)) {
+        super::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
+    }
+    Ok((Driver::new(opened, Some(former)).await, inbox))
+}
+
+/// Opens what a node needs. Its tasks run on the current runtime.
+///
+/// # Errors
+/// A text for the operator.
+pub async fn start(shared: &Arc<Shared>) -> Result<Option<Started>, String> {
+    let Some(ha) = &shared.ha else { return Ok(None) };
+    check(&shared.values())?;
+    let followed = shared.config.read().get(&["replicaof"]).into_iter().next().map(|(_, value)| value);
+    if let Some(primary) = followed.filter(|primary| !primary.is_empty()) {
+        tracing::warn!(
+            "replicaof {primary} is ignored: with ha-enabled the deployment decides who follows whom"
+        );
+    }
+    ha.had_record.store(redoubt_consensus::has_record(&shared.values().dir), Relaxed);
+    let (opened, inbox) = open(shared).await?;
+    if let Err(why) = check_founders(&shared.values())
+        && !opened.group.is_initialised().await.unwrap_or(true)
+    {
+        opened.group.stop().await;
+        return Err(why);
+    }
+    let driver = Driver::new(opened, None).await;
+    let _ = ha.news.set(driver.news());
+    let requests = ha.pending.lock().take().expect("a server starts once");
+    Ok(Some(Started { shared: Arc::clone(shared), driver, inbox, requests }))
+}
+
+/// The node's file and sockets.
+async fn open(shared: &Arc<Shared>) -> Result<(Opened, Inbox<Topology>), String> {
+    let values = shared.values();
+    let client_port = shared.port.load(Relaxed) as u16;
+    let port = match values.ha.port {
+        0 => client_port
+            .checked_add(RAFT_PORT_OFFSET)
+            .ok_or("ha-port: the client port is too high to add 10000 to it")?,
+        port => port,
+    };
+    let listeners = open_tcp(&values, port).map_err(|error| error.to_string())?;
+    let announcement = announcement(&values, client_port, port);
+    let password = password(&values);
+    if password.is_empty() {
+        tracing::warn!(
+            "Without requirepass or masterauth anybody who reaches port {port} can join the deployment"
+        );
+    }
+    let settings = Settings {
+        directory: values.dir.clone(),
+        listeners,
+        address: announcement.peers.clone(),
+        secret: Secret::derive(password.as_bytes()),
+        timing: values.ha.timing.clone(),
+    };
+    let encryption = Arc::new(NodeEncryption(Arc::clone(&shared.tls)));
+    let started = redoubt_consensus::Driver::start_encrypted(settings, encryption).await;
+    let (group, inbox) = started.map_err(|error| error.to_string())?;
+    let me = group.me();
+    tracing::info!(
+        "Clients reach this node at {}, other nodes at {}. Its id is {:016x}",
+        announcement.clients,
+        announcement.peers,
+        me.node.0
+    );
+    Ok((Opened { shared: Arc::clone(shared), group, announcement }, inbox))
+}
+
+fn check(values: &Values) -> Result<(), String> {
+    if values.client_port() == 0 {
+        return Err("ha-enabled needs a TCP port: 'port' and 'tls-port' are 0".into());
+    }
+    if values.port == 0 && !values.tls.nodes {
+        return Err("with 'port 0' nodes reach each other at 'tls-port': set 'tls-cluster yes'".into());
+    }
+    let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
+    if peers.is_empty() && expect > 1 {
+        return Err(format!("ha-peers is empty, and ha-bootstrap-expect is {expect}: name the other nodes"));
+    }
+    Ok(())
+}
+
+/// Before a deployment begins: whether so few may do it that others could begin another one.
+fn check_founders(values: &Values) -> Result<(), String> {
+    let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
+    let founders: Vec<_> = peers.iter().filter(|peer| !values.ha.joining.contains(peer)).collect();
+    // One name may stand for all nodes.
+    let is_listed = founders.len() < 2 || founders.iter().any(|peer| is_own(values, peer));
+    let count = founders.len() + usize::from(!is_listed);
+    if expect * 2 <= count {
+        return Err(format!(
+            "ha-bootstrap-expect is {expect}, and ha-peers names {count} nodes: fewer than a majority could begin several \
+             deployments. Expect {} at least, or name in ha-joining the nodes that are to join later",
+            count / 2 + 1
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_config::Config;
+
+    fn values(settings: &[(&str, &str)]) -> Values {
+        let mut config = Config::new();
+        for (name, value) in settings {
+            config = config.with(name, value).unwrap();
+        }
+        config.values()
+    }
+
+    #[test]
+    fn a_node_says_where_it_is() {
+        let plain = values(&[("ha-enabled", "yes"), ("bind", "127.0.0.1"), ("ha-peers", "127.0.0.1:7001")]);
+        let said = announcement(&plain, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("127.0.0.1:7001", "127.0.0.1:17001"));
+        let announced = values(&[
+            ("ha-peers", "127.0.0.1:7001"),
+            ("replica-announce-ip", "redis-0.example"),
+            ("ha-announce-peers", "10.0.0.1:9000"),
+            ("ha-zone", "a"),
+        ]);
+        let said = announcement(&announced, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("redis-0.example:7001", "10.0.0.1:9000"));
+        assert_eq!((said.zone.as_str(), said.priority), ("a", 100));
+        let of_cluster = values(&[
+            ("cluster-enabled", "yes"),
+            ("bind", "127.0.0.1"),
+            ("cluster-announce-ip", "10.0.0.1"),
+            ("cluster-announce-bus-port", "9001"),
+        ]);
+        let said = announcement(&of_cluster, 7001, 17001);
+        assert_eq!((said.clients.as_str(), said.peers.as_str()), ("10.0.0.1:7001", "10.0.0.1:9001"));
+    }
+
+    #[test]
+    fn what_makes_no_sense_does_not_start() {
+        for settings in [&[("port", "0"), ("ha-peers", "b:1")][..], &[("ha-bootstrap-expect", "3")]] {
+            assert!(check(&values(settings)).is_err(), "{settings:?}");
+        }
+        assert!(check(&values(&[("ha-bootstrap-expect", "1")])).is_ok());
+        assert!(check(&values(&[("ha-peers", "a:1,b:2")])).is_ok());
+    }
+
+    #[test]
+    fn one_of_several_nodes_begins_no_deployment_by_itself() {
+        let three = ("ha-peers", "127.0.0.1:6379,127.0.0.1:2,127.0.0.1:3");
+        let others = ("ha-peers", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
+        let joining = ("ha-joining", "127.0.0.1:2 127.0.0.1:3");
+        let may = |settings: &[_], expect| {
+            let expect = ("ha-bootstrap-expect", expect);
+            check_founders(&values(&[settings, &[expect]].concat())).is_ok()
+        };
+        assert!(!may(&[three], "1") && may(&[three], "2"));
+        assert!(!may(&[others], "2") && may(&[others], "3"), "this one is the fourth");
+        assert!(may(&[three, joining], "1"), "the others never begin one");
+        assert!(may(&[("ha-peers", "redoubt.default.svc")], "1"), "nobody knows how many that are");
+    }
+}

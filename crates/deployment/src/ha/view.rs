@@ -1,0 +1,352 @@
+//! What a node knows of its deployment: a copy, made anew with every change.
+
+use redoubt_config::{ClusterValues, HaValues, host_and_port};
+use redoubt_consensus::Standing;
+use redoubt_ha::entry::Entry;
+use redoubt_ha::event::Cause;
+pub use redoubt_ha::node::Heard;
+use redoubt_ha::node::Outlook;
+use redoubt_ha::topology::{Announcement, Member, Shard, SlotRange, Topology};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, Span, Time, Timing};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// What this node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Role {
+    /// Rule 1: how every process starts.
+    #[default]
+    Nobody,
+    /// It follows a primary.
+    Replica {
+        /// Whom.
+        primary: Process,
+        /// In this epoch.
+        epoch: Epoch,
+    },
+    /// It leads.
+    Primary {
+        /// In this epoch.
+        epoch: Epoch,
+        /// Whether it has a lease, and has not handed over.
+        serving: bool,
+    },
+}
+
+/// Where clients reach a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The node.
+    pub node: NodeId,
+    /// Name or address.
+    pub host: String,
+    /// The port.
+    pub port: u16,
+}
+
+const CUT_OFF: &str = "a majority of the deployment's nodes cannot be reached";
+
+/// Where commands on data go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// They are executed here.
+    Local,
+    /// To the primary.
+    To(Endpoint),
+    /// The primary is about to change, or to get its lease.
+    Wait,
+    /// Nobody can be agreed on: why.
+    Down(&'static str),
+}
+
+/// A change of primary that this node saw.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failover {
+    /// Unix ms.
+    pub at_ms: i64,
+    /// Who led before.
+    pub from: Option<NodeId>,
+    /// Who leads since.
+    pub to: NodeId,
+    /// Why.
+    pub cause: Cause,
+    /// From when writes were last known to be possible to when they were again, milliseconds; for the node that took over.
+    pub took_ms: Option<u64>,
+}
+
+/// Whether every slot has a shard that is there, or was until a moment ago. `silent`: for how long a node was not heard.
+pub(super) fn is_covered(topology: &Topology, silent: impl Fn(NodeId) -> Span, patience: Span) -> bool {
+    let Topology { slots, shards, .. } = topology;
+    let is_gone = |node: &NodeId| silent(*node) > patience;
+    let is_served =
+        |range: &SlotRange| shards.get(&range.shard).is_some_and(|shard| !shard.in_sync.keys().all(is_gone));
+    let dealt: usize = slots.iter().map(|range| usize::from(range.last - range.first) + 1).sum();
+    dealt == redoubt_store::SLOTS && slots.iter().all(is_served)
+}
+
+/// Whether none of the nodes that could lead a shard was heard for so long.
+pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> Span, patience: Span) -> bool {
+    !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > patience)
+}
+
+/// What this node knows of its deployment.
+#[derive(Clone, Debug)]
+pub struct View {
+    /// The deployment's name for Sentinel clients.
+    pub name: String,
+    /// The durations.
+    pub timing: Timing,
+    /// This process; node 0 before the driver has started.
+    pub me: Process,
+    /// Address of this node; none before the driver has started.
+    pub own: Option<Announcement>,
+    /// The deployment's id, once there is one.
+    pub cluster: Option<u128>,
+    /// The facts all agree on.
+    pub topology: Arc<Topology>,
+    /// What this node is.
+    pub role: Role,
+    /// What it is in the Raft group.
+    pub standing: Standing,
+    /// Whether it has heard of no Raft leader for so long that nothing can be agreed on.
+    pub is_cut_off: bool,
+    /// Since when this node listens: those that it has never heard are silent from then on.
+    pub began: Time,
+    /// By node, this one included.
+    pub heard: BTreeMap<NodeId, Heard>,
+    /// In-sync members that do not get what the primary writes.
+    pub cannot_follow: BTreeSet<NodeId>,
+    /// The last change of primary.
+    pub failover: Option<Failover>,
+    /// Changes of primary seen since the start.
+    pub failovers: u64,
+    /// Number of failovers that no command had asked for.
+    pub unplanned: u64,
+}
+
+impl View {
+    #[doc(hidden)]
+    pub fn new(values: &HaValues) -> View {
+        View {
+            name: values.name.clone(),
+            timing: values.timing.clone(),
+            me: Process { node: NodeId(0), incarnation: Incarnation(0) },
+            own: None,
+            cluster: None,
+            topology: Arc::default(),
+            role: Role::Nobody,
+            standing: Standing::default(),
+            is_cut_off: true,
+            began: redoubt_consensus::now(),
+            heard: BTreeMap::new(),
+            cannot_follow: BTreeSet::new(),
+            failover: None,
+            failovers: 0,
+            unplanned: 0,
+        }
+    }
+
+    /// The shard this node holds a copy of, or is about to: where there is one, it is that.
+    #[must_use]
+    pub fn shard(&self) -> Option<&Shard> {
+        let own = self.topology.shard_of(self.me.node).map(|(_, shard)| shard);
+        own.or_else(|| self.topology.shards.values().next().filter(|_| self.topology.shards.len() == 1))
+    }
+
+    /// Where clients reach a member.
+    #[must_use]
+    pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
+        let member = self.topology.members.get(&node)?;
+        let (host, port) = host_and_port(&member.announcement.clients)?;
+        Some(Endpoint { node, host, port })
+    }
+
+    /// Where clients reach the primary of the newest epoch.
+    #[must_use]
+    pub fn primary(&self) -> Option<Endpoint> {
+        self.endpoint(self.shard()?.primary.node)
+    }
+
+    /// The members that hold copies, but the primary.
+    pub fn replicas(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+        let shard = self.shard();
+        let nodes = shard.into_iter().flat_map(|shard| &shard.replicas);
+        nodes.filter_map(move |node| {
+            let is_primary = shard.is_some_and(|shard| shard.primary.node == *node);
+            self.topology.members.get(node).filter(|_| !is_primary).map(|member| (*node, member))
+        })
+    }
+
+    /// The node in its present life, as far as is known. The deployment agrees on a new life a moment after it has begun.
+    #[must_use]
+    pub fn process_of(&self, node: NodeId) -> Option<Process> {
+        let agreed = self.topology.members.get(&node)?.incarnation;
+        let seen = match node == self.me.node {
+            true => Some(self.me.incarnation),
+            false => self.heard.get(&node).map(|heard| heard.process.incarnation),
+        };
+        Some(Process { node, incarnation: seen.map_or(agreed, |seen| seen.max(agreed)) })
+    }
+
+    /// Whether the node, in its present life, has everything that was acknowledged.
+    #[must_use]
+    pub fn is_in_sync(&self, node: NodeId) -> bool {
+        self.shard().zip(self.process_of(node)).is_some_and(|(shard, process)| shard.is_in_sync(process))
+    }
+
+    /// How long the node was not heard, milliseconds; nothing if it never was.
+    #[must_use]
+    pub fn silent_ms(&self, node: NodeId, now: Time) -> Option<u64> {
+        self.heard.get(&node).map(|heard| now.since(heard.at).0 / 1000)
+    }
+
+    /// Whether the node has not been heard for so long that others may act on it.
+    #[must_use]
+    pub fn is_down(&self, node: NodeId, now: Time) -> bool {
+        node != self.me.node
+            && self.heard.get(&node).is_none_or(|heard| now.since(heard.at) > self.timing.lease)
+    }
+
+    fn silence(&self, node: NodeId, now: Time) -> Span {
+        now.since(self.heard.get(&node).map_or(self.began, |heard| heard.at))
+    }
+
+    /// Whether every slot has a shard that is there, or was until a moment ago.
+    pub fn is_covered(&self, now: Time, patience: Span) -> bool {
+        is_covered(&self.topology, |node| self.silence(node, now), patience)
+    }
+
+    /// Whether nobody can answer for a shard: it has no nodes any more, or none that could lead it was heard for so long that
+    /// whoever came when that began has waited for long enough.
+    pub fn is_lost(&self, shard: &Shard, now: Time) -> bool {
+        shard.replicas.is_empty() || is_silent(shard, |node| self.silence(node, now), self.timing.handover)
+    }
+
+    /// True if writes can succeed, as far as this node knows: its shard has enough replicas, and in a cluster every slot has an
+    /// owner, unless the slots are assigned by hand.
+    pub fn takes_writes(&self, cluster: &ClusterValues) -> bool {
+        let deals = cluster.enabled && cluster.require_full_coverage && !cluster.is_by_hand();
+        self.shard().is_none_or(|shard| self.topology.has_enough_copies(shard))
+            && (!deals || self.is_covered(redoubt_consensus::now(), cluster.node_timeout))
+    }
+
+    /// True if clients get answers to reads and writes through this node. A node without a shard redirects or forwards them.
+    pub fn is_ready(&self, cluster: &ClusterValues) -> bool {
+        let is_led = match self.shard() {
+            Some(_) => matches!(self.route(), Route::Local | Route::To(_)),
+            None => !self.is_cut_off && !self.topology.shards.is_empty(),
+        };
+        is_led && self.takes_writes(cluster)
+    }
+
+    /// Whether this node is the primary, or writes wait for it.
+    pub(crate) fn is_counted_on(&self) -> bool {
+        let is_in_set = |shard: &Shard| shard.in_sync.contains_key(&self.me.node);
+        self.shard().is_some_and(|shard| matches!(self.role, Role::Primary { .. }) || is_in_set(shard))
+    }
+
+    /// Whether nobody else has all that was acknowledged, and somebody is there who could.
+    pub fn holds_last_copy(&self) -> bool {
+        let (me, now) = (self.me.node, redoubt_consensus::now());
+        let leads_alone = |shard: &&Shard| {
+            let in_sync = self.topology.current_in_sync(shard);
+            shard.primary == self.me && in_sync.count() == 1
+        };
+        let is_there = |node: &NodeId| *node != me && !self.is_down(*node, now);
+        !self.is_cut_off
+            && self.shard().filter(leads_alone).is_some_and(|shard| shard.replicas.iter().any(is_there))
+    }
+
+    /// True while another node is to lead this one's shard and has not begun to. One that has restarted since it was in sync never does, and
+    /// the shard comes back to whoever still has the data.
+    pub(crate) fn awaits_successor(&self) -> bool {
+        let now = redoubt_consensus::now();
+        let has_begun = |shard: &Shard| {
+            let heard = self.heard.get(&shard.primary.node).filter(|heard| heard.process == shard.primary);
+            heard.and_then(|heard| heard.position).is_some_and(|position| position.epoch >= shard.epoch)
+        };
+        self.shard().is_some_and(|shard| {
+            shard.primary != self.me && !self.is_down(shard.primary.node, now) && !has_begun(shard)
+        })
+    }
+
+    /// Whether nobody could lead the deployment without this node, and somebody is there who could with its vote: it is to
+    /// pass it on before it stops.
+    pub fn holds_vote(&self) -> bool {
+        let (me, voters, now) = (self.me.node, &self.standing.voters, redoubt_consensus::now());
+        let mut others = self.topology.members.keys().filter(|node| **node != me);
+        voters.contains(&me) && voters.len() <= 2 && others.any(|node| !self.is_down(*node, now))
+    }
+
+    /// Whether a planned change of primary can begin.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
+        let View { me, topology, is_cut_off, cannot_follow, .. } = self;
+        let outlook = Outlook { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
+        outlook.may_fail_over(to).map_err(ToOwned::to_owned)
+    }
+
+    /// Whether a slot was dealt to the shard that this node holds a copy of.
+    pub fn has_slot(&self, slot: u16) -> bool {
+        let owner = self.topology.owner_of(slot);
+        owner.is_some() && owner == self.topology.shard_of(self.me.node).map(|(shard, _)| shard)
+    }
+
+    /// True if an entry that was agreed on shows in the owners of slots, or in this node's shard.
+    pub(super) fn shows(&self, entry: &Entry) -> bool {
+        match entry {
+            Entry::MoveSlots { ranges, to, .. } => {
+                ranges.iter().all(|(first, _)| self.topology.owner_of(*first) == *to)
+            }
+            Entry::Resettle { shard, .. } => {
+                self.topology.shard_of(self.me.node).is_some_and(|(home, _)| home == *shard)
+            }
+            _ => true,
+        }
+    }
+
+    /// Whether the node is the primary of a shard.
+    pub(crate) fn leads(&self, node: NodeId) -> bool {
+        self.topology.shards.values().any(|shard| shard.primary.node == node)
+    }
+
+    /// Where clients reach the primary of a slot's shard, or of this node's.
+    pub(crate) fn endpoint_of(&self, slot: Option<u16>) -> Option<Endpoint> {
+        let Some(slot) = slot else { return self.primary() };
+        let owner = self.topology.owner_of(slot)?;
+        self.endpoint(self.topology.shards.get(&owner)?.primary.node)
+    }
+
+    /// Where commands on keys of a slot go. Without a slot: those of this node's shard.
+    pub fn route_of(&self, slot: Option<u16>) -> Route {
+        let Some(slot) = slot.filter(|slot| !self.has_slot(*slot)) else { return self.route() };
+        let owner = self.topology.owner_of(slot).and_then(|shard| self.topology.shards.get(&shard));
+        match owner {
+            None => Route::Down("Hash slot not served"),
+            Some(_) if self.is_cut_off => Route::Down(CUT_OFF),
+            Some(shard) if self.is_lost(shard, redoubt_consensus::now()) => {
+                Route::Down("Hash slot not served")
+            }
+            Some(shard) => match self.endpoint(shard.primary.node) {
+                Some(endpoint) if self.topology.is_current(shard.primary) => Route::To(endpoint),
+                _ => Route::Wait,
+            },
+        }
+    }
+
+    /// Where commands on data go.
+    #[must_use]
+    pub fn route(&self) -> Route {
+        match self.role {
+            Role::Primary { serving: true, .. } => Route::Local,
+            _ if self.is_cut_off => Route::Down(CUT_OFF),
+            Role::Replica { primary, .. } => match self.endpoint(primary.node) {
+                Some(endpoint) if self.topology.is_current(primary) => Route::To(endpoint),
+                _ => Route::Wait,
+            },
+            Role::Primary { .. } | Role::Nobody => Route::Wait,
+        }
+    }
+}

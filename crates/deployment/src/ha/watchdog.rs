@@ -1,0 +1,30 @@
+//! Rule 10: whether the threads that serve clients make progress. Each is asked now and then, and answers between two
+//! batches of requests.
+
+use crate::Shared;
+use redoubt_ha::{Span, Time};
+use tokio::sync::oneshot;
+
+/// Notices when a thread that serves clients hangs.
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    asked: Vec<(Time, oneshot::Receiver<()>)>,
+    last: Option<Time>,
+}
+
+impl Watchdog {
+    /// How long the slowest thread has not answered. Asks those that have, once in a `period`.
+    pub(super) fn look(&mut self, shared: &Shared, period: Span) -> Span {
+        let now = redoubt_consensus::now();
+        self.asked.retain_mut(|(_, answer)| answer.try_recv() == Err(oneshot::error::TryRecvError::Empty));
+        if self.asked.is_empty() {
+            if self.last.is_some_and(|last| now.since(last) < period) {
+                return Span(0);
+            }
+            self.last = Some(now);
+            self.asked = shared.ask_workers().into_iter().map(|answer| (now, answer)).collect();
+            return Span(0);
+        }
+        self.asked.iter().map(|(at, _)| now.since(*at)).max().unwrap_or_default()
+    }
+}

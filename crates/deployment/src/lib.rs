@@ -1,0 +1,136 @@
+//! A server as one of a deployment: failover, the Sentinel API that tells of it, clients carried to the primary.
+
+mod admit;
+pub mod cluster;
+mod facts;
+pub mod forward;
+pub mod ha;
+mod placement;
+mod role;
+mod secrets;
+pub mod sentinel;
+pub mod settings;
+pub mod users;
+
+pub use admit::{admit, down};
+pub use facts::print;
+pub use role::reported_role;
+pub use secrets::SecretFiles;
+pub use secrets::follow as follow_secrets;
+
+use cluster::{Broadcast, Jobs, Spares};
+use forward::Figures;
+use ha::Ha;
+use redoubt_config::{Config, Values};
+use redoubt_engine::core::Core;
+use redoubt_engine::rates::Totals;
+use redoubt_files::Storage;
+use redoubt_links::{Replicated, Replication};
+use redoubt_store::{EvictionPolicy, Garbage};
+use redoubt_system::listen::Control;
+use redoubt_system::worker_activity::Activities;
+use sentinel::Sentinel;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use users::AgreedUsers;
+
+/// Everything that the threads of a server share. It contains the data, files and replicas of the floors below.
+pub struct Shared {
+    replicated: Arc<Replicated>,
+    /// Asks the control thread to listen on other addresses.
+    pub control: Control,
+    /// Clients relayed to the primary.
+    pub forward: Figures,
+    /// Failover, where it is switched on.
+    pub ha: Option<Ha>,
+    /// State of the Sentinel API, where failover is switched on.
+    pub sentinel: Option<Sentinel>,
+    /// The way of messages to the other nodes of a cluster.
+    pub broadcast: Broadcast,
+    /// Slots of a cluster that move.
+    pub jobs: Jobs,
+    /// Copies of shards that can be spared.
+    pub(crate) spares: Spares,
+    /// Users that the deployment has agreed on.
+    pub(crate) users: AgreedUsers,
+    /// What the workers do.
+    pub activities: Activities,
+}
+
+impl Deref for Shared {
+    type Target = Arc<Replicated>;
+
+    #[inline]
+    fn deref(&self) -> &Arc<Replicated> {
+        &self.replicated
+    }
+}
+
+impl Shared {
+    /// State of a server that has not opened its sockets.
+    pub fn new(config: Config, garbage: std::sync::mpsc::Sender<Garbage>, workers: usize) -> Shared {
+        let values = config.values().ha;
+        let ha = values.enabled.then(|| Ha::new(&values));
+        let gate = ha.as_ref().map(|ha| Arc::clone(&ha.gate));
+        let core = Arc::new(Core::new(config, garbage, workers, gate));
+        let sentinel = ha.is_some().then(Sentinel::default);
+        if let Some(sentinel) = &sentinel {
+            let hub = Arc::clone(&sentinel.hub);
+            core.on_settings(move |values| hub.configure(values));
+        }
+        let replication = Arc::new(Replication::new(&core));
+        let storage = Storage::new(core, Arc::clone(&replication) as _);
+        Shared {
+            replicated: Replicated::new(storage, replication),
+            control: Control::default(),
+            forward: Figures::default(),
+            ha,
+            sentinel,
+            broadcast: Broadcast::default(),
+            jobs: Jobs::default(),
+            spares: Spares::default(),
+            users: AgreedUsers::default(),
+            activities: Activities::default(),
+        }
+    }
+
+    /// Which keys may go when memory is short.
+    pub fn eviction_policy(values: &Values) -> EvictionPolicy {
+        Core::eviction_policy(values)
+    }
+
+    /// The state that the engine works with.
+    #[inline]
+    pub fn core(&self) -> Arc<Core> {
+        let core: &Arc<Core> = self;
+        Arc::clone(core)
+    }
+
+    /// Commands run and bytes moved since the start.
+    pub fn totals(&self) -> Totals {
+        let (gone_in, gone_out) = self.stats.closed_bytes();
+        let (net_in, net_out) = self.live_bytes();
+        let (repl_in, repl_out) = self.replication.traffic();
+        let activity = self.activities.totals(false);
+        Totals {
+            commands: self.stats.commands_processed(),
+            net_in: gone_in.wrapping_add(net_in),
+            net_out: gone_out.wrapping_add(net_out),
+            repl_in,
+            repl_out,
+            cycles: activity.cycles,
+            busy_micros: activity.busy_micros,
+        }
+    }
+
+    /// CONFIG RESETSTAT.
+    pub fn reset_stats(&self) {
+        let (net_in, net_out) = self.live_bytes();
+        self.stats.reset(net_in, net_out);
+        self.replication.reset_counts();
+        self.lazy_freed.done.store(0, Relaxed);
+        self.acl.reset_counts();
+        self.memory.reset_exceeded();
+    }
+}

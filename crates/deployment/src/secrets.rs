@@ -1,0 +1,217 @@
+//! Files with secrets that somebody else writes, as Kubernetes does: read again when they change.
+//!
+//! - The password: the settings that have it get the new one, and clients may use the former one for a while. Files of several
+//!   nodes do not change at the same moment.
+//! - Users: what has changed in the file since this node last read it, changes in the deployment. So whatever else was changed
+//!   by ACL SETUSER stays.
+
+use super::Shared;
+use super::users::{Change, agree};
+use crate::settings::change;
+use redoubt_acl::{DEFAULT, User, Users};
+use redoubt_config::{decode_text, split_words};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Between two looks at the files.
+const EVERY: Duration = Duration::from_secs(1);
+/// How long clients may go on with the former password.
+const FORMER_FOR: Duration = Duration::from_secs(600);
+/// The settings that have a password which others use, too.
+const PASSWORDS: [&str; 2] = ["requirepass", "masterauth"];
+/// The file in `dir` that tells which users this node has read: a name and a digest of his rules in each line.
+const KNOWN: &str = "users-read";
+
+/// Files with secrets. The server takes over what changes in them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecretFiles {
+    /// The password of clients and nodes. The settings `requirepass` and `masterauth` follow it if they have it at the start.
+    pub password: Option<PathBuf>,
+    /// Users: lines as in `redis.conf`, `user name rules`.
+    pub users: Option<PathBuf>,
+}
+
+/// What is known of the files.
+struct Follower {
+    files: SecretFiles,
+    /// The last text of each.
+    password: String,
+    users: Option<String>,
+    /// The settings that have the file's password.
+    settings: Vec<&'static str>,
+    /// The password before, and since when it is another.
+    former: Option<(String, Instant)>,
+}
+
+/// Starts the thread that looks at the files. It ends with the server.
+pub fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Result<()> {
+    if files == SecretFiles::default() {
+        return Ok(());
+    }
+    let password = files.password.as_deref().and_then(read_password).unwrap_or_default();
+    let config = shared.config.read();
+    let has_it = |name: &&str| config.get(&[*name]).iter().any(|(_, value)| *value == password);
+    let settings = PASSWORDS.into_iter().filter(has_it).collect();
+    drop(config);
+    let mut follower = Follower { files, password, users: None, settings, former: None };
+    let shared = Arc::clone(shared);
+    std::thread::Builder::new().name("secrets".into()).spawn(move || {
+        while !*shared.stop.borrow() {
+            follower.look_at_password(&shared);
+            follower.look_at_users(&shared);
+            std::thread::sleep(EVERY);
+        }
+    })?;
+    Ok(())
+}
+
+/// The password in a file; nothing while somebody writes it.
+fn read_password(path: &Path) -> Option<String> {
+    let text = std::fs::read_to_string(path).ok()?;
+    Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
+}
+
+impl Follower {
+    fn look_at_password(&mut self, shared: &Arc<Shared>) {
+        if let Some((former, _)) = self.former.take_if(|(_, since)| since.elapsed() > FORMER_FOR) {
+            change_default(shared, &format!("<{former}"));
+            tracing::info!("The former password is not accepted any more");
+        }
+        let Some(password) = self.files.password.as_deref().and_then(read_password) else { return };
+        if password == self.password {
+            return;
+        }
+        let pairs: Vec<(&str, &str)> = self.settings.iter().map(|name| (*name, &*password)).collect();
+        if let Err(error) = change(shared, &shared.control, &pairs, true) {
+            tracing::warn!("The password in the file cannot be used: {error}");
+        } else if self.settings.contains(&"requirepass") {
+            change_default(shared, &format!(">{}", self.password));
+            self.former = Some((self.password.clone(), Instant::now()));
+            let minutes = FORMER_FOR.as_secs() / 60;
+            tracing::info!(
+                "The password has changed as its file has. The former one is accepted for {minutes} minutes"
+            );
+        }
+        self.password = password;
+    }
+
+    fn look_at_users(&mut self, shared: &Shared) {
+        let Some(path) = &self.files.users else { return };
+        let Some(text) = std::fs::read(path).ok().map(|bytes| decode_text(&bytes)) else { return };
+        if self.users.as_ref() == Some(&text) {
+            return;
+        }
+        match take_over(shared, &text) {
+            Ok(changed) => {
+                if !changed.is_empty() {
+                    tracing::info!("Users have changed as their file has: {}", changed.join(", "));
+                }
+                self.users = Some(text);
+            }
+            Err(Problem::Later) => {}
+            Err(Problem::File(why)) => {
+                tracing::warn!("{}: {why}. The users are what they were", path.display());
+                self.users = Some(text);
+            }
+        }
+    }
+}
+
+/// Changes the default user of this server only: other nodes have files of their own.
+fn change_default(shared: &Shared, rule: &str) {
+    shared.change_users(None, |users| {
+        let mut user = User::clone(users.default_user());
+        // A password that is gone already need not go.
+        if user.apply(rule.as_bytes()).is_ok() {
+            users.set(user);
+        }
+    });
+}
+
+enum Problem {
+    /// The file is wrong.
+    File(String),
+    /// The deployment cannot agree on anything yet.
+    Later,
+}
+
+/// Changes the users whose lines are others than this node has read before. Returns their names.
+fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, Problem> {
+    let all_channels = shared.config.read().all_channels_by_default();
+    let wanted = parse(text, all_channels).map_err(Problem::File)?;
+    let record = shared.place().join(KNOWN);
+    let known = std::fs::read_to_string(&record).unwrap_or_default();
+    let known: BTreeMap<&str, &str> = known.lines().filter_map(|line| line.split_once(' ')).collect();
+    let digests: BTreeMap<String, String> =
+        wanted.iter().map(|(name, user)| (name.clone(), digest(user))).collect();
+    let gone = known.keys().filter(|name| !digests.contains_key(**name));
+    let mut changes: Vec<Change> = gone.map(|name| Change::Remove(name.as_bytes().to_vec())).collect();
+    let mut changed: Vec<String> =
+        known.keys().filter(|name| !digests.contains_key(**name)).map(ToString::to_string).collect();
+    for (name, user) in wanted {
+        if known.get(&*name) != Some(&&*digests[&name]) {
+            changes.push(Change::Set(user));
+            changed.push(name);
+        }
+    }
+    if changes.is_empty() {
+        return Ok(changed);
+    }
+    if shared.ha.is_some() {
+        let entries = changes.iter().map(Change::entry).collect::<Result<Vec<_>, _>>();
+        let entries = entries.map_err(|error| Problem::File(error.to_string()))?;
+        agree(shared, entries).map_err(|_| Problem::Later)?;
+    } else {
+        shared.change_users(None, |users| changes.into_iter().for_each(|change| change.apply(users)));
+    }
+    let lines: String = digests.iter().map(|(name, digest)| format!("{name} {digest}\n")).collect();
+    if let Err(error) = std::fs::write(&record, lines) {
+        tracing::warn!("{} cannot be written: {error}", record.display());
+    }
+    Ok(changed)
+}
+
+fn digest(user: &User) -> String {
+    Sha256::digest(user.describe()).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The users of a file by name, without the default user: he has the password of another file.
+fn parse(text: &str, all_channels: bool) -> Result<BTreeMap<String, User>, String> {
+    let mut users = BTreeMap::new();
+    for (at, line) in text.lines().enumerate() {
+        let fail = |why: &str| format!("line {}: {why}", at + 1);
+        let words = split_words(line).ok_or_else(|| fail("unbalanced quotes"))?;
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        match &words[..] {
+            [] => {}
+            [first, ..] if first.starts_with('#') => {}
+            [user, name, rules @ ..] if user.eq_ignore_ascii_case("user") => {
+                let user = Users::made_of(name.as_bytes(), rules, all_channels).map_err(|why| fail(&why))?;
+                if user.name() != DEFAULT {
+                    users.insert((*name).to_owned(), user);
+                }
+            }
+            _ => return Err(fail("expected 'user <name> <rules>'")),
+        }
+    }
+    Ok(users)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_those_of_the_configuration_file() {
+        let text = "# people\nuser app on >a ~* +@all\n\nUSER default off\n";
+        let users = parse(text, false).unwrap();
+        assert_eq!(users.keys().collect::<Vec<_>>(), ["app"]);
+        assert!(users["app"].accepts(b"a"));
+        for (bad, line) in [("user app +nosuch", 1), ("\nport 1", 2), ("user a \"", 1)] {
+            assert!(parse(bad, false).unwrap_err().starts_with(&format!("line {line}: ")), "{bad}");
+        }
+    }
+}

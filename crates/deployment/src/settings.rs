@@ -1,0 +1,189 @@
+//! Settings that change while the server runs: what has to be done beside reading them again.
+
+use redoubt_config::{Changed, Config, ConfigError, Values, os_reason};
+use redoubt_files::Storage;
+use redoubt_files::aof::rewrite;
+use redoubt_files::disk::DiskFolder;
+use redoubt_persistence::aof::Directory;
+use redoubt_system::listen::{self, Control};
+use redoubt_system::{logging, process};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Changes settings of this server, all or none.
+pub fn change(
+    shared: &Arc<Storage>,
+    control: &Control,
+    pairs: &[(&str, &str)],
+    local: bool,
+) -> Result<(), ConfigError> {
+    // The configuration itself stays free meanwhile: the control thread may need it before it gets to new sockets.
+    let _turn = shared.changing.lock();
+    let mut wanted = shared.config.read().clone();
+    let changed = wanted.set(pairs, local)?;
+    apply(shared, control, &wanted, &changed)?;
+    if !changed.is_empty() {
+        let mut config = shared.config.write();
+        config.take(&wanted, &changed);
+        shared.publish(&config);
+    }
+    if changed.has("dir") && shared.aof.is_on() {
+        // A restart looks for the data where the settings say, so all of them go there at once.
+        rewrite::disable(shared);
+        rewrite::resume(shared);
+    }
+    Ok(())
+}
+
+/// Acts on changes that reading the settings again does not cover; what can fail comes first.
+fn apply(
+    shared: &Arc<Storage>,
+    control: &Control,
+    config: &Config,
+    changed: &Changed,
+) -> Result<(), ConfigError> {
+    let values = config.values();
+    if changed.has("dir") {
+        let reason = "a node of a deployment keeps its place in it there: stop the node, move the folder, and start it with the \
+                      new setting";
+        let stays = if shared.gate.is_some() { Err(reason.to_owned()) } else { fits_log(shared, &values) };
+        stays.map_err(|reason| ConfigError::refused("dir", reason))?;
+    }
+    if changed.has("maxclients") {
+        fit_open_files(&values)?;
+    }
+    if let Some(name) = ["oom-score-adj", "oom-score-adj-values"].into_iter().find(|name| changed.has(name)) {
+        let reason = "Failed to set current oom_score_adj. Check server logs.";
+        process::keep_oom_score(&values, shared.follows()).map_err(|_| ConfigError::refused(name, reason))?;
+    }
+    if changed.names().any(|name| name.starts_with("tls-")) {
+        let name = changed.names().find(|name| name.starts_with("tls-")).unwrap_or_default();
+        shared.tls.configure(&values.tls).map_err(|why| ConfigError::refused(name, why))?;
+    }
+    let moves = ["bind", "port", "tls-port"].into_iter().find(|name| changed.has(name));
+    if let Some(name) = moves {
+        listen_again(control, &values).map_err(|()| ConfigError::refused(name, unbound(name)))?;
+    }
+    if changed.has("appendonly") {
+        let switched = switch_append_only(shared, values.appendonly);
+        if switched.is_err() && moves.is_some() {
+            // All or nothing; what the server listens on again is logged if it cannot.
+            let _ = listen_again(control, &shared.values());
+        }
+        switched?;
+    } else if changed.has("rdb-version") && values.appendonly {
+        // Its base file keeps the version that it was written in, and whoever lowers it wants all files to have the lower one.
+        shared.aof.schedule_rewrite_at_once();
+    }
+    if changed.has("loglevel") {
+        logging::set_level(values.loglevel);
+    }
+    if changed.has("jemalloc-bg-thread") {
+        // Fails where the allocator was built without: then there is nothing to switch.
+        let _ = tikv_jemalloc_ctl::background_thread::write(values.jemalloc_bg_thread);
+    }
+    Ok(())
+}
+
+/// Checks that the append-only file, if there is one, can go on in another folder.
+fn fits_log(shared: &Storage, values: &Values) -> Result<(), String> {
+    if !shared.aof.is_on() {
+        return Ok(());
+    }
+    let folder = Arc::new(DiskFolder::new(&values.dir));
+    let opened = Directory::open(folder, &values.appendfilename, &values.appenddirname);
+    let mut opened = opened.map_err(|error| error.to_string())?;
+    opened.make_folder().map(drop).map_err(|error| format!("{}: {}", values.appenddirname, os_reason(&error)))
+}
+
+fn switch_append_only(shared: &Arc<Storage>, on: bool) -> Result<(), ConfigError> {
+    if !on {
+        rewrite::disable(shared);
+        return Ok(());
+    }
+    let refused = || ConfigError::refused("appendonly", "Unable to turn on AOF. Check server logs.");
+    rewrite::enable(shared).map_err(|()| refused())
+}
+
+/// Longest time until the control thread begins with new sockets.
+const LISTEN_WITHIN: Duration = Duration::from_secs(5);
+
+/// Has the control thread listen on the addresses of `values`; logs why it cannot.
+fn listen_again(control: &Control, values: &Values) -> Result<(), ()> {
+    let control = control.get().ok_or(())?;
+    listen::listen_again(&control, values, LISTEN_WITHIN).map_err(|error| tracing::warn!("{error}"))
+}
+
+fn unbound(name: &str) -> &'static str {
+    match name {
+        "bind" => "Failed to bind to specified addresses.",
+        _ => "Unable to listen on this port. Check server logs.",
+    }
+}
+
+fn fit_open_files(values: &Values) -> Result<(), ConfigError> {
+    let reserved = process::files_reserved(values.ha.enabled);
+    let wanted = values.maxclients as u64 + reserved;
+    let open = process::raise_open_files(wanted);
+    if open >= wanted {
+        return Ok(());
+    }
+    let possible = open.saturating_sub(reserved);
+    let reason = format!(
+        "The operating system is not able to handle the specified number of clients, try with {possible}"
+    );
+    Err(ConfigError::refused("maxclients", reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_engine::core::Core;
+    use redoubt_files::Lineage;
+    use redoubt_replication::ReplId;
+    use std::io;
+    use std::sync::mpsc::channel;
+
+    /// Of a server that follows nobody, and that nobody follows.
+    struct Alone;
+
+    impl Lineage for Alone {
+        fn is_whole(&self, _: &Core) -> bool {
+            true
+        }
+        fn describe_saved(&self, _: &Core, _: u64) -> Vec<(String, String)> {
+            Vec::new()
+        }
+        fn describe_base(&self, _: &Core, _: u64) -> Vec<(String, String)> {
+            Vec::new()
+        }
+        fn stream_for_files(&self) -> Option<ReplId> {
+            None
+        }
+        fn synced(&self) {}
+    }
+
+    /// The control thread has work that needs the settings, before it gets to the new sockets.
+    #[test]
+    fn settings_can_be_read_and_noted_while_sockets_move() {
+        let core = Arc::new(Core::new(Config::new(), channel().0, 1, None));
+        let shared = Storage::new(core, Arc::new(Alone));
+        let to_control = Control::default();
+        let (control, mut requests) = tokio::sync::mpsc::unbounded_channel();
+        to_control.begin(control);
+        for (port, outcome) in [("7001", Ok(())), ("7002", Err(io::ErrorKind::AddrInUse.into()))] {
+            std::thread::scope(|scope| {
+                let asked =
+                    scope.spawn(|| change(&shared, &to_control, &[("port", port), ("hz", "20")], false));
+                let request = requests.blocking_recv().unwrap();
+                assert!(request.begin().is_some());
+                shared.note("replicaof", "127.0.0.1 7003");
+                let is_ok = outcome.is_ok();
+                request.end(outcome);
+                assert_eq!(asked.join().unwrap().is_ok(), is_ok);
+            });
+            assert_eq!(shared.values().port, 7001);
+            assert_eq!(shared.values().replication.replicaof, "127.0.0.1 7003");
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Beginning and ending rewrites: on BGREWRITEAOF, when the files have grown, when the log is switched on.
+
+use super::base::{Base, Plan};
+use super::outcome::{FAILURES_LIMIT, abandon, failed};
+use super::queue::Queue;
+use super::ticket::Ticket;
+use super::writer::Writer;
+use super::{Appender, RunningLog};
+use crate::Storage;
+use crate::snapshot::{self, Format, Purpose};
+use parking_lot::Mutex;
+use redoubt_clock::{steady_ms, unix_ms};
+use redoubt_config::os_reason;
+use redoubt_engine::log::Consumer;
+use redoubt_persistence::aof::{Directory, annotate_time};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Between two attempts to begin the log again.
+const RESUME_MS: i64 = 1000;
+/// Between two looks whether the files are there.
+const LOOK_MS: i64 = 1000;
+
+/// Why a rewrite did not begin.
+pub enum NotBegun {
+    /// Another snapshot runs.
+    Busy(Purpose),
+    /// It cannot be; the log says why.
+    Failed,
+}
+
+/// Begins a rewrite.
+///
+/// # Errors
+/// When another snapshot runs, or when its file cannot be created.
+pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, NotBegun> {
+    // Until it has ended, the folder may change.
+    if let Some(running) = shared.snapshots.running() {
+        return Err(NotBegun::Busy(running.purpose));
+    }
+    shared.aof.scheduled.store(false, Relaxed);
+    let values = shared.values();
+    let mut state = shared.aof.running.lock();
+    let begun = prepare(shared, &mut state).and_then(|(directory, plan)| {
+        let mut open = directory.lock();
+        let name = open.temporary_base();
+        let file = open.make_folder().and_then(|folder| folder.create(&name));
+        drop(open);
+        let file = file.and_then(|mut file| {
+            if values.aof_timestamp_enabled && !values.aof_use_rdb_preamble {
+                // What follows is of now, whenever it was written.
+                let mut stamp = Vec::new();
+                annotate_time(&mut stamp, unix_ms() / 1000);
+                file.write_all(&stamp)?;
+            }
+            Ok(file)
+        });
+        file.map(|file| (directory, plan, file)).map_err(|error| format!("{name}: {}", os_reason(&error)))
+    });
+    let (directory, plan, file) = match begun {
+        Ok(begun) => begun,
+        Err(reason) => {
+            tracing::error!("Can't begin to rewrite the append-only file: {reason}");
+            abandon(shared, &mut state);
+            failed(shared);
+            return Err(NotBegun::Failed);
+        }
+    };
+    let rdb = values.aof_use_rdb_preamble;
+    let base = Base {
+        shared: Arc::clone(shared),
+        directory,
+        file,
+        plan,
+        rdb,
+        sync_often: values.aof_rewrite_incremental_fsync,
+        unsynced: 0,
+    };
+    let format = if rdb { Format::Rdb(values.snapshot.options()) } else { Format::Commands };
+    let of_cut = Arc::clone(shared);
+    let aux = move |offset| {
+        let mut aux = vec![("aof-base".to_owned(), "1".to_owned())];
+        aux.extend(of_cut.lineage.describe_base(&of_cut, offset));
+        aux
+    };
+    shared.aof.figures.rewrite_started_ms.store(steady_ms(), Relaxed);
+    match shared.snapshots.start(shared, format, aux, vec![Box::new(base)]) {
+        Ok(ticket) => {
+            tracing::info!("Background append only file rewriting started");
+            Ok(ticket)
+        }
+        Err(busy) => {
+            shared.aof.figures.rewrite_started_ms.store(0, Relaxed);
+            abandon(shared, &mut state);
+            Err(NotBegun::Busy(busy.0))
+        }
+    }
+}
+
+/// Writes the data as the base file of a log that is about to begin, and returns when that is done.
+///
+/// # Errors
+/// When it cannot be written; the folder is as before then. The log says why.
+pub(super) fn write_base(shared: &Arc<Storage>) -> io::Result<()> {
+    let failed = || io::Error::other("its base file could not be written");
+    let ticket = begin(shared).map_err(|_| failed())?;
+    shared.snapshots.wait(ticket);
+    if shared.aof.figures.last_rewrite_failed.load(Relaxed) { Err(failed()) } else { Ok(()) }
+}
+
+/// The folder, and what is to follow the base file.
+fn prepare(
+    shared: &Arc<Storage>,
+    state: &mut Option<RunningLog>,
+) -> Result<(Arc<Mutex<Directory>>, Plan), String> {
+    if let Some(RunningLog { directory, appender: Some(appender), .. }) = state {
+        let queue = Arc::clone(&appender.queue);
+        return Ok((Arc::clone(directory), Plan::Next { queue, ticket: Arc::new(Ticket::default()) }));
+    }
+    let values = shared.values();
+    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
+        .map_err(|error| error.to_string())?;
+    let directory = Arc::new(Mutex::new(directory));
+    let Some(running) = state else { return Ok((directory, Plan::Alone)) };
+    let file = directory.lock().begin_apart().map_err(|error| os_reason(&error))?;
+    let queue = Arc::new(Queue::new(&shared.memory.buffers));
+    queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
+    shared.lineage.stream_for_files().into_iter().for_each(|stream| queue.set_stream(stream));
+    let hold = Arc::new(shared.log.local_hold());
+    let writer = Writer::new(shared, &queue, &directory, &hold, file, 0).and_then(Writer::spawn);
+    let (writer, thread) = writer.map_err(|error| os_reason(&error))?;
+    let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
+    let plan = Plan::First(Arc::clone(&consumer));
+    running.directory = Arc::clone(&directory);
+    running.appender = Some(Appender { queue, consumer, hold, writer, thread });
+    Ok((directory, plan))
+}
+
+/// Begins what is due. Called ten times a second or so.
+pub fn look(shared: &Arc<Storage>) {
+    let aof = &shared.aof;
+    resume_if_due(shared);
+    look_for_files(shared);
+    let limited =
+        aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT && steady_ms() < aof.not_before_ms.load(Relaxed);
+    if limited || shared.snapshots.running().is_some() {
+        return;
+    }
+    if aof.scheduled.load(Relaxed) {
+        // It says in the log why it does not.
+        let _ = begin(shared);
+        return;
+    }
+    let values = shared.values();
+    let size = aof.figures.size();
+    if values.auto_aof_rewrite_percentage == 0 || size <= values.auto_aof_rewrite_min_size || !aof.is_on() {
+        return;
+    }
+    let base = aof.figures.base_bytes.load(Relaxed).max(1);
+    let growth = (u128::from(size) * 100 / u128::from(base)).saturating_sub(100);
+    if growth >= u128::from(values.auto_aof_rewrite_percentage) {
+        tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
+        let _ = begin(shared);
+    }
+}
+
+/// Has the append-only file written anew if somebody has removed it: what is appended to a file without a name is lost with the
+/// process.
+fn look_for_files(shared: &Storage) {
+    let (aof, now) = (&shared.aof, steady_ms());
+    if now < aof.look_at_ms.load(Relaxed)
+        || aof.is_rewrite_scheduled()
+        || shared.snapshots.running().is_some()
+    {
+        return;
+    }
+    aof.look_at_ms.store(now + LOOK_MS, Relaxed);
+    // While the disk is slow, its writer has it.
+    let directory = aof.running.lock().as_ref().map(|running| Arc::clone(&running.directory));
+    if directory.is_some_and(|directory| directory.try_lock().is_some_and(|directory| directory.is_gone())) {
+        tracing::error!("The files of the append-only file are gone: all data are written again");
+        aof.schedule_rewrite_at_once();
+    }
+}
+
+/// Switches the log on (CONFIG SET appendonly yes): a rewrite begins, from whose cut on changes are written. If another
+/// snapshot runs, the rewrite begins after it.
+///
+/// # Errors
+/// When it cannot begin; everything is as before then.
+#[expect(clippy::result_unit_err, reason = "the reason is logged")]
+pub fn enable(shared: &Arc<Storage>) -> Result<(), ()> {
+    let values = shared.values();
+    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
+        .map_err(|error| tracing::error!("Can't open the append-only file: {error}"))?;
+    let directory = Arc::new(Mutex::new(directory));
+    *shared.aof.running.lock() = Some(RunningLog { directory, appender: None, awaits_base: true });
+    match begin(shared) {
+        Ok(_) => Ok(()),
+        Err(NotBegun::Busy(_)) => {
+            tracing::info!(
+                "AOF was enabled but there is already another background operation. The rewrite begins after it"
+            );
+            shared.aof.schedule_rewrite();
+            Ok(())
+        }
+        Err(NotBegun::Failed) => {
+            *shared.aof.running.lock() = None;
+            shared.aof.scheduled.store(false, Relaxed);
+            Err(())
+        }
+    }
+}
+
+/// Switches the log on again where a full sync had to switch it off. That is tried until it succeeds: meanwhile nothing counts
+/// as safe.
+pub fn resume(shared: &Arc<Storage>) {
+    let aof = &shared.aof;
+    let is_wanted = shared.values().appendonly && !aof.is_on();
+    let due = if is_wanted && enable(shared).is_err() { steady_ms() + RESUME_MS } else { 0 };
+    if due != 0 && aof.resume_at_ms.load(Relaxed) == 0 {
+        tracing::error!("The append-only file could not be begun again; it is tried every second");
+    }
+    aof.resume_at_ms.store(due, Relaxed);
+}
+
+fn resume_if_due(shared: &Arc<Storage>) {
+    let aof = &shared.aof;
+    if aof.resume_at_ms.load(Relaxed) != 0 {
+        // Another full sync ends this first, or finds the log on and switches it off.
+        let _resuming = aof.resuming.lock();
+        let due = aof.resume_at_ms.load(Relaxed);
+        if due != 0 && steady_ms() >= due {
+            resume(shared);
+        }
+    }
+}
+
+/// Switches the log off. What was committed is in the file when this returns.
+pub fn disable(shared: &Storage) {
+    let _resuming = shared.aof.resuming.lock();
+    shared.aof.stop(shared);
+    shared.aof.scheduled.store(false, Relaxed);
+    shared.aof.resume_at_ms.store(0, Relaxed);
+    if shared.snapshots.running().is_some_and(|running| running.purpose == Purpose::Rewrite) {
+        shared.snapshots.cancel();
+    }
+    // Whoever waits for this file waits in vain.
+    shared.lineage.synced();
+}

@@ -1,0 +1,109 @@
+//! Beginning to append when the server starts.
+
+use super::queue::Queue;
+use super::writer::Writer;
+use super::{Appender, Policy, RunningLog};
+use crate::Storage;
+use crate::snapshot::any_field_expires;
+use parking_lot::Mutex;
+use redoubt_clock::unix_ms;
+use redoubt_engine::log::Consumer;
+use redoubt_engine::version::REDIS_VERSION;
+use redoubt_persistence::aof::Directory;
+use redoubt_persistence::{ErrorKind, rdb};
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Begins to append to the last incremental file of a folder, whose files have been loaded. If there are none, nothing
+/// has been loaded either, and the folder begins with an empty base file.
+///
+/// # Errors
+/// The system's; nothing has begun then.
+pub fn start(shared: &Arc<Storage>, directory: Directory) -> io::Result<()> {
+    append_to(shared, directory, !shared.values().aof_disable_auto_gc)
+}
+
+/// Begins to append behind a base file of the data, which have been loaded from elsewhere. What the folder had is not needed
+/// any more, and stays until the next rewrite all the same.
+///
+/// # Errors
+/// The system's; nothing has begun then, and the data are where they were.
+pub fn start_anew(shared: &Arc<Storage>) -> io::Result<()> {
+    super::rewrite::write_base(shared)?;
+    let values = shared.values();
+    let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname);
+    append_to(shared, directory.map_err(io::Error::other)?, false)
+}
+
+fn append_to(shared: &Arc<Storage>, mut directory: Directory, removes_history: bool) -> io::Result<()> {
+    let values = shared.values();
+    for name in directory.remove_leftovers()? {
+        tracing::info!("Removing the temporary file {name} that an interrupted rewrite has left");
+    }
+    if directory.is_empty() {
+        let base = begin(&mut directory, values.aof_use_rdb_preamble.then(|| values.snapshot.options()))?;
+        tracing::info!("Creating AOF base file {base} on server start");
+    }
+    let (file, size, new) = directory.open_last()?;
+    let name = directory.manifest().files().last().map(|entry| entry.name.clone()).unwrap_or_default();
+    let verb = if new { "Creating" } else { "Opening" };
+    tracing::info!("{verb} AOF incr file {name} on server start");
+    directory.settle()?;
+    if removes_history {
+        super::remove_history(&mut directory);
+    }
+    let total = directory.total_len()?;
+    let base = directory.manifest().base.as_ref().map_or(Ok(0), |base| directory.len(base))?;
+    let figures = &shared.aof.figures;
+    figures.base_bytes.store(base, Relaxed);
+    figures.older_bytes.store(total.saturating_sub(size), Relaxed);
+    figures.last_bytes.store(size, Relaxed);
+    let queue = Arc::new(Queue::new(&shared.memory.buffers));
+    queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
+    shared.lineage.stream_for_files().into_iter().for_each(|stream| queue.set_stream(stream));
+    let directory = Arc::new(Mutex::new(directory));
+    let hold = Arc::new(shared.log.local_hold());
+    let (writer, thread) = Writer::new(shared, &queue, &directory, &hold, file, size)?.spawn()?;
+    let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
+    shared.log.attach(Arc::clone(&consumer), Policy::of(&values).holds(shared).then_some(&*hold));
+    let appender = Some(Appender { queue, consumer, hold, writer, thread });
+    let is_too_new = has_newer_base(&directory.lock(), values.snapshot.options().version);
+    *shared.aof.running.lock() = Some(RunningLog { directory, appender, awaits_base: false });
+    // Only the newest version can hold expiries of fields.
+    if is_too_new && !shared.while_all_held(any_field_expires) {
+        tracing::info!("The append-only file is rewritten in the version that 'rdb-version' says");
+        shared.aof.schedule_rewrite();
+    }
+    Ok(())
+}
+
+/// True if the base file is a snapshot of a later version than this, which the server that is to read it may not know.
+fn has_newer_base(directory: &Directory, version: u32) -> bool {
+    let Some(base) = &directory.manifest().base else { return false };
+    let mut magic = [0; 9];
+    let read = directory.read(base).and_then(|mut file| file.read_exact(&mut magic));
+    let found = std::str::from_utf8(&magic).ok().and_then(|magic| magic.strip_prefix("REDIS"));
+    read.is_ok() && found.and_then(|found| found.parse().ok()).is_some_and(|found: u32| found > version)
+}
+
+/// Writes a base file without keys: a snapshot, or no commands. Returns its name.
+fn begin(directory: &mut Directory, snapshot: Option<rdb::Options>) -> io::Result<String> {
+    let folder = directory.make_folder()?;
+    let mut file = folder.create(&directory.temporary_base())?;
+    if let Some(options) = snapshot {
+        let written = rdb::Writer::new(file, options).and_then(|mut base| {
+            base.aux(b"redis-ver", REDIS_VERSION.as_bytes())?;
+            base.aux(b"redis-bits", b"64")?;
+            base.aux(b"ctime", (unix_ms() / 1000).to_string().as_bytes())?;
+            base.aux(b"aof-base", b"1")?;
+            base.finish()
+        });
+        file = written.map_err(|error| match error.kind {
+            ErrorKind::Io(error) => error,
+            other => io::Error::other(other.to_string()),
+        })?;
+    }
+    file.sync()?;
+    Ok(directory.finish_rewrite(snapshot.is_some(), false, 0)?.base)
+}

@@ -1,0 +1,36 @@
+//! What a snapshot says of the append-only file beside it.
+
+use redoubt_persistence::aof::Mark;
+
+/// The field of a snapshot that says `AppendPosition`.
+pub const FIELD: &str = "redoubt-aof";
+
+/// What a snapshot says of the append-only file at its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendPosition {
+    /// It was written, and had got this far at least.
+    Written(Mark),
+    /// It was not written any more: whatever it had was older.
+    Idle(Mark),
+}
+
+impl AppendPosition {
+    /// Parses the value of the snapshot's auxiliary field; `None` if it is malformed.
+    pub fn parse(value: &[u8]) -> Option<AppendPosition> {
+        let (word, mark) = std::str::from_utf8(value).ok()?.split_once(' ')?;
+        match word {
+            "written" => Some(AppendPosition::Written(Mark::parse(mark)?)),
+            "idle" => Some(AppendPosition::Idle(Mark::parse(mark)?)),
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Display for AppendPosition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            AppendPosition::Written(mark) => write!(f, "written {mark}"),
+            AppendPosition::Idle(mark) => write!(f, "idle {mark}"),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Where data come from, said by commands at the end of a base file: what the fields of a snapshot say.
+
+use super::lineage::Aux;
+use redoubt_engine::log::frame;
+use redoubt_persistence::aof::annotate_place;
+
+/// What the message of a PING begins with that says the epoch of what follows in the stream. Anybody else's replica
+/// takes it for a PING.
+const EPOCH_MARK: &str = "redoubt-epoch:";
+
+/// What the message of a PING begins with that says whose stream follows, where a deployment follows a primary outside of it.
+pub const SOURCE_MARK: &str = "redoubt-source:";
+
+/// What a base file of commands ends with, to say the same as the fields of a snapshot: the database of the stream, the
+/// record of its epoch, and the place. Nothing if the fields do not say where the data come from.
+pub(super) fn place_as_commands(aux: &Aux) -> Vec<u8> {
+    let said = |name: &str| aux.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str());
+    let mut out = Vec::new();
+    if let (Some(id), Some(Ok(offset))) = (said("repl-id"), said("repl-offset").map(str::parse)) {
+        frame(&mut out, &[b"SELECT", said("repl-stream-db").unwrap_or("0").as_bytes()]);
+        if let Some(Ok(epoch)) = said("redoubt-epoch").map(str::parse) {
+            epoch_record(&mut out, epoch);
+        }
+        if let Some(stream) = said("redoubt-source") {
+            frame(&mut out, &[b"PING", format!("{SOURCE_MARK}{stream}").as_bytes()]);
+        }
+        annotate_place(&mut out, id, offset);
+    }
+    out
+}
+
+/// Appends the record that says the epoch of what follows.
+pub fn epoch_record(out: &mut Vec<u8>, epoch: u64) {
+    frame(out, &[b"PING", format!("{EPOCH_MARK}{epoch}").as_bytes()]);
+}
+
+/// The epoch that the message of a PING says, if it is a record.
+pub fn said_epoch(message: &[u8]) -> Option<u64> {
+    let digits = message.strip_prefix(EPOCH_MARK.as_bytes())?;
+    std::str::from_utf8(digits).ok()?.parse().ok()
+}

@@ -1,0 +1,46 @@
+//! Whether the server is about to end. What ends it is in `shutdown`; no snapshot begins by itself meanwhile.
+
+use super::Snapshots;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+
+/// Whether the server is about to end.
+#[derive(Debug, Default)]
+pub struct Ending {
+    /// One attempt at a time.
+    pub turn: Mutex<()>,
+    pub running: AtomicBool,
+    pub aborted: AtomicBool,
+    /// Replicas are not waited for any longer.
+    pub hurried: AtomicBool,
+    /// The last attempt ended because the data could not be saved.
+    pub save_failed: AtomicBool,
+    /// Until when replicas are waited for, by `steady_ms`; 0: they are not.
+    pub waits_until_ms: AtomicI64,
+}
+
+impl Ending {
+    pub(super) fn is_running(&self) -> bool {
+        self.running.load(Relaxed)
+    }
+
+    pub(super) fn waits_until_ms(&self) -> Option<i64> {
+        Some(self.waits_until_ms.load(Relaxed)).filter(|until| *until != 0)
+    }
+
+    pub fn is_aborted(&self) -> bool {
+        self.aborted.load(Relaxed)
+    }
+}
+
+impl Snapshots {
+    /// The server is to end without waiting for replicas any longer. It still saves what it would.
+    pub fn hurry_shutdown(&self) {
+        self.ending.hurried.store(true, Relaxed);
+    }
+
+    /// Whether the server would have ended, had it been able to save its data.
+    pub fn has_shutdown_failed_to_save(&self) -> bool {
+        self.ending.save_failed.load(Relaxed)
+    }
+}

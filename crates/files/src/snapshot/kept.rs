@@ -1,0 +1,103 @@
+//! Snapshots that are made from time to time and kept beside the file `dbfilename`, so many of them (`snapshot-every`,
+//! `snapshot-keep`).
+
+use crate::Storage;
+use redoubt_clock::unix_ms;
+use redoubt_config::Values;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Where they are, below `dir`.
+const FOLDER: &str = "snapshots";
+const NOBODY: u64 = u64::MAX;
+
+/// Whether one is being made.
+#[derive(Debug)]
+pub struct KeptSnapshots {
+    /// How many saves had succeeded when it was asked for.
+    before: AtomicU64,
+}
+
+impl Default for KeptSnapshots {
+    fn default() -> KeptSnapshots {
+        KeptSnapshots { before: AtomicU64::new(NOBODY) }
+    }
+}
+
+impl KeptSnapshots {
+    /// Has one made when it is time for it, and keeps it when it is there.
+    pub fn look(&self, shared: &Storage, values: &Values) {
+        let (every, saves) = (values.snapshot.every_s, &shared.snapshots.saves);
+        if every == 0 {
+            return;
+        }
+        let place = shared.place();
+        let folder = place.join(FOLDER);
+        let before = self.before.load(Relaxed);
+        if before == NOBODY {
+            let newest = kept(&folder).pop().map_or(0, |(at, _)| at);
+            if unix_ms() / 1000 - newest >= every {
+                self.before.store(saves.succeeded(), Relaxed);
+                saves.schedule();
+            }
+        } else if saves.succeeded() > before {
+            self.before.store(NOBODY, Relaxed);
+            let kept = keep(&folder, &place.join(&values.snapshot.dbfilename), values.snapshot.keep);
+            if let Err(error) = kept {
+                tracing::warn!("The snapshot could not be kept in {}: {error}", folder.display());
+            }
+        }
+    }
+}
+
+/// The snapshots, oldest first, with the Unix time that their names have.
+fn kept(folder: &Path) -> Vec<(i64, PathBuf)> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut all: Vec<(i64, PathBuf)> = entries
+        .filter_map(|entry| {
+            let name = entry.file_name().into_string().ok()?;
+            let at = name.strip_prefix("dump-")?.strip_suffix(".rdb")?.parse().ok()?;
+            Some((at, entry.path()))
+        })
+        .collect();
+    all.sort();
+    all
+}
+
+fn keep(folder: &Path, file: &Path, count: usize) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let path = folder.join(format!("dump-{}.rdb", unix_ms() / 1000));
+    // The file is replaced by the next save, never changed. Not every file system has links.
+    if fs::hard_link(file, &path).is_err() {
+        let part = path.with_extension("part");
+        fs::copy(file, &part)?;
+        fs::rename(&part, &path)?;
+    }
+    tracing::info!("A snapshot is kept in {}", path.display());
+    let all = kept(folder);
+    all[..all.len().saturating_sub(count)].iter().try_for_each(|(_, old)| fs::remove_file(old))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_are_kept() {
+        let folder = std::env::temp_dir().join(format!("redoubt-kept-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        for name in ["dump-5.rdb", "dump-40.rdb", "dump-3.rdb", "other", "dump-x.rdb"] {
+            fs::write(folder.join(name), name).unwrap();
+        }
+        let file = folder.join("dump.rdb");
+        fs::write(&file, "new").unwrap();
+        keep(&folder, &file, 2).unwrap();
+        let left: Vec<String> =
+            kept(&folder).iter().map(|(_, path)| fs::read_to_string(path).unwrap()).collect();
+        assert_eq!(left, ["dump-40.rdb", "new"]);
+        assert!(folder.join("other").exists());
+        fs::remove_dir_all(folder).unwrap();
+    }
+}

@@ -1,0 +1,139 @@
+//! The backlog as a consumer of the log.
+
+use parking_lot::Mutex;
+use redoubt_engine::log::Consumer;
+use redoubt_engine::memory::Buffers;
+use redoubt_engine::situation::{SharedSituation, Situation};
+use redoubt_replication::{Cursor, Overrun, Ring};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The ring that replicas are fed from, while there is one.
+///
+/// Its lock is taken under the log's: whoever holds it must not append.
+pub(crate) struct Backlog {
+    ring: Mutex<Option<Ring>>,
+    /// Nodes that are not connected here may ask for what comes from this offset on; `u64::MAX`: nobody. Whoever says so does
+    /// not wait for the ring, which is locked while large values are copied into it.
+    needed: AtomicU64,
+    /// Writes wait once there is more than up to here, until it is raised; `u64::MAX`: they do not.
+    ceiling: AtomicU64,
+    situation: Arc<SharedSituation>,
+    buffers: Arc<Buffers>,
+}
+
+impl Consumer for Backlog {
+    fn append(&self, offset: u64, frames: &[u8]) {
+        if offset + frames.len() as u64 > self.ceiling.load(Relaxed) {
+            self.situation.set(Situation::HANDOVER, true);
+        }
+        self.change(|ring| {
+            // What is appended between attaching and opening is kept from here on.
+            let ring = ring.get_or_insert_with(|| Ring::new(offset, u64::MAX));
+            if ring.end() != offset {
+                ring.restart(offset);
+            }
+            ring.append(frames);
+        });
+    }
+}
+
+impl Backlog {
+    /// One that says there what replicas make it keep, and has writes wait there.
+    pub(crate) fn new(buffers: Arc<Buffers>, situation: Arc<SharedSituation>) -> Backlog {
+        Backlog {
+            ring: Mutex::default(),
+            needed: AtomicU64::new(u64::MAX),
+            ceiling: AtomicU64::new(u64::MAX),
+            situation,
+            buffers,
+        }
+    }
+
+    /// Has writes wait once the log, which has got to `end`, is past this offset; nothing: they do not. Says whether some may
+    /// have waited that can go on.
+    pub(crate) fn limit(&self, ceiling: Option<u64>, end: u64) -> bool {
+        let ceiling = ceiling.unwrap_or(u64::MAX);
+        self.ceiling.store(ceiling, Relaxed);
+        let goes_on = end <= ceiling && self.situation.any(Situation::HANDOVER);
+        if goes_on {
+            self.situation.set(Situation::HANDOVER, false);
+        }
+        goes_on
+    }
+
+    /// Keeps from now on what comes from this offset on, whoever is connected.
+    pub(crate) fn need(&self, from: Option<u64>) {
+        self.needed.store(from.unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Does something to the ring.
+    #[inline]
+    fn change<T>(&self, change: impl FnOnce(&mut Option<Ring>) -> T) -> T {
+        let mut ring = self.ring.lock();
+        if let Some(ring) = &mut *ring {
+            ring.need(self.needed.load(Relaxed));
+        }
+        let result = change(&mut ring);
+        Buffers::note(&self.buffers.replicas, ring.as_ref().map_or(0, Ring::excess));
+        result
+    }
+
+    /// Begins at an offset, unless it has begun already.
+    pub(crate) fn open(&self, start: u64, size: u64) {
+        self.change(|ring| ring.get_or_insert_with(|| Ring::new(start, size)).resize(size));
+    }
+
+    /// Forgets everything.
+    pub(crate) fn close(&self) {
+        self.change(|ring| *ring = None);
+    }
+
+    /// Forgets everything and goes on at another offset. Replicas that were fed from it find that out.
+    pub(crate) fn restart(&self, start: u64) {
+        self.change(|ring| ring.iter_mut().for_each(|ring| ring.restart(start)));
+    }
+
+    /// Changes `repl-backlog-size`.
+    pub(crate) fn resize(&self, size: u64) {
+        self.change(|ring| ring.iter_mut().for_each(|ring| ring.resize(size)));
+    }
+
+    /// Offsets of the first byte and after the last one.
+    pub(crate) fn range(&self) -> Option<(u64, u64)> {
+        self.ring.lock().as_ref().map(|ring| (ring.first(), ring.end()))
+    }
+
+    /// Memory it takes, bytes.
+    pub(crate) fn memory(&self) -> usize {
+        self.ring.lock().as_ref().map_or(0, Ring::memory)
+    }
+
+    /// A cursor at an offset, if the bytes after it are there.
+    pub(crate) fn cursor(&self, offset: u64) -> Option<Cursor> {
+        let mut ring = self.ring.lock();
+        let ring = ring.as_mut().filter(|ring| (ring.first()..=ring.end()).contains(&offset))?;
+        Some(ring.open(offset))
+    }
+
+    /// Gives a cursor up.
+    pub(crate) fn release(&self, cursor: Cursor) {
+        self.change(|ring| ring.iter_mut().for_each(|ring| ring.close(cursor)));
+    }
+
+    /// See `Ring::read`.
+    pub(crate) fn read(&self, cursor: Cursor, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
+        self.change(|ring| ring.as_mut().ok_or(Overrun)?.read(cursor, out, most))
+    }
+
+    /// Does something while the ring is locked, as it is while a large value is copied into it.
+    pub(super) fn while_locked<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _ring = self.ring.lock();
+        work()
+    }
+
+    /// Bytes between a cursor and the end.
+    pub(crate) fn lag(&self, cursor: Cursor) -> u64 {
+        self.ring.lock().as_ref().map_or(0, |ring| ring.lag(cursor))
+    }
+}

@@ -1,0 +1,158 @@
+//! Replication's periodic work. It takes no partition, so a slow command delays none of it, but it looks at the backlog, which is
+//! locked while large values are copied: so it has a thread of its own.
+
+use super::{Feed, Replication, full};
+use crate::Replicated;
+use redoubt_config::Values;
+use redoubt_engine::log::frame;
+use redoubt_engine::vital::VitalThread;
+use redoubt_replication::Pace;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// Time between two rounds. Without replicas there is less to look at.
+const TICK: Duration = Duration::from_millis(50);
+const SECOND: Duration = Duration::from_secs(1);
+/// Replicas that ask for a snapshot within this time of each other share it, if `repl-diskless-sync-delay` allows any.
+/// A snapshot costs no fork here, so nobody is kept waiting for long.
+const GATHER: Duration = Duration::from_millis(100);
+
+/// Starts the thread. It ends with the server.
+pub fn start(shared: Arc<Replicated>) -> std::io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let vital = VitalThread::new(&shared, "the thread of replication");
+    std::thread::Builder::new().name("replication".into()).spawn(move || {
+        let _vital = vital;
+        runtime.block_on(async {
+            let mut stop = shared.stop.subscribe();
+            tokio::select! {
+                () = run(Arc::clone(&shared)) => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        });
+    })
+}
+
+async fn run(shared: Arc<Replicated>) {
+    let mut rounds = Rounds::new();
+    loop {
+        let replication = &shared.replication;
+        let is_idle = replication.feeds.read().is_empty() && !replication.failover.is_running();
+        let pause = if is_idle && replication.gathering.lock().is_empty() { SECOND } else { TICK };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = replication.hurry.notified() => tokio::time::sleep(TICK).await,
+        }
+        rounds.tick(&shared);
+        shared.replication.step_failover(&shared).await;
+    }
+}
+
+struct Rounds {
+    second: Instant,
+    ping: Instant,
+    gathering: Option<Instant>,
+    pace: Pace,
+}
+
+impl Rounds {
+    fn new() -> Rounds {
+        Rounds { second: Instant::now(), ping: Instant::now(), gathering: None, pace: Pace::default() }
+    }
+
+    fn tick(&mut self, shared: &Arc<Replicated>) {
+        let values = shared.values();
+        let replication = &shared.replication;
+        self.gather(shared, &values);
+        replication.keep_pace(shared, &values, &mut self.pace);
+        replication.close_laggards(shared, &values, &self.pace);
+        if self.second.elapsed() >= SECOND {
+            self.second = Instant::now();
+            replication.feeds().iter().for_each(|feed| feed.keep_alive());
+            replication.count_replicas(&values);
+            replication.drop_unwanted_backlog(shared, &values);
+        }
+        // A failover waits for a replica to be at the very end.
+        if replication.failover.is_running() {
+            return;
+        }
+        if self.ping.elapsed() >= values.replication.repl_ping_replica_period {
+            self.ping = Instant::now();
+            replication.ping(shared);
+        }
+    }
+
+    /// Starts the snapshot that replicas wait for, once no more of them are expected.
+    fn gather(&mut self, shared: &Arc<Replicated>, values: &Values) {
+        let count = shared.replication.gathering.lock().len();
+        if count == 0 {
+            self.gathering = None;
+            return;
+        }
+        let most = values.replication.repl_diskless_sync_max_replicas;
+        let patience = values.replication.repl_diskless_sync_delay.unwrap_or_default().min(GATHER);
+        let since = *self.gathering.get_or_insert_with(Instant::now);
+        if since.elapsed() >= patience || (most != 0 && count >= most) {
+            full::start(shared);
+        }
+    }
+}
+
+impl Replication {
+    /// Appends a command that is for replicas only. Not on a replica: its stream is its primary's.
+    fn tell(&self, shared: &Replicated, words: &[&[u8]]) {
+        if self.follows() || self.feeds.read().is_empty() {
+            return;
+        }
+        let mut frames = Vec::new();
+        frame(&mut frames, words);
+        // The role may have changed since it was looked at.
+        shared.log.append_word(&frames);
+        shared.log.wake_reader();
+    }
+
+    fn ping(&self, shared: &Replicated) {
+        self.tell(shared, &[b"PING"]);
+    }
+
+    /// Has the replicas say where they are.
+    pub fn ask_acks(&self, shared: &Replicated) {
+        self.tell(shared, &[b"REPLCONF", b"GETACK", b"*"]);
+    }
+
+    /// Closes replicas that are silent or too far behind.
+    fn close_laggards(&self, shared: &Replicated, values: &Values, pace: &Pace) {
+        let now = self.now_ms();
+        let limit = values.client_output_buffer_limit.replica;
+        // A replica may always be as far behind as the backlog is long.
+        let at_least =
+            |bytes: u64| if bytes == 0 { 0 } else { bytes.max(values.replication.repl_backlog_size) };
+        let soft = (at_least(limit.soft_bytes), limit.soft_seconds * 1000);
+        // Writes wait for a node of the deployment, as long as it gets on.
+        let is_awaited =
+            |feed: &Feed| feed.peer().member.is_some() && !pace.has_stopped(now, feed.client().id);
+        for feed in self.feeds() {
+            if feed.silent_ms(now) > values.replication.repl_timeout.as_millis() as u64 {
+                tracing::warn!("Disconnecting timedout replica {}", feed.name());
+                shared.kill(feed.client());
+            } else if !is_awaited(&feed) && feed.is_over(at_least(limit.hard_bytes), soft, now) {
+                shared.stats.output_buffer_limit(feed.client());
+                shared.kill(feed.client());
+            }
+        }
+    }
+
+    fn drop_unwanted_backlog(&self, shared: &Replicated, values: &Values) {
+        let Some(ttl) = values.replication.repl_backlog_ttl else { return };
+        let lonely = self.lonely.lock().is_some_and(|since| since.elapsed() > ttl);
+        if lonely && !self.follows() && !self.is_watched() && self.is_active() {
+            tracing::info!(
+                "Replication backlog freed after {} seconds without connected replicas.",
+                ttl.as_secs()
+            );
+            *self.lonely.lock() = None;
+            self.close_backlog(shared);
+        }
+    }
+}

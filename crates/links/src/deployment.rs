@@ -1,0 +1,573 @@
+//! Replication inside a deployment: who leads and who follows is decided by the control plane (`redoubt_ha`), and carried
+//! out here. Streams belong to one epoch; what they bring is told to a `Watcher`.
+//!
+//! A server that is watched follows nobody and takes no writes until it is told to lead. It takes no full sync unasked
+//! for: that would throw away what others may count on.
+
+use super::link::{Address, State};
+use super::outside_stream::OutsideStream;
+use super::{Feed, Replication, new_id};
+use crate::Replicated;
+use parking_lot::{Mutex, MutexGuard};
+use redoubt_engine::client::Client;
+use redoubt_engine::situation::Situation;
+use redoubt_files::{Lineage, epoch_record, said_epoch};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Position, Process, ShardId, Span, Time};
+use redoubt_replication::{Member, Stranger};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
+use std::sync::{Arc, OnceLock};
+
+/// The stream that this server takes part in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// The deployment. Servers of other deployments are neither fed nor followed.
+    pub cluster: u128,
+    /// The shard.
+    pub shard: ShardId,
+    /// The epoch that is led or followed.
+    pub epoch: Epoch,
+    /// This process.
+    pub me: Process,
+}
+
+/// Is told what happens to the streams. The calls come from any thread and while locks are held, so they must return at
+/// once.
+pub trait Watcher: Send + Sync {
+    /// A follower has everything up to the offset, as safe as its `appendfsync` makes it.
+    fn acked(&self, from: Process, epoch: Epoch, offset: u64);
+    /// A follower has got more of a command that is too long to be acknowledged yet.
+    fn receives(&self, _from: Process, _epoch: Epoch) {}
+    /// `position` may have changed.
+    fn moved(&self);
+    /// The primary of the epoch cannot continue from the data of this node. The node waits for `discard`, or for another
+    /// epoch.
+    fn resync_needed(&self, epoch: Epoch);
+}
+
+/// What this server is in its deployment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Rests,
+    Leads(Membership),
+    Follows(Membership),
+}
+
+/// The part of `Replication` that is about a deployment; of no use without a watcher.
+pub(super) struct Deployment {
+    watcher: OnceLock<Arc<dyn Watcher>>,
+    role: Mutex<Role>,
+    /// The watcher wants to know of every write.
+    watches_end: AtomicBool,
+    /// The old data was given up, and the new data is not complete yet.
+    void: AtomicBool,
+    /// The epoch that the record being applied begins; 0: none.
+    said: AtomicU64,
+    /// What of the present primary's stream cannot be done here: nothing is held from there on.
+    refusal: Mutex<Option<String>>,
+    /// Whether there is such a thing.
+    refuses: AtomicBool,
+    /// Keys that this node's files had when it came, and no deployment wrote; 0 once they are the deployment's, or given up.
+    pub(super) own_keys: AtomicU64,
+    /// The deployment and the shard whose data are here; nothing: that is not known, or there are none.
+    held: Mutex<Option<(u128, ShardId)>>,
+    /// The in-sync set of the shard.
+    in_sync: Mutex<Vec<Process>>,
+    /// Present address of the primary that is followed: its port may change while it leads.
+    primary: Mutex<Option<PrimaryPlace>>,
+}
+
+/// Address of a primary, and the epoch in which it leads a shard: each shard counts its own epochs.
+#[derive(Clone)]
+struct PrimaryPlace {
+    leads: (ShardId, Epoch),
+    host: String,
+    port: u16,
+}
+
+impl Membership {
+    /// As it stands in handshakes.
+    fn member(&self) -> Member {
+        Member {
+            cluster: self.cluster,
+            shard: self.shard.0,
+            epoch: self.epoch.0,
+            node: self.me.node.0,
+            incarnation: self.me.incarnation.0,
+        }
+    }
+}
+
+impl Role {
+    /// The deployment, if this server is the primary of an epoch.
+    pub(super) fn cluster(&self) -> Option<u128> {
+        match self {
+            Role::Leads(membership) => Some(membership.cluster),
+            _ => None,
+        }
+    }
+
+    /// Whether this server is the primary of an epoch.
+    pub(super) fn leads(&self) -> bool {
+        matches!(self, Role::Leads(_))
+    }
+
+    /// Whether a process of this server's stream asks to be fed. Returns what the primary says of itself.
+    ///
+    /// # Errors
+    /// When there is no stream in common.
+    pub(super) fn greet(&self, peer: &Member) -> Result<Member, Stranger> {
+        let Role::Leads(membership) = self else { return Err(Stranger::NobodyLeads) };
+        let ours = membership.member();
+        ours.same_stream(peer).map(|()| ours)
+    }
+}
+
+impl Default for Deployment {
+    fn default() -> Deployment {
+        Deployment {
+            watcher: OnceLock::new(),
+            role: Mutex::new(Role::Rests),
+            refusal: Mutex::default(),
+            refuses: AtomicBool::new(false),
+            own_keys: AtomicU64::new(0),
+            held: Mutex::default(),
+            in_sync: Mutex::default(),
+            primary: Mutex::default(),
+            watches_end: AtomicBool::new(false),
+            void: AtomicBool::new(false),
+            said: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Deployment {
+    /// Whether somebody else decides on this server's role.
+    pub(super) fn is_watched(&self) -> bool {
+        self.watcher.get().is_some()
+    }
+
+    pub(super) fn watcher(&self) -> Option<&Arc<dyn Watcher>> {
+        self.watcher.get()
+    }
+
+    /// Where the primary that is followed said last that it is; nothing: where it was at first.
+    pub(super) fn primary_place(&self) -> Option<(String, u16)> {
+        let Role::Follows(membership) = self.role() else { return None };
+        let place = self.primary.lock().clone()?;
+        (place.leads == (membership.shard, membership.epoch)).then_some((place.host, place.port))
+    }
+
+    pub(super) fn role(&self) -> Role {
+        *self.role.lock()
+    }
+
+    /// The role, which does not change while the guard lives.
+    pub(super) fn settled_role(&self) -> MutexGuard<'_, Role> {
+        self.role.lock()
+    }
+
+    /// What this process says of itself to the primary it follows.
+    pub(super) fn follower(&self) -> Option<Member> {
+        match self.role() {
+            Role::Follows(membership) => Some(membership.member()),
+            _ => None,
+        }
+    }
+
+    /// Whether the watcher wants to know of every write.
+    #[inline]
+    pub(super) fn watches_end(&self) -> bool {
+        self.watches_end.load(Acquire)
+    }
+
+    /// Whether the data here was given up.
+    pub(super) fn is_void(&self) -> bool {
+        self.void.load(Acquire)
+    }
+
+    /// What was taken over is whole.
+    pub(super) fn fill(&self) {
+        self.void.store(false, Release);
+        self.belong();
+    }
+
+    /// The data are those of the shard that is led or followed.
+    pub(super) fn belong(&self) {
+        self.own_keys.store(0, Relaxed);
+        if let Role::Leads(membership) | Role::Follows(membership) = self.role() {
+            self.hold(Some((membership.cluster, membership.shard)));
+        }
+    }
+
+    /// Whether replies wait for this process while this server leads.
+    pub(super) fn is_in_sync(&self, process: Process) -> bool {
+        self.in_sync.lock().contains(&process)
+    }
+
+    pub(super) fn in_sync_count(&self) -> usize {
+        self.in_sync.lock().len()
+    }
+
+    /// Notes whose data are here.
+    pub(super) fn hold(&self, shard: Option<(u128, ShardId)>) {
+        *self.held.lock() = shard;
+    }
+
+    /// The deployment and the shard whose data are here; nothing: that is not known, or there are none.
+    pub(super) fn held(&self) -> Option<(u128, ShardId)> {
+        *self.held.lock()
+    }
+
+    /// The record being applied says this epoch; it is not in the log yet.
+    pub(super) fn say(&self, epoch: u64) {
+        self.said.store(epoch, Relaxed);
+    }
+
+    /// The epoch said since this was last asked.
+    pub(super) fn take_said(&self) -> Option<u64> {
+        Some(self.said.swap(0, Relaxed)).filter(|epoch| *epoch != 0)
+    }
+}
+
+impl Replication {
+    /// The message of a PING of a stream may be a record.
+    pub fn note_record(&self, message: &[u8]) {
+        let (epoch, outside) = (said_epoch(message), OutsideStream::said(message));
+        if (epoch.is_some() || outside.is_some()) && self.deployment.role().leads() {
+            // It is about another deployment, which this one follows.
+            return self.outside.has_records.store(true, Relaxed);
+        }
+        epoch.into_iter().for_each(|epoch| self.note_epoch(epoch));
+        outside.into_iter().for_each(|stream| self.note_outside(stream));
+    }
+
+    /// Notes how long the work on a piece of the primary's stream takes.
+    pub(super) fn time_applying<R>(&self, work: impl FnOnce() -> R) -> R {
+        self.applying.store(redoubt_consensus::now().0, Relaxed);
+        let outcome = work();
+        self.applying.store(0, Relaxed);
+        outcome
+    }
+
+    /// Notes whether a command of the primary's stream has come in part only.
+    pub(super) fn note_receiving(&self, in_part: bool) {
+        let (began, last) = &self.receiving;
+        if !in_part {
+            return began.store(0, Relaxed);
+        }
+        let now = redoubt_consensus::now().0;
+        last.store(now, Relaxed);
+        if began.load(Relaxed) == 0 {
+            began.store(now, Relaxed);
+        }
+    }
+
+    /// How long the present piece of the primary's stream is being received or applied. A replica that works on a long command
+    /// is slow, and well.
+    pub fn applies_for(&self) -> Span {
+        /// A replica that gets nothing for so long is cut off.
+        const PAUSE: Span = Span::millis(500);
+        let now = redoubt_consensus::now();
+        let since = |began: u64| if began == 0 { Span(0) } else { now.since(Time(began)) };
+        let (began, last) = &self.receiving;
+        let received = since(began.load(Relaxed));
+        let is_fed = now.since(Time(last.load(Relaxed))) < PAUSE;
+        since(self.applying.load(Relaxed)).max(if is_fed { received } else { Span(0) })
+    }
+
+    /// Leaves the role to the control plane. To be called once, before the data are loaded.
+    pub fn watch(&self, watcher: Arc<dyn Watcher>) {
+        assert!(self.deployment.watcher.set(watcher).is_ok(), "there is one watcher");
+        self.situation.set(Situation::FOLLOWS, true);
+        self.situation.set(Situation::READ_ONLY, true);
+    }
+
+    /// Has the watcher told of every write, or no longer. Whether that is new: what was written meanwhile it was not told of.
+    pub fn watch_end(&self, on: bool) -> bool {
+        let was = self.deployment.watches_end.swap(on, AcqRel);
+        on && !was
+    }
+
+    /// Other nodes may ask for the stream from this offset on, whoever leads next; nothing: nobody.
+    pub fn keep_for_others(&self, from: Option<u64>) {
+        self.backlog.need(from);
+    }
+
+    /// These are in the in-sync set of the shard.
+    pub fn set_in_sync(&self, members: Vec<Process>) {
+        *self.deployment.in_sync.lock() = members;
+    }
+
+    /// Whether somebody else decides on this server's role.
+    pub fn is_watched(&self) -> bool {
+        self.deployment.is_watched()
+    }
+
+    /// Becomes the primary of an epoch, which begins with a record in the log.
+    pub fn lead_epoch(&self, shared: &Arc<Replicated>, membership: Membership) {
+        let _change = self.change.lock();
+        if self.deployment.role() == Role::Leads(membership) {
+            return;
+        }
+        self.end_link();
+        let former = std::mem::replace(&mut *self.deployment.role.lock(), Role::Leads(membership));
+        if matches!(former, Role::Follows(_))
+            && let Some(used) = shared.memory.take_over()
+        {
+            let limit = shared.values().maxmemory;
+            tracing::warn!(
+                "maxmemory is {limit} here, and what this node takes over needs {used} bytes: no key is removed for that. Set the same \
+                 maxmemory on all nodes"
+            );
+        }
+        self.deployment.belong();
+        self.drop_feeds(shared);
+        // While this server counts as a replica, nothing is written.
+        self.open_backlog(shared, &shared.values());
+        let outside = self.outside.wanted();
+        self.begin_epoch(shared, membership.epoch.0, outside.is_some());
+        match outside {
+            Some(source) => self.link_outside(shared, source),
+            None => self.take_writes(shared),
+        }
+        self.moved();
+    }
+
+    /// Begins a history of our own with the record of its epoch, between two commands: no cut of the data sees half of it.
+    ///
+    /// Whoever follows a primary outside of the deployment goes on where the primary before has got.
+    fn begin_epoch(&self, shared: &Replicated, epoch: u64, follows: bool) {
+        let mut record = Vec::new();
+        epoch_record(&mut record, epoch);
+        shared.while_all_held(|txn| {
+            self.history.lock().branch(new_id(), shared.log.end());
+            self.name_stream(shared);
+            let (end, db) = shared.log.place();
+            let outside = self.outside.stream().at(end);
+            let end = shared.log.append_epoch(&record, None, epoch);
+            if !follows {
+                self.own_outside_data(shared, txn);
+            } else if let Some(place) = outside {
+                let db = db.unwrap_or_else(|| self.restored_db.load(Relaxed));
+                self.begin_outside_stream(shared, txn, place, db);
+            }
+            // What is here may not be confirmed yet, whoever wrote it: whoever reads it waits for the record.
+            txn.set_log_offset(end.max(shared.log.end()));
+        });
+    }
+
+    /// Has the append-only file say whose stream it is part of.
+    pub(super) fn name_stream(&self, shared: &Replicated) {
+        if let Some(id) = self.stream_for_files() {
+            shared.aof.set_stream(id);
+        }
+    }
+
+    /// A connection says that it is a process of our deployment. Returns what to say of ourselves.
+    ///
+    /// # Errors
+    /// When it cannot be fed as one.
+    pub fn greet(&self, client: &Client, peer: &Member) -> Result<Member, Stranger> {
+        self.deployment.role().greet(peer).inspect_err(|stranger| {
+            tracing::warn!("{} cannot copy from this node yet: {stranger}", client.addr);
+        })
+    }
+
+    /// A member has acknowledged.
+    pub(super) fn confirmed(&self, member: &Member, offset: u64) {
+        if let Some(watcher) = self.deployment.watcher() {
+            watcher.acked(process(member), Epoch(member.epoch), offset);
+        }
+    }
+
+    /// A replica gets on with what it cannot acknowledge before it has all of it: it says so, or has taken much at once.
+    pub fn receives(&self, feed: &Feed) {
+        if let (Some(watcher), Some(member)) = (self.deployment.watcher(), &feed.peer().member) {
+            watcher.receives(process(member), Epoch(member.epoch));
+        }
+    }
+
+    /// The primary cannot go on from what is held here, which is not thrown away before all know of it.
+    pub(super) fn need_resync(&self, state: &State, member: &Member, why: &str) {
+        let why = why.strip_prefix(redoubt_replication::RESYNC).unwrap_or(why).trim_start();
+        tracing::warn!("This node has to copy all data from its primary: {why}");
+        // First: whoever is told may have the link go on.
+        state.rest();
+        if let Some(watcher) = self.deployment.watcher() {
+            watcher.resync_needed(Epoch(member.epoch));
+        }
+    }
+
+    /// Follows the primary of this epoch. What waits for an acknowledgement of the role before is made void by whoever ends
+    /// its serving, before this: what was let go then may still be on its way. On return nothing of an older epoch is being applied, and no write runs that
+    /// was admitted before.
+    ///
+    /// # Errors
+    /// When there is no thread to be had.
+    pub fn follow_epoch(
+        &self,
+        shared: &Arc<Replicated>,
+        membership: Membership,
+        host: &str,
+        port: u16,
+    ) -> io::Result<()> {
+        self.begin_to_follow(&shared.values());
+        settle_writes(shared);
+        let _change = self.change.lock();
+        let db = self.end_link();
+        self.forgive();
+        *self.deployment.role.lock() = Role::Follows(membership);
+        self.drop_feeds(shared);
+        let db = db.unwrap_or_else(|| self.restored_db.swap(0, Relaxed));
+        self.start_link(shared, Address::Server(host.to_owned(), port), db)
+    }
+
+    /// The primary of this shard's epoch is reached here from now on. A session that is up goes on.
+    pub fn primary_is_at(&self, leads: (ShardId, Epoch), host: String, port: u16) {
+        *self.deployment.primary.lock() = Some(PrimaryPlace { leads, host, port });
+    }
+
+    /// Stops leading and following.
+    pub fn rest(&self, shared: &Arc<Replicated>) {
+        self.begin_to_follow(&shared.values());
+        let _change = self.change.lock();
+        self.keep_db(self.end_link());
+        *self.deployment.role.lock() = Role::Rests;
+        self.drop_feeds(shared);
+    }
+
+    /// Takes another process id. Under the new id nothing is acknowledged and no stream is requested before `discard` or
+    /// the next `follow_epoch`.
+    pub fn new_life(&self, me: Process) {
+        if let Some(link) = &*self.link.lock() {
+            link.rest();
+        }
+        match &mut *self.deployment.role.lock() {
+            Role::Leads(membership) | Role::Follows(membership) => membership.me = me,
+            Role::Rests => {}
+        }
+    }
+
+    /// Allows this node to replace its data by those of the primary.
+    pub fn discard(&self) {
+        self.deployment.void.store(true, Release);
+        self.forgive();
+        if let Some(link) = &*self.link.lock() {
+            link.resume();
+        }
+    }
+
+    /// Gives up all data, and what is known of where they come from: this node begins anew in another deployment.
+    pub fn begin_empty(&self, shared: &Arc<Replicated>) {
+        let _change = self.change.lock();
+        super::link::begin_empty(shared);
+        self.deployment.void.store(false, Release);
+        self.deployment.own_keys.store(0, Relaxed);
+        self.deployment.hold(None);
+        self.forgive();
+        self.moved();
+    }
+
+    /// The primary's stream says what cannot be done here. Said once; nothing more is asked for until another is followed, or
+    /// the data are taken over anew.
+    pub(super) fn refuse(&self, why: &str) {
+        tracing::error!("This node does not follow its primary: {why}");
+        *self.deployment.refusal.lock() = Some(why.to_owned());
+        self.deployment.refuses.store(true, Release);
+        self.moved();
+    }
+
+    /// Gives up the data that came with this node's files for those of the deployment. False if there are none.
+    pub fn give_up_own_data(&self) -> bool {
+        let had_some = self.deployment.own_keys.swap(0, Relaxed) > 0;
+        if had_some {
+            self.forgive();
+        }
+        had_some
+    }
+
+    fn forgive(&self) {
+        self.deployment.refuses.store(false, Release);
+        *self.deployment.refusal.lock() = None;
+    }
+
+    /// Whether the present primary's stream cannot be followed.
+    pub(super) fn refuses(&self) -> bool {
+        self.deployment.refuses.load(Acquire)
+    }
+
+    /// Why, if so.
+    pub fn refusal(&self) -> Option<String> {
+        self.deployment.refusal.lock().clone()
+    }
+
+    /// How much of the history this node has; none while its data are not complete.
+    pub fn position(&self, shared: &Replicated) -> Option<Position> {
+        let (epoch, offset) = shared.log.position();
+        (self.is_whole(shared) && !self.refuses()).then_some(Position { epoch: Epoch(epoch), offset })
+    }
+
+    /// True if the local data were discarded and no full sync is replacing them.
+    pub fn has_given_up(&self, shared: &Replicated) -> bool {
+        self.deployment.is_void() && !shared.is_loading()
+    }
+
+    /// The shard of this cluster whose data are here. Where there is one shard, there is nothing to tell apart.
+    pub fn held_shard(&self, shared: &Replicated, cluster: Option<u128>) -> Option<ShardId> {
+        let held = self.deployment.held().filter(|_| shared.slots.is_some());
+        held.filter(|(owner, _)| Some(*owner) == cluster).map(|(_, shard)| shard)
+    }
+
+    /// A record of the stream says the epoch of what follows it.
+    pub(crate) fn note_epoch(&self, epoch: u64) {
+        self.deployment.say(epoch);
+    }
+
+    /// The epoch that a record has said since this was last asked.
+    pub fn take_said(&self) -> Option<u64> {
+        self.deployment.take_said()
+    }
+
+    /// Tells the watcher that `position` may be another.
+    pub(super) fn moved(&self) {
+        if let Some(watcher) = self.deployment.watcher() {
+            watcher.moved();
+        }
+    }
+
+    /// Remembers the database that an ended link's stream was at.
+    fn keep_db(&self, db: Option<usize>) {
+        if let Some(db) = db {
+            self.restored_db.store(db, Relaxed);
+        }
+    }
+}
+
+/// The process that says this of itself.
+pub(super) fn process(member: &Member) -> Process {
+    Process { node: NodeId(member.node), incarnation: Incarnation(member.incarnation) }
+}
+
+/// Waits until all writes have ended that were admitted before this server became a replica.
+pub(super) fn settle_writes(shared: &Replicated) {
+    // Scripts that have written are waited for; the others begin again at the next primary.
+    shared.scripts.send_away();
+    shared.quiesce_blocking();
+    // Expiry and eviction look at the role when they have a partition.
+    shared.while_all_held(|_| ());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::said_epoch;
+
+    #[test]
+    fn only_records_say_an_epoch() {
+        assert_eq!(said_epoch(b"redoubt-epoch:7"), Some(7));
+        for other in [&b"redoubt-epoch:"[..], b"redoubt-epoch:x", b"hello", b""] {
+            assert_eq!(said_epoch(other), None);
+        }
+    }
+}

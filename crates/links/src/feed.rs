@@ -1,0 +1,355 @@
+//! A replica of this server, as its connection's task feeds it: first a snapshot, unless it can do without, then the
+//! backlog from its cursor on. Nothing is copied per replica but what the next write takes.
+
+use super::backlog::Backlog;
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
+use redoubt_engine::client::Client;
+use redoubt_engine::output::Output;
+use redoubt_replication::{Cursor, History, Peer, Standing};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{
+    AtomicBool, AtomicU8, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release,
+};
+use std::time::Duration;
+
+/// Bytes of the backlog taken for one write.
+const PIECE_BYTES: usize = 64 * 1024;
+/// Bytes of a snapshot that may wait for one replica; whoever makes the snapshot waits then.
+const SNAPSHOT_BYTES_AHEAD: usize = 4 * 1024 * 1024;
+
+const WAITS: u8 = 0;
+const BULK: u8 = 1;
+const ONLINE: u8 = 2;
+
+/// The result of looking for more to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refill {
+    /// The output has more.
+    More,
+    /// There is nothing now; the task is woken when there is.
+    Nothing,
+    /// The connection must end.
+    Close,
+}
+
+struct Inner {
+    /// Parts of the snapshot, and of what goes before it.
+    chunks: VecDeque<Bytes>,
+    chunk_bytes: usize,
+    cursor: Option<Cursor>,
+    /// The offset it is fed from.
+    start: u64,
+    standing: Standing,
+    /// The snapshot is written to a file before it is sent.
+    spooled: bool,
+    /// The snapshot has no length and ends with a mark.
+    marked: bool,
+    /// All of the snapshot has been put into `chunks`.
+    complete: bool,
+    /// The stream may follow. After a snapshot that ends with a mark, not before the replica has confirmed it: old ones
+    /// find the mark only where it ends what they have read.
+    flows: bool,
+    /// The replica is no longer fed.
+    gone: bool,
+    /// When something last went out, milliseconds of replication's clock.
+    moved_ms: u64,
+    /// Bytes its connection had sent when they were last looked at, and when they had grown. Whoever loads a snapshot
+    /// sends line breaks, which are no acknowledgements.
+    seen_bytes: u64,
+    seen_ms: u64,
+    /// The snapshot is in a version that old servers do not read.
+    new_format: bool,
+    /// It has acknowledged something after its snapshot: it could load it.
+    confirmed: bool,
+    /// Since when it is behind its soft limit.
+    soft_ms: Option<u64>,
+}
+
+/// One replica of this server, and what it is to be sent.
+pub struct Feed {
+    client: Arc<Client>,
+    peer: Peer,
+    backlog: Arc<Backlog>,
+    phase: AtomicU8,
+    /// The task of the connection has nothing to send and waits to be woken.
+    idle: AtomicBool,
+    inner: Mutex<Inner>,
+    room: Condvar,
+}
+
+impl Feed {
+    /// The connection of the replica, as a client.
+    pub(crate) fn client(&self) -> &Arc<Client> {
+        &self.client
+    }
+
+    /// What the replica said of itself.
+    pub fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    pub(crate) fn new(client: Arc<Client>, peer: Peer, backlog: Arc<Backlog>, now_ms: u64) -> Feed {
+        let standing = Standing { heard_ms: now_ms, ..Standing::default() };
+        let inner = Inner {
+            chunks: VecDeque::new(),
+            chunk_bytes: 0,
+            cursor: None,
+            start: 0,
+            standing,
+            spooled: false,
+            marked: false,
+            complete: false,
+            flows: false,
+            gone: false,
+            moved_ms: now_ms,
+            seen_bytes: 0,
+            seen_ms: now_ms,
+            new_format: false,
+            confirmed: false,
+            soft_ms: None,
+        };
+        Feed {
+            client,
+            peer,
+            backlog,
+            phase: AtomicU8::new(WAITS),
+            idle: AtomicBool::new(false),
+            inner: Mutex::new(inner),
+            room: Condvar::new(),
+        }
+    }
+
+    /// Address it is reached on.
+    pub fn ip(&self) -> &str {
+        match &self.peer.ip {
+            Some(ip) => ip,
+            None => self.client.addr.rsplit_once(':').map_or("", |(ip, _)| ip.trim_matches(['[', ']'])),
+        }
+    }
+
+    /// For messages.
+    pub fn name(&self) -> String {
+        match self.peer.port {
+            0 => self.client.addr.clone(),
+            port => format!("{}:{port}", self.ip()),
+        }
+    }
+
+    /// `state` in INFO.
+    pub(crate) fn state(&self) -> &'static str {
+        match self.phase.load(Acquire) {
+            WAITS => "wait_bgsave",
+            BULK => "send_bulk",
+            _ => "online",
+        }
+    }
+
+    /// Whether it has its snapshot.
+    pub fn is_online(&self) -> bool {
+        self.phase.load(Acquire) == ONLINE
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.inner.lock().standing
+    }
+
+    /// The offset up to which it has everything, or will have with its snapshot, and the bytes that have gone to it; nothing
+    /// while it waits for a snapshot.
+    pub(super) fn reached(&self) -> Option<(u64, u64)> {
+        let inner = self.inner.lock();
+        inner.cursor?;
+        Some((inner.standing.offset.max(inner.start), self.client.net_out.load(Relaxed)))
+    }
+
+    /// Continues with the stream at an offset of the backlog. False if the backlog does not go back so far.
+    pub(crate) fn resume(&self, offset: u64, history: &History) -> bool {
+        let Some(cursor) = self.backlog.cursor(offset) else { return false };
+        let mut inner = self.inner.lock();
+        let answer =
+            if self.peer.psync2 { format!("+CONTINUE {}\r\n", history.id()) } else { "+CONTINUE\r\n".into() };
+        inner.push(Bytes::from(answer));
+        (inner.cursor, inner.start) = (Some(cursor), offset);
+        (inner.complete, inner.flows) = (true, true);
+        inner.standing.offset = offset;
+        self.phase.store(ONLINE, Release);
+        true
+    }
+
+    /// Its snapshot is of offset `offset`: the stream goes on from there.
+    /// If it is `spooled`, nothing of it goes out before all is there.
+    pub(crate) fn cut(&self, offset: u64, spooled: bool) {
+        let mut inner = self.inner.lock();
+        (inner.cursor, inner.start) = (self.backlog.cursor(offset), offset);
+        (inner.spooled, inner.marked) = (spooled, !spooled);
+        drop(inner);
+        self.phase.store(BULK, Release);
+    }
+
+    /// The snapshot is in a version that old servers do not read.
+    pub(super) fn note_new_format(&self) {
+        self.inner.lock().new_format = true;
+    }
+
+    /// Whether it went without having loaded such a snapshot; none, if it got no such one.
+    pub(super) fn refused_format(&self) -> Option<bool> {
+        let inner = self.inner.lock();
+        (inner.new_format && !self.peer.rdb_only).then_some(!inner.confirmed)
+    }
+
+    /// Puts a part of the snapshot into its queue; waits while that is full. False once nobody takes it any more.
+    pub(crate) fn push(&self, chunk: Bytes) -> bool {
+        let mut inner = self.inner.lock();
+        while inner.chunk_bytes > SNAPSHOT_BYTES_AHEAD && !inner.gone {
+            self.room.wait_for(&mut inner, Duration::from_secs(1));
+        }
+        if inner.gone {
+            return false;
+        }
+        inner.push(chunk);
+        drop(inner);
+        self.client.mailbox.wake();
+        true
+    }
+
+    /// Puts the header of a snapshot of known length into the queue. False if nobody takes it.
+    pub(crate) fn push_header(&self, header: Bytes) -> bool {
+        self.inner.lock().spooled = false;
+        self.push(header)
+    }
+
+    /// Ends the snapshot, complete or failed.
+    pub(crate) fn finish(&self, well: bool) {
+        let mut inner = self.inner.lock();
+        inner.complete = true;
+        inner.gone |= !well;
+        drop(inner);
+        self.client.mailbox.wake();
+    }
+
+    /// Sends a line break, so that the replica does not give up while its snapshot is prepared.
+    pub(crate) fn keep_alive(&self) {
+        let mut inner = self.inner.lock();
+        let quiet = inner.spooled || self.phase.load(Acquire) == WAITS;
+        if !quiet || inner.complete || !inner.chunks.is_empty() {
+            return;
+        }
+        inner.push(Bytes::from_static(b"\n"));
+        drop(inner);
+        self.client.mailbox.wake();
+    }
+
+    /// Puts what comes next into an empty output.
+    pub fn refill(&self, output: &mut Output, now_ms: u64) -> Refill {
+        let mut inner = self.inner.lock();
+        if inner.gone {
+            return Refill::Close;
+        }
+        if let Some(chunk) = inner.chunks.pop_front() {
+            inner.chunk_bytes -= chunk.len();
+            inner.moved_ms = now_ms;
+            output.append_shared(chunk);
+            self.room.notify_all();
+            return Refill::More;
+        }
+        if inner.complete && self.phase.load(Acquire) == BULK {
+            if self.peer.rdb_only {
+                return Refill::Close;
+            }
+            inner.standing.heard_ms = now_ms;
+            inner.flows |= !inner.marked;
+            self.phase.store(ONLINE, Release);
+            tracing::info!("Synchronization with replica {} succeeded", self.name());
+        }
+        if !(inner.flows && inner.complete) {
+            return Refill::Nothing;
+        }
+        let Some(cursor) = inner.cursor else { return Refill::Close };
+        // Said before looking: whoever appends after the look finds it.
+        self.idle.store(true, Release);
+        match self.backlog.read(cursor, &mut output.buffer, PIECE_BYTES) {
+            Ok(0) => Refill::Nothing,
+            Ok(_) => {
+                self.idle.store(false, Release);
+                inner.moved_ms = now_ms;
+                Refill::More
+            }
+            Err(overrun) => {
+                tracing::warn!("replica {}: {overrun}", self.name());
+                Refill::Close
+            }
+        }
+    }
+
+    /// The backlog has grown.
+    #[inline]
+    pub(crate) fn wake(&self) {
+        if self.idle.load(Acquire) && self.idle.swap(false, AcqRel) {
+            self.client.mailbox.wake();
+        }
+    }
+
+    pub(crate) fn acknowledge(&self, offset: u64, on_disk: Option<u64>, now_ms: u64) {
+        let mut inner = self.inner.lock();
+        inner.standing.acknowledge(offset, on_disk, now_ms);
+        inner.confirmed |= inner.complete && inner.chunks.is_empty();
+        inner.flows |= inner.complete && inner.chunks.is_empty();
+    }
+
+    /// Stops feeding the replica and frees its place in the backlog.
+    pub(crate) fn end(&self) {
+        let mut inner = self.inner.lock();
+        inner.gone = true;
+        if let Some(cursor) = inner.cursor.take() {
+            self.backlog.release(cursor);
+        }
+        self.room.notify_all();
+    }
+
+    /// Bytes of the stream it has not taken yet.
+    pub(crate) fn lag_bytes(&self) -> u64 {
+        self.inner.lock().cursor.map_or(0, |cursor| self.backlog.lag(cursor))
+    }
+
+    /// Whether it has been behind a limit for too long. `soft` is bytes and milliseconds; 0 bytes: no limit.
+    pub(crate) fn is_over(&self, hard: u64, soft: (u64, u64), now_ms: u64) -> bool {
+        let lag = self.lag_bytes();
+        let mut inner = self.inner.lock();
+        if soft.0 == 0 || lag <= soft.0 {
+            inner.soft_ms = None;
+        }
+        let late = soft.0 != 0 && lag > soft.0 && {
+            let since = *inner.soft_ms.get_or_insert(now_ms);
+            now_ms - since > soft.1
+        };
+        late || (hard != 0 && lag > hard)
+    }
+
+    /// Milliseconds since it gave a sign of life: anything it sent, or room for more of the snapshot. Who asked with SYNC
+    /// sends nothing.
+    pub(crate) fn silent_ms(&self, now_ms: u64) -> u64 {
+        let mut inner = self.inner.lock();
+        let sent = self.client.net_in.load(Relaxed);
+        if sent != inner.seen_bytes {
+            (inner.seen_bytes, inner.seen_ms) = (sent, now_ms);
+        }
+        let heard = match self.phase.load(Acquire) {
+            ONLINE if !self.peer.psync => now_ms,
+            ONLINE => inner.standing.heard_ms.max(inner.seen_ms),
+            _ if inner.chunks.is_empty() => now_ms,
+            _ => inner.moved_ms,
+        };
+        now_ms.saturating_sub(heard)
+    }
+}
+
+impl Inner {
+    fn push(&mut self, chunk: Bytes) {
+        if chunk.is_empty() {
+            return;
+        }
+        self.chunk_bytes += chunk.len();
+        self.chunks.push_back(chunk);
+    }
+}

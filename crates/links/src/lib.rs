@@ -1,0 +1,487 @@
+//! Replication, both ways: the backlog that replicas are fed from, their full syncs, and the link to a primary.
+//!
+//! The decisions are in `redoubt_replication`; here are the sockets, threads and clocks they lack. Offsets of the log are
+//! replication offsets.
+//!
+//! - **A primary** attaches the backlog (a ring) to the log when its first replica comes. A replica's connection stays on its worker;
+//!   its task copies from the ring what the next write takes (`feed`). So a slow replica costs a cursor and the part of the ring that
+//!   it has not read, which `client-output-buffer-limit` bounds. A replica that needs a snapshot waits up to 100 ms for others: all
+//!   share one walk over the data, whose bytes go to the sockets as they are made (`full`).
+//! - **A replica** has a thread for its link (`link`): handshake, snapshot into the emptied keyspace, then the stream. The bytes of each
+//!   command are appended to this server's log as they are, under the locks of the command. So a snapshot taken here has a true
+//!   offset, and replicas of this server read the primary's bytes. What clients of a writable replica do is told aside
+//!   (`Consumer::aside`): to the append-only file, without an offset, and to no replica.
+//! - **The role changes** under `Replication::change`. Whose stream the log is (`Log::set_foreign`) changes while all partitions are held.
+//!   Whoever stops a link takes `State::busy`: nothing of the primary is applied afterwards. FAILOVER pauses writes, waits until every
+//!   worker has been between two batches and one replica has the last byte, and asks that replica to take over.
+//! - **In a deployment** (`deployment`) the control plane decides. A stream belongs to an epoch: both sides say their deployment, shard and
+//!   epoch before PSYNC, and close the stream when theirs is another. A primary begins its epoch with a record in the stream
+//!   (`PING redoubt-epoch:<n>`), so that whoever has applied it knows the epoch of what it holds.
+//! - **A primary outside of the deployment** can be followed by all of it (`outside`).
+//! - **Places outlive the process** (`restart`): snapshots say stream, offset and epoch in fields of their own, and the append-only file has
+//!   a line `#redoubt-place:<stream>:<offset>` wherever its bytes and those of the log do not follow each other.
+
+pub mod alike;
+pub mod apply;
+mod backlog;
+mod client;
+mod cron;
+mod cursor;
+mod deployment;
+pub mod digest;
+mod facts;
+mod failover;
+mod feed;
+mod full;
+mod link;
+mod node_login;
+mod outside;
+mod outside_stream;
+mod pace;
+mod refusals;
+mod restart;
+mod role;
+mod wait;
+
+pub(crate) use backlog::Backlog;
+pub use client::{ReplicaState, Waiting, Wanted};
+pub use cron::start as start_cron;
+pub use cursor::LogCursor;
+pub use deployment::{Membership, Watcher};
+pub use facts::print;
+pub use failover::{NOT_A_REPLICA, Request as FailoverRequest};
+pub(crate) use feed::Feed;
+pub use feed::Refill;
+pub use link::Follow;
+pub use node_login::{Login, NodeLogin};
+pub use restart::Origin;
+pub use role::ReportedRole;
+pub use wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
+
+use link::Link;
+use parking_lot::{Condvar, Mutex, RwLock};
+use redoubt_commands::CommandError;
+use redoubt_config::Values;
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::core::Core;
+use redoubt_engine::log::{Consumer, Reader};
+use redoubt_engine::situation::{SharedSituation, Situation};
+use redoubt_files::Storage;
+use redoubt_replication::{History, Peer, RESYNC, ReplId, Standing, Start, good_replicas};
+use redoubt_store::Txn;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{
+    AtomicBool, AtomicU64, AtomicUsize, Ordering::Acquire, Ordering::Relaxed, Ordering::Release,
+};
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, watch};
+
+/// A server's files and data, and what replication adds.
+pub struct Replicated {
+    storage: Arc<Storage>,
+    /// Backlog, replicas, the link to a primary.
+    pub replication: Arc<Replication>,
+}
+
+impl Deref for Replicated {
+    type Target = Arc<Storage>;
+
+    #[inline]
+    fn deref(&self) -> &Arc<Storage> {
+        &self.storage
+    }
+}
+
+impl Replicated {
+    /// Removes all keys. All partitions are held.
+    fn flush_all(&self, txn: &mut Txn<'_>) {
+        for db in 0..self.keyspace.databases() {
+            txn.flush(db);
+        }
+        self.own_keys.clear();
+        txn.garbage.drain(..).for_each(|garbage| self.free_lazily(garbage));
+    }
+
+    /// Connects replication to the log, and subscribes it to changes of settings.
+    pub fn new(storage: Arc<Storage>, replication: Arc<Replication>) -> Arc<Replicated> {
+        storage.log.set_reader(Arc::clone(&replication) as _);
+        let follower = Arc::clone(&replication);
+        storage.on_settings(move |values| follower.configure(values));
+        Arc::new(Replicated { storage, replication })
+    }
+}
+
+/// What a replica alone is restricted by.
+const OF_REPLICAS: Situation =
+    Situation::READ_ONLY.union(Situation::OWN_WRITES).union(Situation::STALE).union(Situation::LOADING);
+
+/// Both sides of replication: the replicas of this server, and the primary that it follows.
+pub struct Replication {
+    situation: Arc<SharedSituation>,
+    /// There is a backlog, so that whatever is no data (PUBLISH) must be told, too.
+    active: AtomicBool,
+    history: Mutex<History>,
+    backlog: Arc<Backlog>,
+    feeds: RwLock<Vec<Arc<Feed>>>,
+    /// Replicas that wait for a snapshot to begin.
+    gathering: Mutex<Vec<Arc<Feed>>>,
+    /// Notified when the periodic work has something to do that cannot wait.
+    hurry: Notify,
+    /// Clients in WAIT and WAITAOF.
+    waiting: Mutex<Vec<Arc<Client>>>,
+    link: Mutex<Option<Link>>,
+    /// Held while the role changes.
+    change: Mutex<()>,
+    /// Tells that the role may have changed.
+    changes: watch::Sender<()>,
+    /// Notified when more is safe on the disk.
+    syncs: Mutex<()>,
+    synced: Condvar,
+    refusals: refusals::Refusals,
+    failover: failover::Failover,
+    deployment: deployment::Deployment,
+    /// What the nodes of the deployment log in with.
+    nodes: node_login::NodeLogin,
+    outside: outside::Outside,
+    progress: pace::Progress,
+    /// Since when there is a backlog and no replica.
+    lonely: Mutex<Option<Instant>>,
+    /// Database that the stream of a loaded snapshot was at.
+    restored_db: AtomicUsize,
+    /// Counts of syncs: full, partial, and partial ones refused.
+    full: AtomicU64,
+    partial: AtomicU64,
+    refused: AtomicU64,
+    /// Bytes read from the primary and written to replicas.
+    read: Arc<AtomicU64>,
+    written: AtomicU64,
+    /// Since when a piece of the primary's stream is being applied, on the clock of leases; 0: none is.
+    applying: AtomicU64,
+    /// Since when a command of it has come in part only (0: none has), and when more of it came last, on the same clock.
+    receiving: (AtomicU64, AtomicU64),
+    /// The clock of acknowledgements begins here.
+    started: Instant,
+}
+
+impl Replication {
+    /// Is told whenever this server begins to follow a primary, or follows none any more.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// A primary whose history begins with an id of its own.
+    pub fn new(core: &Core) -> Replication {
+        Replication {
+            situation: Arc::clone(&core.situation),
+            active: AtomicBool::new(false),
+            history: Mutex::new(History::new(new_id())),
+            backlog: Arc::new(Backlog::new(Arc::clone(&core.memory.buffers), Arc::clone(&core.situation))),
+            feeds: RwLock::default(),
+            gathering: Mutex::default(),
+            hurry: Notify::new(),
+            waiting: Mutex::default(),
+            link: Mutex::default(),
+            change: Mutex::default(),
+            changes: watch::Sender::default(),
+            syncs: Mutex::default(),
+            synced: Condvar::new(),
+            refusals: refusals::Refusals::default(),
+            failover: failover::Failover::default(),
+            deployment: deployment::Deployment::default(),
+            nodes: node_login::NodeLogin::default(),
+            outside: outside::Outside::default(),
+            progress: pace::Progress::default(),
+            lonely: Mutex::default(),
+            restored_db: AtomicUsize::new(0),
+            full: AtomicU64::new(0),
+            partial: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            read: Arc::default(),
+            written: AtomicU64::new(0),
+            applying: AtomicU64::new(0),
+            receiving: Default::default(),
+            started: Instant::now(),
+        }
+    }
+
+    /// What the nodes of the deployment log in with.
+    #[inline]
+    pub fn nodes(&self) -> &NodeLogin {
+        &self.nodes
+    }
+
+    /// Does something while nobody can look at the backlog.
+    #[doc(hidden)]
+    pub fn while_backlog_is_locked<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.backlog.while_locked(work)
+    }
+
+    /// Whether there is a link to a primary, or one is being made.
+    pub fn is_linked(&self) -> bool {
+        self.link.lock().is_some()
+    }
+
+    /// Bytes (read from the primary, written to replicas).
+    #[inline]
+    pub fn traffic(&self) -> (u64, u64) {
+        (self.read.load(Relaxed), self.written.load(Relaxed))
+    }
+
+    /// So many more bytes have gone to a replica.
+    #[inline]
+    pub fn has_written(&self, bytes: usize) {
+        self.written.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Counts syncs and bytes anew.
+    pub fn reset_counts(&self) {
+        for counter in [&self.full, &self.partial, &self.refused, &*self.read, &self.written] {
+            counter.store(0, Relaxed);
+        }
+    }
+
+    /// Whether this server is a replica: its data expire when its primary says so.
+    #[inline]
+    pub(crate) fn follows(&self) -> bool {
+        self.situation.any(Situation::FOLLOWS)
+    }
+
+    /// What clients of a replica may do, by the settings.
+    fn set_replica_gates(&self, values: &Values) {
+        let (follows, read_only) = (self.follows(), self.is_read_only(values));
+        self.situation.set(Situation::READ_ONLY, follows && read_only);
+        self.situation.set(Situation::OWN_WRITES, follows && !read_only);
+    }
+
+    /// Whether replicas are, or may soon be, fed with what is no data.
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.active.load(Relaxed)
+    }
+
+    /// Milliseconds since the start.
+    #[inline]
+    pub fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    /// Replicas by order of arrival.
+    pub fn feeds(&self) -> Vec<Arc<Feed>> {
+        self.feeds.read().clone()
+    }
+
+    /// Makes sure that there is a backlog. A new one begins a new history, unless the history is a primary's.
+    fn open_backlog(&self, shared: &Replicated, values: &Values) {
+        let mut history = self.history.lock();
+        if self.active.load(Acquire) {
+            return;
+        }
+        if !self.follows() {
+            history.restart(new_id());
+        }
+        let consumer: Arc<dyn Consumer> = Arc::clone(&self.backlog) as _;
+        let start = shared.log.attach(consumer, None);
+        self.backlog.open(start, values.replication.repl_backlog_size);
+        self.active.store(true, Release);
+        shared.log.set_read(true);
+    }
+
+    /// Gives the backlog up: nobody has wanted it for long.
+    fn close_backlog(&self, shared: &Replicated) {
+        let mut history = self.history.lock();
+        let consumer: Arc<dyn Consumer> = Arc::clone(&self.backlog) as _;
+        shared.log.detach(&consumer);
+        self.backlog.close();
+        self.active.store(false, Release);
+        shared.log.set_read(false);
+        // What is written from now on is in no backlog: nobody may think it was.
+        history.restart(new_id());
+    }
+
+    /// Takes a connection as replica that asks for what follows `wanted` (the next byte, counted from 1) of the stream
+    /// of `id`.
+    ///
+    /// # Errors
+    /// When it is a member that cannot be fed.
+    pub fn serve(
+        &self,
+        shared: &Arc<Replicated>,
+        client: &Arc<Client>,
+        peer: Peer,
+        psync: Option<(&[u8], i64)>,
+    ) -> Result<Arc<Feed>, CommandError> {
+        let values = shared.values();
+        let member = peer.member;
+        let feed = Arc::new(Feed::new(Arc::clone(client), peer, Arc::clone(&self.backlog), self.now_ms()));
+        let name = feed.name();
+        // Streams belong to an epoch: it does not change before the feed is among those that are closed with it.
+        let role = self.deployment.settled_role();
+        if let Some(member) = &member {
+            role.greet(member).map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
+        }
+        match self.decide(psync) {
+            Start::Partial(offset) if feed.resume(offset, &self.history.lock()) => {
+                tracing::info!(
+                    "Partial resynchronization request from {name} accepted, from offset {offset}"
+                );
+                self.partial.fetch_add(1, Relaxed);
+                self.feeds.write().push(Arc::clone(&feed));
+            }
+            start => {
+                let why = if let Start::Full(why) = start { why } else { "the backlog begins later" };
+                let unasked = psync.is_some_and(|(id, _)| id != b"?");
+                self.refused.fetch_add(u64::from(unasked), Relaxed);
+                if member.is_some() && unasked {
+                    tracing::info!("replica {name} needs a full resync, and has not asked for it: {why}");
+                    return Err(CommandError::owned(format!("{RESYNC} {why}")));
+                }
+                if psync.is_some() && self.refusals.puts_off(&name) {
+                    return Err(CommandError::owned(format!("NOMASTERLINK {}", refusals::REASON)));
+                }
+                tracing::info!("Full resync requested by replica {name}: {why}");
+                self.full.fetch_add(1, Relaxed);
+                self.open_backlog(shared, &values);
+                self.feeds.write().push(Arc::clone(&feed));
+                self.gathering.lock().push(Arc::clone(&feed));
+                self.hurry.notify_one();
+            }
+        }
+        drop(role);
+        client.set(flag::REPLICA, true);
+        if values.replication.repl_diskless_sync_delay.is_none() {
+            full::start(shared);
+        }
+        *self.lonely.lock() = None;
+        self.count_replicas(&values);
+        Ok(feed)
+    }
+
+    fn decide(&self, psync: Option<(&[u8], i64)>) -> Start {
+        match psync {
+            Some((id, wanted)) => self.history.lock().start(id, wanted, self.backlog.range()),
+            None => Start::Full("it knows SYNC only"),
+        }
+    }
+
+    /// A replica's connection is gone.
+    pub(crate) fn leave(&self, shared: &Replicated, feed: &Arc<Feed>) {
+        let name = feed.name();
+        tracing::info!("Connection with replica {name} lost.");
+        match feed.refused_format() {
+            Some(true) if self.refusals.note(&name) => tracing::warn!("Replica {name}: {}", refusals::REASON),
+            Some(false) => self.refusals.forget(&name),
+            _ => {}
+        }
+        feed.end();
+        self.gathering.lock().retain(|other| !Arc::ptr_eq(other, feed));
+        let mut feeds = self.feeds.write();
+        feeds.retain(|other| !Arc::ptr_eq(other, feed));
+        if feeds.is_empty() {
+            *self.lonely.lock() = Some(Instant::now());
+        }
+        drop(feeds);
+        self.count_replicas(&shared.values());
+    }
+
+    /// Closes the connections of all replicas: their data is not ours any more.
+    fn drop_feeds(&self, shared: &Replicated) {
+        self.feeds().iter().for_each(|feed| shared.kill(feed.client()));
+    }
+
+    /// Closes the connections of replicas that are no nodes of the deployment: what they have is about to be replaced.
+    fn drop_strangers(&self, shared: &Replicated) {
+        let feeds = self.feeds();
+        let strangers = feeds.iter().filter(|feed| feed.peer().member.is_none());
+        strangers.for_each(|feed| shared.kill(feed.client()));
+    }
+
+    /// Whether a snapshot that goes into the log has to wait: a node of the deployment, or the disk, lacks more of the log than
+    /// should be in memory.
+    fn lags(&self, shared: &Replicated) -> bool {
+        const LAG_BYTES_MAX: u64 = 32 << 20;
+        let end = shared.log.end();
+        if self.halts_outside(shared) {
+            return true;
+        }
+        let is_behind =
+            |feed: &Arc<Feed>| feed.is_online() && end.saturating_sub(feed.standing().offset) > LAG_BYTES_MAX;
+        shared.aof.waiting_bytes() > LAG_BYTES_MAX || self.feeds.read().iter().any(is_behind)
+    }
+
+    /// A replica has said how far it is.
+    pub fn acknowledged(&self, feed: &Feed, offset: u64, on_disk: Option<u64>) {
+        feed.acknowledge(offset, on_disk, self.now_ms());
+        if let Some(member) = &feed.peer().member {
+            self.confirmed(member, offset);
+        }
+        self.wake_waiting();
+    }
+
+    /// Waits until the log is safe up to `offset`, or is not to be, or `enough` says so, or for as long as this.
+    fn await_sync(&self, shared: &Replicated, offset: u64, within: Duration, enough: impl Fn() -> bool) {
+        const LOOK_EVERY: Duration = Duration::from_millis(50);
+        let until = Instant::now() + within;
+        let mut syncs = self.syncs.lock();
+        while shared.fsynced_offset().is_some_and(|synced| synced < offset) && !enough() {
+            let left = until.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return;
+            }
+            self.synced.wait_for(&mut syncs, left.min(LOOK_EVERY));
+        }
+    }
+
+    /// Has the clients in WAIT and WAITAOF look again.
+    pub(crate) fn wake_waiting(&self) {
+        self.waiting.lock().iter().for_each(|client| client.mailbox.wake());
+    }
+
+    /// `min_slaves_good_slaves`, and whether they are enough.
+    fn count_replicas(&self, values: &Values) -> usize {
+        let now = self.now_ms();
+        let feeds = self.feeds.read();
+        let standings: Vec<Standing> =
+            feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing()).collect();
+        let good = good_replicas(standings, values.replication.min_replicas_max_lag, now);
+        let limited =
+            values.replication.min_replicas_to_write != 0 && values.replication.min_replicas_max_lag != 0;
+        self.situation.set(
+            Situation::FEW_REPLICAS,
+            limited && !self.follows() && good < values.replication.min_replicas_to_write,
+        );
+        good
+    }
+
+    /// Takes over settings.
+    pub(crate) fn configure(&self, values: &Values) {
+        self.backlog.resize(values.replication.repl_backlog_size);
+        self.set_replica_gates(values);
+        self.count_replicas(values);
+        self.refresh_stale(values);
+    }
+
+    /// Whether a replica without its primary may answer.
+    fn refresh_stale(&self, values: &Values) {
+        let linked = self.link.lock().as_ref().is_none_or(Link::is_up);
+        self.situation.set(Situation::STALE, !linked && !values.replication.replica_serve_stale_data);
+    }
+}
+
+impl Reader for Replication {
+    /// Something was written: has the tasks of replicas look at the backlog, those that had found it empty.
+    fn wake(&self) {
+        for feed in &*self.feeds.read() {
+            feed.wake();
+        }
+        if self.deployment.watches_end() {
+            self.moved();
+        }
+    }
+}
+
+/// An id nobody else has.
+fn new_id() -> ReplId {
+    let mut rng = fastrand::Rng::new();
+    ReplId::from_digits(|| rng.u8(0..16))
+}

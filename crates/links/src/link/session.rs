@@ -1,0 +1,431 @@
+//! One connection to the primary, from the handshake to its end.
+
+use super::wire::{SessionError, Wire};
+use super::{Phase, State, load};
+use crate::Replicated;
+use crate::alike;
+use crate::apply::{Applier, Origin, Relay};
+use crate::outside_stream::without_records;
+use redoubt_clock::unix_ms;
+use redoubt_config::Values;
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::log::frame;
+use redoubt_engine::output;
+use redoubt_engine::situation::Situation;
+use redoubt_files::aof::Policy;
+use redoubt_replication::{AUTH, Failure, Handshake, Identity, Member, Outcome, Resume};
+use redoubt_system::remote::Remote;
+use std::io;
+use std::net::TcpStream;
+use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::{Ordering::AcqRel, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// Time between two acknowledgements that nobody asked for.
+const ACK: Duration = Duration::from_secs(1);
+/// The same until the stream comes. Redis sends none of it before an acknowledgement that it gets when its snapshot is over, which it
+/// notices a while after the last byte.
+const FIRST_ACK: Duration = Duration::from_millis(50);
+/// Bytes that may wait for the append-only file before the stream does too; it goes on from half of that.
+const BEHIND_BYTES_MAX: u64 = 64 << 20;
+/// Time between two looks whether a primary outside of the deployment may be followed again.
+const HALT: Duration = Duration::from_millis(1);
+/// How long a primary outside of the deployment must be silent before its link ends, if that is to end after the last byte.
+const LAST_WORD: Duration = Duration::from_millis(20);
+/// Time between two looks at what waits for the append-only file then.
+const DISK_PAUSE: Duration = Duration::from_millis(10);
+
+/// The link in the list of clients, as long as it lives.
+struct Listed<'s> {
+    shared: &'s Replicated,
+    client: Arc<Client>,
+}
+
+impl<'s> Listed<'s> {
+    fn new(shared: &'s Replicated, state: &Arc<State>, stream: &TcpStream) -> io::Result<Listed<'s>> {
+        let (peer, local) = (stream.peer_addr()?.to_string(), stream.local_addr()?.to_string());
+        let client = Client::new(shared.next_client_id(), peer, local, stream.as_raw_fd(), unix_ms());
+        client.set(flag::PRIMARY, true);
+        let link = Arc::clone(state);
+        client.set_cutter(move || link.cut());
+        let client = Arc::new(client);
+        shared.clients.insert(client.id, Arc::clone(&client));
+        Ok(Listed { shared, client })
+    }
+}
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        if self.shared.clients.remove(&self.client.id).is_some() {
+            self.shared.stats.closed(&self.client);
+        }
+    }
+}
+
+/// Runs a session until it ends, one way or another.
+pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionError> {
+    let is_member = shared.replication.deployment.follower().is_some();
+    run_once(shared, state).inspect_err(|error| {
+        if is_member && error.is_refusal() {
+            let hint = match error {
+                SessionError::OwnData { .. } => "",
+                _ => ". 'databases' and renamed commands must be alike on all nodes",
+            };
+            shared.replication.refuse(&format!("{error}{hint}"));
+        }
+    })
+}
+
+fn run_once(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionError> {
+    let values = shared.values();
+    state.set_phase(Phase::Connecting);
+    let outside = state.outside().map(|source| Remote::of_server(source, &shared.tls)).transpose()?;
+    if let Some(remote) = &outside {
+        let (host, port) = remote.find(values.replication.repl_timeout)?;
+        if shared.replication.leads_back(remote, &host, port) {
+            return Err(SessionError::Other(
+                "this is a node of the deployment that is to follow it, or follows one".into(),
+            ));
+        }
+        *state.at.lock() = (host, port);
+    } else if let Some(place) = shared.replication.deployment.primary_place() {
+        *state.at.lock() = place;
+    }
+    let (host, port) = state.place();
+    tracing::info!("Connecting to MASTER {host}:{port}");
+    let tls = match &outside {
+        Some(remote) => remote.tls(),
+        None if shared.gate.is_some() => shared.tls.to_nodes(),
+        None => shared.tls.to_primary(),
+    };
+    let mut wire = Wire::connect(state, &values, tls.as_ref(), &shared.replication.read)?;
+    if !state.adopt(wire.stream.socket())? {
+        return Ok(());
+    }
+    state.set_phase(Phase::Handshake);
+    let replication = &shared.replication;
+    let member = replication.deployment.follower();
+    let unasked = |why: &str| {
+        let keys = replication.deployment.own_keys.load(Relaxed);
+        if keys > 0 {
+            return SessionError::OwnData { keys, primary: format!("{host}:{port}") };
+        }
+        member.iter().for_each(|member| replication.need_resync(state, member, why));
+        SessionError::ResyncNeeded
+    };
+    let outcome = match wire.shake_hands(shared, state, &values, member) {
+        Err(SessionError::Handshake(Failure::ResyncNeeded(why))) => return Err(unasked(&why)),
+        outcome => outcome?,
+    };
+    match outcome {
+        outcome if state.outside().is_some() => load::begin_outside(shared, state, &mut wire, outcome)?,
+        Outcome::Partial { id } => {
+            shared.log.set_db(state.db.load(Relaxed));
+            replication.go_on(shared, &values, id);
+            replication.deployment.belong();
+        }
+        _ if member.is_some() && !replication.deployment.is_void() => {
+            return Err(unasked("the primary wants to send everything"));
+        }
+        Outcome::Full { id, offset } => load::take_over(shared, state, &mut wire, Some((id, offset)))?,
+        Outcome::FullWithoutOffset => load::take_over(shared, state, &mut wire, None)?,
+    }
+    if state.is_over() {
+        return Ok(());
+    }
+    state.set_phase(Phase::Connected);
+    replication.link_found(shared);
+    replication.moved();
+    wire.follow(shared, state, member.is_some())
+}
+
+impl Wire {
+    fn shake_hands(
+        &mut self,
+        shared: &Replicated,
+        state: &State,
+        values: &Values,
+        member: Option<Member>,
+    ) -> Result<Outcome, SessionError> {
+        let mut out = Vec::new();
+        let resume = shared.replication.resume(shared, state);
+        let takes_over = shared.replication.failover.takes_over();
+        let mut handshake =
+            Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out);
+        if member.is_some() {
+            for capability in alike::capabilities(shared) {
+                handshake = handshake.with_capability(capability);
+            }
+        }
+        loop {
+            self.stream.write_all(&out)?;
+            out.clear();
+            self.fill(state, ACK)?;
+            let (read, outcome) = handshake.feed(&self.input, &mut out).inspect_err(|failure| {
+                if let Failure::Refused { step, .. } = failure {
+                    shared.replication.failover.refuse();
+                    if *step == AUTH && state.outside().is_none() {
+                        shared.replication.nodes().refused();
+                    }
+                }
+            })?;
+            self.input.drain(..read);
+            if let Some(outcome) = outcome {
+                self.stream.write_all(&out)?;
+                let (host, port) = state.place();
+                match outcome {
+                    Outcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
+                    Outcome::Full { .. } | Outcome::FullWithoutOffset => {
+                        tracing::info!("Full resync from {host}:{port}: it sends all its data");
+                    }
+                }
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Runs the primary's stream. A member acknowledges each piece at once: clients wait for that.
+    fn follow(
+        &mut self,
+        shared: &Arc<Replicated>,
+        state: &Arc<State>,
+        is_member: bool,
+    ) -> Result<(), SessionError> {
+        let listed = Listed::new(shared, state, self.stream.socket())?;
+        let client = &listed.client;
+        let mut applier = Applier::of_client(shared, Origin::Primary, Arc::clone(client));
+        if !applier.select(state.db.load(Relaxed)) {
+            return Err(SessionError::Databases);
+        }
+        judge_errors(&mut applier, shared, is_member);
+        applier.relay_to(Box::new(Handover { shared: Arc::clone(shared), state: Arc::clone(state) }));
+        let (mut ack_at, before) = (Instant::now(), self.bytes_read);
+        while !state.is_over() {
+            if state.outside().is_some() && shared.replication.halts_outside(shared) {
+                // It is not the primary that is silent.
+                self.heard = Instant::now();
+                std::thread::sleep(HALT);
+                continue;
+            }
+            if !self.input.is_empty() && self.apply(shared, state, &mut applier, is_member)? {
+                ack_at = Instant::now();
+            }
+            if client.net_in.swap(self.bytes_read, Relaxed) != self.bytes_read {
+                shared.replication.note_receiving(!self.input.is_empty() || applier.in_transaction());
+            }
+            client.query_bytes.store(self.input.len(), Relaxed);
+            state.read.store(shared.log.end() + self.input.len() as u64, Relaxed);
+            if state.ack_wanted.swap(false, AcqRel) || ack_at <= Instant::now() {
+                self.acknowledge(shared, state, is_member)?;
+                let has_begun = is_member || self.bytes_read > before;
+                ack_at = Instant::now() + if has_begun { ACK } else { FIRST_ACK };
+            }
+            let ends = state.ends.load(Relaxed);
+            let wait = match state.outside() {
+                Some(_) => LAST_WORD,
+                None => ack_at.saturating_duration_since(Instant::now()),
+            };
+            self.look_at_disk(shared);
+            if self.waits_for_disk {
+                std::thread::sleep(wait.min(DISK_PAUSE));
+            } else if !self.fill(state, wait)? && ends {
+                state.is_dry.store(true, Relaxed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs what has come of the stream. Returns true if a member has something to acknowledge.
+    fn apply(
+        &mut self,
+        shared: &Replicated,
+        state: &State,
+        applier: &mut Applier,
+        is_member: bool,
+    ) -> Result<bool, SessionError> {
+        let _busy = state.busy.lock();
+        if state.is_over() {
+            return Ok(false);
+        }
+        let (replication, end) = (&shared.replication, shared.log.end());
+        let outcome = replication.time_applying(|| applier.feed(&mut self.input));
+        if let Err(error) = outcome.map_err(SessionError::from) {
+            // A snapshot has what a command did that cannot run here. A member waits to be told.
+            if state.outside().is_some() {
+                replication.distrust_outside(shared);
+            } else if !is_member || !error.is_refusal() {
+                replication.distrust();
+            }
+            return Err(error);
+        }
+        replication.moved();
+        if self.input.is_empty() {
+            output::empty(&mut self.input);
+        }
+        self.reserve(applier.wanted());
+        if !is_member {
+            return Ok(false);
+        }
+        if shared.log.end() == end {
+            self.say_receiving()?;
+            return Ok(false);
+        }
+        self.told_bytes = self.bytes_read;
+        Ok(true)
+    }
+
+    /// Decides whether the disk has to catch up, whose file lacks so many bytes, before more is read: what comes would only
+    /// gather in memory. The primary keeps it as long as its buffer may grow, and sees from what is acknowledged how far
+    /// behind this is.
+    fn look_at_disk(&mut self, shared: &Replicated) {
+        let lacks = shared.aof.gathered_bytes();
+        if self.waits_for_disk {
+            // This node is slow, and well.
+            shared.replication.note_receiving(true);
+            // It is not the primary that is silent.
+            self.heard = Instant::now();
+            if lacks <= BEHIND_BYTES_MAX / 2 {
+                self.waits_for_disk = false;
+                shared.replication.note_receiving(!self.input.is_empty());
+                tracing::info!("The disk has caught up: replication goes on");
+            }
+        } else if lacks > BEHIND_BYTES_MAX {
+            self.waits_for_disk = true;
+            tracing::warn!(
+                "The disk is slow: replication waits until {lacks} bytes of the append-only file are written"
+            );
+        }
+    }
+
+    /// Says how far we are. A member whose disk has to have everything says how far that is.
+    fn acknowledge(&mut self, shared: &Replicated, state: &State, is_member: bool) -> io::Result<()> {
+        let (replication, mut reached) = (&shared.replication, shared.log.end());
+        let needs_disk =
+            is_member && shared.aof.policy() == Policy::Always && !shared.aof.spares_sync(shared);
+        if needs_disk {
+            replication.await_sync(shared, reached, ACK, || state.is_over());
+        }
+        let mut on_disk = shared.fsynced_offset();
+        if needs_disk && let Some(on_disk) = on_disk {
+            reached = reached.min(on_disk);
+        }
+        if state.outside().is_some() {
+            reached = replication.outside_offset(reached);
+            on_disk = on_disk.map(|offset| replication.outside_offset(offset));
+        }
+        let (mut applied, mut synced) = (itoa::Buffer::new(), itoa::Buffer::new());
+        let applied = applied.format(reached).as_bytes();
+        let mut out = Vec::new();
+        // Whoever ends the session relies on it that nothing is said afterwards.
+        let _busy = state.busy.lock();
+        if state.is_over() {
+            return Ok(());
+        }
+        match on_disk {
+            Some(offset) => {
+                let synced = synced.format(offset).as_bytes();
+                frame(&mut out, &[b"REPLCONF", b"ACK", applied, b"FACK", synced]);
+            }
+            None => frame(&mut out, &[b"REPLCONF", b"ACK", applied]),
+        }
+        self.stream.write_all(&out)
+    }
+}
+
+/// Appends the primary's stream to our log, as it is.
+struct Handover {
+    shared: Arc<Replicated>,
+    state: Arc<State>,
+}
+
+impl Relay for Handover {
+    fn applied(&mut self, bytes: &[u8], db: usize) -> u64 {
+        self.state.db.store(db, Relaxed);
+        let (log, replication) = (&self.shared.log, &self.shared.replication);
+        if self.state.outside().is_some() && replication.outside.has_records.swap(false, Relaxed) {
+            return log.append_frames(&without_records(bytes), Some(db));
+        }
+        match replication.deployment.take_said() {
+            Some(epoch) => {
+                replication.history.lock().begin_epoch(log.end());
+                log.append_epoch(bytes, Some(db), epoch)
+            }
+            None => log.append_frames(bytes, Some(db)),
+        }
+    }
+}
+
+fn identity(shared: &Replicated, state: &State, values: &Values, member: Option<Member>) -> Identity {
+    let some = |text: &str| Some(text.as_bytes().to_vec()).filter(|text| !text.is_empty());
+    let node = shared.replication.nodes().present(&values.replication).filter(|_| member.is_some());
+    let (user, password) = match (state.outside(), &node) {
+        (Some(source), _) => (source.user.as_deref(), source.password.as_deref()),
+        (None, Some(login)) => (Some(&*login.user), Some(&*login.password)),
+        (None, None) => (Some(&*values.replication.masteruser), Some(&*values.replication.masterauth)),
+    };
+    let port = match values.replication.replica_announce_port {
+        0 if values.tls.replication && values.tls.port != 0 && !values.ha.enabled => values.tls.port,
+        0 => shared.port.load(Relaxed) as u16,
+        port => port,
+    };
+    Identity {
+        user: user.and_then(some),
+        password: password.and_then(some),
+        port,
+        ip: Some(values.replication.replica_announce_ip.clone()).filter(|ip| !ip.is_empty()),
+        member,
+    }
+}
+
+impl crate::Replication {
+    /// Where a session could go on.
+    fn resume(&self, shared: &Replicated, state: &State) -> Resume {
+        if state.outside().is_some() {
+            let place = self.outside.stream().at(shared.log.end());
+            return place.map_or(Resume::Nothing, |(id, offset)| Resume::From { id, offset });
+        }
+        if self.deployment.is_void() {
+            return Resume::Nothing;
+        }
+        Resume::From { id: *self.history.lock().id(), offset: shared.log.end() }
+    }
+
+    /// The primary goes on where we were.
+    fn go_on(&self, shared: &Replicated, values: &Values, id: Option<redoubt_replication::ReplId>) {
+        self.open_backlog(shared, values);
+        if let Some(id) = id {
+            let mut history = self.history.lock();
+            if id != *history.id() {
+                history.rename(id, shared.log.end());
+                drop(history);
+                self.name_stream(shared);
+                // They learn the new id by coming again.
+                self.drop_feeds(shared);
+            }
+        }
+    }
+
+    /// The stream is being followed again.
+    fn link_found(&self, shared: &Replicated) {
+        self.refresh_stale(&shared.values());
+    }
+
+    /// What we have is not what the primary has: it has to be fetched anew.
+    pub(super) fn distrust(&self) {
+        self.history.lock().restart(super::new_id());
+    }
+}
+
+/// Says which errors end the stream.
+fn judge_errors(applier: &mut Applier, shared: &Replicated, is_member: bool) {
+    // Where clients write too, what they did may be in the primary's way.
+    if is_member || shared.situation.any(Situation::OWN_WRITES) {
+        applier.end_at_refusals();
+    } else {
+        applier.end_at_errors();
+    }
+    if shared.values().load.skip_unknown {
+        applier.pass_unknown();
+    }
+}

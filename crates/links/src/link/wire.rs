@@ -1,0 +1,172 @@
+//! The socket to the primary, and why a session on it ends.
+
+use super::State;
+use crate::apply::{ApplyError, ApplyErrorKind};
+use redoubt_clock::steady_ms;
+use redoubt_config::Values;
+use redoubt_persistence::ErrorKind;
+use redoubt_replication::Failure;
+use redoubt_system::socket;
+use redoubt_system::tls::PeerSocket;
+use rustls::ClientConfig;
+use socket2::{SockRef, TcpKeepalive};
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+/// Bytes asked for in one read.
+const READ_BYTES: usize = 256 * 1024;
+
+/// Bytes that come before the primary is told so, while they cannot be acknowledged.
+const TOLD_EVERY_BYTES: u64 = 1 << 20;
+
+/// Why a session ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SessionError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Handshake(#[from] Failure),
+    #[error("{0}")]
+    Stream(#[from] ApplyError),
+    #[error("a full sync is needed")]
+    ResyncNeeded,
+    #[error("the snapshot: {0}")]
+    Snapshot(#[from] redoubt_persistence::Error),
+    #[error("the primary has more databases")]
+    Databases,
+    #[error(
+        "its files had {keys} keys that are not those of the deployment, whose primary is {primary}. CLUSTER RESET, sent to this \
+         node, gives them up for the deployment's; to keep them, start them as a deployment of their own"
+    )]
+    OwnData { keys: u64, primary: String },
+    #[error("{0}")]
+    Other(String),
+}
+
+impl SessionError {
+    /// Whether it would be the same next time, unless the data change.
+    pub(super) fn is_lasting(&self) -> bool {
+        let passes = |kind: &ErrorKind| matches!(kind, ErrorKind::Io(_) | ErrorKind::Truncated);
+        self.is_refusal() || matches!(self, SessionError::Snapshot(error) if !passes(&error.kind))
+    }
+
+    /// Whether the primary has done what cannot be done here: it would be the same next time.
+    pub(super) fn is_refusal(&self) -> bool {
+        let refused = |error: &ApplyError| matches!(error.kind, ApplyErrorKind::Refused(_));
+        matches!(self, SessionError::Databases | SessionError::OwnData { .. })
+            || matches!(self, SessionError::Stream(error) if refused(error))
+    }
+}
+
+/// The socket and what was read from it.
+pub(super) struct Wire {
+    pub(super) stream: PeerSocket,
+    pub(super) input: Vec<u8>,
+    pub(super) scratch: Box<[u8]>,
+    pub(super) timeout: Duration,
+    pub(super) heard: Instant,
+    /// Nothing is read until the disk has caught up.
+    pub(super) waits_for_disk: bool,
+    pub(super) bytes_read: u64,
+    /// Of them, those that the primary knows to be here.
+    pub(super) told_bytes: u64,
+    /// Bytes that have come over all links.
+    pub(super) traffic: Arc<AtomicU64>,
+}
+
+impl Wire {
+    pub(super) fn connect(
+        state: &State,
+        values: &Values,
+        tls: Option<&Arc<ClientConfig>>,
+        traffic: &Arc<AtomicU64>,
+    ) -> io::Result<Wire> {
+        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let (host, port) = state.place();
+        for address in (host.as_str(), port).to_socket_addrs()? {
+            let source = &values.replication.bind_source_addr;
+            match socket::connect_from(source, address, values.replication.repl_timeout) {
+                Ok(stream) => return Wire::new((stream, tls.cloned()), state, values, Arc::clone(traffic)),
+                Err(error) => failed = error,
+            }
+        }
+        Err(failed)
+    }
+
+    fn new(
+        (stream, tls): (TcpStream, Option<Arc<ClientConfig>>),
+        state: &State,
+        values: &Values,
+        traffic: Arc<AtomicU64>,
+    ) -> io::Result<Wire> {
+        stream.set_nodelay(true)?;
+        stream.set_write_timeout(Some(values.replication.repl_timeout))?;
+        // A handshake reads before anybody asks for something.
+        stream.set_read_timeout(Some(values.replication.repl_timeout))?;
+        if let Some(interval) = values.tcp_keepalive {
+            let keepalive =
+                TcpKeepalive::new().with_time(interval).with_interval(interval / 3 + Duration::from_secs(1));
+            SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        }
+        state.heard_ms.store(steady_ms(), Relaxed);
+        let (input, scratch) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
+        let stream = PeerSocket::new(stream, tls)?;
+        Ok(Wire {
+            stream,
+            input,
+            scratch,
+            timeout: values.replication.repl_timeout,
+            heard: Instant::now(),
+            waits_for_disk: false,
+            bytes_read: 0,
+            told_bytes: 0,
+            traffic,
+        })
+    }
+
+    /// Makes room for all of a long command, so that it is not copied again and again while it comes.
+    pub(super) fn reserve(&mut self, wanted: Option<usize>) {
+        let more = wanted.unwrap_or(0).saturating_sub(self.input.len());
+        self.input.reserve_exact(more);
+    }
+
+    /// Says that more of a command or a transaction has come, which cannot be acknowledged before all of it is there. To earlier
+    /// versions a blank line means nothing.
+    pub(super) fn say_receiving(&mut self) -> io::Result<()> {
+        if self.bytes_read - self.told_bytes < TOLD_EVERY_BYTES {
+            return Ok(());
+        }
+        self.told_bytes = self.bytes_read;
+        self.stream.write_all(b"\n")
+    }
+
+    /// Reads what there is, waiting for it no longer than `wait`. False if nothing came.
+    ///
+    /// # Errors
+    /// Also when the primary was silent for `repl-timeout`.
+    pub(super) fn fill(&mut self, state: &State, wait: Duration) -> io::Result<bool> {
+        self.stream.socket().set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+        match self.stream.read(&mut self.scratch) {
+            Ok(0) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the primary closed the connection")),
+            Ok(count) => {
+                self.input.extend_from_slice(&self.scratch[..count]);
+                self.heard = Instant::now();
+                self.bytes_read += count as u64;
+                self.traffic.fetch_add(count as u64, Relaxed);
+                state.heard_ms.store(steady_ms(), Relaxed);
+                Ok(true)
+            }
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+                if self.heard.elapsed() > self.timeout {
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, "the primary is silent"));
+                }
+                Ok(false)
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

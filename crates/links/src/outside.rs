@@ -1,0 +1,210 @@
+//! A deployment that follows a primary outside of it: one that runs already, whose data move here.
+//!
+//! The deployment's primary keeps the link; its log is the outside primary's stream, byte for byte, and the other nodes follow that
+//! log as ever. So nothing about failover changes, and the next primary knows where to go on: a record in the log says which byte of
+//! the outside stream follows ([`OutsideStream`]). A snapshot of the outside primary goes into the log as commands.
+
+use super::link::Address;
+use super::outside_stream::OutsideStream;
+use super::{OF_REPLICAS, Replication, deployment::settle_writes};
+use crate::Replicated;
+use parking_lot::Mutex;
+use redoubt_config::Source;
+use redoubt_engine::log::frame;
+use redoubt_engine::situation::Situation;
+use redoubt_replication::ReplId;
+use redoubt_store::Txn;
+use redoubt_system::remote::{Remote, fields};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+/// How long the outside primary's last bytes may take to be applied, once nobody follows it any more.
+const LAST_BYTES: Duration = Duration::from_secs(2);
+/// How long a server may take to say who it is.
+const LOOK: Duration = Duration::from_secs(2);
+
+/// The part of `Replication` that is about a primary outside of the deployment.
+#[derive(Default)]
+pub(super) struct Outside {
+    /// Whom the deployment has agreed to follow.
+    wanted: Mutex<Option<Source>>,
+    stream: Mutex<OutsideStream>,
+    /// A record of the outside primary's own deployment was met, and is not in the log yet.
+    pub(super) has_records: AtomicBool,
+}
+
+impl Outside {
+    pub(super) fn stream(&self) -> OutsideStream {
+        *self.stream.lock()
+    }
+
+    pub(super) fn wanted(&self) -> Option<Source> {
+        self.wanted.lock().clone()
+    }
+}
+
+impl Replication {
+    /// What the log is, as a record or a file says.
+    pub fn note_outside(&self, stream: OutsideStream) {
+        *self.outside.stream.lock() = stream;
+        self.situation.set(Situation::PARTIAL, stream == OutsideStream::Partial);
+    }
+
+    /// Whether this primary must not go on with the outside stream now: it may not lead any more, or hands its role over and the next
+    /// one needs an end of the log to reach.
+    pub(super) fn halts_outside(&self, shared: &Replicated) -> bool {
+        shared.gate.as_ref().is_some_and(|gate| !gate.is_serving() || gate.holds_writes())
+    }
+
+    /// Whether a server belongs to the deployment that this one leads, or follows it, over however many others: then it has the id of this
+    /// log. To follow it would be to follow ourselves.
+    pub(super) fn leads_back(&self, remote: &Remote, host: &str, port: u16) -> bool {
+        let Some(cluster) = self.deployment.role().cluster() else { return false };
+        // A server that does not say is another one.
+        let said = || {
+            let mut client = remote.connect(host, port, LOOK)?;
+            let mut said = fields(&client.call(&["INFO", "replication"])?);
+            said.extend(fields(&client.call(&["INFO", "ha"])?));
+            Ok::<_, std::io::Error>(said)
+        };
+        let Ok(said) = said() else { return false };
+        let is = |name: &str, value: &str| said.get(name).is_some_and(|said| said == value);
+        let history = *self.history.lock();
+        let has_our_id =
+            is("master_replid", history.id().as_str()) || is("master_replid", history.second_id());
+        is("ha_cluster_id", &format!("{cluster:032x}")) || (is("role", "slave") && has_our_id)
+    }
+
+    /// What the log is.
+    pub fn outside_stream(&self) -> OutsideStream {
+        self.outside.stream()
+    }
+
+    /// The deployment has agreed on whom to follow. Its primary does so when this returns.
+    pub fn follow_outside(&self, shared: &Arc<Replicated>, wanted: Option<Source>) {
+        let before = std::mem::replace(&mut *self.outside.wanted.lock(), wanted.clone());
+        if before == wanted || !self.deployment.role().leads() {
+            return;
+        }
+        match wanted {
+            Some(source) => {
+                self.begin_to_follow(&shared.values());
+                settle_writes(shared);
+                let _change = self.change.lock();
+                self.link_outside(shared, source);
+            }
+            None => self.leave_outside(shared),
+        }
+    }
+
+    /// Links this primary with the outside one. Clients may write no more.
+    pub(super) fn link_outside(&self, shared: &Arc<Replicated>, source: Source) {
+        self.end_link();
+        let db = shared.log.place().1.unwrap_or(0);
+        let shown = source.shown();
+        tracing::info!("This deployment follows {shown}");
+        if let Err(error) = self.start_link(shared, Address::Outside(source), db) {
+            tracing::error!("the link to {shown} could not be started: {error}");
+        }
+    }
+
+    /// Follows the outside primary no more: what it has sent is applied, here and on the other nodes, and clients may write.
+    fn leave_outside(&self, shared: &Arc<Replicated>) {
+        self.finish_link(LAST_BYTES);
+        let held = shared.log.held(shared.log.end());
+        let end = Instant::now() + LAST_BYTES;
+        while !shared.log.released().frees(held) && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        let _change = self.change.lock();
+        self.end_link();
+        shared.while_all_held(|txn| self.own_outside_data(shared, txn));
+        tracing::info!("This deployment follows nobody outside of it any more");
+        self.take_writes(shared);
+        self.changes.send_replace(());
+        shared.renew();
+    }
+
+    /// Clients may write here.
+    pub(super) fn take_writes(&self, shared: &Arc<Replicated>) {
+        // At once: whoever sees that this server follows nobody may write.
+        self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
+        self.count_replicas(&shared.values());
+        redoubt_files::aof::rewrite::resume(shared);
+    }
+
+    /// Makes the data the deployment's own. A part of another server's data is worse than none. All partitions are held.
+    pub(super) fn own_outside_data(&self, shared: &Replicated, txn: &mut Txn<'_>) {
+        match self.outside.stream() {
+            OutsideStream::None => {}
+            OutsideStream::Partial => self.empty_for(shared, txn, OutsideStream::None),
+            OutsideStream::Follows { .. } => {
+                self.say_outside(shared, txn, Vec::new(), None, OutsideStream::None);
+            }
+        }
+        shared.log.set_foreign(false);
+    }
+
+    /// Removes all data and functions, here and on those that follow the log. All partitions are held.
+    pub(super) fn empty_for(&self, shared: &Replicated, txn: &mut Txn<'_>, stream: OutsideStream) {
+        shared.flush_all(txn);
+        shared.loading.functions().set(Vec::new());
+        let mut frames = Vec::new();
+        frame(&mut frames, &[b"FLUSHALL"]);
+        frame(&mut frames, &[b"FUNCTION", b"FLUSH"]);
+        self.say_outside(shared, txn, frames, None, stream);
+        redoubt_engine::post_rechecks(txn);
+    }
+
+    /// Appends a record of what the log is from now on, behind `frames`. All partitions are held.
+    fn say_outside(
+        &self,
+        shared: &Replicated,
+        txn: &mut Txn<'_>,
+        mut frames: Vec<u8>,
+        db: Option<usize>,
+        stream: OutsideStream,
+    ) {
+        stream.record(&mut frames);
+        let end = shared.log.append_frames(&frames, db);
+        txn.set_log_offset(end);
+        self.note_outside(stream);
+    }
+
+    /// The bytes that follow in the log are those of this outside stream from `offset` on, which is at database `db`. All
+    /// partitions are held, and nobody else appends.
+    pub(super) fn begin_outside_stream(
+        &self,
+        shared: &Replicated,
+        txn: &mut Txn<'_>,
+        (id, offset): (ReplId, u64),
+        db: usize,
+    ) {
+        let mut frames = Vec::new();
+        frame(&mut frames, &[b"SELECT", itoa::Buffer::new().format(db).as_bytes()]);
+        let mut stream = OutsideStream::Follows { id, offset, log: 0 };
+        let mut length = Vec::new();
+        stream.record(&mut length);
+        if let OutsideStream::Follows { log, .. } = &mut stream {
+            *log = shared.log.end() + (frames.len() + length.len()) as u64;
+        }
+        self.say_outside(shared, txn, frames, Some(db), stream);
+        debug_assert_eq!(self.outside.stream().at(shared.log.end()), Some((id, offset)));
+    }
+
+    /// The outside primary and we do not agree on the data any more: they have to be fetched anew.
+    pub(super) fn distrust_outside(&self, shared: &Replicated) {
+        shared.while_all_held(|txn| self.say_outside(shared, txn, Vec::new(), None, OutsideStream::None));
+    }
+
+    /// How far the outside primary's stream has come here when the log is at `end`.
+    pub(super) fn outside_offset(&self, end: u64) -> u64 {
+        self.outside.stream().at(end).map_or(0, |(_, offset)| offset)
+    }
+
+    /// Whom this deployment follows, for INFO; nothing: nobody.
+    pub fn shown_outside(&self) -> Option<String> {
+        self.outside.wanted.lock().as_ref().map(Source::shown)
+    }
+}

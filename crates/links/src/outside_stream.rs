@@ -1,0 +1,140 @@
+//! What the log of a deployment has to do with a primary outside of it, as records in the log say. Pure.
+
+use redoubt_engine::log::frame;
+use redoubt_files::SOURCE_MARK;
+use redoubt_replication::ReplId;
+use redoubt_resp::{Limits, RequestParser, Status};
+
+/// What records of a deployment begin with. Those of an outside primary mean nothing here.
+const RECORD: &[u8] = b"redoubt-";
+/// The same, made harmless without another length.
+const VOID_RECORD: &[u8] = b"outside-";
+
+/// What the log of a deployment has to do with a primary outside of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OutsideStream {
+    /// Nothing: the data are the deployment's own.
+    #[default]
+    None,
+    /// A snapshot of the outside primary is being taken over: the data are a part of its data.
+    Partial,
+    /// The log is its stream.
+    Follows {
+        /// Whose stream.
+        id: ReplId,
+        /// The byte of that stream ...
+        offset: u64,
+        /// ... that stands here in the log.
+        log: u64,
+    },
+}
+
+impl OutsideStream {
+    /// Whether the log is the deployment's own.
+    pub fn is_none(self) -> bool {
+        self == OutsideStream::None
+    }
+
+    /// Where the outside stream is when the log ends at `end`.
+    pub fn at(&self, end: u64) -> Option<(ReplId, u64)> {
+        match self {
+            OutsideStream::Follows { id, offset, log } => Some((*id, offset + end.checked_sub(*log)?)),
+            _ => None,
+        }
+    }
+
+    /// As it stands in records and in the fields of snapshots. The length depends on the kind alone.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            OutsideStream::None => "none".into(),
+            OutsideStream::Partial => "partial".into(),
+            OutsideStream::Follows { id, offset, log } => format!("{id}:{offset:020}:{log:020}"),
+        }
+    }
+
+    /// The other direction.
+    pub(crate) fn parse(text: &[u8]) -> Option<OutsideStream> {
+        match text {
+            b"none" => Some(OutsideStream::None),
+            b"partial" => Some(OutsideStream::Partial),
+            _ => {
+                let (id, rest) = text.split_at_checked(40)?;
+                let mut numbers = std::str::from_utf8(rest).ok()?.strip_prefix(':')?.split(':');
+                let mut number = || numbers.next()?.parse().ok();
+                Some(OutsideStream::Follows { id: ReplId::parse(id)?, offset: number()?, log: number()? })
+            }
+        }
+    }
+
+    /// What the message of a PING says, if it is a record.
+    pub(crate) fn said(message: &[u8]) -> Option<OutsideStream> {
+        OutsideStream::parse(message.strip_prefix(SOURCE_MARK.as_bytes())?)
+    }
+
+    /// Appends the record.
+    pub(super) fn record(&self, out: &mut Vec<u8>) {
+        frame(out, &[b"PING", format!("{SOURCE_MARK}{}", self.text()).as_bytes()]);
+    }
+}
+
+/// Bytes of an outside primary's stream without the records of its own deployment, at the same length. Complete requests.
+pub(super) fn without_records(bytes: &[u8]) -> Vec<u8> {
+    let mut out = bytes.to_vec();
+    let (mut parser, mut spans) = (RequestParser::new(), Vec::new());
+    let limits = Limits { bulk_len_max: usize::MAX >> 1, ..Limits::default() };
+    loop {
+        spans.clear();
+        match parser.parse(&mut out, &mut spans, &limits) {
+            Ok(Status::Complete { .. }) => {}
+            _ => return out,
+        }
+        if let [name, message] = spans[..]
+            && name.of(&out).eq_ignore_ascii_case(b"PING")
+            && message.of(&out).starts_with(RECORD)
+        {
+            out[message.start..message.start + RECORD.len()].copy_from_slice(VOID_RECORD);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id() -> ReplId {
+        ReplId::parse("0123456789abcdef0123456789abcdef01234567".as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn records_are_read_as_written() {
+        for stream in [
+            OutsideStream::None,
+            OutsideStream::Partial,
+            OutsideStream::Follows { id: id(), offset: 7, log: u64::MAX },
+        ] {
+            let message = format!("{SOURCE_MARK}{}", stream.text());
+            assert_eq!(OutsideStream::said(message.as_bytes()), Some(stream));
+        }
+        for other in
+            ["redoubt-source:", "redoubt-source:x", "redoubt-epoch:7", "none", "redoubt-source:0123:1:2"]
+        {
+            assert_eq!(OutsideStream::said(other.as_bytes()), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn the_place_moves_with_the_log() {
+        let stream = OutsideStream::Follows { id: id(), offset: 1000, log: 50 };
+        assert_eq!(stream.at(50), Some((id(), 1000)));
+        assert_eq!(stream.at(80), Some((id(), 1030)));
+        assert_eq!(stream.at(49), None);
+        assert_eq!(OutsideStream::Partial.at(80), None);
+    }
+
+    #[test]
+    fn records_of_others_are_made_harmless() {
+        let text = "*2\r\n$4\r\nPING\r\n$15\r\nredoubt-epoch:7\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$15\r\nredoubt-epoch:7\r\n";
+        let changed = String::from_utf8(without_records(text.as_bytes())).unwrap();
+        assert_eq!(changed, text.replacen("redoubt-", "outside-", 1));
+    }
+}

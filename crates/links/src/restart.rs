@@ -1,0 +1,238 @@
+//! What of replication outlives the process: fields of the snapshot, by which a restarted server goes on without a full
+//! sync where it can.
+
+use super::outside_stream::OutsideStream;
+use super::{Replication, new_id};
+use crate::Replicated;
+use crate::digest::Digest;
+use redoubt_clock::unix_ms;
+use redoubt_engine::core::Core;
+use redoubt_files::Lineage;
+use redoubt_files::snapshot::Aux;
+use redoubt_ha::ShardId;
+use redoubt_replication::ReplId;
+use redoubt_store::Txn;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The fields, as far as they have been read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Origin {
+    id: Option<ReplId>,
+    offset: Option<u64>,
+    db: usize,
+    /// Of the last record; 0: it was written in none.
+    epoch: u64,
+    /// The cluster and the shard whose data these are.
+    shard: Option<(u128, ShardId)>,
+    /// What the stream was, where a deployment followed a primary outside of it.
+    outside: OutsideStream,
+    /// Fields that tell one file from another: when it was written, and how much memory was in use.
+    file: Vec<u8>,
+}
+
+impl Origin {
+    /// Takes note of a field of a snapshot, if it is one of these.
+    pub fn note(&mut self, name: &[u8], value: &[u8]) {
+        let number = || std::str::from_utf8(value).ok()?.parse().ok();
+        match name {
+            b"repl-id" => self.id = ReplId::parse(value),
+            b"repl-offset" => self.offset = number(),
+            b"redoubt-epoch" => self.epoch = number().unwrap_or(0),
+            b"redoubt-shard" => self.shard = read_shard(value),
+            b"redoubt-source" => self.outside = OutsideStream::parse(value).unwrap_or_default(),
+            b"repl-stream-db" => self.db = number().map_or(0, |db| db as usize),
+            b"ctime" | b"used-mem" => {
+                self.file.extend_from_slice(value);
+                self.file.push(b' ');
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Origin {
+    /// What follows stands at this place of this stream.
+    pub fn go_on(&mut self, stream: &[u8], offset: u64) {
+        (self.id, self.offset) = (ReplId::parse(stream), Some(offset));
+    }
+
+    /// A record that followed said the epoch.
+    pub fn said(&mut self, epoch: Option<u64>) {
+        self.epoch = epoch.unwrap_or(self.epoch);
+    }
+
+    /// What the log is, where a deployment follows a primary outside of it.
+    pub fn outside(&mut self) -> &mut OutsideStream {
+        &mut self.outside
+    }
+
+    /// The stream is at this database now.
+    pub fn select(&mut self, db: usize) {
+        self.db = db;
+    }
+
+    /// So many bytes of the stream followed, or fewer than was said.
+    pub fn pass(&mut self, bytes: i64) {
+        self.offset = self.offset.map(|offset| offset.saturating_add_signed(bytes));
+    }
+}
+
+/// `cluster/shard`, as `describe` writes it.
+fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
+    let (cluster, shard) = std::str::from_utf8(value).ok()?.split_once('/')?;
+    Some((u128::from_str_radix(cluster, 16).ok()?, ShardId(shard.parse().ok()?)))
+}
+
+impl Replication {
+    /// What a snapshot at this offset says of where its data come from. All partitions are held.
+    pub(crate) fn describe(&self, core: &Core, offset: u64) -> Aux {
+        // A primary says the database again after a snapshot; a replica's stream is as it is.
+        let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
+        let id = *self.history.lock().id();
+        let mut aux = vec![
+            ("repl-stream-db".into(), db.to_string()),
+            ("repl-id".into(), id.to_string()),
+            ("repl-offset".into(), offset.to_string()),
+        ];
+        // The record may have come after the cut.
+        let epoch = core.log.epoch_at(offset);
+        if epoch != 0 {
+            aux.push(("redoubt-epoch".into(), epoch.to_string()));
+        }
+        if let Some((cluster, shard)) = self.deployment.held().filter(|_| core.slots.is_some()) {
+            aux.push(("redoubt-shard".into(), format!("{cluster:032x}/{shard}")));
+        }
+        let outside = self.outside.stream();
+        if outside != OutsideStream::None {
+            aux.push(("redoubt-source".into(), outside.text()));
+        }
+        // Whoever leads next must know the scripts that clients call by their hashes. Redis passes over this field.
+        if core.gate.is_some() {
+            let bodies = core.scripts.bodies().into_iter();
+            aux.extend(
+                bodies.filter_map(|script| Some(("lua".into(), str::from_utf8(&script.body).ok()?.into()))),
+            );
+        }
+        aux
+    }
+
+    /// As `restore`, for an append-only file: only in a deployment it says all of where it stands.
+    pub fn restore_applied(&self, shared: &Replicated, origin: &Origin) {
+        if self.is_watched() {
+            self.restore(shared, origin, true);
+        }
+    }
+
+    /// A node of a deployment has loaded data that no deployment wrote: those of a server that was none before. They count for more
+    /// than nothing, and more of them for more than less, when the deployment decides who leads first. Copies of one file are
+    /// the same data on each node, and other data than the primary's are not given up for them.
+    pub fn claim_data(&self, shared: &Replicated, origin: &Origin) {
+        if !self.is_watched() || origin.epoch != 0 {
+            return;
+        }
+        let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
+        txn.acquire(shared.keyspace.all_partitions());
+        let databases = shared.keyspace.databases();
+        let keys: usize = (0..databases).map(|db| txn.len(db)).sum();
+        if keys == 0 {
+            return;
+        }
+        if shared.slots.is_some() && !shared.values().ha.cluster.is_by_hand() {
+            // Each shard has a part of the keys: nobody could say whose these are.
+            return shared.fail(&format!(
+                "the files in {} have {keys} keys that no cluster has written: start a server by itself on them, and move \
+                 the keys into the cluster with redis-cli --cluster import",
+                shared.values().dir.display()
+            ));
+        }
+        if shared.log.end() == 0 {
+            let mut name = Digest::of(&[&origin.file, &shared.loading.progress().total.to_le_bytes()]);
+            if origin.file.is_empty() {
+                for db in 0..databases {
+                    txn.set_db(db);
+                    txn.for_each(|key, value, expire| name.add_key(db, key, value, expire.is_some()));
+                }
+            }
+            txn.release();
+            let id = ReplId::parse(name.hex().as_bytes()).unwrap_or_else(new_id);
+            self.restore(
+                shared,
+                &Origin { id: Some(id), offset: Some(keys as u64), ..Origin::default() },
+                true,
+            );
+        }
+        self.deployment.own_keys.store(keys as u64, Relaxed);
+    }
+
+    /// The data are those of a snapshot that said this, and nothing was written since. A replica goes on from there; the
+    /// replicas of a primary may, if they have not got further.
+    pub fn restore(&self, shared: &Replicated, origin: &Origin, will_follow: bool) {
+        let Some((id, offset)) = origin.id.zip(origin.offset) else { return };
+        shared.log.restart(offset, origin.epoch);
+        self.deployment.hold(origin.shard);
+        let will_follow = will_follow || self.is_watched();
+        self.open_backlog(shared, &shared.values());
+        self.backlog.restart(offset);
+        let mut history = self.history.lock();
+        history.restart(id);
+        if !will_follow {
+            history.branch(new_id(), offset);
+            *self.lonely.lock() = Some(std::time::Instant::now());
+        }
+        self.restored_db.store(origin.db, Relaxed);
+        if origin.outside != OutsideStream::None {
+            drop(history);
+            self.note_outside(origin.outside);
+        }
+    }
+}
+
+impl Lineage for Replication {
+    /// Whether the data are whole: neither being loaded or taken over, nor what is left of that when it failed.
+    fn is_whole(&self, core: &Core) -> bool {
+        !(core.is_loading() || self.deployment.is_void())
+    }
+
+    /// The same for a file, where somebody may go on from it: without a backlog nobody can.
+    fn describe_saved(&self, core: &Core, offset: u64) -> Aux {
+        if self.is_active() { self.describe(core, offset) } else { Aux::new() }
+    }
+
+    /// The same for the base of an append-only file: in a deployment somebody goes on from it, even if it fell behind.
+    fn describe_base(&self, core: &Core, offset: u64) -> Aux {
+        if self.is_watched() { self.describe_saved(core, offset) } else { Aux::new() }
+    }
+
+    /// The id of the stream, if files are to say their places in it.
+    fn stream_for_files(&self) -> Option<ReplId> {
+        self.is_watched().then(|| *self.history.lock().id())
+    }
+
+    /// More of the log is safe on the disk here.
+    fn synced(&self) {
+        self.wake_waiting();
+        drop(self.syncs.lock());
+        self.synced.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Origin, ShardId};
+
+    #[test]
+    fn fields_are_read_as_redis_writes_them() {
+        let mut origin = Origin::default();
+        for (name, value) in
+            [("repl-stream-db", "3"), ("repl-id", &"a".repeat(40)), ("repl-offset", "77"), ("ctime", "1")]
+        {
+            origin.note(name.as_bytes(), value.as_bytes());
+        }
+        assert_eq!((origin.db, origin.offset), (3, Some(77)));
+        assert_eq!(origin.id.map(|id| id.to_string()), Some("a".repeat(40)));
+        origin.note(b"redoubt-shard", b"0000000000000000000000000000002a/7");
+        assert_eq!(origin.shard, Some((42, ShardId(7))));
+        origin.note(b"repl-offset", b"-1");
+        assert_eq!(origin.offset, None);
+    }
+}

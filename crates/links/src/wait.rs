@@ -1,0 +1,140 @@
+//! WAIT and WAITAOF: clients that wait for replicas to confirm what they have written.
+
+use super::client::{ReplicaState, Waiting, Wanted};
+use super::{Feed, Replication};
+use crate::Replicated;
+use redoubt_clock::steady_ms;
+use redoubt_engine::client::Client;
+use redoubt_engine::output::Output;
+use redoubt_engine::session::Session;
+use redoubt_replication::reached;
+use redoubt_resp::Reply;
+use std::sync::Arc;
+
+/// Error of a WAITAOF that counts a file which is not written.
+pub const NO_APPEND_ONLY_FILE: &str =
+    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
+
+impl Replication {
+    /// How many have reached an offset: on disk here, and replicas.
+    pub(crate) fn reached(&self, shared: &Replicated, wanted: Wanted, offset: u64) -> (usize, usize) {
+        let feeds = self.feeds.read();
+        let standings = feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing());
+        match wanted {
+            Wanted::Replicas(_) => (0, reached(standings.map(|standing| standing.offset), offset)),
+            Wanted::OnDisk(..) => {
+                let local = usize::from(shared.fsynced_offset().is_some_and(|synced| synced >= offset));
+                (local, reached(standings.map(|standing| standing.on_disk), offset))
+            }
+        }
+    }
+
+    /// The replicas that have not confirmed an offset, and how many there are; whoever only takes a snapshot is none.
+    pub fn lagging(&self, offset: u64) -> (Vec<Arc<Feed>>, usize) {
+        let mut feeds = self.feeds();
+        feeds.retain(|feed| !feed.peer().rdb_only);
+        let all = feeds.len();
+        feeds.retain(|feed| !feed.is_online() || feed.standing().offset < offset);
+        (feeds, all)
+    }
+
+    fn enter(&self, client: &Arc<Client>) {
+        self.waiting.lock().push(Arc::clone(client));
+    }
+
+    fn leave_waiting(&self, client: &Client) {
+        self.waiting.lock().retain(|other| other.id != client.id);
+    }
+}
+
+impl Wanted {
+    fn is_met(self, (local, replicas): (usize, usize)) -> bool {
+        match self {
+            Wanted::Replicas(wanted) => replicas >= wanted,
+            Wanted::OnDisk(locally, wanted) => replicas >= wanted && (!locally || local > 0),
+        }
+    }
+
+    fn answer(self, (local, replicas): (usize, usize), reply: &mut Reply<'_>) {
+        if matches!(self, Wanted::OnDisk(..)) {
+            reply.array(2);
+            reply.int(local as i64);
+        }
+        reply.int(replicas as i64);
+    }
+}
+
+/// What a look at a waiting client brought.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitOutcome {
+    /// Nobody waits, or it goes on.
+    Nothing,
+    /// It was answered.
+    Answered,
+    /// This server follows another by now, and can count nobody: it is for the caller to say so.
+    Demoted,
+}
+
+impl ReplicaState {
+    /// Answers at once if that is possible or if nothing may wait; else parks the client (`Nothing`) and asks the replicas where
+    /// they are.
+    pub fn begin_wait(
+        &mut self,
+        shared: &Replicated,
+        session: &mut Session,
+        waiting: Waiting,
+        may_block: bool,
+        output: &mut Output,
+    ) -> WaitOutcome {
+        let reached = shared.replication.reached(shared, waiting.wanted, waiting.offset);
+        if waiting.wanted.is_met(reached) || !may_block {
+            waiting.wanted.answer(reached, &mut Reply::new(&mut output.buffer, session.resp3()));
+            return WaitOutcome::Answered;
+        }
+        session.wait_for_word(waiting.deadline_ms);
+        self.waiting = Some(waiting);
+        shared.replication.enter(session.client());
+        shared.replication.ask_acks(shared);
+        // An acknowledgement may have come between the look and the entry.
+        self.look_at_wait(shared, session, output, false, None)
+    }
+
+    /// Answers a waiting client whose wish is fulfilled, or whose time is over.
+    pub fn look_at_wait(
+        &mut self,
+        shared: &Replicated,
+        session: &mut Session,
+        output: &mut Output,
+        give_up: bool,
+        error: Option<&str>,
+    ) -> WaitOutcome {
+        let Some(waiting) = &self.waiting else { return WaitOutcome::Nothing };
+        let reached = shared.replication.reached(shared, waiting.wanted, waiting.offset);
+        let late = give_up || waiting.deadline_ms.is_some_and(|at| at <= steady_ms());
+        // A server that became a replica meanwhile can count nobody.
+        let follows = shared.follows();
+        let has_no_file =
+            matches!(waiting.wanted, Wanted::OnDisk(true, _)) && shared.fsynced_offset().is_none();
+        if !waiting.wanted.is_met(reached) && !late && !follows && !has_no_file {
+            return WaitOutcome::Nothing;
+        }
+        let error = error.or(has_no_file.then_some(NO_APPEND_ONLY_FILE));
+        let mut reply = Reply::new(&mut output.buffer, session.resp3());
+        match error {
+            _ if follows => {}
+            Some(text) => reply.error(text),
+            None => waiting.wanted.answer(reached, &mut reply),
+        }
+        self.end_wait(shared, session);
+        if follows { WaitOutcome::Demoted } else { WaitOutcome::Answered }
+    }
+
+    /// Forgets the waiting call.
+    #[inline]
+    pub fn end_wait(&mut self, shared: &Replicated, session: &mut Session) {
+        if self.waiting.take().is_some() {
+            session.end_word();
+            shared.replication.leave_waiting(session.client());
+        }
+    }
+}

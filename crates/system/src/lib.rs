@@ -1,0 +1,10 @@
+//! The server's interface to the operating system and the network: sockets, TLS, the process and its log.
+
+pub mod listen;
+pub mod logging;
+pub mod page;
+pub mod process;
+pub mod remote;
+pub mod socket;
+pub mod tls;
+pub mod worker_activity;

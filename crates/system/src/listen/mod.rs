@@ -1,0 +1,168 @@
+//! Listening sockets: opening them at the start, and others while the server runs.
+
+mod reopen;
+
+pub use reopen::{Control, Opened, Places, Reopen, listen_again};
+
+use redoubt_config::Values;
+use socket2::{Domain, Protocol, Socket, Type};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+/// Open sockets, not yet accepting.
+#[derive(Default)]
+pub struct Listeners {
+    /// Listeners for clients without TLS.
+    pub tcp: Vec<std::net::TcpListener>,
+    /// Those of the Sentinel API.
+    pub sentinel: Vec<std::net::TcpListener>,
+    /// Those for TLS.
+    pub tls: Vec<std::net::TcpListener>,
+    /// Listener on `unixsocket`, if that is set.
+    pub unix: Option<std::os::unix::net::UnixListener>,
+    /// Those of the HTTP port.
+    pub http: Vec<std::net::TcpListener>,
+}
+
+/// Opens what the configuration names. Without a TCP port and with a unix socket there is only the latter.
+pub fn open(values: &Values) -> io::Result<Listeners> {
+    let mut listeners = Listeners::default();
+    if values.port != 0 || (values.unixsocket.is_none() && values.tls.port == 0) {
+        listeners.tcp = open_tcp(values, values.port)?;
+    }
+    listeners.sentinel = open_sentinel(values)?;
+    if values.tls.port != 0 {
+        listeners.tls = open_tcp(values, values.tls.port)?;
+    }
+    if values.http.port != 0 {
+        let addresses = look_up_names(&values.http.bind, values.http.port)?;
+        listeners.http = listen_on(&addresses, values.tcp_backlog)?;
+    }
+    if let Some(path) = &values.unixsocket {
+        listeners.unix = Some(listen_unix(path, values.unixsocketperm)?);
+    }
+    Ok(listeners)
+}
+
+/// Binds the Sentinel API's port, if there is to be one.
+pub(crate) fn open_sentinel(values: &Values) -> io::Result<Vec<std::net::TcpListener>> {
+    match values.ha.sentinel_port {
+        port if values.ha.enabled && port != 0 => open_tcp(values, port),
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Binds a port at the TCP addresses; port 0 is any free one.
+pub fn open_tcp(values: &Values, port: u16) -> io::Result<Vec<std::net::TcpListener>> {
+    listen_on(&look_up(values, port)?, values.tcp_backlog)
+}
+
+/// An address of `bind`, with the port to listen on there.
+pub struct Address {
+    /// As the setting calls it.
+    name: String,
+    at: SocketAddr,
+    /// It may be missing on this machine.
+    optional: bool,
+}
+
+impl Address {
+    /// That of an open socket.
+    pub(crate) fn of(socket: &std::net::TcpListener) -> Option<Address> {
+        let at = socket.local_addr().ok()?;
+        Some(Address { name: at.ip().to_string(), at, optional: false })
+    }
+
+    /// Returns the IP address, without the port.
+    pub fn ip(&self) -> IpAddr {
+        self.at.ip()
+    }
+}
+
+/// The addresses of `bind`, each with this port. One that starts with `-` is optional. Asks the system for those of names.
+pub fn look_up(values: &Values, port: u16) -> io::Result<Vec<Address>> {
+    look_up_names(&values.bind, port)
+}
+
+fn look_up_names(names: &[String], port: u16) -> io::Result<Vec<Address>> {
+    let address = |bind: &String| {
+        let (name, optional) = match bind.strip_prefix('-') {
+            Some(name) => (name, true),
+            None => (bind.as_str(), false),
+        };
+        let ip = address_of(name, port).map_err(|error| unbound(name, port, &error))?;
+        Ok(Address { name: name.to_owned(), at: (ip, port).into(), optional })
+    };
+    names.iter().map(address).collect()
+}
+
+/// Listens on these addresses, on all or none. Where the first port is 0, all get the one that the system chooses for it.
+pub(crate) fn listen_on(addresses: &[Address], backlog: i32) -> io::Result<Vec<std::net::TcpListener>> {
+    let mut listeners = Vec::new();
+    let mut chosen = 0;
+    for address in addresses {
+        let port = if address.at.port() == 0 { chosen } else { address.at.port() };
+        match listen(address.at.ip(), port, backlog) {
+            Ok(listener) => {
+                chosen = listener.local_addr()?.port();
+                listeners.push(listener);
+            }
+            Err(error) if address.optional && is_unavailable(&error) => {}
+            Err(error) => return Err(unbound(&address.name, port, &error)),
+        }
+    }
+    Ok(listeners)
+}
+
+fn unbound(name: &str, port: u16, error: &io::Error) -> io::Error {
+    let text = format!("Could not create server TCP listening socket {name}:{port}: {error}");
+    io::Error::new(error.kind(), text)
+}
+
+fn is_unavailable(error: &io::Error) -> bool {
+    matches!(
+        error.raw_os_error(),
+        Some(libc::EADDRNOTAVAIL | libc::EAFNOSUPPORT | libc::EPROTONOSUPPORT | libc::ENOPROTOOPT)
+    )
+}
+
+fn address_of(name: &str, port: u16) -> io::Result<IpAddr> {
+    match name {
+        "*" => Ok(IpAddr::from([0, 0, 0, 0])),
+        "::*" => Ok(IpAddr::from([0u16; 8])),
+        _ => name.parse().or_else(|_| {
+            let mut found = std::net::ToSocketAddrs::to_socket_addrs(&(name, port))?;
+            Ok(found.next().ok_or(io::ErrorKind::AddrNotAvailable)?.ip())
+        }),
+    }
+}
+
+fn listen(ip: IpAddr, port: u16, backlog: i32) -> io::Result<std::net::TcpListener> {
+    let socket = Socket::new(Domain::for_address((ip, port).into()), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    if ip.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.bind(&SocketAddr::from((ip, port)).into())?;
+    socket.listen(backlog)?;
+    socket.set_nonblocking(true)?;
+    Ok(socket.into())
+}
+
+fn listen_unix(path: &Path, mode: Option<u32>) -> io::Result<std::os::unix::net::UnixListener> {
+    let explain = |error: io::Error| {
+        io::Error::new(error.kind(), format!("Could not open the unix socket {}: {error}", path.display()))
+    };
+    // A socket left behind by a killed server would block the address for ever.
+    if std::fs::symlink_metadata(path).is_ok() {
+        std::fs::remove_file(path).map_err(explain)?;
+    }
+    let listener = std::os::unix::net::UnixListener::bind(path).map_err(explain)?;
+    if let Some(mode) = mode {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).map_err(explain)?;
+    }
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}

@@ -1,0 +1,194 @@
+//! Listening on other addresses while the server runs (CONFIG SET bind, port): one thread asks, the control thread does it.
+
+use super::{Address, listen_on, look_up};
+use parking_lot::Mutex;
+use redoubt_config::Values;
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Addresses to listen on, names looked up.
+pub struct Places {
+    clients: Vec<Address>,
+    /// Those of the Sentinel API.
+    sentinel: Vec<Address>,
+    /// Those for TLS.
+    tls: Vec<Address>,
+    backlog: i32,
+}
+
+/// What listens on them.
+pub struct Opened {
+    /// Listeners for clients without TLS.
+    pub clients: Vec<TcpListener>,
+    /// Listeners of the Sentinel API.
+    pub sentinel: Vec<TcpListener>,
+    /// Listeners for clients with TLS.
+    pub tls: Vec<TcpListener>,
+}
+
+impl Places {
+    /// Those that the settings name; port 0 means none. Names may take the system long, so not on the control thread.
+    fn look_up(values: &Values) -> io::Result<Places> {
+        let at = |port| if port == 0 { Ok(Vec::new()) } else { look_up(values, port) };
+        let sentinel = if values.ha.enabled { values.ha.sentinel_port } else { 0 };
+        let (clients, sentinel, tls) = (at(values.port)?, at(sentinel)?, at(values.tls.port)?);
+        Ok(Places { clients, sentinel, tls, backlog: values.tcp_backlog })
+    }
+
+    /// Those of open sockets.
+    pub fn of([clients, sentinel, tls]: [&[TcpListener]; 3], backlog: i32) -> Places {
+        let addresses = |sockets: &[TcpListener]| sockets.iter().filter_map(Address::of).collect();
+        Places { clients: addresses(clients), sentinel: addresses(sentinel), tls: addresses(tls), backlog }
+    }
+
+    /// Opens them all, or none.
+    pub fn open(&self) -> io::Result<Opened> {
+        Ok(Opened {
+            clients: listen_on(&self.clients, self.backlog)?,
+            sentinel: listen_on(&self.sentinel, self.backlog)?,
+            tls: listen_on(&self.tls, self.backlog)?,
+        })
+    }
+}
+
+/// The way to the control thread, once it runs.
+#[derive(Default)]
+pub struct Control(Mutex<Option<UnboundedSender<Reopen>>>);
+
+impl Control {
+    /// The control thread runs, and takes requests here.
+    pub fn begin(&self, requests: UnboundedSender<Reopen>) {
+        *self.0.lock() = Some(requests);
+    }
+
+    /// The way there, if it runs.
+    pub fn get(&self) -> Option<UnboundedSender<Reopen>> {
+        self.0.lock().clone()
+    }
+}
+
+/// Asks the control thread to listen on other addresses instead of those it listens on.
+pub struct Reopen {
+    /// Empty once the control thread has begun, or whoever asked has given up: only one of the two happens.
+    places: Arc<Mutex<Option<Places>>>,
+    done: Sender<io::Result<()>>,
+}
+
+/// The side of whoever asks.
+struct Asked {
+    places: Arc<Mutex<Option<Places>>>,
+    outcome: Receiver<io::Result<()>>,
+}
+
+impl Reopen {
+    fn new(places: Places) -> (Reopen, Asked) {
+        let (done, outcome) = channel();
+        let places = Arc::new(Mutex::new(Some(places)));
+        (Reopen { places: Arc::clone(&places), done }, Asked { places, outcome })
+    }
+
+    /// Begins: from now on it happens. Nothing if nobody waits for it any more.
+    pub fn begin(&self) -> Option<Places> {
+        self.places.lock().take()
+    }
+
+    /// Says how it went. On an error the old addresses are listened on again.
+    pub fn end(self, outcome: io::Result<()>) {
+        // Whoever asked waits for what has begun, unless its thread is gone.
+        let _ = self.done.send(outcome);
+    }
+}
+
+impl Asked {
+    /// How it went. If the control thread does not begin within `patience`, it never will.
+    fn wait(self, patience: Duration) -> io::Result<()> {
+        let outcome = self.outcome.recv_timeout(patience).or_else(|_| match self.places.lock().take() {
+            Some(_) => Ok(Err(late("the control thread", patience))),
+            // It has begun, and what is left are a few system calls.
+            None => self.outcome.recv(),
+        });
+        outcome.unwrap_or_else(|_| Err(io::Error::other("the server ends")))
+    }
+}
+
+fn late(who: &str, patience: Duration) -> io::Error {
+    let text = format!("New listening sockets were given up: {who} took more than {patience:?}");
+    io::Error::new(io::ErrorKind::TimedOut, text)
+}
+
+/// Has the control thread listen on the addresses of `values`. It may take `patience` to find the addresses of names, and
+/// again until it begins.
+///
+/// # Errors
+/// Why it does not; then it never will.
+pub fn listen_again(
+    control: &UnboundedSender<Reopen>,
+    values: &Values,
+    patience: Duration,
+) -> io::Result<()> {
+    let (found, places) = channel();
+    let values = values.clone();
+    let look_up = move || {
+        // Nobody may wait any more.
+        let _ = found.send(Places::look_up(&values));
+    };
+    std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
+    let places =
+        places.recv_timeout(patience).map_err(|_| late("looking up a name of 'bind'", patience))??;
+    let (request, asked) = Reopen::new(places);
+    control.send(request).map_err(|_| io::Error::other("the server ends"))?;
+    asked.wait(patience)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_config::Config;
+
+    const SOON: Duration = Duration::from_millis(20);
+
+    fn places(port: u16) -> Places {
+        let config =
+            Config::new().with("port", &port.to_string()).unwrap().with("bind", "127.0.0.1").unwrap();
+        Places::look_up(&config.values()).unwrap()
+    }
+
+    #[test]
+    fn what_was_given_up_never_happens() {
+        let (request, asked) = Reopen::new(places(7000));
+        assert_eq!(asked.wait(SOON).unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert!(request.begin().is_none());
+    }
+
+    #[test]
+    fn what_has_begun_is_waited_for() {
+        for outcome in [Ok(()), Err(io::ErrorKind::AddrInUse.into())] {
+            let (request, asked) = Reopen::new(places(7000));
+            assert!(request.begin().is_some());
+            let is_ok = outcome.is_ok();
+            let control = std::thread::spawn(move || {
+                std::thread::sleep(SOON * 5);
+                request.end(outcome);
+            });
+            assert_eq!(asked.wait(SOON).is_ok(), is_ok);
+            control.join().unwrap();
+        }
+    }
+
+    #[test]
+    fn all_sockets_open_or_none() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let wanted = places(taken.local_addr().unwrap().port());
+        assert!(wanted.open().is_err());
+        drop(taken);
+        let opened = wanted.open().unwrap();
+        let again = Places::of([&opened.clients, &opened.sentinel, &opened.tls], 5);
+        assert!(again.open().is_err());
+        drop(opened);
+        assert_eq!(again.open().unwrap().clients.len(), 1);
+    }
+}

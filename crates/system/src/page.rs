@@ -1,0 +1,30 @@
+//! The text that INFO answers: `name:value` lines under headings.
+
+use std::fmt::{Display, Write};
+
+/// Text of sections.
+#[derive(Default)]
+pub struct Page {
+    /// The lines written so far.
+    pub text: String,
+}
+
+impl Page {
+    /// One line.
+    pub fn field(&mut self, name: &str, value: impl Display) {
+        let _ = write!(self.text, "{name}:{value}\r\n");
+    }
+
+    /// The same number for several names.
+    pub fn same(&mut self, names: &[&str], value: impl Display + Copy) {
+        names.iter().for_each(|name| self.field(name, value));
+    }
+
+    /// A heading, after an empty line if something is above.
+    pub fn heading(&mut self, title: &str) {
+        if !self.text.is_empty() {
+            self.text.push_str("\r\n");
+        }
+        let _ = write!(self.text, "# {title}\r\n");
+    }
+}

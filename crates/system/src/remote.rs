@@ -1,0 +1,296 @@
+//! A client for other servers: one command, one reply, in a time that is bounded. Sentinels say where a server is.
+
+pub use crate::tls::Encryption;
+use crate::tls::{PeerSocket, Tls};
+use redis_protocol::resp2::decode::decode;
+use redis_protocol::resp2::types::OwnedFrame;
+pub use redis_protocol::resp2::types::OwnedFrame as Frame;
+use redoubt_config::Source;
+pub use redoubt_replication::{Header, Payload, header};
+pub use redoubt_store::slot_of;
+use rustls::ClientConfig;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long each Sentinel may take at most.
+const SENTINEL_PATIENCE: Duration = Duration::from_secs(2);
+/// Longest reply that is read, bytes.
+const REPLY_BYTES_MAX: usize = 16 << 20;
+
+/// A connection to a server.
+pub struct Client {
+    stream: PeerSocket,
+    input: Vec<u8>,
+}
+
+impl Client {
+    /// Connects, to whichever address of the name answers. `patience` is for that, and for each reply.
+    pub fn connect(host: &str, port: u16, patience: Duration) -> io::Result<Client> {
+        Client::connect_over(None, host, port, patience)
+    }
+
+    /// Connects with TLS.
+    ///
+    /// # Errors
+    /// Also when files of certificates cannot be used.
+    pub fn connect_encrypted(
+        with: &Encryption,
+        host: &str,
+        port: u16,
+        patience: Duration,
+    ) -> io::Result<Client> {
+        let config = with.load().map_err(io::Error::other)?;
+        Client::connect_over(Some(config), host, port, patience)
+    }
+
+    /// The same, encrypted if there is a configuration for that.
+    pub fn connect_over(
+        tls: Option<Arc<ClientConfig>>,
+        host: &str,
+        port: u16,
+        patience: Duration,
+    ) -> io::Result<Client> {
+        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        for address in (host, port).to_socket_addrs()? {
+            match TcpStream::connect_timeout(&address, patience) {
+                Ok(stream) => {
+                    stream.set_read_timeout(Some(patience))?;
+                    stream.set_write_timeout(Some(patience))?;
+                    stream.set_nodelay(true)?;
+                    return Ok(Client { stream: PeerSocket::new(stream, tls)?, input: Vec::new() });
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Runs a command. Errors of the server are replies too.
+    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<OwnedFrame> {
+        self.send(words)?;
+        self.receive()
+    }
+
+    /// Logs in.
+    ///
+    /// # Errors
+    /// Also when the password is refused.
+    pub fn log_in(&mut self, user: Option<&str>, password: &str) -> io::Result<()> {
+        let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
+        match self.call(&words)? {
+            OwnedFrame::Error(error) => Err(io::Error::new(io::ErrorKind::PermissionDenied, error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends a command, whose reply `receive` will return.
+    pub fn send<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<()> {
+        let mut request = format!("*{}\r\n", words.len()).into_bytes();
+        for word in words.iter().map(AsRef::as_ref) {
+            request.extend(format!("${}\r\n", word.len()).into_bytes());
+            request.extend(word);
+            request.extend(b"\r\n");
+        }
+        self.stream.write_all(&request)
+    }
+
+    /// Sends calls that are written already, each of whose replies `receive` will return.
+    pub fn send_calls(&mut self, calls: &[u8]) -> io::Result<()> {
+        self.stream.write_all(calls)
+    }
+
+    /// Appends what comes next, as it comes.
+    ///
+    /// # Errors
+    /// Also when the server closes the connection.
+    pub fn receive_bytes(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
+        if !self.input.is_empty() {
+            out.append(&mut self.input);
+            return Ok(());
+        }
+        let mut buffer = vec![0; 256 * 1024];
+        match self.stream.read(&mut buffer)? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            bytes => {
+                out.extend_from_slice(&buffer[..bytes]);
+                Ok(())
+            }
+        }
+    }
+
+    /// The next reply.
+    pub fn receive(&mut self) -> io::Result<OwnedFrame> {
+        let broken = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
+        // Most replies are here already.
+        let mut buffer = Vec::new();
+        loop {
+            match decode(&self.input) {
+                Ok(Some((frame, bytes))) => {
+                    self.input.drain(..bytes);
+                    return Ok(frame);
+                }
+                Ok(None) => {}
+                Err(error) => return Err(broken(&format!("this is no Redis: {error}"))),
+            }
+            if self.input.len() > REPLY_BYTES_MAX {
+                return Err(broken("the reply is too long"));
+            }
+            buffer.resize(64 * 1024, 0);
+            match self.stream.read(&mut buffer) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(bytes) => self.input.extend(&buffer[..bytes]),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time"));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// A server by its address, and what connections to it are encrypted with.
+pub struct Remote {
+    source: Source,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Remote {
+    /// A server that is reached with these files if its address asks for TLS (`rediss://`).
+    ///
+    /// # Errors
+    /// When the files cannot be used.
+    pub fn new(source: &Source, with: &Encryption) -> io::Result<Remote> {
+        let tls = source.tls.then(|| with.load().map_err(io::Error::other)).transpose()?;
+        Ok(Remote { source: source.clone(), tls })
+    }
+
+    /// The same from a server, with its certificates.
+    pub fn of_server(source: &Source, tls: &Tls) -> io::Result<Remote> {
+        let missing =
+            || io::Error::other("TLS to another server needs tls-cert-file and tls-ca-cert-file here");
+        let tls = if source.tls { Some(tls.to_others().ok_or_else(missing)?) } else { tls.to_primary() };
+        Ok(Remote { source: source.clone(), tls })
+    }
+
+    /// TLS settings of connections, if they are encrypted.
+    pub fn tls(&self) -> Option<Arc<ClientConfig>> {
+        self.tls.clone()
+    }
+
+    /// Returns the host and the port of the server that the address means now.
+    ///
+    /// # Errors
+    /// When no Sentinel says where it is.
+    pub fn find(&self, patience: Duration) -> io::Result<(String, u16)> {
+        let source = &self.source;
+        let Some(name) = &source.sentinel else {
+            return Ok(source.hosts.first().cloned().unwrap_or_default());
+        };
+        let mut reasons = Vec::new();
+        for (host, port) in &source.hosts {
+            match self.ask_sentinel(host, *port, name, patience.min(SENTINEL_PATIENCE)) {
+                Ok(Some(place)) => return Ok(place),
+                Ok(None) => reasons.push(format!("{host}:{port} does not know it")),
+                Err(error) => reasons.push(format!("{host}:{port}: {error}")),
+            }
+        }
+        Err(io::Error::other(format!("no Sentinel says where {name} is ({})", reasons.join("; "))))
+    }
+
+    /// Connects to a host and a port with the login and the encryption of the address.
+    ///
+    /// # Errors
+    /// Also when the password is refused.
+    pub fn connect(&self, host: &str, port: u16, patience: Duration) -> io::Result<Client> {
+        let mut client = Client::connect_over(self.tls.clone(), host, port, patience)?;
+        if let Some(password) = &self.source.password {
+            client.log_in(self.source.user.as_deref(), password)?;
+        }
+        Ok(client)
+    }
+
+    fn ask_sentinel(
+        &self,
+        host: &str,
+        port: u16,
+        name: &str,
+        patience: Duration,
+    ) -> io::Result<Option<(String, u16)>> {
+        match self.call_sentinel(host, port, &["GET-MASTER-ADDR-BY-NAME", name], patience)? {
+            OwnedFrame::Array(words) => {
+                let [host, port] = &words[..] else { return Ok(None) };
+                Ok(text(port).parse().ok().map(|port| (text(host), port)))
+            }
+            OwnedFrame::Error(error) => Err(io::Error::other(error)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Asks a Sentinel, with the login of the server it watches if it wants one.
+    ///
+    /// # Errors
+    /// When it does not answer in time, or refuses the login.
+    pub fn call_sentinel(
+        &self,
+        host: &str,
+        port: u16,
+        question: &[&str],
+        patience: Duration,
+    ) -> io::Result<OwnedFrame> {
+        let tls = if self.source.tls { self.tls.clone() } else { None };
+        let mut client = Client::connect_over(tls, host, port, patience.min(SENTINEL_PATIENCE))?;
+        let question: Vec<&str> = ["SENTINEL"].iter().chain(question).copied().collect();
+        let answer = client.call(&question)?;
+        match (&answer, &self.source.password) {
+            (OwnedFrame::Error(error), Some(password)) if error.starts_with("NOAUTH") => {
+                client.log_in(self.source.user.as_deref(), password)?;
+                client.call(&question)
+            }
+            _ => Ok(answer),
+        }
+    }
+}
+
+/// [`Remote::find`] with the authorities that the system trusts.
+///
+/// # Errors
+/// When no Sentinel says where it is.
+pub fn find(source: &Source, patience: Duration) -> io::Result<(String, u16)> {
+    Remote::new(source, &Encryption::default())?.find(patience)
+}
+
+/// [`Remote::call_sentinel`] with the authorities that the system trusts.
+///
+/// # Errors
+/// When it does not answer in time, or refuses the login.
+pub fn call_sentinel(
+    host: &str,
+    port: u16,
+    source: &Source,
+    question: &[&str],
+    patience: Duration,
+) -> io::Result<OwnedFrame> {
+    Remote::new(source, &Encryption::default())?.call_sentinel(host, port, question, patience)
+}
+
+/// The text of a reply; empty if it is none.
+pub fn text(frame: &OwnedFrame) -> String {
+    match frame {
+        OwnedFrame::SimpleString(bytes) | OwnedFrame::BulkString(bytes) => {
+            String::from_utf8_lossy(bytes).into_owned()
+        }
+        OwnedFrame::Integer(value) => value.to_string(),
+        OwnedFrame::Error(text) => text.clone(),
+        OwnedFrame::Array(_) | OwnedFrame::Null => String::new(),
+    }
+}
+
+/// The fields of a section of INFO.
+pub fn fields(frame: &OwnedFrame) -> BTreeMap<String, String> {
+    let text = text(frame);
+    let pairs = text.lines().filter_map(|line| line.trim_end().split_once(':'));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}

@@ -1,0 +1,250 @@
+//! What a connection reads from and writes to: a socket, TCP or unix, or memory.
+
+use crate::tls::{Known, Terms, TlsSocket, UnknownSocket};
+use rustls::pki_types::CertificateDer;
+use rustls::{ClientConfig, ServerConfig};
+use socket2::{Domain, Protocol, SockRef, Type};
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::net::{TcpStream, UnixStream};
+
+/// A connected socket.
+pub enum Socket {
+    /// Plain TCP.
+    Tcp(TcpStream),
+    /// A Unix domain socket.
+    Unix(UnixStream),
+    /// TLS over TCP.
+    Tls(Box<TlsSocket>),
+    /// Encrypted or not: the first byte will tell.
+    Unknown(Box<UnknownSocket>),
+    /// The other end belongs to the program that the server is part of.
+    Memory(DuplexStream),
+}
+
+/// A socket accepted on one thread, to be registered on another.
+pub enum Accepted {
+    /// Plain TCP.
+    Tcp(std::net::TcpStream),
+    /// A Unix domain socket.
+    Unix(std::os::unix::net::UnixStream),
+    /// TCP, with the configuration for the TLS handshake.
+    Tls(std::net::TcpStream, Arc<ServerConfig>),
+    /// Encrypted or not.
+    Unknown(std::net::TcpStream, Terms),
+    /// A pipe to a client inside this process.
+    Memory(DuplexStream),
+}
+
+impl Accepted {
+    /// Registers the socket with the runtime of this thread.
+    pub fn register(self) -> io::Result<Socket> {
+        Ok(match self {
+            Accepted::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream)?),
+            Accepted::Unix(stream) => Socket::Unix(UnixStream::from_std(stream)?),
+            Accepted::Tls(stream, config) => {
+                Socket::Tls(Box::new(TlsSocket::accept(TcpStream::from_std(stream)?, config)))
+            }
+            Accepted::Unknown(stream, terms) => {
+                Socket::Unknown(Box::new(UnknownSocket::new(TcpStream::from_std(stream)?, terms)))
+            }
+            Accepted::Memory(stream) => Socket::Memory(stream),
+        })
+    }
+}
+
+impl Socket {
+    /// Connects to another node of the deployment. `tls`: what that is encrypted with, if it is.
+    pub async fn connect(host: &str, port: u16, tls: Option<Arc<ClientConfig>>) -> io::Result<Socket> {
+        let stream = TcpStream::connect((host, port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(match tls {
+            None => Socket::Tcp(stream),
+            Some(tls) => Socket::Tls(Box::new(TlsSocket::connect(stream, tls)?)),
+        })
+    }
+
+    /// Whether the other end has closed nothing and said nothing.
+    pub fn is_quiet(&self) -> bool {
+        let read = match self {
+            Socket::Tcp(stream) => stream.try_read(&mut [0]),
+            Socket::Tls(socket) => match socket.socket() {
+                Some(stream) => SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]),
+                None => return false,
+            },
+            Socket::Unix(_) | Socket::Memory(_) | Socket::Unknown(_) => return false,
+        };
+        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    /// Its file descriptor; -1 if it has none.
+    pub fn fd(&self) -> i32 {
+        match self {
+            Socket::Tcp(stream) => stream.as_raw_fd(),
+            Socket::Unix(stream) => stream.as_raw_fd(),
+            Socket::Tls(socket) => socket.socket().map_or(-1, AsRawFd::as_raw_fd),
+            Socket::Memory(_) | Socket::Unknown(_) => -1,
+        }
+    }
+
+    /// Whom the certificate of a client names that has just been read from for the first time.
+    #[inline]
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        if let Socket::Tls(socket) = self { socket.certificate() } else { None }
+    }
+
+    /// Waits until it is known what it is. Until then nothing is written: the client speaks first.
+    #[cold]
+    fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Socket::Unknown(socket) = self {
+            *self = match ready!(socket.poll_known(cx))? {
+                Known::Plain(stream) => Socket::Tcp(stream),
+                Known::Encrypted(socket) => Socket::Tls(socket),
+            };
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Reads into `buf`, like `AsyncRead::poll_read`.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match self {
+            Socket::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
+            Socket::Unix(stream) => Pin::new(stream).poll_read(cx, buf),
+            Socket::Tls(socket) => socket.poll_read(cx, buf),
+            Socket::Unknown(_) => {
+                ready!(self.poll_known(cx))?;
+                self.poll_read(cx, buf)
+            }
+            Socket::Memory(stream) => Pin::new(stream).poll_read(cx, buf),
+        }
+    }
+
+    /// Sends several buffers as one.
+    pub fn poll_write_parts(
+        &mut self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Socket::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            Socket::Unix(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            Socket::Tls(socket) => socket.poll_write(cx, parts),
+            Socket::Unknown(_) => {
+                ready!(self.poll_known(cx))?;
+                self.poll_write_parts(cx, parts)
+            }
+            Socket::Memory(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+        }
+    }
+
+    /// Writes some of `bytes`, like `AsyncWrite::poll_write`.
+    pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        // Nearly always there is room: no need to be woken for it.
+        let tried = match self {
+            Socket::Tcp(stream) => stream.try_write(bytes),
+            Socket::Unix(stream) => stream.try_write(bytes),
+            Socket::Tls(_) | Socket::Unknown(_) => {
+                return self.poll_write_parts(cx, &[IoSlice::new(bytes)]);
+            }
+            Socket::Memory(stream) => return Pin::new(stream).poll_write(cx, bytes),
+        };
+        match tried {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            written => return Poll::Ready(written),
+        }
+        match self {
+            Socket::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Socket::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Socket::Tls(_) | Socket::Unknown(_) => self.poll_write_parts(cx, &[IoSlice::new(bytes)]),
+            Socket::Memory(stream) => Pin::new(stream).poll_write(cx, bytes),
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Socket::poll_read(self.get_mut(), cx, buf)
+    }
+}
+
+/// What was written has left: there is nothing to flush.
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Socket::poll_write(self.get_mut(), cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Socket::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            Socket::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
+            Socket::Tls(socket) => socket.poll_shutdown(cx),
+            Socket::Memory(stream) => Pin::new(stream).poll_shutdown(cx),
+            Socket::Unknown(_) => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+/// Connects to another server from the address `source` of this machine (`bind-source-addr`). As in Redis, the system chooses
+/// one if that is empty or cannot be had.
+pub fn connect_from(source: &str, address: SocketAddr, timeout: Duration) -> io::Result<std::net::TcpStream> {
+    let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    if !source.is_empty()
+        && let Err(error) = bind_source(&socket, source, address)
+    {
+        tracing::warn!("bind-source-addr {source} is not used for the connection to {address}: {error}");
+    }
+    socket.connect_timeout(&address.into(), timeout)?;
+    Ok(socket.into())
+}
+
+fn bind_source(socket: &socket2::Socket, source: &str, address: SocketAddr) -> io::Result<()> {
+    let found = (source, 0).to_socket_addrs()?.find(|found| found.is_ipv4() == address.is_ipv4());
+    socket.bind(&found.ok_or(io::ErrorKind::AddrNotAvailable)?.into())
+}
+
+/// Reads into the spare capacity of a buffer; how many bytes.
+pub fn poll_fill(
+    buf: &mut Vec<u8>,
+    read: impl FnOnce(&mut ReadBuf<'_>) -> Poll<io::Result<()>>,
+) -> Poll<io::Result<usize>> {
+    let mut spare = ReadBuf::uninit(buf.spare_capacity_mut());
+    let filled = match read(&mut spare) {
+        Poll::Pending => return Poll::Pending,
+        Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+        Poll::Ready(Ok(())) => spare.filled().len(),
+    };
+    // SAFETY: the socket filled this many bytes of the spare capacity.
+    #[allow(unsafe_code)]
+    unsafe {
+        buf.set_len(buf.len() + filled);
+    }
+    Poll::Ready(Ok(filled))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    #[test]
+    fn connections_come_from_where_they_should() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        // The second is no address of this machine.
+        for (source, seen) in [("127.0.0.2", "127.0.0.2"), ("192.0.2.1", "127.0.0.1"), ("", "127.0.0.1")] {
+            let stream = connect_from(source, address, Duration::from_secs(10)).unwrap();
+            assert_eq!(stream.local_addr().unwrap().ip().to_string(), seen, "{source}");
+        }
+    }
+}

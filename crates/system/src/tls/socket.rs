@@ -1,0 +1,162 @@
+//! Encrypted connections of clients and of nodes.
+
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ServerConfig};
+use std::future::Future;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::{Accept, Connect, TlsAcceptor, TlsConnector, TlsStream};
+
+/// How an encrypted connection begins: a record of the handshake. No request does.
+const HANDSHAKE: u8 = 0x16;
+
+/// An encrypted connection. The handshake happens with the first reads and writes.
+pub struct TlsSocket {
+    state: State,
+    /// Bytes that were taken, and have yet to leave: only then are they reported as written.
+    taken: Option<usize>,
+}
+
+enum State {
+    Accepting(Accept<TcpStream>),
+    Connecting(Connect<TcpStream>),
+    Open(TlsStream<TcpStream>),
+}
+
+impl TlsSocket {
+    /// Somebody has connected.
+    pub(crate) fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> TlsSocket {
+        TlsSocket { state: State::Accepting(TlsAcceptor::from(config).accept(stream)), taken: None }
+    }
+
+    /// This server has connected to another.
+    pub fn connect(stream: TcpStream, config: Arc<ClientConfig>) -> io::Result<TlsSocket> {
+        let name = ServerName::from(stream.peer_addr()?.ip());
+        Ok(TlsSocket {
+            state: State::Connecting(TlsConnector::from(config).connect(name, stream)),
+            taken: None,
+        })
+    }
+
+    /// The certificate that the other end has shown.
+    pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        let State::Open(stream) = &self.state else { return None };
+        stream.get_ref().1.peer_certificates()?.first()
+    }
+
+    /// The socket below; none during the handshake.
+    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+        let State::Open(stream) = &self.state else { return None };
+        Some(stream.get_ref().0)
+    }
+
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut TlsStream<TcpStream>>> {
+        match &mut self.state {
+            State::Accepting(accept) => {
+                let peer = accept.get_ref().and_then(|stream| stream.peer_addr().ok());
+                let accepted = ready!(Pin::new(accept).poll(cx));
+                self.state = State::Open(accepted.inspect_err(|error| tell_refused(peer, error))?.into());
+            }
+            State::Connecting(connect) => {
+                self.state = State::Open(ready!(Pin::new(connect).poll(cx))?.into());
+            }
+            State::Open(_) => {}
+        }
+        match &mut self.state {
+            State::Open(stream) => Poll::Ready(Ok(stream)),
+            State::Accepting(_) | State::Connecting(_) => Poll::Pending,
+        }
+    }
+
+    pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let stream = ready!(self.poll_open(cx))?;
+        Pin::new(stream).poll_read(cx, buf)
+    }
+
+    pub(crate) fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let taken = self.taken;
+        let stream = ready!(self.poll_open(cx))?;
+        let count = match taken {
+            Some(count) => count,
+            None => ready!(Pin::new(&mut *stream).poll_write_vectored(cx, parts))?,
+        };
+        let flushed = Pin::new(stream).poll_flush(cx)?;
+        self.taken = flushed.is_pending().then_some(count);
+        flushed.map(|()| Ok(count))
+    }
+
+    pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let stream = ready!(self.poll_open(cx))?;
+        Pin::new(stream).poll_shutdown(cx)
+    }
+}
+
+/// Says why somebody was not let in. Probes that connect and hang up are no news.
+fn tell_refused(peer: Option<SocketAddr>, error: &io::Error) {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) {
+        return;
+    }
+    let peer = peer.map(|peer| peer.to_string()).unwrap_or_default();
+    let why = error.to_string();
+    let why = if why.contains("InvalidContentType") { "it does not use TLS" } else { &why };
+    tracing::warn!("Error accepting a client connection: {why} (addr={peer})");
+}
+
+/// A connection that somebody has made to a port which takes both kinds: the first byte tells whether it is encrypted.
+pub struct UnknownSocket {
+    /// None once it is known.
+    stream: Option<TcpStream>,
+    terms: Terms,
+}
+
+/// What a port takes that takes both kinds.
+#[derive(Clone)]
+pub struct Terms {
+    /// None: nothing encrypted.
+    pub config: Option<Arc<ServerConfig>>,
+    /// Whether everything must be encrypted.
+    pub requires_tls: bool,
+}
+
+/// What it turned out to be.
+pub(crate) enum Known {
+    Plain(TcpStream),
+    Encrypted(Box<TlsSocket>),
+}
+
+impl UnknownSocket {
+    /// Wraps a connection whose first byte has not been read yet.
+    pub fn new(stream: TcpStream, terms: Terms) -> UnknownSocket {
+        UnknownSocket { stream: Some(stream), terms }
+    }
+
+    /// Waits for the first byte.
+    pub(crate) fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Known>> {
+        let refused = |why: &str| Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, why)));
+        let Some(stream) = &self.stream else { return Poll::Ready(Err(io::ErrorKind::NotConnected.into())) };
+        let mut byte = [0];
+        let count = ready!(stream.poll_peek(cx, &mut ReadBuf::new(&mut byte)))?;
+        let is_encrypted = count > 0 && byte[0] == HANDSHAKE;
+        let Some(stream) = self.stream.take() else { return Poll::Pending };
+        match (is_encrypted, self.terms.config.take()) {
+            (true, Some(config)) => {
+                Poll::Ready(Ok(Known::Encrypted(Box::new(TlsSocket::accept(stream, config)))))
+            }
+            (true, None) => refused("it uses TLS, for which this server has no certificate or authority"),
+            (false, _) if self.terms.requires_tls && count > 0 => {
+                refused("it does not encrypt, and this port takes only connections with TLS")
+            }
+            (false, _) => Poll::Ready(Ok(Known::Plain(stream))),
+        }
+    }
+}
