@@ -304,6 +304,26 @@ impl Arg {
             args: &[],
         }
     }
+    /// A required string.
+    pub const fn string(name: &'static str) -> Arg {
+        Arg::new(name, ArgKind::String)
+    }
+    /// A required integer.
+    pub const fn integer(name: &'static str) -> Arg {
+        Arg::new(name, ArgKind::Integer)
+    }
+    /// A required floating-point number.
+    pub const fn double(name: &'static str) -> Arg {
+        Arg::new(name, ArgKind::Double)
+    }
+    /// A required glob pattern.
+    pub const fn pattern(name: &'static str) -> Arg {
+        Arg::new(name, ArgKind::Pattern)
+    }
+    /// A required Unix timestamp.
+    pub const fn unix_time(name: &'static str) -> Arg {
+        Arg::new(name, ArgKind::UnixTime)
+    }
     /// A key that belongs to key spec `spec`.
     pub const fn key(name: &'static str, spec: u8) -> Arg {
         let mut arg = Arg::new(name, ArgKind::Key);

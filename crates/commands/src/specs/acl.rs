@@ -1,152 +1,74 @@
 //! Rows of the commands on users.
 
+use super::row::{ALL_NODES, NOSCRIPT_ANY_STATE, container, server};
 use crate::operation::{AclOp, ServerOp};
-use crate::spec::{Arg, ArgKind, CommandSpec, Doc, Flags, Run};
+use crate::spec::{Arg, CommandSpec, Flags};
 
-const PLAIN: Flags = Flags::NOSCRIPT.with(Flags::LOADING).with(Flags::STALE);
-const ADMIN: Flags = PLAIN.with(Flags::ADMIN);
-/// A client of a cluster asks all nodes.
-const EVERYWHERE: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
+const USERNAME: Arg = Arg::string("username");
 
-const fn row(name: &'static str, arity: i16, flags: Flags, op: AclOp, doc: Doc) -> CommandSpec {
-    CommandSpec { name, arity, flags, run: Run::Server(ServerOp::Acl(op)), doc, ..CommandSpec::EMPTY }
-}
+const ADMIN: Flags = NOSCRIPT_ANY_STATE.with(Flags::ADMIN);
 
-const fn everywhere(mut row: CommandSpec) -> CommandSpec {
-    row.tips = EVERYWHERE;
-    row
+const fn row(name: &'static str, arity: i16, flags: Flags, op: AclOp) -> CommandSpec {
+    server(name, arity, ServerOp::Acl(op)).flags(flags)
 }
 
 /// Commands on users, by name.
-pub const ACL: &[CommandSpec] = &[CommandSpec {
-    name: "acl",
-    arity: -2,
-    run: Run::Container,
-    doc: Doc::new("Groups the commands about users and what they may do.", "6.0.0", "By subcommand"),
-    subcommands: &[
-        row(
-            "cat",
-            -2,
-            PLAIN,
-            AclOp::Cat,
-            Doc::new(
-                "Lists the categories of commands, or the commands of one.",
-                "6.0.0",
-                "O(N), N = commands",
-            )
-            .args(&[Arg::new("category", ArgKind::String).optional()]),
-        ),
-        everywhere(row(
-            "deluser",
-            -3,
-            ADMIN,
-            AclOp::Deluser,
-            Doc::new("Removes users and closes their connections.", "6.0.0", "O(N), N = connections")
-                .args(&[Arg::new("username", ArgKind::String).multiple()]),
-        )),
-        row(
-            "dryrun",
-            -4,
-            ADMIN,
-            AclOp::Dryrun,
-            Doc::new(
-                "Tells whether a user may make a call, without making it.",
-                "7.0.0",
-                "O(N), N = patterns",
-            )
-            .args(&[
-                Arg::new("username", ArgKind::String),
-                Arg::new("command", ArgKind::String),
-                Arg::new("arg", ArgKind::String).optional().multiple(),
-            ]),
-        ),
-        row(
-            "genpass",
-            -2,
-            PLAIN,
-            AclOp::Genpass,
-            Doc::new("Makes a password that nobody can guess.", "6.0.0", "O(1)").args(&[Arg::new(
-                "bits",
-                ArgKind::Integer,
-            )
-            .optional()]),
-        ),
-        row(
-            "getuser",
-            3,
-            ADMIN,
-            AclOp::Getuser,
-            Doc::new("Describes a user.", "6.0.0", "O(N), N = rules of the user")
-                .history(&[
-                    ("6.2.0", "tells the patterns of channels"),
-                    ("7.0.0", "tells selectors, and patterns as rules"),
-                ])
-                .args(&[Arg::new("username", ArgKind::String)]),
-        ),
+pub const ACL: &[CommandSpec] = &[container("acl", -2)
+    .doc("6.0.0", "Groups the commands about users and what they may do.")
+    .subcommands(&[
+        row("cat", -2, NOSCRIPT_ANY_STATE, AclOp::Cat)
+            .doc("6.0.0", "Lists the categories of commands, or the commands of one.")
+            .complexity("O(N), N = commands")
+            .args(&[Arg::string("category").optional()]),
+        row("deluser", -3, ADMIN, AclOp::Deluser)
+            .doc("6.0.0", "Removes users and closes their connections.")
+            .complexity("O(N), N = connections")
+            .args(&[USERNAME.multiple()])
+            .tips(ALL_NODES),
+        row("dryrun", -4, ADMIN, AclOp::Dryrun)
+            .doc("7.0.0", "Tells whether a user may make a call, without making it.")
+            .complexity("O(N), N = patterns")
+            .args(&[USERNAME, Arg::string("command"), Arg::string("arg").optional().multiple()]),
+        row("genpass", -2, NOSCRIPT_ANY_STATE, AclOp::Genpass)
+            .doc("6.0.0", "Makes a password that nobody can guess.")
+            .args(&[Arg::integer("bits").optional()]),
+        row("getuser", 3, ADMIN, AclOp::Getuser)
+            .doc("6.0.0", "Describes a user.")
+            .complexity("O(N), N = rules of the user")
+            .history(&[
+                ("6.2.0", "tells the patterns of channels"),
+                ("7.0.0", "tells selectors, and patterns as rules"),
+            ])
+            .args(&[USERNAME]),
         CommandSpec::help("acl", "Lists the ACL subcommands.", "6.0.0"),
-        row(
-            "list",
-            2,
-            ADMIN,
-            AclOp::List,
-            Doc::new("Lists all users as lines of a file.", "6.0.0", "O(N), N = users"),
-        ),
-        row(
-            "load",
-            2,
-            ADMIN,
-            AclOp::Load,
-            Doc::new("Reads the users from the file that `aclfile` names.", "6.0.0", "O(N), N = users"),
-        ),
-        row(
-            "log",
-            -2,
-            ADMIN,
-            AclOp::Log,
-            Doc::new("Tells what was refused lately, and to whom.", "6.0.0", "O(N), N = entries")
-                .history(&[("7.2.0", "tells the number of an entry, and when it was made and changed")])
-                .args(&[Arg::one_of(
-                    "operation",
-                    &[Arg::new("count", ArgKind::Integer), Arg::pure_token("reset", "RESET")],
-                )
+        row("list", 2, ADMIN, AclOp::List)
+            .doc("6.0.0", "Lists all users as lines of a file.")
+            .complexity("O(N), N = users"),
+        row("load", 2, ADMIN, AclOp::Load)
+            .doc("6.0.0", "Reads the users from the file that `aclfile` names.")
+            .complexity("O(N), N = users"),
+        row("log", -2, ADMIN, AclOp::Log)
+            .doc("6.0.0", "Tells what was refused lately, and to whom.")
+            .complexity("O(N), N = entries")
+            .history(&[("7.2.0", "tells the number of an entry, and when it was made and changed")])
+            .args(&[Arg::one_of("operation", &[Arg::integer("count"), Arg::pure_token("reset", "RESET")])
                 .optional()]),
-        ),
-        everywhere(row(
-            "save",
-            2,
-            ADMIN,
-            AclOp::Save,
-            Doc::new("Writes the users to the file that `aclfile` names.", "6.0.0", "O(N), N = users"),
-        )),
-        everywhere(row(
-            "setuser",
-            -3,
-            ADMIN,
-            AclOp::Setuser,
-            Doc::new("Makes a user, or changes what one may do.", "6.0.0", "O(N), N = rules")
-                .history(&[
-                    ("6.2.0", "takes patterns of channels"),
-                    ("7.0.0", "takes selectors, and permissions by key"),
-                ])
-                .args(&[
-                    Arg::new("username", ArgKind::String),
-                    Arg::new("rule", ArgKind::String).optional().multiple(),
-                ]),
-        )),
-        row(
-            "users",
-            2,
-            ADMIN,
-            AclOp::Users,
-            Doc::new("Lists the names of all users.", "6.0.0", "O(N), N = users"),
-        ),
-        row(
-            "whoami",
-            2,
-            PLAIN,
-            AclOp::Whoami,
-            Doc::new("Answers whose rights this connection has.", "6.0.0", "O(1)"),
-        ),
-    ],
-    ..CommandSpec::EMPTY
-}];
+        row("save", 2, ADMIN, AclOp::Save)
+            .doc("6.0.0", "Writes the users to the file that `aclfile` names.")
+            .complexity("O(N), N = users")
+            .tips(ALL_NODES),
+        row("setuser", -3, ADMIN, AclOp::Setuser)
+            .doc("6.0.0", "Makes a user, or changes what one may do.")
+            .complexity("O(N), N = rules")
+            .history(&[
+                ("6.2.0", "takes patterns of channels"),
+                ("7.0.0", "takes selectors, and permissions by key"),
+            ])
+            .args(&[USERNAME, Arg::string("rule").optional().multiple()])
+            .tips(ALL_NODES),
+        row("users", 2, ADMIN, AclOp::Users)
+            .doc("6.0.0", "Lists the names of all users.")
+            .complexity("O(N), N = users"),
+        row("whoami", 2, NOSCRIPT_ANY_STATE, AclOp::Whoami)
+            .doc("6.0.0", "Answers whose rights this connection has."),
+    ])];

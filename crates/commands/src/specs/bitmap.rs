@@ -1,70 +1,41 @@
 //! Rows of the commands on bitmaps.
 
+use super::row::{KEY, OW_UPDATE, RO_ACCESS, RW_ACCESS_UPDATE, data, key};
 use crate::families::bitmap;
-use crate::spec::{
-    Arg, ArgKind, Categories, CommandSpec, Doc, Flags, KeyFlags, KeySpec, Propagate, Run, internal,
-};
+use crate::spec::{Arg, Categories, CommandSpec, KeyFlags, KeySpec, Propagate, internal};
+
+const READ: CommandSpec = CommandSpec::reader(Categories::BITMAP);
+const WRITE: CommandSpec = CommandSpec::writer(Categories::BITMAP);
+
+const OFFSET: Arg = Arg::integer("offset");
+const UNIT: Arg = Arg::one_of("unit", &[Arg::pure_token("byte", "BYTE"), Arg::pure_token("bit", "BIT")]);
+const GET_BLOCK: Arg = Arg::block("get-block", &[Arg::string("encoding"), OFFSET]);
 
 /// Commands on bitmaps, by name.
 pub const BITMAP: &[CommandSpec] = &[
-    CommandSpec {
-        name: "bitcount",
-        arity: -2,
-        flags: Flags::READONLY.with(internal::ALL_ELEMENTS),
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 1, 0, 1)],
-        run: Run::Data(bitmap::bitcount),
-        doc: Doc::new(
-            "Counts the bits that are one, over the whole string or a part of it.",
-            "2.6.0",
-            "O(N), N = bytes looked at",
-        )
+    data("bitcount", -2, bitmap::bitcount, READ.with(internal::ALL_ELEMENTS))
+        .doc("2.6.0", "Counts the bits that are one, over the whole string or a part of it.")
+        .complexity("O(N), N = bytes looked at")
         .history(&[("7.0.0", "the range can be given in bits")])
         .args(&[
-            Arg::key("key", 0),
+            KEY,
             Arg::block(
                 "range",
-                &[
-                    Arg::new("start", ArgKind::Integer),
-                    Arg::new("end", ArgKind::Integer),
-                    Arg::one_of("unit", &[Arg::pure_token("byte", "BYTE"), Arg::pure_token("bit", "BIT")])
-                        .optional()
-                        .since("7.0.0"),
-                ],
+                &[Arg::integer("start"), Arg::integer("end"), UNIT.optional().since("7.0.0")],
             )
             .optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "bitfield",
-        arity: -2,
-        flags: Flags::WRITE.with(Flags::DENYOOM),
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(
-            KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE).with(KeyFlags::VARIABLE_FLAGS),
-            1,
-            0,
-            1,
-        )
-        .notes("The access depends on the operations")],
-        propagate: Propagate::Verbatim,
-        run: Run::Data(bitmap::bitfield),
-        doc: Doc::new(
-            "Reads, writes and increments integers of any width packed into a string.",
-            "3.2.0",
-            "O(1) per operation",
-        )
+    data("bitfield", -2, bitmap::bitfield, WRITE)
+        .keys(&[key(RW_ACCESS_UPDATE.with(KeyFlags::VARIABLE_FLAGS))
+            .notes("The access depends on the operations")])
+        .doc("3.2.0", "Reads, writes and increments integers of any width packed into a string.")
+        .complexity("O(1) per operation")
         .args(&[
-            Arg::key("key", 0),
+            KEY,
             Arg::one_of(
                 "operation",
                 &[
-                    Arg::block(
-                        "get-block",
-                        &[Arg::new("encoding", ArgKind::String), Arg::new("offset", ArgKind::Integer)],
-                    )
-                    .token("GET"),
+                    GET_BLOCK.token("GET"),
                     Arg::block(
                         "write",
                         &[
@@ -83,20 +54,12 @@ pub const BITMAP: &[CommandSpec] = &[
                                 &[
                                     Arg::block(
                                         "set-block",
-                                        &[
-                                            Arg::new("encoding", ArgKind::String),
-                                            Arg::new("offset", ArgKind::Integer),
-                                            Arg::new("value", ArgKind::Integer),
-                                        ],
+                                        &[Arg::string("encoding"), OFFSET, Arg::integer("value")],
                                     )
                                     .token("SET"),
                                     Arg::block(
                                         "incrby-block",
-                                        &[
-                                            Arg::new("encoding", ArgKind::String),
-                                            Arg::new("offset", ArgKind::Integer),
-                                            Arg::new("increment", ArgKind::Integer),
-                                        ],
+                                        &[Arg::string("encoding"), OFFSET, Arg::integer("increment")],
                                     )
                                     .token("INCRBY"),
                                 ],
@@ -108,44 +71,15 @@ pub const BITMAP: &[CommandSpec] = &[
             .optional()
             .multiple(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "bitfield_ro",
-        arity: -2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 1, 0, 1)],
-        run: Run::Data(bitmap::bitfield_ro),
-        doc: Doc::new("Reads integers of any width packed into a string.", "6.0.0", "O(1) per operation")
-            .args(&[
-                Arg::key("key", 0),
-                Arg::block(
-                    "get-block",
-                    &[Arg::new("encoding", ArgKind::String), Arg::new("offset", ArgKind::Integer)],
-                )
-                .token("GET")
-                .optional()
-                .multiple_token(),
-            ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "bitop",
-        arity: -4,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(internal::ALL_ELEMENTS),
-        categories: Categories::BITMAP,
-        keys: &[
-            KeySpec::range(KeyFlags::OW.with(KeyFlags::UPDATE), 2, 0, 1),
-            KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 3, -1, 1),
-        ],
-        propagate: Propagate::Effects,
-        run: Run::Data(bitmap::bitop),
-        doc: Doc::new(
-            "Combines strings bit by bit and stores the outcome.",
-            "2.6.0",
-            "O(N), N = length of the longest input",
-        )
+    data("bitfield_ro", -2, bitmap::bitfield_ro, READ.fast())
+        .doc("6.0.0", "Reads integers of any width packed into a string.")
+        .complexity("O(1) per operation")
+        .args(&[KEY, GET_BLOCK.token("GET").optional().multiple_token()]),
+    data("bitop", -4, bitmap::bitop, WRITE.with(internal::ALL_ELEMENTS))
+        .keys(&[KeySpec::range(OW_UPDATE, 2, 0, 1), KeySpec::range(RO_ACCESS, 3, -1, 1)])
+        .propagate(Propagate::Effects)
+        .doc("2.6.0", "Combines strings bit by bit and stores the outcome.")
+        .complexity("O(N), N = length of the longest input")
         .history(&[("8.2.0", "operations `DIFF`, `DIFF1`, `ANDOR` and `ONE`")])
         .args(&[
             Arg::one_of(
@@ -164,72 +98,25 @@ pub const BITMAP: &[CommandSpec] = &[
             Arg::key("destkey", 0),
             Arg::key("key", 1).multiple(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "bitpos",
-        arity: -3,
-        flags: Flags::READONLY,
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 1, 0, 1)],
-        run: Run::Data(bitmap::bitpos),
-        doc: Doc::new("Finds the first bit with the wanted value.", "2.8.7", "O(N), N = bytes looked at")
-            .history(&[("7.0.0", "the range can be given in bits")])
-            .args(&[
-                Arg::key("key", 0),
-                Arg::new("bit", ArgKind::Integer),
-                Arg::block(
-                    "range",
-                    &[
-                        Arg::new("start", ArgKind::Integer),
-                        Arg::block(
-                            "end-unit-block",
-                            &[
-                                Arg::new("end", ArgKind::Integer),
-                                Arg::one_of(
-                                    "unit",
-                                    &[Arg::pure_token("byte", "BYTE"), Arg::pure_token("bit", "BIT")],
-                                )
-                                .optional()
-                                .since("7.0.0"),
-                            ],
-                        )
-                        .optional(),
-                    ],
-                )
-                .optional(),
-            ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "getbit",
-        arity: 3,
-        flags: Flags::READONLY.with(Flags::FAST),
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 1, 0, 1)],
-        run: Run::Data(bitmap::getbit),
-        doc: Doc::new("Reads one bit.", "2.2.0", "O(1)")
-            .args(&[Arg::key("key", 0), Arg::new("offset", ArgKind::Integer)]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "setbit",
-        arity: 4,
-        flags: Flags::WRITE.with(Flags::DENYOOM),
-        categories: Categories::BITMAP,
-        keys: &[KeySpec::range(KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE), 1, 0, 1)],
-        propagate: Propagate::Verbatim,
-        run: Run::Data(bitmap::setbit),
-        doc: Doc::new(
-            "Writes one bit, growing the string as needed, and answers the old one.",
-            "2.2.0",
-            "O(1)",
-        )
+    data("bitpos", -3, bitmap::bitpos, READ)
+        .doc("2.8.7", "Finds the first bit with the wanted value.")
+        .complexity("O(N), N = bytes looked at")
+        .history(&[("7.0.0", "the range can be given in bits")])
         .args(&[
-            Arg::key("key", 0),
-            Arg::new("offset", ArgKind::Integer),
-            Arg::new("value", ArgKind::Integer),
+            KEY,
+            Arg::integer("bit"),
+            Arg::block(
+                "range",
+                &[
+                    Arg::integer("start"),
+                    Arg::block("end-unit-block", &[Arg::integer("end"), UNIT.optional().since("7.0.0")])
+                        .optional(),
+                ],
+            )
+            .optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
+    data("getbit", 3, bitmap::getbit, READ.fast()).doc("2.2.0", "Reads one bit.").args(&[KEY, OFFSET]),
+    data("setbit", 4, bitmap::setbit, WRITE)
+        .doc("2.2.0", "Writes one bit, growing the string as needed, and answers the old one.")
+        .args(&[KEY, OFFSET, Arg::integer("value")]),
 ];

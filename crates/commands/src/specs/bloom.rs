@@ -1,57 +1,36 @@
 //! Rows of the commands on Bloom filters.
 
+use super::row::{KEY, data};
 use crate::families::sketches::bloom;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, Propagate, Run};
+use crate::spec::{Arg, Categories, CommandSpec, Propagate};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::BLOOM);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::BLOOM);
 
+const ITEM: Arg = Arg::string("item");
+
 /// Commands on Bloom filters, by name.
 pub const BLOOM: &[CommandSpec] = &[
-    CommandSpec {
-        name: "bf.add",
-        arity: 3,
-        run: Run::Data(bloom::add),
-        doc: Doc::new(
-            "Adds an item to a Bloom filter, made if missing.",
-            "8.0.0",
-            "O(k), k = hashes of an item",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String)]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "bf.card",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(bloom::card),
-        doc: Doc::new("Counts the items of a Bloom filter.", "8.0.0", "O(1)").args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "bf.debug",
-        arity: 2,
-        run: Run::Data(bloom::debug),
-        doc: Doc::new("Shows what the layers of a Bloom filter are like.", "8.0.0", "O(N), N = layers")
-            .system()
-            .args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "bf.exists",
-        arity: 3,
-        run: Run::Data(bloom::exists),
-        doc: Doc::new("Checks if an item is in a Bloom filter.", "8.0.0", "O(k), k = hashes of an item")
-            .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "bf.info",
-        arity: -2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(bloom::info),
-        doc: Doc::new("Shows the settings and the size of a Bloom filter.", "8.0.0", "O(1)").args(&[
-            Arg::key("key", 0),
+    data("bf.add", 3, bloom::add, WRITE)
+        .doc("8.0.0", "Adds an item to a Bloom filter, made if missing.")
+        .complexity("O(k), k = hashes of an item")
+        .args(&[KEY, ITEM]),
+    data("bf.card", 2, bloom::card, READ.fast())
+        .doc("8.0.0", "Counts the items of a Bloom filter.")
+        .args(&[KEY]),
+    data("bf.debug", 2, bloom::debug, READ)
+        .doc("8.0.0", "Shows what the layers of a Bloom filter are like.")
+        .complexity("O(N), N = layers")
+        .system()
+        .args(&[KEY]),
+    data("bf.exists", 3, bloom::exists, READ)
+        .doc("8.0.0", "Checks if an item is in a Bloom filter.")
+        .complexity("O(k), k = hashes of an item")
+        .args(&[KEY, ITEM]),
+    data("bf.info", -2, bloom::info, READ.fast())
+        .doc("8.0.0", "Shows the settings and the size of a Bloom filter.")
+        .args(&[
+            KEY,
             Arg::one_of(
                 "single_value",
                 &[
@@ -64,94 +43,41 @@ pub const BLOOM: &[CommandSpec] = &[
             )
             .optional(),
         ]),
-        ..READ
-    },
-    CommandSpec {
-        name: "bf.insert",
-        arity: -4,
-        propagate: Propagate::Effects,
-        run: Run::Data(bloom::insert),
-        doc: Doc::new(
-            "Adds items to a Bloom filter, made with these settings if missing.",
-            "8.0.0",
-            "O(k * N), k = hashes of an item, N = items",
-        )
+    data("bf.insert", -4, bloom::insert, WRITE)
+        .propagate(Propagate::Effects)
+        .doc("8.0.0", "Adds items to a Bloom filter, made with these settings if missing.")
+        .complexity("O(k * N), k = hashes of an item, N = items")
         .args(&[
-            Arg::key("key", 0),
-            Arg::new("capacity", ArgKind::Integer).token("CAPACITY").optional(),
-            Arg::new("error", ArgKind::Double).token("ERROR").optional(),
-            Arg::new("expansion", ArgKind::Integer).token("EXPANSION").optional(),
+            KEY,
+            Arg::integer("capacity").token("CAPACITY").optional(),
+            Arg::double("error").token("ERROR").optional(),
+            Arg::integer("expansion").token("EXPANSION").optional(),
             Arg::pure_token("nocreate", "NOCREATE").optional(),
             Arg::pure_token("nonscaling", "NONSCALING").optional(),
-            Arg::new("item", ArgKind::String).token("ITEMS").multiple(),
+            Arg::string("item").token("ITEMS").multiple(),
         ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "bf.loadchunk",
-        arity: 4,
-        run: Run::Data(bloom::loadchunk),
-        doc: Doc::new(
-            "Restores a Bloom filter from a part that `BF.SCANDUMP` answered.",
-            "8.0.0",
-            "O(N), N = bytes of the part",
-        )
-        .args(&[
-            Arg::key("key", 0),
-            Arg::new("iterator", ArgKind::Integer),
-            Arg::new("data", ArgKind::String),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "bf.madd",
-        arity: -3,
-        propagate: Propagate::Effects,
-        run: Run::Data(bloom::madd),
-        doc: Doc::new(
-            "Adds items to a Bloom filter, made if missing.",
-            "8.0.0",
-            "O(k * N), k = hashes of an item, N = items",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "bf.mexists",
-        arity: -3,
-        run: Run::Data(bloom::mexists),
-        doc: Doc::new(
-            "Checks which items are in a Bloom filter.",
-            "8.0.0",
-            "O(k * N), k = hashes of an item, N = items",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "bf.reserve",
-        arity: -4,
-        flags: WRITE.flags.with(Flags::FAST),
-        run: Run::Data(bloom::reserve),
-        doc: Doc::new("Makes a Bloom filter.", "8.0.0", "O(1)").args(&[
-            Arg::key("key", 0),
-            Arg::new("error_rate", ArgKind::Double),
-            Arg::new("capacity", ArgKind::Integer),
-            Arg::new("expansion", ArgKind::Integer).token("EXPANSION").optional(),
-            Arg::pure_token("nonscaling", "NONSCALING").optional(),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "bf.scandump",
-        arity: 3,
-        run: Run::Data(bloom::scandump),
-        doc: Doc::new(
-            "Answers a part of a Bloom filter, to restore it elsewhere.",
-            "8.0.0",
-            "O(N), N = bytes of the part",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("iterator", ArgKind::Integer)]),
-        ..READ
-    },
+    data("bf.loadchunk", 4, bloom::loadchunk, WRITE)
+        .doc("8.0.0", "Restores a Bloom filter from a part that `BF.SCANDUMP` answered.")
+        .complexity("O(N), N = bytes of the part")
+        .args(&[KEY, Arg::integer("iterator"), Arg::string("data")]),
+    data("bf.madd", -3, bloom::madd, WRITE)
+        .propagate(Propagate::Effects)
+        .doc("8.0.0", "Adds items to a Bloom filter, made if missing.")
+        .complexity("O(k * N), k = hashes of an item, N = items")
+        .args(&[KEY, ITEM.multiple()]),
+    data("bf.mexists", -3, bloom::mexists, READ)
+        .doc("8.0.0", "Checks which items are in a Bloom filter.")
+        .complexity("O(k * N), k = hashes of an item, N = items")
+        .args(&[KEY, ITEM.multiple()]),
+    data("bf.reserve", -4, bloom::reserve, WRITE.fast()).doc("8.0.0", "Makes a Bloom filter.").args(&[
+        KEY,
+        Arg::double("error_rate"),
+        Arg::integer("capacity"),
+        Arg::integer("expansion").token("EXPANSION").optional(),
+        Arg::pure_token("nonscaling", "NONSCALING").optional(),
+    ]),
+    data("bf.scandump", 3, bloom::scandump, READ)
+        .doc("8.0.0", "Answers a part of a Bloom filter, to restore it elsewhere.")
+        .complexity("O(N), N = bytes of the part")
+        .args(&[KEY, Arg::integer("iterator")]),
 ];

@@ -1,275 +1,155 @@
 //! Rows of the commands of clusters. A deployment with one shard answers some of them, too; a server by itself says that it is no
 //! cluster.
 
+use super::row::{ANY_STATE, NONDETERMINISTIC, container, data, key, server};
 use crate::families::generic::slots;
 use crate::operation::{ClusterOp, ConnectionOp, ServerOp};
-use crate::spec::{
-    Arg, ArgKind, Categories, CommandSpec, Doc, Flags, KeyFlags, KeySpec, Propagate, Run, internal,
-};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, Propagate, internal};
 
 const ADMIN: Flags = Flags::ADMIN.with(Flags::STALE).with(Flags::NO_ASYNC_LOADING);
 /// What looks at the keys of one slot.
 const LOOKS: Flags = Flags::STALE.with(internal::ALL_PARTITIONS).with(internal::WALKS);
-/// What differs from node to node, and from moment to moment.
-const VARIES: &[&str] = &["nondeterministic_output"];
 
-const NODE_ID: Arg = Arg::new("node-id", ArgKind::String);
-const SLOT: Arg = Arg::new("slot", ArgKind::Integer);
-const RANGE: &[Arg] = &[Arg::new("start-slot", ArgKind::Integer), Arg::new("end-slot", ArgKind::Integer)];
+const NODE_ID: Arg = Arg::string("node-id");
+const SLOT: Arg = Arg::integer("slot");
+const RANGE: &[Arg] = &[Arg::integer("start-slot"), Arg::integer("end-slot")];
 const RANGES: &[Arg] = &[Arg::block("range", RANGE).multiple()];
 /// One move of slots, or all.
-const TASKS: &[Arg] = &[Arg::new("task-id", ArgKind::String).token("ID"), Arg::pure_token("all", "ALL")];
+const TASKS: &[Arg] = &[Arg::string("task-id").token("ID"), Arg::pure_token("all", "ALL")];
 
 /// A subcommand that changes something.
-const fn change(name: &'static str, arity: i16, op: ClusterOp, doc: Doc) -> CommandSpec {
-    CommandSpec {
-        name,
-        arity,
-        flags: ADMIN,
-        run: Run::Server(ServerOp::Cluster(op)),
-        doc,
-        ..CommandSpec::EMPTY
-    }
+const fn change(name: &'static str, arity: i16, op: ClusterOp) -> CommandSpec {
+    server(name, arity, ServerOp::Cluster(op)).flags(ADMIN)
 }
 
 /// A subcommand that tells of the cluster.
-const fn view(name: &'static str, arity: i16, op: ClusterOp, doc: Doc) -> CommandSpec {
+const fn view(name: &'static str, arity: i16, op: ClusterOp) -> CommandSpec {
     let flags = Flags::STALE.with(internal::WHILE_LOADING);
-    CommandSpec { flags, tips: VARIES, ..change(name, arity, op, doc) }
+    change(name, arity, op).flags(flags).tips(NONDETERMINISTIC)
 }
 
 /// Commands of clusters, by name.
 pub const CLUSTER: &[CommandSpec] = &[
-    CommandSpec {
-        name: "asking",
-        arity: 1,
-        flags: Flags::FAST,
-        categories: Categories::CONNECTION,
-        run: Run::Server(ServerOp::Connection(ConnectionOp::Asking)),
-        doc: Doc::new("Lets the next command touch a slot that is on its way here.", "3.0.0", "O(1)"),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "cluster",
-        arity: -2,
-        run: Run::Container,
-        doc: Doc::new("Groups the commands about the nodes of a deployment.", "3.0.0", "By subcommand"),
-        subcommands: SUBCOMMANDS,
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "clusterscan",
-        arity: -2,
-        flags: Flags::READONLY,
-        categories: Categories::KEYSPACE,
-        keys: &[KeySpec::range(KeyFlags::NOT_KEY, 1, 0, 1)],
-        run: Run::Server(ServerOp::Cluster(ClusterOp::Scan)),
-        doc: Doc::new(
-            "Walks over the keys of all nodes, a few per call.",
-            "9.1.0",
-            "O(1) per call, O(N) for the whole walk, N = keys",
-        )
+    server("asking", 1, ServerOp::Connection(ConnectionOp::Asking))
+        .flags(Flags::FAST)
+        .categories(Categories::CONNECTION)
+        .doc("3.0.0", "Lets the next command touch a slot that is on its way here."),
+    container("cluster", -2)
+        .doc("3.0.0", "Groups the commands about the nodes of a deployment.")
+        .subcommands(SUBCOMMANDS),
+    server("clusterscan", -2, ServerOp::Cluster(ClusterOp::Scan))
+        .flags(Flags::READONLY)
+        .categories(Categories::KEYSPACE)
+        .keys(&[key(KeyFlags::NOT_KEY)])
+        .doc("9.1.0", "Walks over the keys of all nodes, a few per call.")
+        .complexity("O(1) per call, O(N) for the whole walk, N = keys")
         .args(&[
-            Arg::new("cursor", ArgKind::String),
-            Arg::new("pattern", ArgKind::Pattern).token("MATCH").optional(),
-            Arg::new("count", ArgKind::Integer).token("COUNT").optional(),
-            Arg::new("type", ArgKind::String).token("TYPE").optional(),
-            Arg::new("slot", ArgKind::Integer).token("SLOT").optional(),
-        ]),
-        tips: VARIES,
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "readonly",
-        arity: 1,
-        flags: Flags::LOADING.with(Flags::STALE).with(Flags::FAST),
-        categories: Categories::CONNECTION,
-        run: Run::Server(ServerOp::Connection(ConnectionOp::Readonly)),
-        doc: Doc::new(
-            "Lets a node that is not the primary answer reads of this connection.",
-            "3.0.0",
-            "O(1)",
-        ),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "readwrite",
-        arity: 1,
-        flags: Flags::LOADING.with(Flags::STALE).with(Flags::FAST),
-        categories: Categories::CONNECTION,
-        run: Run::Server(ServerOp::Connection(ConnectionOp::Readwrite)),
-        doc: Doc::new("Has the primary answer reads of this connection again.", "3.0.0", "O(1)"),
-        ..CommandSpec::EMPTY
-    },
+            Arg::string("cursor"),
+            Arg::pattern("pattern").token("MATCH").optional(),
+            Arg::integer("count").token("COUNT").optional(),
+            Arg::string("type").token("TYPE").optional(),
+            Arg::integer("slot").token("SLOT").optional(),
+        ])
+        .tips(NONDETERMINISTIC),
+    server("readonly", 1, ServerOp::Connection(ConnectionOp::Readonly))
+        .flags(ANY_STATE.with(Flags::FAST))
+        .categories(Categories::CONNECTION)
+        .doc("3.0.0", "Lets a node that is not the primary answer reads of this connection."),
+    server("readwrite", 1, ServerOp::Connection(ConnectionOp::Readwrite))
+        .flags(ANY_STATE.with(Flags::FAST))
+        .categories(Categories::CONNECTION)
+        .doc("3.0.0", "Has the primary answer reads of this connection again."),
 ];
 
 const SUBCOMMANDS: &[CommandSpec] = &[
-    change(
-        "addslots",
-        -3,
-        ClusterOp::Addslots,
-        Doc::new("Gives slots that nobody has to this node's shard.", "3.0.0", "O(N), N = slots")
-            .args(&[SLOT.multiple()]),
-    ),
-    change(
-        "addslotsrange",
-        -4,
-        ClusterOp::Addslotsrange,
-        Doc::new("Gives ranges of slots that nobody has to this node's shard.", "7.0.0", "O(N), N = slots")
-            .args(RANGES),
-    ),
-    CommandSpec {
-        tips: VARIES,
-        ..change(
-            "bumpepoch",
-            2,
-            ClusterOp::Bumpepoch,
-            Doc::new("Answers the epoch of this node's shard, which is the newest always.", "3.0.0", "O(1)"),
+    change("addslots", -3, ClusterOp::Addslots)
+        .doc("3.0.0", "Gives slots that nobody has to this node's shard.")
+        .complexity("O(N), N = slots")
+        .args(&[SLOT.multiple()]),
+    change("addslotsrange", -4, ClusterOp::Addslotsrange)
+        .doc("7.0.0", "Gives ranges of slots that nobody has to this node's shard.")
+        .complexity("O(N), N = slots")
+        .args(RANGES),
+    change("bumpepoch", 2, ClusterOp::Bumpepoch)
+        .doc("3.0.0", "Answers the epoch of this node's shard, which is the newest always.")
+        .tips(NONDETERMINISTIC),
+    change("cancelslotmigrations", 2, ClusterOp::Cancelslotmigrations)
+        .doc("9.0.0", "Ends moves of slots that are under way; what has moved stays there.")
+        .complexity("O(N), N = moves"),
+    view("count-failure-reports", 3, ClusterOp::CountFailureReports)
+        .doc("3.0.0", "Counts the nodes that miss another.")
+        .complexity("O(N), N = nodes")
+        .args(&[NODE_ID])
+        .flags(Flags::ADMIN.with(Flags::STALE)),
+    data("countkeysinslot", 3, slots::count, CommandSpec::EMPTY)
+        .flags(LOOKS)
+        .doc("3.0.0", "Counts the keys in a slot.")
+        .args(&[SLOT]),
+    change("delslots", -3, ClusterOp::Delslots)
+        .doc("3.0.0", "Takes slots from their shard; nobody has them then.")
+        .complexity("O(N), N = slots")
+        .args(&[SLOT.multiple()]),
+    change("delslotsrange", -4, ClusterOp::Delslotsrange)
+        .doc("7.0.0", "Takes ranges of slots from their shard; nobody has them then.")
+        .complexity("O(N), N = slots")
+        .args(RANGES),
+    change("failover", -2, ClusterOp::Failover)
+        .doc("3.0.0", "Makes the node that is asked the primary, as planned.")
+        .args(&[Arg::one_of(
+            "options",
+            &[Arg::pure_token("force", "FORCE"), Arg::pure_token("takeover", "TAKEOVER")],
         )
-    },
-    change(
-        "cancelslotmigrations",
-        2,
-        ClusterOp::Cancelslotmigrations,
-        Doc::new(
-            "Ends moves of slots that are under way; what has moved stays there.",
-            "9.0.0",
-            "O(N), N = moves",
-        ),
-    ),
-    CommandSpec {
-        flags: Flags::ADMIN.with(Flags::STALE),
-        ..view(
-            "count-failure-reports",
-            3,
-            ClusterOp::CountFailureReports,
-            Doc::new("Counts the nodes that miss another.", "3.0.0", "O(N), N = nodes").args(&[NODE_ID]),
-        )
-    },
-    CommandSpec {
-        name: "countkeysinslot",
-        arity: 3,
-        flags: LOOKS,
-        run: Run::Data(slots::count),
-        doc: Doc::new("Counts the keys in a slot.", "3.0.0", "O(1)").args(&[SLOT]),
-        ..CommandSpec::EMPTY
-    },
-    change(
-        "delslots",
-        -3,
-        ClusterOp::Delslots,
-        Doc::new("Takes slots from their shard; nobody has them then.", "3.0.0", "O(N), N = slots")
-            .args(&[SLOT.multiple()]),
-    ),
-    change(
-        "delslotsrange",
-        -4,
-        ClusterOp::Delslotsrange,
-        Doc::new("Takes ranges of slots from their shard; nobody has them then.", "7.0.0", "O(N), N = slots")
-            .args(RANGES),
-    ),
-    change(
-        "failover",
-        -2,
-        ClusterOp::Failover,
-        Doc::new("Makes the node that is asked the primary, as planned.", "3.0.0", "O(1)").args(&[
-            Arg::one_of(
-                "options",
-                &[Arg::pure_token("force", "FORCE"), Arg::pure_token("takeover", "TAKEOVER")],
-            )
-            .optional(),
-        ]),
-    ),
-    CommandSpec {
-        name: "flushslot",
-        arity: -3,
-        flags: Flags::WRITE.with(internal::ALL_PARTITIONS),
-        categories: Categories::KEYSPACE.with(Categories::DANGEROUS),
-        propagate: Propagate::Effects,
-        run: Run::Data(slots::flush),
-        doc: Doc::new("Removes the keys of a slot.", "9.0.0", "O(N), N = keys of the slot").args(&[
+        .optional()]),
+    data("flushslot", -3, slots::flush, CommandSpec::EMPTY)
+        .flags(Flags::WRITE.with(internal::ALL_PARTITIONS))
+        .categories(Categories::KEYSPACE.with(Categories::DANGEROUS))
+        .propagate(Propagate::Effects)
+        .doc("9.0.0", "Removes the keys of a slot.")
+        .complexity("O(N), N = keys of the slot")
+        .args(&[
             SLOT,
             Arg::one_of("flush-type", &[Arg::pure_token("async", "ASYNC"), Arg::pure_token("sync", "SYNC")])
                 .optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    change(
-        "flushslots",
-        2,
-        ClusterOp::Flushslots,
-        Doc::new("Takes all slots from this node's shard, which must have no keys.", "3.0.0", "O(1)"),
-    ),
-    change(
-        "forget",
-        3,
-        ClusterOp::Forget,
-        Doc::new("Removes a node that is gone for good.", "3.0.0", "O(1)").args(&[NODE_ID]),
-    ),
-    CommandSpec {
-        name: "getkeysinslot",
-        arity: 4,
-        flags: LOOKS,
-        run: Run::Data(slots::keys),
-        doc: Doc::new("Answers names of keys in a slot.", "3.0.0", "O(N), N = keys")
-            .args(&[SLOT, Arg::new("count", ArgKind::Integer)]),
-        tips: VARIES,
-        ..CommandSpec::EMPTY
-    },
-    change(
-        "getslotmigrations",
-        2,
-        ClusterOp::Getslotmigrations,
-        Doc::new("Tells how far moves of slots from this node are.", "9.0.0", "O(N), N = moves"),
-    ),
-    CommandSpec {
-        flags: Flags::LOADING.with(Flags::STALE),
-        tips: &[],
-        ..view("help", 2, ClusterOp::Help, Doc::new("Lists the CLUSTER subcommands.", "5.0.0", "O(1)"))
-    },
-    view(
-        "info",
-        2,
-        ClusterOp::Info,
-        Doc::new("Tells whether all slots are served, and by how many nodes.", "3.0.0", "O(1)"),
-    ),
-    CommandSpec {
-        tips: &[],
-        ..view(
-            "keyslot",
-            3,
-            ClusterOp::Keyslot,
-            Doc::new("Answers the slot of a key.", "3.0.0", "O(N), N = bytes")
-                .args(&[Arg::new("key", ArgKind::String)]),
-        )
-    },
-    view(
-        "links",
-        2,
-        ClusterOp::Links,
-        Doc::new("Lists the connections to the other nodes.", "7.0.0", "O(N), N = nodes"),
-    ),
-    change(
-        "meet",
-        -4,
-        ClusterOp::Meet,
-        Doc::new("Joins this node's deployment with that of another.", "3.0.0", "O(1)")
-            .history(&[("4.0.0", "Takes the port for nodes.")])
-            .args(&[
-                Arg::new("ip", ArgKind::String),
-                Arg::new("port", ArgKind::Integer),
-                Arg::new("cluster-bus-port", ArgKind::Integer).optional().since("4.0.0"),
-            ]),
-    ),
-    change(
-        "migrateslots",
-        -4,
-        ClusterOp::Migrateslots,
-        Doc::new(
-            "Moves slots of this node to other primaries, each slot as a whole.",
-            "9.0.0",
-            "O(N), N = keys",
-        )
+    change("flushslots", 2, ClusterOp::Flushslots)
+        .doc("3.0.0", "Takes all slots from this node's shard, which must have no keys."),
+    change("forget", 3, ClusterOp::Forget)
+        .doc("3.0.0", "Removes a node that is gone for good.")
+        .args(&[NODE_ID]),
+    data("getkeysinslot", 4, slots::keys, CommandSpec::EMPTY)
+        .flags(LOOKS)
+        .doc("3.0.0", "Answers names of keys in a slot.")
+        .complexity("O(N), N = keys")
+        .args(&[SLOT, Arg::integer("count")])
+        .tips(NONDETERMINISTIC),
+    change("getslotmigrations", 2, ClusterOp::Getslotmigrations)
+        .doc("9.0.0", "Tells how far moves of slots from this node are.")
+        .complexity("O(N), N = moves"),
+    view("help", 2, ClusterOp::Help)
+        .doc("5.0.0", "Lists the CLUSTER subcommands.")
+        .flags(ANY_STATE)
+        .tips(&[]),
+    view("info", 2, ClusterOp::Info)
+        .doc("3.0.0", "Tells whether all slots are served, and by how many nodes."),
+    view("keyslot", 3, ClusterOp::Keyslot)
+        .doc("3.0.0", "Answers the slot of a key.")
+        .complexity("O(N), N = bytes")
+        .args(&[Arg::string("key")])
+        .tips(&[]),
+    view("links", 2, ClusterOp::Links)
+        .doc("7.0.0", "Lists the connections to the other nodes.")
+        .complexity("O(N), N = nodes"),
+    change("meet", -4, ClusterOp::Meet)
+        .doc("3.0.0", "Joins this node's deployment with that of another.")
+        .history(&[("4.0.0", "Takes the port for nodes.")])
+        .args(&[
+            Arg::string("ip"),
+            Arg::integer("port"),
+            Arg::integer("cluster-bus-port").optional().since("4.0.0"),
+        ]),
+    change("migrateslots", -4, ClusterOp::Migrateslots)
+        .doc("9.0.0", "Moves slots of this node to other primaries, each slot as a whole.")
+        .complexity("O(N), N = keys")
         .args(&[Arg::block(
             "migration-group",
             &[
@@ -280,16 +160,9 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             ],
         )
         .multiple()]),
-    ),
-    change(
-        "migration",
-        -4,
-        ClusterOp::Migration,
-        Doc::new(
-            "Has slots of another primary move to this one, tells how far that is, or ends it.",
-            "8.4.0",
-            "O(N), N = slots",
-        )
+    change("migration", -4, ClusterOp::Migration)
+        .doc("8.4.0", "Has slots of another primary move to this one, tells how far that is, or ends it.")
+        .complexity("O(N), N = slots")
         .args(&[Arg::one_of(
             "subcommand",
             &[
@@ -298,153 +171,86 @@ const SUBCOMMANDS: &[CommandSpec] = &[
                 Arg::one_of("status", TASKS).token("STATUS"),
             ],
         )]),
-    ),
-    CommandSpec {
-        tips: &[],
-        ..view(
-            "myid",
-            2,
-            ClusterOp::Myid,
-            Doc::new("Answers the id of the node that is asked.", "3.0.0", "O(1)"),
+    view("myid", 2, ClusterOp::Myid).doc("3.0.0", "Answers the id of the node that is asked.").tips(&[]),
+    view("myshardid", 2, ClusterOp::Myshardid)
+        .doc("7.2.0", "Answers the id of the shard that the node holds a copy of."),
+    view("nodes", 2, ClusterOp::Nodes)
+        .doc("3.0.0", "Lists the nodes as the file of Redis Cluster does.")
+        .complexity("O(N), N = nodes"),
+    view("replicas", 3, ClusterOp::Replicas)
+        .doc("5.0.0", "Lists the replicas of a primary.")
+        .complexity("O(N), N = replicas")
+        .args(&[NODE_ID])
+        .flags(Flags::ADMIN.with(Flags::STALE)),
+    change("replicate", -3, ClusterOp::Replicate)
+        .doc("3.0.0", "Has this node hold a copy of another's shard, or begin one of its own.")
+        .args(&[Arg::one_of("primary", &[NODE_ID, Arg::pure_token("no-one", "NO ONE")])]),
+    change("reset", -2, ClusterOp::Reset)
+        .doc("3.0.0", "Has a node that came with data of its own take the deployment's instead.")
+        .complexity("O(N), N = keys")
+        .args(&[Arg::one_of(
+            "reset-type",
+            &[Arg::pure_token("hard", "HARD"), Arg::pure_token("soft", "SOFT")],
         )
-    },
-    view(
-        "myshardid",
-        2,
-        ClusterOp::Myshardid,
-        Doc::new("Answers the id of the shard that the node holds a copy of.", "7.2.0", "O(1)"),
-    ),
-    view(
-        "nodes",
-        2,
-        ClusterOp::Nodes,
-        Doc::new("Lists the nodes as the file of Redis Cluster does.", "3.0.0", "O(N), N = nodes"),
-    ),
-    CommandSpec {
-        flags: Flags::ADMIN.with(Flags::STALE),
-        ..view(
-            "replicas",
-            3,
-            ClusterOp::Replicas,
-            Doc::new("Lists the replicas of a primary.", "5.0.0", "O(N), N = replicas").args(&[NODE_ID]),
-        )
-    },
-    change(
-        "replicate",
-        -3,
-        ClusterOp::Replicate,
-        Doc::new("Has this node hold a copy of another's shard, or begin one of its own.", "3.0.0", "O(1)")
-            .args(&[Arg::one_of("primary", &[NODE_ID, Arg::pure_token("no-one", "NO ONE")])]),
-    ),
-    CommandSpec {
-        flags: Flags::ADMIN.with(Flags::STALE).with(Flags::NOSCRIPT),
-        ..change(
-            "reset",
-            -2,
-            ClusterOp::Reset,
-            Doc::new(
-                "Has a node that came with data of its own take the deployment's instead.",
-                "3.0.0",
-                "O(N), N = keys",
-            )
-            .args(&[Arg::one_of(
-                "reset-type",
-                &[Arg::pure_token("hard", "HARD"), Arg::pure_token("soft", "SOFT")],
-            )
-            .optional()]),
-        )
-    },
-    change(
-        "saveconfig",
-        2,
-        ClusterOp::Saveconfig,
-        Doc::new("Answers OK: what the nodes agree on is on the disk already.", "3.0.0", "O(1)"),
-    ),
-    change(
-        "set-config-epoch",
-        3,
-        ClusterOp::SetConfigEpoch,
-        Doc::new("Checks an epoch for a node that is alone.", "3.0.0", "O(1)")
-            .args(&[Arg::new("config-epoch", ArgKind::Integer)]),
-    ),
-    change(
-        "setslot",
-        -4,
-        ClusterOp::Setslot,
-        Doc::new("Begins or ends the move of a slot, key by key.", "3.0.0", "O(1)").args(&[
+        .optional()])
+        .flags(Flags::ADMIN.with(Flags::STALE).with(Flags::NOSCRIPT)),
+    change("saveconfig", 2, ClusterOp::Saveconfig)
+        .doc("3.0.0", "Answers OK: what the nodes agree on is on the disk already."),
+    change("set-config-epoch", 3, ClusterOp::SetConfigEpoch)
+        .doc("3.0.0", "Checks an epoch for a node that is alone.")
+        .args(&[Arg::integer("config-epoch")]),
+    change("setslot", -4, ClusterOp::Setslot)
+        .doc("3.0.0", "Begins or ends the move of a slot, key by key.")
+        .args(&[
             SLOT,
             Arg::one_of(
                 "subcommand",
                 &[
-                    Arg::new("importing", ArgKind::String).display("node-id").token("IMPORTING"),
-                    Arg::new("migrating", ArgKind::String).display("node-id").token("MIGRATING"),
-                    Arg::new("node", ArgKind::String).display("node-id").token("NODE"),
+                    Arg::string("importing").display("node-id").token("IMPORTING"),
+                    Arg::string("migrating").display("node-id").token("MIGRATING"),
+                    Arg::string("node").display("node-id").token("NODE"),
                     Arg::pure_token("stable", "STABLE"),
                 ],
             ),
         ]),
-    ),
-    CommandSpec {
-        flags: Flags::LOADING.with(Flags::STALE),
-        ..view(
-            "shards",
-            2,
-            ClusterOp::Shards,
-            Doc::new("Lists the shards with their slots and nodes.", "7.0.0", "O(N), N = nodes"),
-        )
-    },
-    CommandSpec {
-        flags: Flags::ADMIN.with(Flags::STALE),
-        ..view(
-            "slaves",
-            3,
-            ClusterOp::Replicas,
-            Doc::new("Lists the replicas of a primary.", "3.0.0", "O(N), N = replicas")
-                .deprecated("5.0.0", "`CLUSTER REPLICAS`")
-                .args(&[NODE_ID]),
-        )
-    },
-    CommandSpec {
-        flags: Flags::LOADING.with(Flags::STALE),
-        tips: &["nondeterministic_output", "request_policy:all_shards"],
-        ..view(
-            "slot-stats",
-            -4,
-            ClusterOp::SlotStats,
-            Doc::new("Counts the keys in slots of this node's shard.", "8.0.0", "O(N log N), N = slots")
-                .args(&[Arg::one_of(
-                    "filter",
+    view("shards", 2, ClusterOp::Shards)
+        .doc("7.0.0", "Lists the shards with their slots and nodes.")
+        .complexity("O(N), N = nodes")
+        .flags(ANY_STATE),
+    view("slaves", 3, ClusterOp::Replicas)
+        .doc("3.0.0", "Lists the replicas of a primary.")
+        .complexity("O(N), N = replicas")
+        .deprecated("5.0.0", "`CLUSTER REPLICAS`")
+        .args(&[NODE_ID])
+        .flags(Flags::ADMIN.with(Flags::STALE)),
+    view("slot-stats", -4, ClusterOp::SlotStats)
+        .doc("8.0.0", "Counts the keys in slots of this node's shard.")
+        .complexity("O(N log N), N = slots")
+        .args(&[Arg::one_of(
+            "filter",
+            &[
+                Arg::block("slotsrange", RANGE).token("SLOTSRANGE"),
+                Arg::block(
+                    "orderby",
                     &[
-                        Arg::block("slotsrange", RANGE).token("SLOTSRANGE"),
-                        Arg::block(
-                            "orderby",
-                            &[
-                                Arg::new("metric", ArgKind::String),
-                                Arg::new("limit", ArgKind::Integer).token("LIMIT").optional(),
-                                Arg::one_of(
-                                    "order",
-                                    &[Arg::pure_token("asc", "ASC"), Arg::pure_token("desc", "DESC")],
-                                )
-                                .optional(),
-                            ],
+                        Arg::string("metric"),
+                        Arg::integer("limit").token("LIMIT").optional(),
+                        Arg::one_of(
+                            "order",
+                            &[Arg::pure_token("asc", "ASC"), Arg::pure_token("desc", "DESC")],
                         )
-                        .token("ORDERBY"),
+                        .optional(),
                     ],
-                )]),
-        )
-    },
-    CommandSpec {
-        flags: Flags::LOADING.with(Flags::STALE),
-        ..view(
-            "slots",
-            2,
-            ClusterOp::Slots,
-            Doc::new("Lists ranges of slots with the nodes that serve them.", "3.0.0", "O(N), N = nodes")
-                .deprecated("7.0.0", "`CLUSTER SHARDS`")
-                .history(&[
-                    ("4.0.0", "Answers the ids of nodes."),
-                    ("7.0.0", "Answers more about where nodes are."),
-                ]),
-        )
-    },
+                )
+                .token("ORDERBY"),
+            ],
+        )])
+        .flags(ANY_STATE)
+        .tips(&["nondeterministic_output", "request_policy:all_shards"]),
+    view("slots", 2, ClusterOp::Slots)
+        .doc("3.0.0", "Lists ranges of slots with the nodes that serve them.")
+        .complexity("O(N), N = nodes")
+        .deprecated("7.0.0", "`CLUSTER SHARDS`")
+        .history(&[("4.0.0", "Answers the ids of nodes."), ("7.0.0", "Answers more about where nodes are.")])
+        .flags(ANY_STATE),
 ];

@@ -1,93 +1,39 @@
 //! Rows of the commands on count-min sketches.
 
+use super::row::{KEY, RO_ACCESS, RW_ACCESS_UPDATE, data, key};
 use crate::families::sketches::count_min;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, KeyFlags, KeySpec, Run};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, KeySpec};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::CMS);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::CMS);
 
 /// Commands on count-min sketches, by name.
 pub const CMS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "cms.incrby",
-        arity: -4,
-        run: Run::Data(count_min::incrby),
-        doc: Doc::new("Counts items in a count-min sketch.", "8.0.0", "O(N), N = items").args(&[
-            Arg::key("key", 0),
-            Arg::block(
-                "items",
-                &[Arg::new("item", ArgKind::String), Arg::new("increment", ArgKind::Integer)],
-            )
-            .multiple(),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "cms.info",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(count_min::info),
-        doc: Doc::new("Shows width, depth and sum of a count-min sketch.", "8.0.0", "O(1)")
-            .args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "cms.initbydim",
-        arity: 4,
-        flags: WRITE.flags.with(Flags::FAST),
-        run: Run::Data(count_min::initbydim),
-        doc: Doc::new("Makes a count-min sketch of this size.", "8.0.0", "O(1)").args(&[
-            Arg::key("key", 0),
-            Arg::new("width", ArgKind::Integer),
-            Arg::new("depth", ArgKind::Integer),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "cms.initbyprob",
-        arity: 4,
-        flags: WRITE.flags.with(Flags::FAST),
-        run: Run::Data(count_min::initbyprob),
-        doc: Doc::new(
-            "Makes a count-min sketch for this error and the probability of a greater one.",
-            "8.0.0",
-            "O(1)",
-        )
-        .args(&[
-            Arg::key("key", 0),
-            Arg::new("error", ArgKind::Double),
-            Arg::new("probability", ArgKind::Double),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "cms.merge",
-        arity: -4,
-        flags: WRITE.flags.with(Flags::MOVABLEKEYS),
-        keys: &[
-            KeySpec::range(KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE), 1, 0, 1),
-            KeySpec::keynum(KeyFlags::RO.with(KeyFlags::ACCESS), 2),
-        ],
-        run: Run::Data(count_min::merge),
-        doc: Doc::new(
-            "Puts the sum of count-min sketches into one that is there.",
-            "8.0.0",
-            "O(N * S), N = sketches, S = counters",
-        )
+    data("cms.incrby", -4, count_min::incrby, WRITE)
+        .doc("8.0.0", "Counts items in a count-min sketch.")
+        .complexity("O(N), N = items")
+        .args(&[KEY, Arg::block("items", &[Arg::string("item"), Arg::integer("increment")]).multiple()]),
+    data("cms.info", 2, count_min::info, READ.fast())
+        .doc("8.0.0", "Shows width, depth and sum of a count-min sketch.")
+        .args(&[KEY]),
+    data("cms.initbydim", 4, count_min::initbydim, WRITE.fast())
+        .doc("8.0.0", "Makes a count-min sketch of this size.")
+        .args(&[KEY, Arg::integer("width"), Arg::integer("depth")]),
+    data("cms.initbyprob", 4, count_min::initbyprob, WRITE.fast())
+        .doc("8.0.0", "Makes a count-min sketch for this error and the probability of a greater one.")
+        .args(&[KEY, Arg::double("error"), Arg::double("probability")]),
+    data("cms.merge", -4, count_min::merge, WRITE.with(Flags::MOVABLEKEYS))
+        .keys(&[key(RW_ACCESS_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
+        .doc("8.0.0", "Puts the sum of count-min sketches into one that is there.")
+        .complexity("O(N * S), N = sketches, S = counters")
         .args(&[
             Arg::key("destination", 0),
-            Arg::new("numkeys", ArgKind::Integer),
+            Arg::integer("numkeys"),
             Arg::key("source", 1).multiple(),
-            Arg::new("weight", ArgKind::Integer).token("WEIGHTS").optional().multiple(),
+            Arg::integer("weight").token("WEIGHTS").optional().multiple(),
         ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "cms.query",
-        arity: -3,
-        run: Run::Data(count_min::query),
-        doc: Doc::new("Estimates how often items were counted.", "8.0.0", "O(N), N = items")
-            .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..READ
-    },
+    data("cms.query", -3, count_min::query, READ)
+        .doc("8.0.0", "Estimates how often items were counted.")
+        .complexity("O(N), N = items")
+        .args(&[KEY, Arg::string("item").multiple()]),
 ];

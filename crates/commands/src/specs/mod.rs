@@ -1,5 +1,7 @@
 //! Rows of the command table, one module per family. A family is listed here once its handlers exist.
 
+mod row;
+
 pub mod acl;
 pub mod array;
 pub mod bitmap;

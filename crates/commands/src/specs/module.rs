@@ -1,7 +1,8 @@
 //! Rows of the commands on modules, for tools that ask which there are.
 
+use super::row::{UNORDERED, container, server};
 use crate::operation::{ModuleOp, ServerOp};
-use crate::spec::{Arg, ArgKind, CommandSpec, Doc, Flags, Run};
+use crate::spec::{Arg, CommandSpec, Flags};
 
 const ADMIN: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
@@ -9,53 +10,23 @@ const ADMIN: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 pub const BUILT_IN: &[(&str, i64)] = &[("ReJSON", 20803), ("bf", 20802)];
 
 /// Commands on modules, by name.
-pub const MODULE: &[CommandSpec] = &[CommandSpec {
-    name: "module",
-    arity: -2,
-    run: Run::Container,
-    doc: Doc::new("Groups the commands about modules.", "4.0.0", "By subcommand"),
-    subcommands: &[
+pub const MODULE: &[CommandSpec] =
+    &[container("module", -2).doc("4.0.0", "Groups the commands about modules.").subcommands(&[
         CommandSpec::help("module", "Lists the MODULE subcommands.", "5.0.0"),
-        CommandSpec {
-            name: "list",
-            arity: 2,
-            flags: ADMIN,
-            run: Run::Server(ServerOp::Module(ModuleOp::List)),
-            doc: Doc::new("Lists the modules of Redis whose commands are here.", "4.0.0", "O(1)"),
-            tips: &["nondeterministic_output_order"],
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "load",
-            arity: -3,
-            flags: ADMIN.with(Flags::NO_ASYNC_LOADING),
-            run: Run::Server(ServerOp::Module(ModuleOp::Load)),
-            doc: Doc::new("Answers that modules cannot be loaded.", "4.0.0", "O(1)").args(&[
-                Arg::new("path", ArgKind::String),
-                Arg::new("arg", ArgKind::String).optional().multiple(),
-            ]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "loadex",
-            arity: -3,
-            flags: ADMIN.with(Flags::NO_ASYNC_LOADING),
-            run: Run::Server(ServerOp::Module(ModuleOp::Loadex)),
-            doc: Doc::new("Answers that modules cannot be loaded.", "7.0.0", "O(1)").args(&[
-                Arg::new("path", ArgKind::String),
-                Arg::new("arg", ArgKind::String).optional().multiple(),
-            ]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "unload",
-            arity: 3,
-            flags: ADMIN.with(Flags::NO_ASYNC_LOADING),
-            run: Run::Server(ServerOp::Module(ModuleOp::Unload)),
-            doc: Doc::new("Answers that there are no modules.", "4.0.0", "O(1)")
-                .args(&[Arg::new("name", ArgKind::String)]),
-            ..CommandSpec::EMPTY
-        },
-    ],
-    ..CommandSpec::EMPTY
-}];
+        server("list", 2, ServerOp::Module(ModuleOp::List))
+            .flags(ADMIN)
+            .doc("4.0.0", "Lists the modules of Redis whose commands are here.")
+            .tips(UNORDERED),
+        server("load", -3, ServerOp::Module(ModuleOp::Load))
+            .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
+            .doc("4.0.0", "Answers that modules cannot be loaded.")
+            .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
+        server("loadex", -3, ServerOp::Module(ModuleOp::Loadex))
+            .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
+            .doc("7.0.0", "Answers that modules cannot be loaded.")
+            .args(&[Arg::string("path"), Arg::string("arg").optional().multiple()]),
+        server("unload", 3, ServerOp::Module(ModuleOp::Unload))
+            .flags(ADMIN.with(Flags::NO_ASYNC_LOADING))
+            .doc("4.0.0", "Answers that there are no modules.")
+            .args(&[Arg::string("name")]),
+    ])];

@@ -1,13 +1,14 @@
 //! Rows of the commands on replication.
 
+use super::row::{ADMIN_ANY_STATE, NOSCRIPT_ANY_STATE, server};
 use crate::operation::{ReplicationOp, ServerOp};
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, Run, internal};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, internal};
 
 const DANGEROUS: Categories = Categories::DANGEROUS;
 const TARGET: &[Arg] = &[Arg::one_of(
     "args",
     &[
-        Arg::block("host-port", &[Arg::new("host", ArgKind::String), Arg::new("port", ArgKind::Integer)]),
+        Arg::block("host-port", &[Arg::string("host"), Arg::integer("port")]),
         Arg::block("no-one", &[Arg::pure_token("no", "NO"), Arg::pure_token("one", "ONE")]),
     ],
 )];
@@ -15,135 +16,74 @@ const FOLLOWS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE).wit
 
 /// Commands on replication, by name.
 pub const REPLICATION: &[CommandSpec] = &[
-    CommandSpec {
-        name: "failover",
-        arity: -1,
-        flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE),
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Failover)),
-        doc: Doc::new("Hands this server's role over to one of its replicas.", "6.2.0", "O(1)").args(&[
+    server("failover", -1, ServerOp::Replication(ReplicationOp::Failover))
+        .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE))
+        .categories(DANGEROUS)
+        .doc("6.2.0", "Hands this server's role over to one of its replicas.")
+        .args(&[
             Arg::block(
                 "target",
-                &[
-                    Arg::new("host", ArgKind::String),
-                    Arg::new("port", ArgKind::Integer),
-                    Arg::pure_token("force", "FORCE").optional(),
-                ],
+                &[Arg::string("host"), Arg::integer("port"), Arg::pure_token("force", "FORCE").optional()],
             )
             .token("TO")
             .optional(),
             Arg::pure_token("abort", "ABORT").optional(),
-            Arg::new("milliseconds", ArgKind::Integer).token("TIMEOUT").optional(),
+            Arg::integer("milliseconds").token("TIMEOUT").optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "psync",
-        arity: -3,
+    server("psync", -3, ServerOp::Replication(ReplicationOp::Psync))
         // The handler decides: a deployment has a stream for its nodes while it copies from a server outside of it.
-        flags: Flags::ADMIN
-            .with(Flags::NOSCRIPT)
-            .with(Flags::NO_ASYNC_LOADING)
-            .with(Flags::NO_MULTI)
-            .with(internal::WHILE_LOADING),
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Psync)),
-        doc: Doc::new("Makes the connection a replica's, which has a part of the stream.", "2.8.0", "")
-            .args(&[Arg::new("replicationid", ArgKind::String), Arg::new("offset", ArgKind::Integer)]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "replconf",
-        arity: -1,
-        flags: Flags::ADMIN
-            .with(Flags::NOSCRIPT)
-            .with(Flags::LOADING)
-            .with(Flags::STALE)
-            .with(Flags::ALLOW_BUSY),
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Replconf)),
-        doc: Doc::new("Tells about the replica at the other end of the connection.", "3.0.0", "O(1)"),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "replicaof",
-        arity: 3,
-        flags: FOLLOWS,
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Replicaof)),
-        doc: Doc::new(
-            "Makes this server, or the whole deployment, the replica of another, or of none.",
-            "5.0.0",
-            "O(1)",
+        .flags(
+            Flags::ADMIN
+                .with(Flags::NOSCRIPT)
+                .with(Flags::NO_ASYNC_LOADING)
+                .with(Flags::NO_MULTI)
+                .with(internal::WHILE_LOADING),
         )
+        .categories(DANGEROUS)
+        .doc("2.8.0", "Makes the connection a replica's, which has a part of the stream.")
+        .complexity("")
+        .args(&[Arg::string("replicationid"), Arg::integer("offset")]),
+    server("replconf", -1, ServerOp::Replication(ReplicationOp::Replconf))
+        .flags(ADMIN_ANY_STATE.with(Flags::ALLOW_BUSY))
+        .categories(DANGEROUS)
+        .doc("3.0.0", "Tells about the replica at the other end of the connection."),
+    server("replicaof", 3, ServerOp::Replication(ReplicationOp::Replicaof))
+        .flags(FOLLOWS)
+        .categories(DANGEROUS)
+        .doc("5.0.0", "Makes this server, or the whole deployment, the replica of another, or of none.")
         .args(TARGET),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "role",
-        arity: 1,
-        flags: Flags::NOSCRIPT
-            .with(Flags::LOADING)
-            .with(Flags::STALE)
-            .with(Flags::FAST)
-            .with(internal::SENTINEL),
-        categories: Categories::ADMIN.with(DANGEROUS),
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Role)),
-        doc: Doc::new("Tells whether this server is a primary or a replica, and of whom.", "2.8.12", "O(1)"),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "slaveof",
-        arity: 3,
-        flags: FOLLOWS,
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Replicaof)),
-        doc: Doc::new("Makes this server the replica of another, or of none.", "1.0.0", "O(1)")
-            .deprecated("5.0.0", "`REPLICAOF`")
-            .args(TARGET),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "sync",
-        arity: 1,
-        flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI),
-        categories: DANGEROUS,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Sync)),
-        doc: Doc::new("Makes the connection a replica's, beginning with a snapshot.", "1.0.0", ""),
-        ..CommandSpec::EMPTY
-    },
+    server("role", 1, ServerOp::Replication(ReplicationOp::Role))
+        .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(internal::SENTINEL))
+        .categories(Categories::ADMIN.with(DANGEROUS))
+        .doc("2.8.12", "Tells whether this server is a primary or a replica, and of whom."),
+    server("slaveof", 3, ServerOp::Replication(ReplicationOp::Replicaof))
+        .flags(FOLLOWS)
+        .categories(DANGEROUS)
+        .doc("1.0.0", "Makes this server the replica of another, or of none.")
+        .deprecated("5.0.0", "`REPLICAOF`")
+        .args(TARGET),
+    server("sync", 1, ServerOp::Replication(ReplicationOp::Sync))
+        .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(Flags::NO_MULTI))
+        .categories(DANGEROUS)
+        .doc("1.0.0", "Makes the connection a replica's, beginning with a snapshot.")
+        .complexity(""),
 ];
 
 /// Commands that wait for replicas, by name.
 pub const WAITING: &[CommandSpec] = &[
-    CommandSpec {
-        name: "wait",
-        arity: 3,
-        flags: Flags::BLOCKING,
-        categories: Categories::CONNECTION,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Wait)),
-        doc: Doc::new("Waits until so many replicas have what this connection has written.", "3.0.0", "O(1)")
-            .args(&[Arg::new("numreplicas", ArgKind::Integer), Arg::new("timeout", ArgKind::Integer)]),
-        tips: &["request_policy:all_shards", "response_policy:agg_min"],
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "waitaof",
-        arity: 4,
-        flags: Flags::BLOCKING,
-        categories: Categories::CONNECTION,
-        run: Run::Server(ServerOp::Replication(ReplicationOp::Waitaof)),
-        doc: Doc::new(
-            "Waits until what this connection has written is in append-only files, here and at replicas.",
+    server("wait", 3, ServerOp::Replication(ReplicationOp::Wait))
+        .flags(Flags::BLOCKING)
+        .categories(Categories::CONNECTION)
+        .doc("3.0.0", "Waits until so many replicas have what this connection has written.")
+        .args(&[Arg::integer("numreplicas"), Arg::integer("timeout")])
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
+    server("waitaof", 4, ServerOp::Replication(ReplicationOp::Waitaof))
+        .flags(Flags::BLOCKING)
+        .categories(Categories::CONNECTION)
+        .doc(
             "7.2.0",
-            "O(1)",
+            "Waits until what this connection has written is in append-only files, here and at replicas.",
         )
-        .args(&[
-            Arg::new("numlocal", ArgKind::Integer),
-            Arg::new("numreplicas", ArgKind::Integer),
-            Arg::new("timeout", ArgKind::Integer),
-        ]),
-        tips: &["request_policy:all_shards", "response_policy:agg_min"],
-        ..CommandSpec::EMPTY
-    },
+        .args(&[Arg::integer("numlocal"), Arg::integer("numreplicas"), Arg::integer("timeout")])
+        .tips(&["request_policy:all_shards", "response_policy:agg_min"]),
 ];

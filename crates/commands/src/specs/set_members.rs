@@ -1,13 +1,15 @@
 //! Rows of the commands on sets whose members expire. Arity, flags and keys as in redis 8.12.
 
+use super::row::{KEY, NONDETERMINISTIC, RW_UPDATE, data, key};
 use crate::families::set_expiry;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, KeyFlags, KeySpec, Propagate, Run};
+use crate::spec::{Arg, Categories, CommandSpec, Propagate};
 
-const MEMBERS: Arg = Arg::block(
-    "members",
-    &[Arg::new("nummembers", ArgKind::Integer), Arg::new("member", ArgKind::String).multiple()],
-)
-.token("MEMBERS");
+const READ: CommandSpec = CommandSpec::reader(Categories::SET);
+const WRITE: CommandSpec = CommandSpec::writer(Categories::SET);
+const MODIFY: CommandSpec = CommandSpec::modifier(Categories::SET);
+
+const MEMBERS: Arg =
+    Arg::block("members", &[Arg::integer("nummembers"), Arg::string("member").multiple()]).token("MEMBERS");
 const CONDITION: Arg = Arg::one_of(
     "condition",
     &[
@@ -18,150 +20,78 @@ const CONDITION: Arg = Arg::one_of(
     ],
 )
 .optional();
-const UPDATES: &[KeySpec] = &[KeySpec::range(KeyFlags::RW.with(KeyFlags::UPDATE), 1, 0, 1)];
-const READS: &[KeySpec] = &[KeySpec::range(KeyFlags::RO.with(KeyFlags::ACCESS), 1, 0, 1)];
 const GIVEN: &str = "O(N), N = members given";
 
 /// Commands on the expiry of members, by name.
-pub const SET_MEMBERS: &[CommandSpec] =
-    &[
-        CommandSpec {
-            name: "saddex",
-            arity: -5,
-            flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::saddex),
-            doc: Doc::new("Adds members to a set together with their expiry.", "8.12.0", GIVEN).args(&[
-                Arg::key("key", 0),
-                Arg::one_of("condition", &[Arg::pure_token("mnx", "MNX"), Arg::pure_token("mxx", "MXX")])
-                    .optional(),
-                Arg::one_of(
-                    "expiration",
-                    &[
-                        Arg::new("seconds", ArgKind::Integer).token("EX"),
-                        Arg::new("milliseconds", ArgKind::Integer).token("PX"),
-                        Arg::new("unix-time-seconds", ArgKind::UnixTime).token("EXAT"),
-                        Arg::new("unix-time-milliseconds", ArgKind::UnixTime).token("PXAT"),
-                        Arg::pure_token("keepttl", "KEEPTTL"),
-                    ],
-                )
+pub const SET_MEMBERS: &[CommandSpec] = &[
+    data("saddex", -5, set_expiry::saddex, WRITE.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Adds members to a set together with their expiry.")
+        .complexity(GIVEN)
+        .args(&[
+            KEY,
+            Arg::one_of("condition", &[Arg::pure_token("mnx", "MNX"), Arg::pure_token("mxx", "MXX")])
                 .optional(),
-                MEMBERS,
-            ]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "sexpire",
-            arity: -6,
-            flags: Flags::WRITE.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::sexpire),
-            doc: Doc::new("Lets members of a set expire after a number of seconds.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), Arg::new("seconds", ArgKind::Integer), CONDITION, MEMBERS]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "sexpireat",
-            arity: -6,
-            flags: Flags::WRITE.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::sexpireat),
-            doc: Doc::new("Lets members of a set expire at a Unix time in seconds.", "8.12.0", GIVEN).args(
-                &[Arg::key("key", 0), Arg::new("unix-time-seconds", ArgKind::UnixTime), CONDITION, MEMBERS],
-            ),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "sexpiretime",
-            arity: -5,
-            flags: Flags::READONLY.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: READS,
-            run: Run::Data(set_expiry::sexpiretime),
-            doc: Doc::new("Answers when members of a set expire, in Unix seconds.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), MEMBERS]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "spersist",
-            arity: -5,
-            flags: Flags::WRITE.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::spersist),
-            doc: Doc::new("Lets members of a set stay for ever.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), MEMBERS]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "spexpire",
-            arity: -6,
-            flags: Flags::WRITE.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::spexpire),
-            doc: Doc::new("Lets members of a set expire after a number of milliseconds.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), Arg::new("milliseconds", ArgKind::Integer), CONDITION, MEMBERS]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "spexpireat",
-            arity: -6,
-            flags: Flags::WRITE.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: UPDATES,
-            propagate: Propagate::Effects,
-            run: Run::Data(set_expiry::spexpireat),
-            doc: Doc::new("Lets members of a set expire at a Unix time in milliseconds.", "8.12.0", GIVEN)
-                .args(&[
-                    Arg::key("key", 0),
-                    Arg::new("unix-time-milliseconds", ArgKind::UnixTime),
-                    CONDITION,
-                    MEMBERS,
-                ]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "spexpiretime",
-            arity: -5,
-            flags: Flags::READONLY.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: READS,
-            run: Run::Data(set_expiry::spexpiretime),
-            doc: Doc::new("Answers when members of a set expire, in Unix milliseconds.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), MEMBERS]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "spttl",
-            arity: -5,
-            flags: Flags::READONLY.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: READS,
-            run: Run::Data(set_expiry::spttl),
-            doc: Doc::new("Answers in how many milliseconds members of a set expire.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), MEMBERS]),
-            tips: &["nondeterministic_output"],
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "sttl",
-            arity: -5,
-            flags: Flags::READONLY.with(Flags::FAST),
-            categories: Categories::SET,
-            keys: READS,
-            run: Run::Data(set_expiry::sttl),
-            doc: Doc::new("Answers in how many seconds members of a set expire.", "8.12.0", GIVEN)
-                .args(&[Arg::key("key", 0), MEMBERS]),
-            tips: &["nondeterministic_output"],
-            ..CommandSpec::EMPTY
-        },
-    ];
+            Arg::one_of(
+                "expiration",
+                &[
+                    Arg::integer("seconds").token("EX"),
+                    Arg::integer("milliseconds").token("PX"),
+                    Arg::unix_time("unix-time-seconds").token("EXAT"),
+                    Arg::unix_time("unix-time-milliseconds").token("PXAT"),
+                    Arg::pure_token("keepttl", "KEEPTTL"),
+                ],
+            )
+            .optional(),
+            MEMBERS,
+        ]),
+    data("sexpire", -6, set_expiry::sexpire, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Lets members of a set expire after a number of seconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, Arg::integer("seconds"), CONDITION, MEMBERS]),
+    data("sexpireat", -6, set_expiry::sexpireat, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Lets members of a set expire at a Unix time in seconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, Arg::unix_time("unix-time-seconds"), CONDITION, MEMBERS]),
+    data("sexpiretime", -5, set_expiry::sexpiretime, READ.fast())
+        .doc("8.12.0", "Answers when members of a set expire, in Unix seconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, MEMBERS]),
+    data("spersist", -5, set_expiry::spersist, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Lets members of a set stay for ever.")
+        .complexity(GIVEN)
+        .args(&[KEY, MEMBERS]),
+    data("spexpire", -6, set_expiry::spexpire, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Lets members of a set expire after a number of milliseconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, Arg::integer("milliseconds"), CONDITION, MEMBERS]),
+    data("spexpireat", -6, set_expiry::spexpireat, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.12.0", "Lets members of a set expire at a Unix time in milliseconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, Arg::unix_time("unix-time-milliseconds"), CONDITION, MEMBERS]),
+    data("spexpiretime", -5, set_expiry::spexpiretime, READ.fast())
+        .doc("8.12.0", "Answers when members of a set expire, in Unix milliseconds.")
+        .complexity(GIVEN)
+        .args(&[KEY, MEMBERS]),
+    data("spttl", -5, set_expiry::spttl, READ.fast())
+        .doc("8.12.0", "Answers in how many milliseconds members of a set expire.")
+        .complexity(GIVEN)
+        .args(&[KEY, MEMBERS])
+        .tips(NONDETERMINISTIC),
+    data("sttl", -5, set_expiry::sttl, READ.fast())
+        .doc("8.12.0", "Answers in how many seconds members of a set expire.")
+        .complexity(GIVEN)
+        .args(&[KEY, MEMBERS])
+        .tips(NONDETERMINISTIC),
+];

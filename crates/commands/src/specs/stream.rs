@@ -1,24 +1,25 @@
 //! Rows of the commands on streams.
 
+use super::row::{KEY, NONDETERMINISTIC, RO_ACCESS, RW_DELETE, RW_INSERT, RW_UPDATE, container, data, key};
 use crate::families::stream;
-use crate::spec::{
-    Arg, ArgKind, BeginSearch, Categories, CommandSpec, Doc, FindKeys, Flags, KeyFlags, KeySpec, Propagate,
-    Run,
-};
+use crate::spec::{Arg, BeginSearch, Categories, CommandSpec, FindKeys, Flags, KeyFlags, KeySpec, Propagate};
 
-const KEY: Arg = Arg::key("key", 0);
-const GROUP: Arg = Arg::new("group", ArgKind::String);
-const CONSUMER: Arg = Arg::new("consumer", ArgKind::String);
-const ID: Arg = Arg::new("id", ArgKind::String);
+const READ: CommandSpec = CommandSpec::reader(Categories::STREAM);
+const WRITE: CommandSpec = CommandSpec::writer(Categories::STREAM);
+const MODIFY: CommandSpec = CommandSpec::modifier(Categories::STREAM);
+
+const GROUP: Arg = Arg::string("group");
+const CONSUMER: Arg = Arg::string("consumer");
+const ID: Arg = Arg::string("id");
 const IDS: Arg = ID.multiple();
-const COUNT: Arg = Arg::new("count", ArgKind::Integer).token("COUNT").optional();
-const START: Arg = Arg::new("start", ArgKind::String);
-const END: Arg = Arg::new("end", ArgKind::String);
-const MIN_IDLE: Arg = Arg::new("min-idle-time", ArgKind::String);
+const COUNT: Arg = Arg::integer("count").token("COUNT").optional();
+const START: Arg = Arg::string("start");
+const END: Arg = Arg::string("end");
+const MIN_IDLE: Arg = Arg::string("min-idle-time");
 const JUSTID: Arg = Arg::pure_token("justid", "JUSTID").optional();
-const MAX_COUNT: Arg = Arg::new("maxcount", ArgKind::Integer).token("MAXCOUNT").optional().since("8.10.0");
-const MAX_SIZE: Arg = Arg::new("maxsize", ArgKind::Integer).token("MAXSIZE").optional().since("8.10.0");
-const BLOCK: Arg = Arg::new("milliseconds", ArgKind::Integer).token("BLOCK").optional();
+const MAX_COUNT: Arg = Arg::integer("maxcount").token("MAXCOUNT").optional().since("8.10.0");
+const MAX_SIZE: Arg = Arg::integer("maxsize").token("MAXSIZE").optional().since("8.10.0");
+const BLOCK: Arg = Arg::integer("milliseconds").token("BLOCK").optional();
 
 /// What becomes of references to entries that go.
 const CONDITION: Arg = Arg::one_of(
@@ -32,7 +33,7 @@ const CONDITION: Arg = Arg::one_of(
 .optional()
 .since("8.2.0");
 
-const COUNTED_IDS: Arg = Arg::block("ids", &[Arg::new("numids", ArgKind::Integer), IDS]).token("IDS");
+const COUNTED_IDS: Arg = Arg::block("ids", &[Arg::integer("numids"), IDS]).token("IDS");
 
 const TRIM: Arg = Arg::block(
     "trim",
@@ -43,77 +44,49 @@ const TRIM: Arg = Arg::block(
         ),
         Arg::one_of("operator", &[Arg::pure_token("equal", "="), Arg::pure_token("approximately", "~")])
             .optional(),
-        Arg::new("threshold", ArgKind::String),
-        Arg::new("count", ArgKind::Integer).token("LIMIT").optional().since("6.2.0"),
+        Arg::string("threshold"),
+        Arg::integer("count").token("LIMIT").optional().since("6.2.0"),
     ],
 );
 
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), IDS]).token("STREAMS");
-
 const GROUP_ID: Arg = Arg::one_of("id-selector", &[ID, Arg::pure_token("new-id", "$")]);
 
-const ENTRIES_READ: Arg =
-    Arg::new("entriesread", ArgKind::Integer).display("entries-read").token("ENTRIESREAD").optional();
+const ENTRIES_READ: Arg = Arg::integer("entriesread").display("entries-read").token("ENTRIESREAD").optional();
 
 /// Keys after the word STREAMS, as many as ids after them.
 const fn streams(start_from: i32) -> KeySpec {
     KeySpec {
-        flags: KeyFlags::RO.with(KeyFlags::ACCESS),
+        flags: RO_ACCESS,
         begin: BeginSearch::Keyword { keyword: "STREAMS", start_from },
         find: FindKeys::Range { last: -1, step: 1, limit: 2 },
         notes: "",
     }
 }
 
-const READ: KeyFlags = KeyFlags::RO.with(KeyFlags::ACCESS);
-const UPDATE: KeyFlags = KeyFlags::RW.with(KeyFlags::UPDATE);
-const INSERT: KeyFlags = KeyFlags::RW.with(KeyFlags::INSERT);
-const DELETE: KeyFlags = KeyFlags::RW.with(KeyFlags::DELETE);
-
 /// Commands on streams, by name.
 pub const STREAM: &[CommandSpec] = &[
-    CommandSpec {
-        name: "xack",
-        arity: -4,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Verbatim,
-        run: Run::Data(stream::xack),
-        doc: Doc::new("Takes entries off what is pending in a group.", "5.0.0", "O(1) for each id")
-            .args(&[KEY, GROUP, IDS]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xackdel",
-        arity: -6,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(KeyFlags::RW.with(KeyFlags::UPDATE).with(KeyFlags::DELETE), 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xackdel),
-        doc: Doc::new(
-            "Takes entries off what is pending in a group, and deletes them as far as other groups allow.",
+    data("xack", -4, stream::xack, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .doc("5.0.0", "Takes entries off what is pending in a group.")
+        .complexity("O(1) for each id")
+        .args(&[KEY, GROUP, IDS]),
+    data("xackdel", -6, stream::xackdel, MODIFY.fast())
+        .keys(&[key(RW_UPDATE.with(KeyFlags::DELETE))])
+        .propagate(Propagate::Effects)
+        .doc(
             "8.2.0",
-            "O(1) for each id and group",
+            "Takes entries off what is pending in a group, and deletes them as far as other groups allow.",
         )
+        .complexity("O(1) for each id and group")
         .args(&[KEY, GROUP, CONDITION, COUNTED_IDS]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xadd",
-        arity: -5,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)
-            .notes("The key is updated rather than inserted to, since the command may trim")],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xadd),
-        doc: Doc::new(
-            "Appends an entry to a stream, made if missing, and trims it on demand.",
-            "5.0.0",
-            "O(1), and O(N) when trimming, N = entries removed",
-        )
+    data("xadd", -5, stream::xadd, WRITE.fast())
+        .keys(&[
+            key(RW_UPDATE).notes("The key is updated rather than inserted to, since the command may trim")
+        ])
+        .propagate(Propagate::Effects)
+        .doc("5.0.0", "Appends an entry to a stream, made if missing, and trims it on demand.")
+        .complexity("O(1), and O(N) when trimming, N = entries removed")
         .history(&[
             ("6.2.0", "takes `NOMKSTREAM`, `MINID` and `LIMIT`"),
             ("7.0.0", "takes ids of the form `<ms>-*`"),
@@ -127,161 +100,87 @@ pub const STREAM: &[CommandSpec] = &[
             Arg::one_of(
                 "idmp",
                 &[
-                    Arg::new("producer-id", ArgKind::String).token("IDMPAUTO"),
-                    Arg::block(
-                        "idmp-block",
-                        &[Arg::new("producer-id", ArgKind::String), Arg::new("idempotent-id", ArgKind::String)],
-                    )
-                    .token("IDMP"),
+                    Arg::string("producer-id").token("IDMPAUTO"),
+                    Arg::block("idmp-block", &[Arg::string("producer-id"), Arg::string("idempotent-id")])
+                        .token("IDMP"),
                 ],
             )
             .optional()
             .since("8.6.0"),
             TRIM.optional(),
             Arg::one_of("id-selector", &[Arg::pure_token("auto-id", "*"), ID]),
-            Arg::block("data", &[Arg::new("field", ArgKind::String), Arg::new("value", ArgKind::String)])
-                .multiple(),
-        ]),
-        tips: &["nondeterministic_output"],
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xautoclaim",
-        arity: -6,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(DELETE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xautoclaim),
-        doc: Doc::new(
-            "Hands entries that were pending for long to another consumer, as many as are found in one step.",
+            Arg::block("data", &[Arg::string("field"), Arg::string("value")]).multiple(),
+        ])
+        .tips(NONDETERMINISTIC),
+    data("xautoclaim", -6, stream::xautoclaim, MODIFY.fast())
+        .keys(&[key(RW_DELETE)])
+        .propagate(Propagate::Effects)
+        .doc(
             "6.2.0",
-            "O(N), N = count",
+            "Hands entries that were pending for long to another consumer, as many as are found in one step.",
         )
+        .complexity("O(N), N = count")
         .history(&[("7.0.0", "answers also which pending entries the stream has no more")])
-        .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT, JUSTID]),
-        tips: &["nondeterministic_output"],
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xcfgset",
-        arity: -2,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xcfgset),
-        doc: Doc::new(
-            "Sets for how long, and how many, messages of idempotent producers are remembered; forgets them.",
+        .args(&[KEY, GROUP, CONSUMER, MIN_IDLE, START, COUNT, JUSTID])
+        .tips(NONDETERMINISTIC),
+    data("xcfgset", -2, stream::xcfgset, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc(
             "8.6.0",
-            "O(1)",
+            "Sets for how long, and how many, messages of idempotent producers are remembered; forgets them.",
         )
         .args(&[
             KEY,
-            Arg::new("duration", ArgKind::Integer).token("IDMP-DURATION").optional(),
-            Arg::new("maxsize", ArgKind::Integer).token("IDMP-MAXSIZE").optional(),
+            Arg::integer("duration").token("IDMP-DURATION").optional(),
+            Arg::integer("maxsize").token("IDMP-MAXSIZE").optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xclaim",
-        arity: -6,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xclaim),
-        doc: Doc::new(
-            "Hands pending entries to another consumer.",
-            "5.0.0",
-            "O(log N) for each id, N = pending entries of the group",
-        )
+    data("xclaim", -6, stream::xclaim, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("5.0.0", "Hands pending entries to another consumer.")
+        .complexity("O(log N) for each id, N = pending entries of the group")
         .args(&[
             KEY,
             GROUP,
             CONSUMER,
             MIN_IDLE,
             IDS,
-            Arg::new("ms", ArgKind::Integer).token("IDLE").optional(),
-            Arg::new("unix-time-milliseconds", ArgKind::UnixTime).token("TIME").optional(),
-            Arg::new("count", ArgKind::Integer).token("RETRYCOUNT").optional(),
+            Arg::integer("ms").token("IDLE").optional(),
+            Arg::unix_time("unix-time-milliseconds").token("TIME").optional(),
+            Arg::integer("count").token("RETRYCOUNT").optional(),
             Arg::pure_token("force", "FORCE").optional(),
             JUSTID,
-            Arg::new("lastid", ArgKind::String).token("LASTID").optional(),
-        ]),
-        tips: &["nondeterministic_output"],
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xdel",
-        arity: -3,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(DELETE, 1, 0, 1)],
-        propagate: Propagate::Verbatim,
-        run: Run::Data(stream::xdel),
-        doc: Doc::new("Deletes entries and answers how many there were.", "5.0.0", "O(1) for each id")
-            .args(&[KEY, IDS]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xdelex",
-        arity: -5,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(DELETE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xdelex),
-        doc: Doc::new(
-            "Deletes entries with regard to the groups that refer to them.",
-            "8.2.0",
-            "O(1) for each id and group",
-        )
+            Arg::string("lastid").token("LASTID").optional(),
+        ])
+        .tips(NONDETERMINISTIC),
+    data("xdel", -3, stream::xdel, MODIFY.fast())
+        .keys(&[key(RW_DELETE)])
+        .doc("5.0.0", "Deletes entries and answers how many there were.")
+        .complexity("O(1) for each id")
+        .args(&[KEY, IDS]),
+    data("xdelex", -5, stream::xdelex, MODIFY.fast())
+        .keys(&[key(RW_DELETE)])
+        .propagate(Propagate::Effects)
+        .doc("8.2.0", "Deletes entries with regard to the groups that refer to them.")
+        .complexity("O(1) for each id and group")
         .args(&[KEY, CONDITION, COUNTED_IDS]),
-        ..CommandSpec::EMPTY
-    },
     XGROUP,
-    CommandSpec {
-        name: "xidmprecord",
-        arity: 5,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xidmprecord),
-        doc: Doc::new("Notes which message of a producer an entry is; meant for append-only files.", "8.6.2", "O(1)")
-            .args(&[
-                KEY,
-                Arg::new("pid", ArgKind::String),
-                Arg::new("iid", ArgKind::String),
-                Arg::new("stream-id", ArgKind::String),
-            ]),
-        ..CommandSpec::EMPTY
-    },
+    data("xidmprecord", 5, stream::xidmprecord, WRITE.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.6.2", "Notes which message of a producer an entry is; meant for append-only files.")
+        .args(&[KEY, Arg::string("pid"), Arg::string("iid"), Arg::string("stream-id")]),
     XINFO,
-    CommandSpec {
-        name: "xlen",
-        arity: 2,
-        flags: Flags::READONLY.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(KeyFlags::RO, 1, 0, 1)],
-        run: Run::Data(stream::xlen),
-        doc: Doc::new("Answers the number of entries.", "5.0.0", "O(1)").args(&[KEY]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xnack",
-        arity: -7,
-        flags: Flags::WRITE.with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xnack),
-        doc: Doc::new(
-            "Gives pending entries back, so that another consumer can have them at once.",
-            "8.8.0",
-            "O(log(N)) for each id, N = pending entries",
-        )
+    data("xlen", 2, stream::xlen, READ.fast())
+        .keys(&[key(KeyFlags::RO)])
+        .doc("5.0.0", "Answers the number of entries.")
+        .args(&[KEY]),
+    data("xnack", -7, stream::xnack, MODIFY.fast())
+        .keys(&[key(RW_UPDATE)])
+        .propagate(Propagate::Effects)
+        .doc("8.8.0", "Gives pending entries back, so that another consumer can have them at once.")
+        .complexity("O(log(N)) for each id, N = pending entries")
         .args(&[
             KEY,
             GROUP,
@@ -294,23 +193,12 @@ pub const STREAM: &[CommandSpec] = &[
                 ],
             ),
             COUNTED_IDS,
-            Arg::new("count", ArgKind::Integer).token("RETRYCOUNT").optional(),
+            Arg::integer("count").token("RETRYCOUNT").optional(),
             Arg::pure_token("force", "FORCE").optional(),
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xpending",
-        arity: -3,
-        flags: Flags::READONLY,
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(READ, 1, 0, 1)],
-        run: Run::Data(stream::xpending),
-        doc: Doc::new(
-            "Sums up or lists what a group has delivered and not seen acknowledged.",
-            "5.0.0",
-            "O(N), N = entries looked at; the summary O(M), M = consumers",
-        )
+    data("xpending", -3, stream::xpending, READ)
+        .doc("5.0.0", "Sums up or lists what a group has delivered and not seen acknowledged.")
+        .complexity("O(N), N = entries looked at; the summary O(M), M = consumers")
         .history(&[("6.2.0", "takes `IDLE` and exclusive ends of the interval")])
         .args(&[
             KEY,
@@ -318,59 +206,39 @@ pub const STREAM: &[CommandSpec] = &[
             Arg::block(
                 "filters",
                 &[
-                    Arg::new("min-idle-time", ArgKind::Integer).token("IDLE").optional().since("6.2.0"),
+                    Arg::integer("min-idle-time").token("IDLE").optional().since("6.2.0"),
                     START,
                     END,
-                    Arg::new("count", ArgKind::Integer),
+                    Arg::integer("count"),
                     CONSUMER.optional(),
                 ],
             )
             .optional(),
-        ]),
-        tips: &["nondeterministic_output"],
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xrange",
-        arity: -4,
-        flags: Flags::READONLY,
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(READ, 1, 0, 1)],
-        run: Run::Data(stream::xrange),
-        doc: Doc::new("Answers the entries between two ids.", "5.0.0", "O(N), N = entries answered")
-            .history(&[("6.2.0", "takes exclusive ends")])
-            .args(&[KEY, START, END, COUNT]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xread",
-        arity: -4,
-        flags: Flags::READONLY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS),
-        categories: Categories::STREAM,
-        keys: &[streams(1)],
-        run: Run::Data(stream::xread),
-        doc: Doc::new(
-            "Answers the entries of streams above an id each; waits for one if there is none, on demand.",
+        ])
+        .tips(NONDETERMINISTIC),
+    data("xrange", -4, stream::xrange, READ)
+        .doc("5.0.0", "Answers the entries between two ids.")
+        .complexity("O(N), N = entries answered")
+        .history(&[("6.2.0", "takes exclusive ends")])
+        .args(&[KEY, START, END, COUNT]),
+    data("xread", -4, stream::xread, READ.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS))
+        .keys(&[streams(1)])
+        .doc(
             "5.0.0",
-            "O(N), N = entries answered",
+            "Answers the entries of streams above an id each; waits for one if there is none, on demand.",
         )
+        .complexity("O(N), N = entries answered")
         .history(&[("8.10.0", "takes `MAXCOUNT` and `MAXSIZE`")])
         .args(&[COUNT, MAX_COUNT, MAX_SIZE, BLOCK, STREAMS]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xreadgroup",
-        arity: -7,
-        flags: Flags::WRITE.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS),
-        categories: Categories::STREAM,
-        keys: &[streams(4)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xreadgroup),
-        doc: Doc::new(
-            "Answers entries that a group has not delivered, or what is pending for a consumer; waits on demand.",
+    data("xreadgroup", -7, stream::xreadgroup, MODIFY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS))
+        .keys(&[streams(4)])
+        .propagate(Propagate::Effects)
+        .doc(
             "5.0.0",
-            "O(N), N = entries answered",
+            "Answers entries that a group has not delivered, or what is pending for a consumer; waits on \
+             demand.",
         )
+        .complexity("O(N), N = entries answered")
         .history(&[("8.4.0", "takes `CLAIM`"), ("8.10.0", "takes `MAXCOUNT` and `MAXSIZE`")])
         .args(&[
             Arg::block("group-block", &[GROUP, CONSUMER]).token("GROUP"),
@@ -378,204 +246,94 @@ pub const STREAM: &[CommandSpec] = &[
             MAX_COUNT,
             MAX_SIZE,
             BLOCK,
-            Arg::new("min-idle-time", ArgKind::Integer).token("CLAIM").optional().since("8.4.0"),
+            Arg::integer("min-idle-time").token("CLAIM").optional().since("8.4.0"),
             Arg::pure_token("noack", "NOACK").optional(),
             STREAMS,
         ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xrevrange",
-        arity: -4,
-        flags: Flags::READONLY,
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(READ, 1, 0, 1)],
-        run: Run::Data(stream::xrevrange),
-        doc: Doc::new(
-            "Answers the entries between two ids, newest first.",
-            "5.0.0",
-            "O(N), N = entries answered",
-        )
+    data("xrevrange", -4, stream::xrevrange, READ)
+        .doc("5.0.0", "Answers the entries between two ids, newest first.")
+        .complexity("O(N), N = entries answered")
         .history(&[("6.2.0", "takes exclusive ends")])
         .args(&[KEY, END, START, COUNT]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xsetid",
-        arity: -3,
-        flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(UPDATE, 1, 0, 1)],
-        propagate: Propagate::Verbatim,
-        run: Run::Data(stream::xsetid),
-        doc: Doc::new("Sets the id that new entries must be above; meant for replication.", "5.0.0", "O(1)")
-            .history(&[("7.0.0", "takes `ENTRIESADDED` and `MAXDELETEDID`")])
-            .args(&[
-                KEY,
-                Arg::new("last-id", ArgKind::String),
-                Arg::new("entries-added", ArgKind::Integer).token("ENTRIESADDED").optional().since("7.0.0"),
-                Arg::new("max-deleted-id", ArgKind::String).token("MAXDELETEDID").optional().since("7.0.0"),
-            ]),
-        ..CommandSpec::EMPTY
-    },
-    CommandSpec {
-        name: "xtrim",
-        arity: -4,
-        flags: Flags::WRITE,
-        categories: Categories::STREAM,
-        keys: &[KeySpec::range(DELETE, 1, 0, 1)],
-        propagate: Propagate::Effects,
-        run: Run::Data(stream::xtrim),
-        doc: Doc::new("Removes the oldest entries.", "5.0.0", "O(N), N = entries removed")
-            .history(&[
-                ("6.2.0", "takes `MINID` and `LIMIT`"),
-                ("8.2.0", "takes `KEEPREF`, `DELREF` and `ACKED`"),
-            ])
-            .args(&[KEY, TRIM, CONDITION]),
-        tips: &["nondeterministic_output"],
-        ..CommandSpec::EMPTY
-    },
+    data("xsetid", -3, stream::xsetid, WRITE.fast())
+        .keys(&[key(RW_UPDATE)])
+        .doc("5.0.0", "Sets the id that new entries must be above; meant for replication.")
+        .history(&[("7.0.0", "takes `ENTRIESADDED` and `MAXDELETEDID`")])
+        .args(&[
+            KEY,
+            Arg::string("last-id"),
+            Arg::integer("entries-added").token("ENTRIESADDED").optional().since("7.0.0"),
+            Arg::string("max-deleted-id").token("MAXDELETEDID").optional().since("7.0.0"),
+        ]),
+    data("xtrim", -4, stream::xtrim, MODIFY)
+        .keys(&[key(RW_DELETE)])
+        .propagate(Propagate::Effects)
+        .doc("5.0.0", "Removes the oldest entries.")
+        .complexity("O(N), N = entries removed")
+        .history(&[
+            ("6.2.0", "takes `MINID` and `LIMIT`"),
+            ("8.2.0", "takes `KEEPREF`, `DELREF` and `ACKED`"),
+        ])
+        .args(&[KEY, TRIM, CONDITION])
+        .tips(NONDETERMINISTIC),
 ];
 
-const XGROUP: CommandSpec = CommandSpec {
-    name: "xgroup",
-    arity: -2,
-    run: Run::Container,
-    doc: Doc::new("Groups the commands that manage consumer groups.", "5.0.0", "By subcommand"),
-    subcommands: &[
-        CommandSpec {
-            name: "create",
-            arity: -5,
-            flags: Flags::WRITE.with(Flags::DENYOOM),
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(INSERT, 2, 0, 1)],
-            propagate: Propagate::Verbatim,
-            run: Run::Data(stream::xgroup_create),
-            doc: Doc::new("Makes a consumer group.", "5.0.0", "O(1)")
-                .history(&[("7.0.0", "takes `ENTRIESREAD`")])
-                .args(&[
-                    KEY,
-                    GROUP,
-                    GROUP_ID,
-                    Arg::pure_token("mkstream", "MKSTREAM").optional(),
-                    ENTRIES_READ,
-                ]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "createconsumer",
-            arity: 5,
-            flags: Flags::WRITE.with(Flags::DENYOOM),
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(INSERT, 2, 0, 1)],
-            propagate: Propagate::Verbatim,
-            run: Run::Data(stream::xgroup_createconsumer),
-            doc: Doc::new("Makes a consumer of a group.", "6.2.0", "O(1)").args(&[KEY, GROUP, CONSUMER]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "delconsumer",
-            arity: 5,
-            flags: Flags::WRITE,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(DELETE, 2, 0, 1)],
-            propagate: Propagate::Verbatim,
-            run: Run::Data(stream::xgroup_delconsumer),
-            doc: Doc::new(
-                "Removes a consumer with what is pending for it, and answers how much that was.",
-                "5.0.0",
-                "O(N), N = its pending entries",
-            )
+const XGROUP: CommandSpec =
+    container("xgroup", -2).doc("5.0.0", "Groups the commands that manage consumer groups.").subcommands(&[
+        data("create", -5, stream::xgroup_create, WRITE)
+            .keys(&[KeySpec::range(RW_INSERT, 2, 0, 1)])
+            .doc("5.0.0", "Makes a consumer group.")
+            .history(&[("7.0.0", "takes `ENTRIESREAD`")])
+            .args(&[KEY, GROUP, GROUP_ID, Arg::pure_token("mkstream", "MKSTREAM").optional(), ENTRIES_READ]),
+        data("createconsumer", 5, stream::xgroup_createconsumer, WRITE)
+            .keys(&[KeySpec::range(RW_INSERT, 2, 0, 1)])
+            .doc("6.2.0", "Makes a consumer of a group.")
             .args(&[KEY, GROUP, CONSUMER]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "destroy",
-            arity: 4,
-            flags: Flags::WRITE,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(DELETE, 2, 0, 1)],
-            propagate: Propagate::Verbatim,
-            run: Run::Data(stream::xgroup_destroy),
-            doc: Doc::new("Removes a group.", "5.0.0", "O(N), N = its pending entries").args(&[KEY, GROUP]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            categories: Categories::STREAM,
-            ..CommandSpec::help("xgroup", "Lists the XGROUP subcommands.", "5.0.0")
-        },
-        CommandSpec {
-            name: "setid",
-            arity: -5,
-            flags: Flags::WRITE,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(UPDATE, 2, 0, 1)],
-            propagate: Propagate::Verbatim,
-            run: Run::Data(stream::xgroup_setid),
-            doc: Doc::new("Sets what a group counts as delivered.", "5.0.0", "O(1)")
-                .history(&[("7.0.0", "takes `ENTRIESREAD`")])
-                .args(&[KEY, GROUP, GROUP_ID, ENTRIES_READ]),
-            ..CommandSpec::EMPTY
-        },
-    ],
-    ..CommandSpec::EMPTY
-};
+        data("delconsumer", 5, stream::xgroup_delconsumer, MODIFY)
+            .keys(&[KeySpec::range(RW_DELETE, 2, 0, 1)])
+            .doc("5.0.0", "Removes a consumer with what is pending for it, and answers how much that was.")
+            .complexity("O(N), N = its pending entries")
+            .args(&[KEY, GROUP, CONSUMER]),
+        data("destroy", 4, stream::xgroup_destroy, MODIFY)
+            .keys(&[KeySpec::range(RW_DELETE, 2, 0, 1)])
+            .doc("5.0.0", "Removes a group.")
+            .complexity("O(N), N = its pending entries")
+            .args(&[KEY, GROUP]),
+        CommandSpec::help("xgroup", "Lists the XGROUP subcommands.", "5.0.0").categories(Categories::STREAM),
+        data("setid", -5, stream::xgroup_setid, MODIFY)
+            .keys(&[KeySpec::range(RW_UPDATE, 2, 0, 1)])
+            .doc("5.0.0", "Sets what a group counts as delivered.")
+            .history(&[("7.0.0", "takes `ENTRIESREAD`")])
+            .args(&[KEY, GROUP, GROUP_ID, ENTRIES_READ]),
+    ]);
 
-const XINFO: CommandSpec = CommandSpec {
-    name: "xinfo",
-    arity: -2,
-    run: Run::Container,
-    doc: Doc::new("Groups the commands that look inside streams.", "5.0.0", "By subcommand"),
-    subcommands: &[
-        CommandSpec {
-            name: "consumers",
-            arity: 4,
-            flags: Flags::READONLY,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(READ, 2, 0, 1)],
-            run: Run::Data(stream::xinfo_consumers),
-            doc: Doc::new("Lists the consumers of a group.", "5.0.0", "O(N), N = consumers")
-                .history(&[("7.2.0", "answers `inactive`; `idle` is the time since the last attempt")])
-                .args(&[KEY, GROUP]),
-            tips: &["nondeterministic_output"],
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec {
-            name: "groups",
-            arity: 3,
-            flags: Flags::READONLY,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(READ, 2, 0, 1)],
-            run: Run::Data(stream::xinfo_groups),
-            doc: Doc::new("Lists the groups of a stream.", "5.0.0", "O(N), N = groups")
-                .history(&[("7.0.0", "answers `entries-read` and `lag`")])
-                .args(&[KEY]),
-            ..CommandSpec::EMPTY
-        },
-        CommandSpec { categories: Categories::STREAM, ..CommandSpec::help("xinfo", "Lists the XINFO subcommands.", "5.0.0") },
-        CommandSpec {
-            name: "stream",
-            arity: -3,
-            flags: Flags::READONLY,
-            categories: Categories::STREAM,
-            keys: &[KeySpec::range(READ, 2, 0, 1)],
-            run: Run::Data(stream::xinfo_stream),
-            doc: Doc::new("Answers facts about a stream, or with FULL everything.", "5.0.0", "O(1)")
-                .history(&[
-                    ("6.0.0", "takes `FULL`"),
-                    (
-                        "7.0.0",
-                        "answers `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, `entries-read` \
-                         and `lag`",
-                    ),
-                    ("7.2.0", "answers `active-time`; `seen-time` is that of the last attempt"),
-                ])
-                .args(&[
-                    KEY,
-                    Arg::block("full-block", &[Arg::pure_token("full", "FULL"), COUNT]).optional(),
-                ]),
-            ..CommandSpec::EMPTY
-        },
-    ],
-    ..CommandSpec::EMPTY
-};
+const XINFO: CommandSpec =
+    container("xinfo", -2).doc("5.0.0", "Groups the commands that look inside streams.").subcommands(&[
+        data("consumers", 4, stream::xinfo_consumers, READ)
+            .keys(&[KeySpec::range(RO_ACCESS, 2, 0, 1)])
+            .doc("5.0.0", "Lists the consumers of a group.")
+            .complexity("O(N), N = consumers")
+            .history(&[("7.2.0", "answers `inactive`; `idle` is the time since the last attempt")])
+            .args(&[KEY, GROUP])
+            .tips(NONDETERMINISTIC),
+        data("groups", 3, stream::xinfo_groups, READ)
+            .keys(&[KeySpec::range(RO_ACCESS, 2, 0, 1)])
+            .doc("5.0.0", "Lists the groups of a stream.")
+            .complexity("O(N), N = groups")
+            .history(&[("7.0.0", "answers `entries-read` and `lag`")])
+            .args(&[KEY]),
+        CommandSpec::help("xinfo", "Lists the XINFO subcommands.", "5.0.0").categories(Categories::STREAM),
+        data("stream", -3, stream::xinfo_stream, READ)
+            .keys(&[KeySpec::range(RO_ACCESS, 2, 0, 1)])
+            .doc("5.0.0", "Answers facts about a stream, or with FULL everything.")
+            .history(&[
+                ("6.0.0", "takes `FULL`"),
+                (
+                    "7.0.0",
+                    "answers `max-deleted-entry-id`, `entries-added`, `recorded-first-entry-id`, \
+                     `entries-read` and `lag`",
+                ),
+                ("7.2.0", "answers `active-time`; `seen-time` is that of the last attempt"),
+            ])
+            .args(&[KEY, Arg::block("full-block", &[Arg::pure_token("full", "FULL"), COUNT]).optional()]),
+    ]);

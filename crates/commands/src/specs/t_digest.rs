@@ -1,169 +1,73 @@
 //! Rows of the commands on t-digests.
 
+use super::row::{KEY, RO_ACCESS, RW_ACCESS_UPDATE, data, key};
 use crate::families::sketches::t_digest;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, KeyFlags, KeySpec, Run};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, KeySpec};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::TDIGEST);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::TDIGEST);
 
+const VALUE: Arg = Arg::double("value");
+
 /// Commands on t-digests, by name.
 pub const TDIGEST: &[CommandSpec] = &[
-    CommandSpec {
-        name: "tdigest.add",
-        arity: -3,
-        run: Run::Data(t_digest::add),
-        doc: Doc::new("Adds numbers to a t-digest.", "8.0.0", "O(N), N = numbers")
-            .args(&[Arg::key("key", 0), Arg::new("value", ArgKind::Double).multiple()]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "tdigest.byrank",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::byrank),
-        doc: Doc::new("Estimates the numbers of these ranks, from the least up.", "8.0.0", "O(N), N = ranks")
-            .args(&[Arg::key("key", 0), Arg::new("rank", ArgKind::Integer).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.byrevrank",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::byrevrank),
-        doc: Doc::new(
-            "Estimates the numbers of these ranks, from the greatest down.",
-            "8.0.0",
-            "O(N), N = ranks",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("reverse_rank", ArgKind::Integer).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.cdf",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::cdf),
-        doc: Doc::new(
-            "Estimates which part of the numbers is less than each value.",
-            "8.0.0",
-            "O(N), N = values",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("value", ArgKind::Double).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.create",
-        arity: -2,
-        flags: WRITE.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::create),
-        doc: Doc::new("Makes a t-digest.", "8.0.0", "O(1)").args(&[
-            Arg::key("key", 0),
-            Arg::new("compression", ArgKind::Integer).token("COMPRESSION").optional(),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "tdigest.info",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::info),
-        doc: Doc::new("Shows settings, counts and size of a t-digest.", "8.0.0", "O(1)")
-            .args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.max",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::max),
-        doc: Doc::new("Answers the greatest number of a t-digest.", "8.0.0", "O(1)")
-            .args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.merge",
-        arity: -4,
-        flags: WRITE.flags.with(Flags::MOVABLEKEYS),
-        keys: &[
-            KeySpec::range(KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE), 1, 0, 1),
-            KeySpec::keynum(KeyFlags::RO.with(KeyFlags::ACCESS), 2),
-        ],
-        run: Run::Data(t_digest::merge),
-        doc: Doc::new(
-            "Adds the numbers of t-digests to another, made if missing.",
-            "8.0.0",
-            "O(N), N = centroids of all",
-        )
+    data("tdigest.add", -3, t_digest::add, WRITE)
+        .doc("8.0.0", "Adds numbers to a t-digest.")
+        .complexity("O(N), N = numbers")
+        .args(&[KEY, VALUE.multiple()]),
+    data("tdigest.byrank", -3, t_digest::byrank, READ.fast())
+        .doc("8.0.0", "Estimates the numbers of these ranks, from the least up.")
+        .complexity("O(N), N = ranks")
+        .args(&[KEY, Arg::integer("rank").multiple()]),
+    data("tdigest.byrevrank", -3, t_digest::byrevrank, READ.fast())
+        .doc("8.0.0", "Estimates the numbers of these ranks, from the greatest down.")
+        .complexity("O(N), N = ranks")
+        .args(&[KEY, Arg::integer("reverse_rank").multiple()]),
+    data("tdigest.cdf", -3, t_digest::cdf, READ.fast())
+        .doc("8.0.0", "Estimates which part of the numbers is less than each value.")
+        .complexity("O(N), N = values")
+        .args(&[KEY, VALUE.multiple()]),
+    data("tdigest.create", -2, t_digest::create, WRITE.fast())
+        .doc("8.0.0", "Makes a t-digest.")
+        .args(&[KEY, Arg::integer("compression").token("COMPRESSION").optional()]),
+    data("tdigest.info", 2, t_digest::info, READ.fast())
+        .doc("8.0.0", "Shows settings, counts and size of a t-digest.")
+        .args(&[KEY]),
+    data("tdigest.max", 2, t_digest::max, READ.fast())
+        .doc("8.0.0", "Answers the greatest number of a t-digest.")
+        .args(&[KEY]),
+    data("tdigest.merge", -4, t_digest::merge, WRITE.with(Flags::MOVABLEKEYS))
+        .keys(&[key(RW_ACCESS_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
+        .doc("8.0.0", "Adds the numbers of t-digests to another, made if missing.")
+        .complexity("O(N), N = centroids of all")
         .args(&[
             Arg::key("destination", 0),
-            Arg::new("numkeys", ArgKind::Integer),
+            Arg::integer("numkeys"),
             Arg::key("source", 1).multiple(),
-            Arg::new("compression", ArgKind::Integer).token("COMPRESSION").optional(),
+            Arg::integer("compression").token("COMPRESSION").optional(),
             Arg::pure_token("override", "OVERRIDE").optional(),
         ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "tdigest.min",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::min),
-        doc: Doc::new("Answers the least number of a t-digest.", "8.0.0", "O(1)").args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.quantile",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::quantile),
-        doc: Doc::new(
-            "Estimates the numbers below which these parts of all numbers are.",
-            "8.0.0",
-            "O(N), N = quantiles",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("quantile", ArgKind::Double).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.rank",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::rank),
-        doc: Doc::new("Estimates how many numbers are less than each value.", "8.0.0", "O(N), N = values")
-            .args(&[Arg::key("key", 0), Arg::new("value", ArgKind::Double).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.reset",
-        arity: 2,
-        flags: Flags::WRITE.with(Flags::FAST),
-        run: Run::Data(t_digest::reset),
-        doc: Doc::new("Removes all numbers of a t-digest.", "8.0.0", "O(1)").args(&[Arg::key("key", 0)]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "tdigest.revrank",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(t_digest::revrank),
-        doc: Doc::new("Estimates how many numbers are greater than each value.", "8.0.0", "O(N), N = values")
-            .args(&[Arg::key("key", 0), Arg::new("value", ArgKind::Double).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "tdigest.trimmed_mean",
-        arity: 4,
-        run: Run::Data(t_digest::trimmed_mean),
-        doc: Doc::new(
-            "Estimates the mean of the numbers between two quantiles.",
-            "8.0.0",
-            "O(N), N = centroids",
-        )
-        .args(&[
-            Arg::key("key", 0),
-            Arg::new("low_cut_quantile", ArgKind::Double),
-            Arg::new("high_cut_quantile", ArgKind::Double),
-        ]),
-        ..READ
-    },
+    data("tdigest.min", 2, t_digest::min, READ.fast())
+        .doc("8.0.0", "Answers the least number of a t-digest.")
+        .args(&[KEY]),
+    data("tdigest.quantile", -3, t_digest::quantile, READ.fast())
+        .doc("8.0.0", "Estimates the numbers below which these parts of all numbers are.")
+        .complexity("O(N), N = quantiles")
+        .args(&[KEY, Arg::double("quantile").multiple()]),
+    data("tdigest.rank", -3, t_digest::rank, READ.fast())
+        .doc("8.0.0", "Estimates how many numbers are less than each value.")
+        .complexity("O(N), N = values")
+        .args(&[KEY, VALUE.multiple()]),
+    data("tdigest.reset", 2, t_digest::reset, WRITE)
+        .flags(Flags::WRITE.with(Flags::FAST))
+        .doc("8.0.0", "Removes all numbers of a t-digest.")
+        .args(&[KEY]),
+    data("tdigest.revrank", -3, t_digest::revrank, READ.fast())
+        .doc("8.0.0", "Estimates how many numbers are greater than each value.")
+        .complexity("O(N), N = values")
+        .args(&[KEY, VALUE.multiple()]),
+    data("tdigest.trimmed_mean", 4, t_digest::trimmed_mean, READ)
+        .doc("8.0.0", "Estimates the mean of the numbers between two quantiles.")
+        .complexity("O(N), N = centroids")
+        .args(&[KEY, Arg::double("low_cut_quantile"), Arg::double("high_cut_quantile")]),
 ];

@@ -1,98 +1,43 @@
 //! Rows of the commands on top-k lists.
 
+use super::row::{KEY, data};
 use crate::families::sketches::top_k;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, Run};
+use crate::spec::{Arg, Categories, CommandSpec};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::TOPK);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::TOPK);
 
+const ITEM: Arg = Arg::string("item");
+
 /// Commands on top-k lists, by name.
 pub const TOPK: &[CommandSpec] = &[
-    CommandSpec {
-        name: "topk.add",
-        arity: -3,
-        run: Run::Data(top_k::add),
-        doc: Doc::new(
-            "Counts items once. Answers those that they take the place of in the list.",
-            "8.0.0",
-            "O(N * k), N = items",
-        )
-        .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "topk.count",
-        arity: -3,
-        run: Run::Data(top_k::count),
-        doc: Doc::new("Estimates how often items were counted.", "8.0.0", "O(N), N = items")
-            .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "topk.incrby",
-        arity: -4,
-        run: Run::Data(top_k::incrby),
-        doc: Doc::new(
-            "Counts items. Answers those that they take the place of in the list.",
-            "8.0.0",
-            "O(N * k), N = items",
-        )
-        .args(&[
-            Arg::key("key", 0),
-            Arg::block(
-                "items",
-                &[Arg::new("item", ArgKind::String), Arg::new("increment", ArgKind::Integer)],
-            )
-            .multiple(),
-        ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "topk.info",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(top_k::info),
-        doc: Doc::new("Shows the settings of a top-k list.", "8.0.0", "O(1)").args(&[Arg::key("key", 0)]),
-        ..READ
-    },
-    CommandSpec {
-        name: "topk.list",
-        arity: -2,
-        run: Run::Data(top_k::list),
-        doc: Doc::new(
-            "Answers the items of a top-k list, the most frequent first.",
-            "8.0.0",
-            "O(k * log(k))",
-        )
-        .args(&[Arg::key("key", 0), Arg::pure_token("withcount", "WITHCOUNT").optional()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "topk.query",
-        arity: -3,
-        run: Run::Data(top_k::query),
-        doc: Doc::new("Checks which items are in a top-k list.", "8.0.0", "O(N * k), N = items")
-            .args(&[Arg::key("key", 0), Arg::new("item", ArgKind::String).multiple()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "topk.reserve",
-        arity: -3,
-        flags: WRITE.flags.with(Flags::FAST),
-        run: Run::Data(top_k::reserve),
-        doc: Doc::new("Makes a top-k list.", "8.0.0", "O(1)").args(&[
-            Arg::key("key", 0),
-            Arg::new("topk", ArgKind::Integer),
-            Arg::block(
-                "params",
-                &[
-                    Arg::new("width", ArgKind::Integer),
-                    Arg::new("depth", ArgKind::Integer),
-                    Arg::new("decay", ArgKind::Double),
-                ],
-            )
+    data("topk.add", -3, top_k::add, WRITE)
+        .doc("8.0.0", "Counts items once. Answers those that they take the place of in the list.")
+        .complexity("O(N * k), N = items")
+        .args(&[KEY, ITEM.multiple()]),
+    data("topk.count", -3, top_k::count, READ)
+        .doc("8.0.0", "Estimates how often items were counted.")
+        .complexity("O(N), N = items")
+        .args(&[KEY, ITEM.multiple()]),
+    data("topk.incrby", -4, top_k::incrby, WRITE)
+        .doc("8.0.0", "Counts items. Answers those that they take the place of in the list.")
+        .complexity("O(N * k), N = items")
+        .args(&[KEY, Arg::block("items", &[ITEM, Arg::integer("increment")]).multiple()]),
+    data("topk.info", 2, top_k::info, READ.fast())
+        .doc("8.0.0", "Shows the settings of a top-k list.")
+        .args(&[KEY]),
+    data("topk.list", -2, top_k::list, READ)
+        .doc("8.0.0", "Answers the items of a top-k list, the most frequent first.")
+        .complexity("O(k * log(k))")
+        .args(&[KEY, Arg::pure_token("withcount", "WITHCOUNT").optional()]),
+    data("topk.query", -3, top_k::query, READ)
+        .doc("8.0.0", "Checks which items are in a top-k list.")
+        .complexity("O(N * k), N = items")
+        .args(&[KEY, ITEM.multiple()]),
+    data("topk.reserve", -3, top_k::reserve, WRITE.fast()).doc("8.0.0", "Makes a top-k list.").args(&[
+        KEY,
+        Arg::integer("topk"),
+        Arg::block("params", &[Arg::integer("width"), Arg::integer("depth"), Arg::double("decay")])
             .optional(),
-        ]),
-        ..WRITE
-    },
+    ]),
 ];

@@ -1,38 +1,29 @@
 //! Rows of the commands on vector sets.
 
+use super::row::{KEY, data};
 use crate::families::vectors;
-use crate::spec::{Arg, ArgKind, Categories, CommandSpec, Doc, Flags, Run};
+use crate::spec::{Arg, Categories, CommandSpec, Flags};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::NONE);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::NONE);
 
-const KEY: Arg = Arg::key("key", 0);
-const ELEMENT: Arg = Arg::new("element", ArgKind::String);
+const ELEMENT: Arg = Arg::string("element");
 const WITH_SCORES: Arg = Arg::pure_token("withscores", "WITHSCORES").optional();
-const EFFORT: Arg = Arg::new("ef", ArgKind::Integer).token("EF").optional();
-
-const FLOATS: Arg = Arg::new("blob", ArgKind::String).token("FP32");
-const NUMBERS: Arg = Arg::block(
-    "values",
-    &[Arg::new("count", ArgKind::Integer).token("VALUES"), Arg::new("number", ArgKind::Double).multiple()],
-);
+const EFFORT: Arg = Arg::integer("ef").token("EF").optional();
+const FLOATS: Arg = Arg::string("blob").token("FP32");
+const NUMBERS: Arg =
+    Arg::block("values", &[Arg::integer("count").token("VALUES"), Arg::double("number").multiple()]);
 /// The forms of a vector that is looked for.
-const SOUGHT: &[Arg] = &[Arg::new("element", ArgKind::String).token("ELE"), FLOATS, NUMBERS];
+const SOUGHT: &[Arg] = &[Arg::string("element").token("ELE"), FLOATS, NUMBERS];
 
 /// Commands on vector sets, by name.
 pub const VECTORS: &[CommandSpec] = &[
-    CommandSpec {
-        name: "vadd",
-        arity: -5,
-        run: Run::Data(vectors::add),
-        doc: Doc::new(
-            "Adds an element to a vector set, or gives it another vector.",
-            "8.0.0",
-            "O(log(N)), N = elements",
-        )
+    data("vadd", -5, vectors::add, WRITE)
+        .doc("8.0.0", "Adds an element to a vector set, or gives it another vector.")
+        .complexity("O(log(N)), N = elements")
         .args(&[
             KEY,
-            Arg::new("dim", ArgKind::Integer).token("REDUCE").optional(),
+            Arg::integer("dim").token("REDUCE").optional(),
             Arg::one_of("vector", &[FLOATS, NUMBERS]),
             ELEMENT,
             Arg::pure_token("cas", "CAS").optional(),
@@ -46,137 +37,62 @@ pub const VECTORS: &[CommandSpec] = &[
             )
             .optional(),
             EFFORT,
-            Arg::new("attributes", ArgKind::String).token("SETATTR").optional(),
-            Arg::new("links", ArgKind::Integer).token("M").optional(),
+            Arg::string("attributes").token("SETATTR").optional(),
+            Arg::integer("links").token("M").optional(),
         ]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "vcard",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::card),
-        doc: Doc::new("Counts the elements of a vector set.", "8.0.0", "O(1)").args(&[KEY]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vdim",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::dim),
-        doc: Doc::new("Tells how many numbers the vectors of a set have.", "8.0.0", "O(1)").args(&[KEY]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vemb",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::emb),
-        doc: Doc::new("Returns the vector of an element.", "8.0.0", "O(D), D = numbers of a vector").args(&[
-            KEY,
-            ELEMENT,
-            Arg::pure_token("raw", "RAW").optional(),
-        ]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vgetattr",
-        arity: 3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::getattr),
-        doc: Doc::new("Returns the attributes of an element.", "8.0.0", "O(1)").args(&[KEY, ELEMENT]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vinfo",
-        arity: 2,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::info),
-        doc: Doc::new("Shows the properties of a vector set.", "8.0.0", "O(1)").args(&[KEY]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vismember",
-        arity: 3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::ismember),
-        doc: Doc::new("Checks whether a vector set has an element.", "8.0.0", "O(1)").args(&[KEY, ELEMENT]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vlinks",
-        arity: -3,
-        flags: READ.flags.with(Flags::FAST),
-        run: Run::Data(vectors::links),
-        doc: Doc::new("Returns the elements that an element is linked to, level by level.", "8.0.0", "O(1)")
-            .args(&[KEY, ELEMENT, WITH_SCORES]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vrandmember",
-        arity: -2,
-        run: Run::Data(vectors::randmember),
-        doc: Doc::new("Returns random elements of a vector set.", "8.0.0", "O(N), N = count")
-            .args(&[KEY, Arg::new("count", ArgKind::Integer).optional()]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vrange",
-        arity: -4,
-        run: Run::Data(vectors::range),
-        doc: Doc::new(
-            "Returns elements of a vector set in the order of their names.",
-            "8.4.0",
-            "O(log(N) + K), N = elements, K = elements returned",
-        )
-        .args(&[
-            KEY,
-            Arg::new("start", ArgKind::String),
-            Arg::new("end", ArgKind::String),
-            Arg::new("count", ArgKind::Integer).optional(),
-        ]),
-        ..READ
-    },
-    CommandSpec {
-        name: "vrem",
-        arity: 3,
-        flags: Flags::WRITE,
-        run: Run::Data(vectors::rem),
-        doc: Doc::new("Removes an element from a vector set.", "8.0.0", "O(log(N)), N = elements")
-            .args(&[KEY, ELEMENT]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "vsetattr",
-        arity: 4,
-        flags: Flags::WRITE.with(Flags::FAST),
-        run: Run::Data(vectors::setattr),
-        doc: Doc::new("Gives an element attributes; an empty text takes them away.", "8.0.0", "O(1)")
-            .args(&[KEY, ELEMENT, Arg::new("json", ArgKind::String)]),
-        ..WRITE
-    },
-    CommandSpec {
-        name: "vsim",
-        arity: -4,
-        run: Run::Data(vectors::sim),
-        doc: Doc::new(
-            "Finds the elements whose vectors are most similar to one.",
-            "8.0.0",
-            "O(log(N)), N = elements; O(N) with `TRUTH`",
-        )
+    data("vcard", 2, vectors::card, READ.fast())
+        .doc("8.0.0", "Counts the elements of a vector set.")
+        .args(&[KEY]),
+    data("vdim", 2, vectors::dim, READ.fast())
+        .doc("8.0.0", "Tells how many numbers the vectors of a set have.")
+        .args(&[KEY]),
+    data("vemb", -3, vectors::emb, READ.fast())
+        .doc("8.0.0", "Returns the vector of an element.")
+        .complexity("O(D), D = numbers of a vector")
+        .args(&[KEY, ELEMENT, Arg::pure_token("raw", "RAW").optional()]),
+    data("vgetattr", 3, vectors::getattr, READ.fast())
+        .doc("8.0.0", "Returns the attributes of an element.")
+        .args(&[KEY, ELEMENT]),
+    data("vinfo", 2, vectors::info, READ.fast())
+        .doc("8.0.0", "Shows the properties of a vector set.")
+        .args(&[KEY]),
+    data("vismember", 3, vectors::ismember, READ.fast())
+        .doc("8.0.0", "Checks whether a vector set has an element.")
+        .args(&[KEY, ELEMENT]),
+    data("vlinks", -3, vectors::links, READ.fast())
+        .doc("8.0.0", "Returns the elements that an element is linked to, level by level.")
+        .args(&[KEY, ELEMENT, WITH_SCORES]),
+    data("vrandmember", -2, vectors::randmember, READ)
+        .doc("8.0.0", "Returns random elements of a vector set.")
+        .complexity("O(N), N = count")
+        .args(&[KEY, Arg::integer("count").optional()]),
+    data("vrange", -4, vectors::range, READ)
+        .doc("8.4.0", "Returns elements of a vector set in the order of their names.")
+        .complexity("O(log(N) + K), N = elements, K = elements returned")
+        .args(&[KEY, Arg::string("start"), Arg::string("end"), Arg::integer("count").optional()]),
+    data("vrem", 3, vectors::rem, WRITE)
+        .flags(Flags::WRITE)
+        .doc("8.0.0", "Removes an element from a vector set.")
+        .complexity("O(log(N)), N = elements")
+        .args(&[KEY, ELEMENT]),
+    data("vsetattr", 4, vectors::setattr, WRITE)
+        .flags(Flags::WRITE.with(Flags::FAST))
+        .doc("8.0.0", "Gives an element attributes; an empty text takes them away.")
+        .args(&[KEY, ELEMENT, Arg::string("json")]),
+    data("vsim", -4, vectors::sim, READ)
+        .doc("8.0.0", "Finds the elements whose vectors are most similar to one.")
+        .complexity("O(log(N)), N = elements; O(N) with `TRUTH`")
         .args(&[
             KEY,
             Arg::one_of("vector", SOUGHT),
             WITH_SCORES,
             Arg::pure_token("withattribs", "WITHATTRIBS").since("8.2.0").optional(),
-            Arg::new("count", ArgKind::Integer).token("COUNT").optional(),
-            Arg::new("epsilon", ArgKind::Double).token("EPSILON").optional(),
+            Arg::integer("count").token("COUNT").optional(),
+            Arg::double("epsilon").token("EPSILON").optional(),
             EFFORT,
-            Arg::new("expression", ArgKind::String).token("FILTER").optional(),
-            Arg::new("filter-ef", ArgKind::Integer).token("FILTER-EF").optional(),
+            Arg::string("expression").token("FILTER").optional(),
+            Arg::integer("filter-ef").token("FILTER-EF").optional(),
             Arg::pure_token("truth", "TRUTH").optional(),
             Arg::pure_token("nothread", "NOTHREAD").optional(),
         ]),
-        ..READ
-    },
 ];
