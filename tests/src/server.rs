@@ -184,6 +184,20 @@ pub(crate) fn signal(pid: u32, name: &str) {
     }
 }
 
+/// Runs a test on Redoubt, and then on the `reference` server if that is installed.
+pub fn on_ours_and(reference: Kind, options: &[(&str, &str)], test: impl Fn(&Server)) {
+    for kind in [Kind::Ours, reference] {
+        if let Some(server) = Server::start(kind, options) {
+            test(&server);
+        }
+    }
+}
+
+/// Runs a test on Redoubt and on Redis 7.
+pub fn on_both(options: &[(&str, &str)], test: impl Fn(&Server)) {
+    on_ours_and(Kind::Redis7, options, test);
+}
+
 impl Drop for Server {
     fn drop(&mut self) {
         // Failures here mean the process is already gone, which is the aim.

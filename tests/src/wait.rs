@@ -1,5 +1,6 @@
 //! Waiting for a condition, and fields of INFO to wait for.
 
+use crate::client::Client;
 use crate::server::Server;
 use std::time::{Duration, Instant};
 
@@ -28,4 +29,11 @@ pub fn field(server: &Server, section: &str, name: &str) -> String {
 /// A field of INFO that is a number.
 pub fn number(server: &Server, section: &str, name: &str) -> i64 {
     field(server, section, name).parse().unwrap_or(-1)
+}
+
+/// Reads a field of INFO on an open connection. Panics if the field is missing.
+pub fn info_field(client: &mut Client, section: &str, name: &str) -> String {
+    let info = client.call(&["INFO", section]).text();
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap_or_else(|| panic!("no {name} in\n{info}")).trim().to_owned()
 }

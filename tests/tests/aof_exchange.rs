@@ -2,10 +2,11 @@
 //! way round.
 
 use redoubt_tests::random::state::{self, State};
+use redoubt_tests::wait::until;
 use redoubt_tests::{Client, Kind, Reply, Server};
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -30,14 +31,6 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 
@@ -98,13 +91,13 @@ fn fill(client: &mut Client, tag: &str) {
 
 fn state_of(server: &Server) -> State {
     let mut client = server.client();
-    eventually("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
+    until("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
     state::read(&mut client).expect("a keyspace")
 }
 
 /// What a server holds once its short-lived key is gone, after it has ended in an orderly way.
 fn end(mut server: Server) -> State {
-    eventually("the short-lived key is gone", || server.client().call(&["EXISTS", "gone"]) == Reply::Int(0));
+    until("the short-lived key is gone", || server.client().call(&["EXISTS", "gone"]) == Reply::Int(0));
     let state = state_of(&server);
     server.client().send(&["SHUTDOWN"]).expect("an open connection");
     server.wait_exit(PATIENCE).expect("it ends");
@@ -119,7 +112,7 @@ fn rewrite(server: &Server) {
 }
 
 fn wait_for_rewrite(client: &mut Client) {
-    eventually("it is rewritten", || {
+    until("it is rewritten", || {
         let info = client.call(&["INFO", "persistence"]).text();
         info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
     });
@@ -274,7 +267,7 @@ fn an_old_file() {
         let old = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
         fs::write(folder.0.join("appendonly.aof"), old).expect("a file");
         let Some(server) = folder.start(kind, &[]) else { return };
-        eventually("it is loaded", || server.client().call(&["GET", "k"]) == Reply::Bulk(b"v".to_vec()));
+        until("it is loaded", || server.client().call(&["GET", "k"]) == Reply::Bulk(b"v".to_vec()));
         server.client().line("SET k2 v2");
         end(server);
         assert!(
@@ -282,7 +275,7 @@ fn an_old_file() {
                 && folder.0.join("appendonlydir/appendonly.aof").exists()
         );
         let Some(server) = folder.start(Kind::Ours, &[]) else { return };
-        eventually("it is loaded", || server.client().call(&["DBSIZE"]) == Reply::Int(2));
+        until("it is loaded", || server.client().call(&["DBSIZE"]) == Reply::Int(2));
         rewrite(&server);
         assert!(!folder.0.join("appendonlydir/appendonly.aof").exists());
     }
@@ -300,9 +293,7 @@ fn killed_servers_have_what_they_acknowledged() {
         let settings = [("appendfsync", policy), ("aof-use-rdb-preamble", preamble)];
         let Some(server) = folder.start(Kind::Ours, &settings) else { return };
         let mut client = server.client();
-        eventually("it has loaded", || {
-            client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0")
-        });
+        until("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
         for (number, last) in acknowledged.iter_mut().enumerate() {
             let key = format!("list{number}");
             let length = client.call(&["LLEN", &key]).int();

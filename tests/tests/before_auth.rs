@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
+use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::until;
 use redoubt_tests::{Client, Kind, Server};
 use std::time::Duration;
@@ -9,11 +10,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 fn on_both(test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        if let Some(server) = Server::start(kind, &[("requirepass", "secret")]) {
-            test(&server);
-        }
-    }
+    on_ours_and(Kind::Redis7, &[("requirepass", "secret")], test);
 }
 
 #[test]

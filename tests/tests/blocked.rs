@@ -1,16 +1,13 @@
 //! Calls that wait: how INFO, SLOWLOG and CLIENT LIST show them.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{Kind, Server};
 
 /// Runs the test against Redoubt and the newer reference, which counts them when they end.
 fn on_both(test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis8] {
-        if let Some(server) = Server::start(kind, &[("slowlog-log-slower-than", "0")]) {
-            test(&server);
-        }
-    }
+    on_ours_and(Kind::Redis8, &[("slowlog-log-slower-than", "0")], test);
 }
 
 fn calls_of(server: &Server, command: &str) -> String {

@@ -3,19 +3,12 @@
 //! Each test also runs against the reference, which shows that it asks for what Redis does.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::server::Server;
+use redoubt_tests::server::on_both;
 use redoubt_tests::{Client, Reply};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
-
-fn on_both(test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        if let Some(server) = Server::start(kind, &[]) {
-            test(&server);
-        }
-    }
-}
 
 /// Runs `work` on `count` threads, each with a connection of its own.
 fn in_parallel<T: Send>(
@@ -68,7 +61,7 @@ fn strings(words: &[&str]) -> Reply {
 fn counters_under_watch_lose_no_step() {
     const THREADS: usize = 16;
     const STEPS: usize = 40;
-    on_both(|server| {
+    on_both(&[], |server| {
         in_parallel(server, THREADS, |_, client| {
             for _ in 0..STEPS {
                 loop {
@@ -93,7 +86,7 @@ fn counters_under_watch_lose_no_step() {
 fn transactions_are_seen_whole() {
     // Different slots, so that different partitions take part.
     let keys = ["a", "b", "c", "dd", "eee", "ffff"];
-    on_both(|server| {
+    on_both(&[], |server| {
         let increments: Vec<String> = keys.iter().map(|key| format!("INCR {key}")).collect();
         in_parallel(server, 8, |number, client| {
             for _ in 0..200 {
@@ -115,7 +108,7 @@ fn transactions_are_seen_whole() {
 
 #[test]
 fn pipelined_increments_add_up_and_never_go_back() {
-    on_both(|server| {
+    on_both(&[], |server| {
         in_parallel(server, 16, |_, client| {
             let mut last = 0;
             for _ in 0..10 {
@@ -133,7 +126,7 @@ fn pipelined_increments_add_up_and_never_go_back() {
 
 #[test]
 fn blpop_serves_in_order_of_arrival() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut parked = park(server, &["BLPOP k 0", "BLPOP j k 0", "BRPOP k 0", "BLPOP k j 0"]);
         server.client().line("RPUSH k 1 2 3 4");
         for (client, value) in parked.iter_mut().zip(["1", "2", "4", "3"]) {
@@ -145,7 +138,7 @@ fn blpop_serves_in_order_of_arrival() {
 
 #[test]
 fn one_push_serves_one_client() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut parked = park(server, &["BLPOP k 0", "BLPOP k 0", "BLPOP k 0"]);
         for (number, client) in parked.iter_mut().enumerate() {
             server.client().call(&["RPUSH", "k", &number.to_string()]);
@@ -156,7 +149,7 @@ fn one_push_serves_one_client() {
 
 #[test]
 fn a_transaction_is_finished_before_anyone_is_served() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut parked = park(server, &["BLPOP k 0", "BZPOPMIN z 0"]);
         let mut client = server.client();
         for call in ["MULTI", "RPUSH k a", "DEL k", "RPUSH k b", "ZADD z 2 two", "ZADD z 1 one", "EXEC"] {
@@ -169,7 +162,7 @@ fn a_transaction_is_finished_before_anyone_is_served() {
 
 #[test]
 fn blmove_chains_run_through() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut parked = park(
             server,
             &[
@@ -195,7 +188,7 @@ fn blmove_chains_run_through() {
 fn every_element_is_popped_once() {
     const PAIRS: usize = 8;
     const EACH: usize = 200;
-    on_both(|server| {
+    on_both(&[], |server| {
         let popped = in_parallel(server, 2 * PAIRS, |number, client| {
             let mut taken = Vec::new();
             for step in 0..EACH {
@@ -215,7 +208,7 @@ fn every_element_is_popped_once() {
 
 #[test]
 fn a_client_that_goes_away_takes_nothing() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut parked = park(server, &["BLPOP k 0", "BLPOP k 0", "BLPOP k 0", "BLPOP k 0"]);
         let mut client = server.client();
         // One disconnects, one is killed, one is unblocked.
@@ -243,7 +236,7 @@ fn a_client_that_goes_away_takes_nothing() {
 
 #[test]
 fn timeouts_end_the_wait() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let waited = in_parallel(server, 20, |number, client| {
             let began = Instant::now();
             let reply = match number % 3 {
@@ -262,7 +255,7 @@ fn timeouts_end_the_wait() {
 
 #[test]
 fn a_watched_key_of_another_type_or_expiry_counts_as_changed() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let (mut watcher, mut writer) = (server.client(), server.client());
         let changes: &[(&str, bool)] = &[
             ("SET k w", true),
@@ -289,7 +282,7 @@ fn a_watched_key_of_another_type_or_expiry_counts_as_changed() {
 
 #[test]
 fn a_refused_exec_in_a_pipeline_forgets_its_watched_keys() {
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut client = server.client();
         let calls = ["WATCH k", "SET k v", "EXEC x", "MULTI", "SET k w", "EXEC x", "MULTI", "GET k", "EXEC"];
         // All in one batch: the SET before the first EXEC leaves the key's partition held.
@@ -307,7 +300,7 @@ fn a_refused_exec_in_a_pipeline_forgets_its_watched_keys() {
 #[test]
 fn every_reader_of_a_stream_gets_an_entry_and_of_a_group_only_one() {
     const READERS: usize = 30;
-    on_both(|server| {
+    on_both(&[], |server| {
         let mut client = server.client();
         client.line("XGROUP CREATE s g $ MKSTREAM");
         let mut plain = park(server, &["XREAD BLOCK 0 STREAMS s $"; READERS]);
@@ -339,7 +332,7 @@ fn entries_are_delivered_once_to_a_group_of_many_consumers() {
     const WRITERS: usize = 4;
     const READERS: usize = 4;
     const EACH: usize = 200;
-    on_both(|server| {
+    on_both(&[], |server| {
         server.client().line("XGROUP CREATE s g $ MKSTREAM");
         let ids = in_parallel(server, WRITERS + READERS, |number, client| {
             let mut ids = Vec::new();

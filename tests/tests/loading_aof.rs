@@ -3,21 +3,14 @@
 
 use redoubt_tests::data::{Folder, fill};
 use redoubt_tests::random::state;
+use redoubt_tests::wait::until;
 use redoubt_tests::{Kind, Server};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder can be made");
@@ -35,7 +28,7 @@ fn appended(kind: Kind, options: &[(&str, &str)], rewrite: bool) -> Option<(Fold
     fill(&mut client, kind == Kind::Redis8);
     if rewrite {
         assert!(!client.call(&["BGREWRITEAOF"]).is_error());
-        wait_until("the rewrite ends", || {
+        until("the rewrite ends", || {
             let info = client.call(&["INFO", "persistence"]).text();
             info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
         });
@@ -54,7 +47,7 @@ fn appended(kind: Kind, options: &[(&str, &str)], rewrite: bool) -> Option<(Fold
         assert!(!client.line(call).is_error(), "{call}");
     }
     client.call(&["SELECT", "3"]);
-    wait_until("it expires", || client.call(&["EXISTS", "gone"]).int() == 0);
+    until("it expires", || client.call(&["EXISTS", "gone"]).int() == 0);
     client.call(&["SELECT", "0"]);
     let state = state::read(&mut client).expect("the server answers");
     let folder = Folder::with("none", b"");

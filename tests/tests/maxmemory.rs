@@ -4,18 +4,11 @@
 
 use redoubt_tests::client::encode;
 use redoubt_tests::deployment::Deployment;
+use redoubt_tests::server::on_both;
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{Client, Reply, Server};
 
 const KEYS: usize = 20_000;
-
-fn on_both(options: &[(&str, &str)], test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        if let Some(server) = Server::start(kind, options) {
-            test(&server);
-        }
-    }
-}
 
 /// Sets this many keys to values of 1 KB that do not compress; how many of the calls were refused.
 fn fill(client: &mut Client, keys: usize) -> usize {

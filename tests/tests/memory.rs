@@ -3,27 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::{Received, encode};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::server::on_both;
+use redoubt_tests::wait::info_field;
+use redoubt_tests::{Client, Server};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-fn on_both(options: &[(&str, &str)], test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        if let Some(server) = Server::start(kind, options) {
-            test(&server);
-        }
-    }
-}
-
-fn field(client: &mut Client, section: &str, name: &str) -> String {
-    let text = client.call(&["INFO", section]).text();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).expect(name);
-    line.trim().into()
-}
-
 fn number(client: &mut Client, section: &str, name: &str) -> i64 {
-    field(client, section, name).parse().expect(name)
+    info_field(client, section, name).parse().expect(name)
 }
 
 /// A set that is worth another thread's time.
@@ -137,7 +125,7 @@ fn the_average_time_to_live_is_estimated() {
         let mut client = server.client();
         (0..50).for_each(|number| drop(client.call(&["SET", &format!("k{number}"), "v", "EX", "1000"])));
         let mut average = || -> i64 {
-            let line = field(&mut client, "keyspace", "db0");
+            let line = info_field(&mut client, "keyspace", "db0");
             let text = line.split(',').find_map(|part| part.strip_prefix("avg_ttl=")).unwrap();
             text.parse().unwrap()
         };

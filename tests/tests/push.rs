@@ -2,36 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::Received;
+use redoubt_tests::server::on_both;
 use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::wait::{info_field, until};
 use redoubt_tests::{Client, Reply};
 use std::thread;
 use std::time::{Duration, Instant};
 
-fn on_both(options: &[(&str, &str)], test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        if let Some(server) = Server::start(kind, options) {
-            test(&server);
-        }
-    }
-}
-
 fn texts(reply: &Reply) -> Vec<String> {
     reply.list().iter().map(Reply::text).collect()
-}
-
-/// Waits until `of` says yes about a section of INFO or the like.
-fn wait_until(what: &str, mut of: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !of() {
-        assert!(Instant::now() < deadline, "not within 10 s: {what}");
-        thread::sleep(Duration::from_millis(2));
-    }
-}
-
-fn field(client: &mut Client, section: &str, name: &str) -> String {
-    let text = client.call(&["INFO", section]).text();
-    let value = text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap_or_else(|| panic!("INFO {section} has no {name}")).to_owned()
 }
 
 /// Publishers and subscribers outnumber the workers, so that most messages cross from one to another.
@@ -140,9 +119,9 @@ fn nothing_is_lost_or_heard_too_late() {
         assert!(outcomes.iter().all(Result::is_ok));
     });
     let mut client = server.client();
-    wait_until("all have left", || field(&mut client, "clients", "pubsub_clients") == "0");
-    assert_eq!(field(&mut client, "stats", "pubsub_channels"), "0");
-    assert_eq!(field(&mut client, "stats", "pubsub_patterns"), "0");
+    until("all have left", || info_field(&mut client, "clients", "pubsub_clients") == "0");
+    assert_eq!(info_field(&mut client, "stats", "pubsub_channels"), "0");
+    assert_eq!(info_field(&mut client, "stats", "pubsub_patterns"), "0");
 }
 
 /// Messages between pipelined replies of a RESP3 client leave the replies in their order.
@@ -226,9 +205,9 @@ fn a_subscriber_beyond_the_hard_limit_is_closed() {
         slow.call(&["SUBSCRIBE", "c"]);
         publish_until_closed(server, 100_000, Duration::ZERO);
         let mut client = server.client();
-        wait_until("the subscriber is gone", || field(&mut client, "clients", "connected_clients") == "1");
+        until("the subscriber is gone", || info_field(&mut client, "clients", "connected_clients") == "1");
         if server.kind == Kind::Ours {
-            let count = field(&mut client, "stats", "client_output_buffer_limit_disconnections");
+            let count = info_field(&mut client, "stats", "client_output_buffer_limit_disconnections");
             assert_eq!(count, "1");
             assert!(server.log().contains("output buffer limit reached"), "{}", server.log());
         }
@@ -259,7 +238,7 @@ fn a_subscriber_beyond_the_soft_limit_is_closed_after_its_time() {
         }
         assert_eq!(publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1], Reply::Int(1));
         let started = Instant::now();
-        wait_until("the subscriber is gone", || {
+        until("the subscriber is gone", || {
             publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1] == Reply::Int(0)
         });
         assert!(started.elapsed() > Duration::from_millis(500), "closed too early");
@@ -345,9 +324,9 @@ fn a_slow_monitor_is_closed() {
     let mut monitor = server.client();
     monitor.call(&["MONITOR"]);
     let mut client = server.client();
-    wait_until("the monitor is gone", || {
+    until("the monitor is gone", || {
         client.call(&["SET", "k", &"x".repeat(100_000)]);
-        field(&mut client, "clients", "connected_clients") == "1"
+        info_field(&mut client, "clients", "connected_clients") == "1"
     });
     assert!(monitor.drain(Duration::from_secs(5)).unwrap().1);
 }
@@ -367,16 +346,16 @@ fn clients_and_figures_tell_of_subscriptions() {
         assert_eq!(list.lines().count(), 2);
         assert!(list.contains(" flags=O "), "{list}");
         for (name, count) in [("pubsub_channels", "2"), ("pubsub_patterns", "1")] {
-            assert_eq!(field(&mut main, "stats", name), count);
+            assert_eq!(info_field(&mut main, "stats", name), count);
         }
         if server.kind == Kind::Ours {
-            assert_eq!(field(&mut main, "clients", "pubsub_clients"), "1");
-            assert_eq!(field(&mut main, "stats", "pubsubshard_channels"), "1");
+            assert_eq!(info_field(&mut main, "clients", "pubsub_clients"), "1");
+            assert_eq!(info_field(&mut main, "stats", "pubsubshard_channels"), "1");
         }
         assert_eq!(main.call(&["CLIENT", "KILL", "TYPE", "pubsub"]), Reply::Int(1));
         assert!(subscriber.drain(Duration::from_secs(5)).unwrap().1);
-        wait_until("nothing is listened to", || field(&mut main, "stats", "pubsub_channels") == "0");
-        assert_eq!(field(&mut main, "stats", "pubsub_patterns"), "0");
+        until("nothing is listened to", || info_field(&mut main, "stats", "pubsub_channels") == "0");
+        assert_eq!(info_field(&mut main, "stats", "pubsub_patterns"), "0");
     });
 }
 
@@ -396,7 +375,7 @@ fn waiting_messages_are_counted_as_memory() {
     };
     let line = main.call(&["CLIENT", "LIST", "TYPE", "pubsub"]).text();
     assert!(number(&line, " omem=") > 5_000_000 && number(&line, " tot-mem=") > 5_000_000, "{line}");
-    let clients: u64 = field(&mut main, "memory", "mem_clients_normal").parse().unwrap();
+    let clients: u64 = info_field(&mut main, "memory", "mem_clients_normal").parse().unwrap();
     assert!(clients > 5_000_000, "{clients}");
     drop(slow);
 }
@@ -412,7 +391,7 @@ fn clients_are_evicted_by_memory() {
         spared.send_raw(part.as_bytes()).unwrap();
         let mut large = server.client();
         large.send_raw(part.as_bytes()).unwrap();
-        wait_until("one is gone", || field(&mut main, "stats", "evicted_clients") == "1");
+        until("one is gone", || info_field(&mut main, "stats", "evicted_clients") == "1");
         assert!(large.drain(Duration::from_secs(5)).unwrap().1);
         assert_eq!(small.call(&["PING"]).text(), "PONG");
         spared.send_raw(format!("{}\r\n", "x".repeat(500_000)).as_bytes()).unwrap();
@@ -429,7 +408,7 @@ fn a_parked_client_hears_messages() {
         client.call(&["SUBSCRIBE", "c"]);
         client.send(&["BLPOP", "q", "0"]).unwrap();
         let mut other = server.client();
-        wait_until("it is parked", || field(&mut other, "clients", "blocked_clients") == "1");
+        until("it is parked", || info_field(&mut other, "clients", "blocked_clients") == "1");
         other.call(&["PUBLISH", "c", "before"]);
         assert_eq!(texts(&client.read().unwrap()), ["message", "c", "before"]);
         other.call(&["MULTI"]);

@@ -2,33 +2,23 @@
 //! server does not lose data.
 
 use redoubt_tests::data::Folder;
+use redoubt_tests::wait::{info_field, until};
 use redoubt_tests::{Client, Kind, Reply, Server};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Waits until the question is answered with yes.
-fn wait_until(what: &str, mut question: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WITHIN;
-    while !question() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 /// A field of INFO persistence.
 fn info(client: &mut Client, field: &str) -> String {
-    let text = client.call(&["INFO", "persistence"]).text();
-    let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("no {field} in\n{text}")).to_owned()
+    info_field(client, "persistence", field)
 }
 
 fn bgsave(client: &mut Client) {
     assert_eq!(client.line("BGSAVE").text(), "Background saving started");
-    wait_until("the save ends", || info(client, "rdb_bgsave_in_progress") == "0");
+    until("the save ends", || info(client, "rdb_bgsave_in_progress") == "0");
     assert_eq!(info(client, "rdb_last_bgsave_status"), "ok");
 }
 
@@ -151,7 +141,7 @@ fn functions_go_through_untouched() {
     let port = theirs.port.to_string();
     let replica = Server::ours(&[("rdb-version", "10"), ("replicaof", &format!("127.0.0.1 {port}"))]);
     let mut to_replica = replica.client();
-    wait_until("the replica has the data", || to_replica.line("DBSIZE") == Reply::Int(1));
+    until("the replica has the data", || to_replica.line("DBSIZE") == Reply::Int(1));
     assert_eq!(to_replica.line("SAVE").text(), "OK");
     for (path, what) in [(Path::new(folder.path()), "file"), (&replica.dir, "replication")] {
         fs::copy(path.join("dump.rdb"), again.dir.join("dump.rdb")).expect("saved");
@@ -235,14 +225,14 @@ fn rules_save_and_the_figures_say_so() {
     assert_eq!(info(&mut client, "rdb_changes_since_last_save"), "9");
     assert!(!saved());
     client.line("SET key9 value");
-    wait_until("the rule saves", saved);
-    wait_until("it is over", || info(&mut client, "rdb_changes_since_last_save") == "0");
+    until("the rule saves", saved);
+    until("it is over", || info(&mut client, "rdb_changes_since_last_save") == "0");
     assert_eq!(info(&mut client, "rdb_saves"), "1");
     assert!(client.line("LASTSAVE").int() > 1_700_000_000);
     // A rule that is not due does nothing, one that CONFIG SET gives does.
     client.line("SET more value");
     assert_eq!(client.line("CONFIG SET save \"1 1\"").text(), "OK");
-    wait_until("the new rule saves", || info(&mut client, "rdb_saves") == "2");
+    until("the new rule saves", || info(&mut client, "rdb_saves") == "2");
 }
 
 #[test]
@@ -260,7 +250,7 @@ fn a_save_that_fails_stops_writes_until_one_succeeds() {
     // As in Redis only what happens in the background counts.
     assert_eq!(info(&mut client, "rdb_last_bgsave_status"), "ok");
     client.line("BGSAVE");
-    wait_until("it fails", || info(&mut client, "rdb_last_bgsave_status") == "err");
+    until("it fails", || info(&mut client, "rdb_last_bgsave_status") == "err");
     let refused = client.line("SET k w").text();
     assert!(refused.starts_with("MISCONF Redis is configured to save RDB snapshots"), "{refused}");
     assert_eq!(client.line("GET k").text(), "v");
