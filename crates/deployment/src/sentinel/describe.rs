@@ -19,9 +19,9 @@ pub struct Moment {
     /// On the clock of leases.
     pub now: Time,
     /// Unix time, milliseconds.
-    pub(crate) unix_ms: i64,
+    pub unix_ms: i64,
     /// Since the start of this process, milliseconds.
-    pub(crate) up_ms: u64,
+    pub up_ms: u64,
     /// A failover that was asked for at this node is under way.
     pub failing_over: bool,
 }
