@@ -3,7 +3,7 @@
 # is. The images that the file begins with are made of Debian's packages. As root, with buildah:
 #   docker/build-local.sh PROGRAM    the small image, with this server
 #   docker/build-local.sh            both images, from the sources, with this machine's Rust; needs debootstrap. PROFILE=dev is quicker, and
-#                                    STORAGE_DRIVER=overlay needs less room. A draft: nobody has seen this one through to its end yet.
+#                                    STORAGE_DRIVER=overlay needs less room.
 set -eu
 cd "$(dirname "$0")/.."
 # Nothing of it touches the images of the machine.

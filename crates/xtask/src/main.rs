@@ -33,7 +33,7 @@ usage: cargo xtask <command>
           [--on nodes|deployment|cluster] [--applications NAME,...] [--troubles NAME,...]
                                 random faults on real deployments and clusters, under load with a checked history, or with applications
   docs [--check]                writes docs/commands.md and docs/config.md from the tables, or says if they are old
-  peers [folder]                puts valkey 9 and redis 8 into target/peers, for comparisons (Debian)
+  peers [folder]                puts valkey 9 and redis 6.0 to 8.8 into target/peers, for comparisons (Debian; 8.8 needs micromamba)
 ";
 
 fn main() -> ExitCode {
@@ -62,6 +62,7 @@ fn run(arguments: &[String]) -> Result<()> {
         "peers" => peers::run(rest),
         "dist" => dist::run(rest),
         "check-dist" => dist::check::run(),
+        "test-arm64" => dist::check::unit_tests(rest),
         // The server of `bench --floor`.
         "floor" => bench::floor::run(rest),
         "help" | "--help" | "-h" => {

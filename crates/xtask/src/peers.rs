@@ -1,11 +1,11 @@
-//! `cargo xtask peers`: current valkey and redis servers, and an old one, in a folder of their own, from Debian's packages.
+//! `cargo xtask peers`: current valkey and redis servers, and an old one, in a folder of their own, from Debian's and conda-forge's packages.
 //!
 //! Nothing is installed: packages are unpacked, and each program runs on the libraries unpacked beside it, so a
 //! newer suite's programs work on an older system.
 
 use crate::apt::{Apt, files};
 use crate::peer_modules;
-use crate::process::{output, run as run_program, target_dir};
+use crate::process::{find_program, output, run as run_program, target_dir};
 use anyhow::{Context, Result};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -103,7 +103,29 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         let program = folder.join(peer.folder).join(peer.program);
         print!("{}", output(Command::new(program).arg("--version"))?);
     }
-    peer_modules::install(&folder)
+    peer_modules::install(&folder)?;
+    install_newest(&folder.join("redis8.8"))
+}
+
+/// Installs Redis 8.8, which Debian does not have, as an environment of conda-forge's packages.
+fn install_newest(folder: &Path) -> Result<()> {
+    let Some(installer) = ["micromamba", "mamba", "conda"].into_iter().find_map(find_program) else {
+        eprintln!("there is no micromamba, mamba or conda in PATH: comparisons with Redis 8.8 are skipped");
+        return Ok(());
+    };
+    let mut create = Command::new(installer);
+    create.args([
+        "create",
+        "--quiet",
+        "--yes",
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+        "--prefix",
+    ]);
+    run_program(create.arg(folder).arg("redis-server=8.8.0"))?;
+    print!("{}", output(Command::new(folder.join("bin/redis-server")).arg("--version"))?);
+    Ok(())
 }
 
 fn install(apt: &Apt, folder: &Path, packages: &[&str]) -> Result<()> {

@@ -91,7 +91,7 @@ impl Link {
             match line.as_bytes()[0] {
                 b'*' | b'~' | b'>' => left += count.max(0) as u64,
                 b'%' => left += 2 * count.max(0) as u64,
-                b'$' if count >= 0 => {
+                b'$' | b'=' if count >= 0 => {
                     let mut value = vec![0; count as usize + 2];
                     self.stream.read_exact(&mut value)?;
                     value.truncate(count as usize);

@@ -73,7 +73,7 @@ fn value(number: u64) -> String {
 }
 
 /// Connections that are counted, each of which has been used once.
-const CLIENTS: u32 = 5000;
+const CLIENTS: u32 = 8000;
 
 /// Growth per element, bytes.
 pub(super) struct Growth {

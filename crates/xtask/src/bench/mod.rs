@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         eviction::run(&options, &contenders)?;
     }
     if options.growth {
-        growth::run(&contenders)?;
+        growth::run(&options, &contenders)?;
     }
     if options.stall {
         stall::run(&options, &contenders[0])?;

@@ -17,7 +17,7 @@ pub(crate) const USAGE: &str = "\
       --server PATH             this program as ours, instead of building one
       --speed-only, --memory-only, --latency-only, --stall-only, --push-only, --blocked-only,
       --persistence-only, --forward-only, --replication-only, --resharding-only, --workers-only,
-      --eviction-only, --growth-only
+      --eviction-only, --growth-only (or --growth)
       --json                    JSON documents beside a Redis with modules, which is not part of the other runs
       --sketches                Bloom filters and their kin beside a Redis with modules, which is not part of the other runs
       --vectors                 vector sets beside a Redis 8, which is not part of the other runs
@@ -110,6 +110,7 @@ impl Options {
         while let Some(name) = rest.next() {
             match name.as_str() {
                 "--floor" => options.floor = true,
+                "--growth" => options.choose("--growth-only"),
                 "--speed-only" | "--memory-only" | "--latency-only" | "--stall-only" | "--push-only"
                 | "--blocked-only" | "--persistence-only" | "--forward-only" | "--replication-only"
                 | "--resharding-only" | "--workers-only" | "--failover-only" | "--eviction-only"

@@ -1,5 +1,4 @@
-//! `cargo xtask check-dist`: the finished packages on an old distribution, and those for ARM64 in an emulator. A draft:
-//! the part for ARM64 has not been run to its end yet.
+//! `cargo xtask check-dist`: the finished packages on an old distribution, and those for ARM64 in an emulator.
 
 use super::cross;
 use super::program::ARM64;
@@ -12,7 +11,7 @@ use std::process::Command;
 const OLD: &str = "bullseye";
 
 /// The packages whose unit tests run on the emulated machine: what is written for the processor, and what C code is called by.
-const LOW: [&str; 3] = ["redoubt-store", "redoubt-resp", "redoubt-script"];
+const LOW: [&str; 3] = ["redoubt-store", "redoubt-vectors", "redoubt-script"];
 
 /// Tests what `dist` has left in `target/packages`.
 ///
@@ -22,14 +21,26 @@ pub(crate) fn run() -> Result<()> {
     let packages = target_dir().join("packages");
     ensure!(packages.exists(), "there is no {}: `cargo xtask dist` makes it", packages.display());
     let old = debian("old-root", &["--include=python3-pip"])?;
-    // Nothing in it runs before the emulator does: its packages are unpacked and not installed.
-    let arm64 = debian("arm64-root", &["--arch=arm64", "--foreign"])?;
-    let emulator = find_program("qemu-aarch64").context("qemu-aarch64 is in the package qemu-user")?;
-    cross::test(&ARM64, &LOW, &format!("{} -L {}", emulator.display(), arm64.display()))?;
+    unit_tests(&[])?;
     let mut tests = Command::new(std::env::current_exe()?);
     tests.args(["test", "packages::"]).current_dir(root());
     tests.env("REDOUBT_PACKAGES", packages);
-    run_program(tests.env("REDOUBT_OLD_ROOT", old).env("REDOUBT_ARM64_ROOT", arm64))
+    run_program(tests.env("REDOUBT_OLD_ROOT", old).env("REDOUBT_ARM64_ROOT", arm64_root()?))
+}
+
+/// Runs the unit tests of these packages for ARM64 in an emulator; without names, those of `LOW`.
+///
+/// # Errors
+/// When a test fails, or a tool is missing.
+pub(crate) fn unit_tests(names: &[String]) -> Result<()> {
+    let emulator = find_program("qemu-aarch64").context("qemu-aarch64 is in the package qemu-user")?;
+    let packages = if names.is_empty() { LOW.to_vec() } else { names.iter().map(String::as_str).collect() };
+    cross::test(&ARM64, &packages, &format!("{} -L {}", emulator.display(), arm64_root()?.display()))
+}
+
+/// Returns a root with the libraries for ARM64. Its packages are unpacked and not installed, which would take an emulator.
+fn arm64_root() -> Result<PathBuf> {
+    debian("arm64-root", &["--arch=arm64", "--foreign"])
 }
 
 /// The root of a small Debian, made on first use.

@@ -14,15 +14,19 @@ const GLIBC: &str = "2.17";
 /// Zig is a C compiler and linker for all machines, with the libraries of all versions of glibc.
 const PACKAGES: [&str; 2] = ["ziglang==0.17.1", "cargo-zigbuild==0.24.1"];
 
-/// Builds the server with the profile `dist`, without symbols.
+/// Builds the server with this profile, without symbols.
 ///
 /// # Errors
 /// When it does not compile, or what it needs cannot be had.
-pub(super) fn build(machine: &'static Machine) -> Result<Program> {
-    let mut build = zigbuild("zigbuild", machine)?;
-    build.args(["--profile", "dist", "--package", "redoubt-daemon", "--bin", "redoubt-server"]);
-    run_program(build.env("CARGO_PROFILE_DIST_STRIP", "symbols"))?;
-    Program::read(&target_dir().join(machine.target()).join("dist/redoubt-server"))
+pub(super) fn build(machine: &'static Machine, profile: &str) -> Result<Program> {
+    let mut build = zigbuild("zigbuild", machine, profile)?;
+    run_program(build.args(["--package", "redoubt-daemon", "--bin", "redoubt-server"]))?;
+    Program::read(&build_folder().join(machine.target()).join(profile).join("redoubt-server"))
+}
+
+/// Returns the folder of these builds. In the usual one, they and the builds for this machine would replace each other's build scripts.
+fn build_folder() -> PathBuf {
+    target_dir().join("cross")
 }
 
 /// Runs the unit tests of these packages, with an emulator before each program.
@@ -30,7 +34,7 @@ pub(super) fn build(machine: &'static Machine) -> Result<Program> {
 /// # Errors
 /// When one fails.
 pub(super) fn test(machine: &Machine, packages: &[&str], emulator: &str) -> Result<()> {
-    let mut tests = zigbuild("test", machine)?;
+    let mut tests = zigbuild("test", machine, "release")?;
     tests.args(packages.iter().flat_map(|package| ["--package", package])).arg("--lib");
     let runner = format!("CARGO_TARGET_{}_RUNNER", machine.target().to_uppercase().replace('-', "_"));
     // An emulated processor is slow, and this one's tests have run these properties in all their cases.
@@ -38,7 +42,7 @@ pub(super) fn test(machine: &Machine, packages: &[&str], emulator: &str) -> Resu
 }
 
 /// A command of cargo-zigbuild for this machine.
-fn zigbuild(command: &str, machine: &Machine) -> Result<Command> {
+fn zigbuild(command: &str, machine: &Machine, profile: &str) -> Result<Command> {
     let python = environment("zig", "ziglang", &PACKAGES)?;
     let programs = python.parent().context("a folder of programs")?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -47,6 +51,9 @@ fn zigbuild(command: &str, machine: &Machine) -> Result<Command> {
     let mut build = Command::new(programs.join("cargo-zigbuild"));
     build.current_dir(root()).env("PATH", path);
     build.args([command, "--locked", "--target", &format!("{target}.{GLIBC}")]);
+    build.args(["--profile", profile, "--target-dir"]).arg(build_folder());
+    // The profile `dist` inherits both.
+    build.env("CARGO_PROFILE_RELEASE_STRIP", "symbols").env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     if !has_library(&target)? {
         // Cargo builds Rust's library too, from this folder.
         build

@@ -17,11 +17,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub(crate) const USAGE: &str = "\
-  dist [--machine x86_64|aarch64] [--server PATH ...] [--out FOLDER]
+  dist [--machine x86_64|aarch64] [--profile dist|release] [--server PATH ...] [--out FOLDER]
                                 tarballs, Debian packages, wheels, an npm package and their checksums in target/packages, for both
                                 processors or this one; --server, once for each processor, packs these programs instead of building
   check-dist                    installs and tests these packages on Debian 11 too, and for ARM64 in an emulator, with unit tests and a
                                 failover (as root on Debian, with debootstrap and qemu-user)
+  test-arm64 [PACKAGE ...]      only the unit tests in the emulator: of these packages, or of those with code for one processor
 ";
 
 /// The licences of the libraries in the program, in every package.
@@ -37,18 +38,20 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (mut machines, mut servers, mut out): (Vec<&Machine>, Vec<&String>, _) =
         (MACHINES.iter().collect(), Vec::new(), target_dir().join("packages"));
+    let mut profile = "dist";
     let mut rest = arguments.iter();
     while let Some(name) = rest.next() {
         let value = rest.next().with_context(|| format!("{name} needs a value\n{USAGE}"))?;
         match name.as_str() {
             "--machine" => machines.retain(|machine| machine.name == value),
+            "--profile" if ["dist", "release"].contains(&value.as_str()) => profile = value,
             "--server" => servers.push(value),
             "--out" => out = std::path::absolute(value)?,
-            _ => bail!("no such option: {name}\n{USAGE}"),
+            _ => bail!("no such option: {name} {value}\n{USAGE}"),
         }
     }
     let programs: Vec<Program> = match &servers[..] {
-        [] => machines.into_iter().map(cross::build).collect::<Result<_>>()?,
+        [] => machines.into_iter().map(|machine| cross::build(machine, profile)).collect::<Result<_>>()?,
         built => built.iter().map(|path| stripped(Program::read(Path::new(path))?)).collect::<Result<_>>()?,
     };
     if programs.is_empty() {
