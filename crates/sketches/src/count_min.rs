@@ -1,6 +1,6 @@
 //! Count-min sketches: how often was this item counted? An answer may be too high, never too low.
 
-use crate::hash::Murmur32;
+use crate::hash::for_each_cell;
 use crate::{Refusal, within};
 
 /// Most rows of a new sketch. More add nothing, and each takes time with every item.
@@ -86,23 +86,24 @@ impl CountMin {
     #[inline]
     pub fn increment(&mut self, item: &[u8], by: u64) -> u32 {
         let by_32 = u32::try_from(by).unwrap_or(u32::MAX);
-        let (hashes, mut least) = (Murmur32::new(item), u32::MAX);
-        for (row, counters) in self.counters.chunks_exact_mut(self.width as usize).enumerate() {
-            let counter = &mut counters[(hashes.with(row as u32) % self.width) as usize];
+        let mut least = u32::MAX;
+        for_each_cell(item, self.width, self.depth, |cell| {
+            let counter = &mut self.counters[cell];
             let count = u32::from_le_bytes(*counter).saturating_add(by_32);
             *counter = count.to_le_bytes();
             least = least.min(count);
-        }
+        });
         self.count = self.count.wrapping_add(by);
         least
     }
 
     /// Count of an item.
     pub fn get(&self, item: &[u8]) -> u32 {
-        let hashes = Murmur32::new(item);
-        let rows = self.counters.chunks_exact(self.width as usize).enumerate();
-        let counts = rows.map(|(row, counters)| counters[(hashes.with(row as u32) % self.width) as usize]);
-        counts.map(u32::from_le_bytes).min().unwrap_or(0)
+        let mut least = u32::MAX;
+        for_each_cell(item, self.width, self.depth, |cell| {
+            least = least.min(u32::from_le_bytes(self.counters[cell]))
+        });
+        least
     }
 
     /// Sum of sketches, each counted as often as the number beside it says.

@@ -2,8 +2,8 @@
 
 const FACTOR_64: u64 = 0xc6a4_a793_5bd1_e995;
 const FACTOR_32: u32 = 0x5bd1_e995;
-/// Words of an item that are mixed once for all seeds.
-const WORDS: usize = 8;
+/// Rows whose hashes are computed side by side.
+const LANES: usize = 8;
 
 /// Up to eight bytes as a little-endian number.
 #[inline]
@@ -28,53 +28,56 @@ pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
     hash ^ hash >> 47
 }
 
-/// An item that is about to be hashed by MurmurHash2 with several seeds. The mixing of its words is the same for all of them.
-pub(crate) struct Murmur32<'a> {
-    len: u32,
-    mixed: [u32; WORDS],
-    /// Number of words in `mixed`.
-    count: usize,
-    /// Words that did not fit there.
-    more: &'a [[u8; 4]],
-    tail: Option<u32>,
-}
-
-#[inline]
-fn mix_32(word: [u8; 4]) -> u32 {
-    let word = u32::from_le_bytes(word).wrapping_mul(FACTOR_32);
-    (word ^ word >> 24).wrapping_mul(FACTOR_32)
-}
-
-impl<'a> Murmur32<'a> {
-    #[inline]
-    pub(crate) fn new(item: &'a [u8]) -> Murmur32<'a> {
-        let (words, rest) = item.as_chunks::<4>();
-        let (first, more) = words.split_at(words.len().min(WORDS));
-        let mut mixed = [0; WORDS];
-        mixed.iter_mut().zip(first).for_each(|(mixed, word)| *mixed = mix_32(*word));
-        let tail = (!rest.is_empty()).then(|| tail(rest) as u32);
-        Murmur32 { len: item.len() as u32, mixed, count: first.len(), more, tail }
+/// MurmurHash2 with several seeds at once. The mixing of the item's words is the same for all of them.
+#[inline(always)]
+fn murmur_32_lanes<const N: usize>(item: &[u8], seeds: [u32; N]) -> [u32; N] {
+    let mut hashes = seeds.map(|seed| seed ^ item.len() as u32);
+    let (words, rest) = item.as_chunks::<4>();
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR_32);
+        let mixed = (word ^ word >> 24).wrapping_mul(FACTOR_32);
+        hashes = hashes.map(|hash| hash.wrapping_mul(FACTOR_32) ^ mixed);
     }
+    if !rest.is_empty() {
+        let tail = tail(rest) as u32;
+        hashes = hashes.map(|hash| (hash ^ tail).wrapping_mul(FACTOR_32));
+    }
+    hashes.map(|hash| (hash ^ hash >> 13).wrapping_mul(FACTOR_32)).map(|hash| hash ^ hash >> 15)
+}
 
-    /// The hash with a seed.
-    #[inline]
-    pub(crate) fn with(&self, seed: u32) -> u32 {
-        let add = |hash: u32, mixed: u32| hash.wrapping_mul(FACTOR_32) ^ mixed;
-        let mut hash = self.mixed[..self.count].iter().fold(seed ^ self.len, |hash, word| add(hash, *word));
-        for word in self.more {
-            hash = add(hash, mix_32(*word));
+/// MurmurHash2.
+#[inline]
+pub(crate) fn murmur_32(item: &[u8], seed: u32) -> u32 {
+    murmur_32_lanes(item, [seed])[0]
+}
+
+/// Visits an item's cell in each row of a table that is stored row by row. The number of a row is the seed of its hash.
+#[inline(always)]
+pub(crate) fn for_each_cell(item: &[u8], width: u32, depth: u32, mut visit: impl FnMut(usize)) {
+    // Remainders by multiplication: Lemire, Kaser and Kurz, "Faster remainder by direct computation".
+    let inverse = (u64::MAX / u64::from(width)).wrapping_add(1);
+    for first in (0..depth).step_by(LANES) {
+        let hashes = murmur_32_lanes::<LANES>(item, std::array::from_fn(|lane| first + lane as u32));
+        for (row, hash) in (first..depth).zip(hashes) {
+            let column = (u128::from(inverse.wrapping_mul(hash.into())) * u128::from(width)) >> 64;
+            visit(row as usize * width as usize + column as usize);
         }
-        if let Some(tail) = self.tail {
-            hash = (hash ^ tail).wrapping_mul(FACTOR_32);
-        }
-        hash = (hash ^ hash >> 13).wrapping_mul(FACTOR_32);
-        hash ^ hash >> 15
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cells_are_the_remainders_of_the_hashes() {
+        for (width, depth) in [(1, 1), (7, 8), (2048, 9), (u32::MAX, 20)] {
+            let mut cells = Vec::new();
+            for_each_cell(b"redoubt", width, depth, |cell| cells.push(cell));
+            let cell = |row| row as usize * width as usize + (murmur_32(b"redoubt", row) % width) as usize;
+            assert_eq!(cells, (0..depth).map(cell).collect::<Vec<_>>());
+        }
+    }
 
     /// Computed by an independent program, which also gave the fingerprints in dumps of Redis 8.2.
     #[test]
@@ -88,7 +91,7 @@ mod tests {
         ];
         for (item, wide, narrow) in cases {
             assert_eq!(murmur_64(item, 0), wide, "{item:?}");
-            assert_eq!(Murmur32::new(item).with(1919), narrow, "{item:?}");
+            assert_eq!(murmur_32(item, 1919), narrow, "{item:?}");
         }
     }
 }

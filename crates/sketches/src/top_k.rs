@@ -1,8 +1,9 @@
 //! Top-k lists (HeavyKeeper): the items that were counted most often, and about how often. Rare items make room for
 //! frequent ones by chance; the chances are drawn from a state that belongs to the list, so that all its copies stay alike.
 
-use crate::hash::Murmur32;
+use crate::hash::{for_each_cell, murmur_32};
 use crate::{Refusal, within};
+use std::hint::select_unpredictable;
 
 /// Seed of the hash that tells items apart.
 const FINGERPRINT_SEED: u32 = 1919;
@@ -173,36 +174,37 @@ impl TopK {
 
     /// Returns true if the item is listed.
     pub fn contains(&self, item: &[u8]) -> bool {
-        self.place_of(Murmur32::new(item).with(FINGERPRINT_SEED), item).is_some()
+        self.place_of(murmur_32(item, FINGERPRINT_SEED), item).is_some()
     }
 
     /// Count of an item, as far as it is known.
     pub fn count(&self, item: &[u8]) -> u32 {
-        let hashes = Murmur32::new(item);
-        let fingerprint = hashes.with(FINGERPRINT_SEED);
+        let fingerprint = murmur_32(item, FINGERPRINT_SEED);
         // What is listed was counted at least as often as the last one of the list: a lower count is somebody else's.
         let is_listed = self.place_of(fingerprint, item).is_some();
         let least = if is_listed { self.heap[0].count } else { 0 };
-        let rows = self.buckets.chunks_exact(self.shape.width as usize).enumerate();
-        rows.map(|(row, buckets)| buckets[(hashes.with(row as u32) % self.shape.width) as usize])
-            .map(Bucket::unpack)
-            .filter(|bucket| bucket.fingerprint == fingerprint && bucket.count >= least)
-            .map(|bucket| bucket.count)
-            .max()
-            .unwrap_or(0)
+        let mut highest = 0;
+        for_each_cell(item, self.shape.width, self.shape.depth, |cell| {
+            let bucket = Bucket::unpack(self.buckets[cell]);
+            if bucket.fingerprint == fingerprint && bucket.count >= least {
+                highest = highest.max(bucket.count);
+            }
+        });
+        highest
     }
 
     /// Counts an item so many times more. Returns the item that it takes the place of in the list, if there is one.
     #[inline]
     pub fn add(&mut self, item: &[u8], by: u32) -> Option<Box<[u8]>> {
-        let hashes = Murmur32::new(item);
-        let (fingerprint, width) = (hashes.with(FINGERPRINT_SEED), self.shape.width);
+        let fingerprint = murmur_32(item, FINGERPRINT_SEED);
         let mut chance = Chance { random: &mut self.random, ready: &self.chances, decay: self.shape.decay };
         let mut highest = 0;
-        for (row, buckets) in self.buckets.chunks_exact_mut(width as usize).enumerate() {
-            let packed = &mut buckets[(hashes.with(row as u32) % width) as usize];
+        for_each_cell(item, self.shape.width, self.shape.depth, |cell| {
+            let packed = &mut self.buckets[cell];
             let mut bucket = Bucket::unpack(*packed);
-            if bucket.count == 0 {
+            if by == 1 {
+                bucket = chance.count_once(bucket, fingerprint);
+            } else if bucket.count == 0 {
                 bucket = Bucket { fingerprint, count: by };
             } else if bucket.fingerprint == fingerprint {
                 bucket.count = bucket.count.saturating_add(by);
@@ -213,7 +215,7 @@ impl TopK {
             if bucket.fingerprint == fingerprint {
                 highest = highest.max(bucket.count);
             }
-        }
+        });
         if highest < self.heap[0].count { None } else { self.enlist(fingerprint, item, highest) }
     }
 
@@ -277,6 +279,27 @@ impl Chance<'_> {
         }
     }
 
+    /// Returns the bucket after an item has come once, with the draws of `contest`. Whose bucket it is and what is drawn cannot be
+    /// predicted, so nothing branches on it.
+    #[inline(always)]
+    fn count_once(&mut self, bucket: Bucket, fingerprint: u32) -> Bucket {
+        let is_own = (bucket.count == 0) | (bucket.fingerprint == fingerprint);
+        let chance = self.of(select_unpredictable(is_own, 0, bucket.count));
+        let before = *self.random;
+        let hits = (self.draw() >> 32 < u64::from(chance)) | (chance == u32::MAX);
+        // A certain outcome takes no draw, and the chance of a count of 0 is certainty.
+        *self.random = select_unpredictable(chance.wrapping_add(1) <= 1, before, *self.random);
+        let count = select_unpredictable(
+            is_own,
+            bucket.count.saturating_add(1),
+            bucket.count.wrapping_sub(hits.into()),
+        );
+        Bucket {
+            fingerprint: select_unpredictable(is_own | (count == 0), fingerprint, bucket.fingerprint),
+            count: count.max(1),
+        }
+    }
+
     /// Tries so many times to lower the count of a bucket, and takes it at zero.
     #[inline]
     fn contest(&mut self, bucket: &mut Bucket, fingerprint: u32, mut tries: u32) {
@@ -329,6 +352,21 @@ mod tests {
     use super::*;
 
     const LIMIT: usize = 1 << 20;
+
+    /// Replicas of other versions must draw alike.
+    #[test]
+    fn a_single_increment_draws_as_a_contest_does() {
+        for decay in [0.1, 0.925, 1.0] {
+            let ready = TopK::new(1, 1, 1, decay, 1000).expect("it is small").chances;
+            let (mut quick, mut plain) = (0, 0);
+            for count in (1..300).cycle().take(9000) {
+                let mut bucket = Bucket { fingerprint: 1, count };
+                let once = Chance { random: &mut quick, ready: &ready, decay }.count_once(bucket, 2);
+                Chance { random: &mut plain, ready: &ready, decay }.contest(&mut bucket, 2, 1);
+                assert_eq!((once.pack(), quick), (bucket.pack(), plain));
+            }
+        }
+    }
 
     #[test]
     fn frequent_items_are_listed() {

@@ -26,9 +26,6 @@ pub(super) mod mark {
     pub(in crate::rdb) const STRING: u64 = 5;
 }
 
-/// Bytes before the bits of a layer of Valkey's Bloom filters: version, length, number of hashes, seed.
-const VALKEY_HEAD: usize = 1 + 8 + 4 + 32;
-const VALKEY_VERSION: u8 = 1;
 /// Bytes of a place of a top-k list: fingerprint, length of the item, 8 bytes that mean nothing to Redis, count.
 const PLACE: usize = 24;
 /// Strings from here on are written in parts.
@@ -133,13 +130,7 @@ fn valkey_field<'a>(bloom: &'a Bloom, hashing: &bloom::ValkeyHashing, at: usize)
     if at % 2 == 1 {
         return Some(Field::Number(layer.capacity));
     }
-    let mut out = Vec::with_capacity(VALKEY_HEAD + layer.bits.len());
-    out.push(VALKEY_VERSION);
-    out.extend_from_slice(&(layer.bits.len() as u64).to_le_bytes());
-    out.extend_from_slice(&layer.hashes.to_le_bytes());
-    out.extend_from_slice(&hashing.seed);
-    out.extend_from_slice(&layer.bits);
-    Some(Field::Text(Cow::Owned(out)))
+    Some(Field::Text(Cow::Owned(hashing.write_layer(layer))))
 }
 
 fn cuckoo_field(cuckoo: &Cuckoo, at: usize) -> Option<Field<'_>> {
@@ -361,7 +352,7 @@ impl<R: Read> ValueReader<'_, R> {
         let mut layers: Vec<bloom::Layer> = Vec::new();
         for number in 0..count {
             let (text, capacity) = (self.text()?, self.number()?);
-            let layer = valkey_layer(&text, capacity, number as usize, &mut hashing);
+            let layer = hashing.read_layer(&text, capacity, number as usize);
             layers.push(located(offset, layer.ok_or("a layer of a Bloom filter that cannot be"))?);
         }
         // All but the newest are full.
@@ -435,22 +426,4 @@ impl<R: Read> ValueReader<'_, R> {
         let digest = TDigest::from_centroids(compression as u64, (min, max), joins, centroids, gathered);
         located(offset, digest.ok_or("a t-digest whose sizes differ"))
     }
-}
-
-/// A layer as the library writes it that Valkey's filters are made with.
-fn valkey_layer(
-    text: &[u8],
-    capacity: u64,
-    number: usize,
-    hashing: &mut bloom::ValkeyHashing,
-) -> Option<bloom::Layer> {
-    let (head, bits) = text.split_first_chunk::<VALKEY_HEAD>()?;
-    let ([version], rest) = head.split_first_chunk()?;
-    let (len, rest) = rest.split_first_chunk()?;
-    let (hashes, seed) = rest.split_first_chunk()?;
-    if *version != VALKEY_VERSION || u64::from_le_bytes(*len) != bits.len() as u64 || capacity == 0 {
-        return None;
-    }
-    hashing.seed = seed.try_into().ok()?;
-    Some(hashing.layer_of(capacity, number, u32::from_le_bytes(*hashes), bits.to_vec()))
 }

@@ -75,6 +75,14 @@ impl Layer {
         each(self.bit_count, self.hashes, probe, |bit| self.bits[(bit / 8) as usize] & 1 << (bit % 8) != 0)
     }
 
+    #[inline]
+    pub(super) fn visit_bytes_of(&self, probe: Probe, visit: impl Fn(&u8)) {
+        each(self.bit_count, self.hashes, probe, |bit| {
+            visit(&self.bits[(bit / 8) as usize]);
+            true
+        });
+    }
+
     /// Sets the bits of an item. Returns true, having counted it, unless all were set.
     #[inline]
     pub(super) fn insert(&mut self, probe: Probe) -> bool {
@@ -91,26 +99,25 @@ impl Layer {
     }
 }
 
+/// Returns `number % divisor` by multiplications, which take less time than a division. `inverse` is `u64::MAX / divisor`.
+#[inline(always)]
+fn remainder(number: u64, divisor: u64, inverse: u64) -> u64 {
+    // The quotient, or one less.
+    let quotient = ((u128::from(number) * u128::from(inverse)) >> 64) as u64;
+    let rest = number - quotient * divisor;
+    rest.min(rest.wrapping_sub(divisor))
+}
+
 /// Visits the places of an item's bits while `visit` says so. Returns whether all were visited.
 #[inline(always)]
 fn each(bit_count: u64, hashes: u32, probe: Probe, mut visit: impl FnMut(u64) -> bool) -> bool {
     match probe {
         Probe::Redis { first, step } => {
-            // The remainder of a sum follows from those of its parts: a division takes longer than all the rest.
-            let (mut sum, mut place) = (first, first % bit_count);
-            let (step_place, overflow) = (step % bit_count, (u64::MAX % bit_count + 1) % bit_count);
-            for _ in 0..hashes {
-                if !visit(place) {
-                    return false;
-                }
-                let (next, overflows) = sum.overflowing_add(step);
-                sum = next;
-                place += step_place;
-                place -= if place >= bit_count { bit_count } else { 0 };
-                let less = if overflows { overflow } else { 0 };
-                place = if place >= less { place - less } else { place + bit_count - less };
-            }
-            true
+            // Without a branch or a dependency between them, the processor waits for all bytes at once.
+            let inverse = u64::MAX / bit_count;
+            (0..u64::from(hashes)).all(|number| {
+                visit(remainder(first.wrapping_add(number.wrapping_mul(step)), bit_count, inverse))
+            })
         }
         Probe::Valkey { first, second } => {
             const PRIME: u64 = 0xFFFF_FFFF_FFFF_FFC5;
@@ -132,7 +139,7 @@ mod tests {
 
     #[test]
     fn bits_are_where_the_formula_says() {
-        for bit_count in [1, 7, 64, 1152, 4096, 1_000_003] {
+        for bit_count in [1, 7, 64, 1152, 4096, 1_000_003, BITS_MAX - 1, BITS_MAX] {
             for (first, step) in [
                 (0, 0),
                 (5, u64::MAX),

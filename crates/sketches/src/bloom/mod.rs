@@ -125,6 +125,12 @@ impl Bloom {
         }
     }
 
+    /// Visits the bytes of the newest layer that have an item's bits.
+    #[inline]
+    pub(crate) fn visit_bytes_of(&self, item: &[u8], visit: impl Fn(&u8)) {
+        self.layers.last().expect("there is at least one layer").visit_bytes_of(self.probe(item), visit);
+    }
+
     /// Returns true if the item was added, or others that look like it.
     #[inline]
     pub fn contains(&self, item: &[u8]) -> bool {

@@ -7,6 +7,18 @@ use siphasher::sip::SipHasher13;
 use std::f64::consts::LN_2;
 use std::hash::Hasher;
 
+/// First byte of a stored layer, and of the argument of BF.LOAD.
+const VERSION: u8 = 1;
+
+/// Takes the first `N` bytes.
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    bytes.split_off(..N)?.try_into().ok()
+}
+
+fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    take(bytes).map(u64::from_le_bytes)
+}
+
 /// Hashing of a filter that Valkey made, and what its further layers need.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValkeyHashing {
@@ -46,6 +58,21 @@ impl ValkeyHashing {
         Ok(self.layer_of(capacity, number, hashes.max(1), vec![0; bytes]))
     }
 
+    /// Returns a layer as Valkey stores it: version, length, number of hashes, seed, bits.
+    pub fn write_layer(&self, layer: &Layer) -> Vec<u8> {
+        let len = layer.bits.len() as u64;
+        [&[VERSION][..], &len.to_le_bytes(), &layer.hashes.to_le_bytes(), &self.seed, &layer.bits].concat()
+    }
+
+    /// Reads the stored layer of this number, and takes over its seed. `None` if it is malformed.
+    pub fn read_layer(&mut self, mut stored: &[u8], capacity: u64, number: usize) -> Option<Layer> {
+        let rest = &mut stored;
+        let ([version], len, hashes) = (take(rest)?, take_number(rest)?, u32::from_le_bytes(take(rest)?));
+        self.seed = take(rest)?;
+        let is_sound = version == VERSION && len == rest.len() as u64 && capacity > 0;
+        is_sound.then(|| self.layer_of(capacity, number, hashes, rest.to_vec()))
+    }
+
     /// A layer with these bits and no items.
     pub fn layer_of(&self, capacity: u64, number: usize, hashes: u32, bits: Vec<u8>) -> Layer {
         let (bit_count, items) = (bits.len() as u64 * 8, 0);
@@ -70,6 +97,21 @@ impl Bloom {
         Bloom::from_valkey(layers, expansion, hashing).map_err(|_| Refusal::TooLarge)
     }
 
+    /// Reads the argument of Valkey's BF.LOAD; `None` if it is malformed.
+    pub fn load_valkey(dump: &[u8]) -> Option<Bloom> {
+        let rest = &mut dump.strip_prefix(&[VERSION])?;
+        let expansion = u32::from_le_bytes(take(rest)?);
+        let (error, tightening) = (f64::from_le_bytes(take(rest)?), f64::from_le_bytes(take(rest)?));
+        let mut hashing = ValkeyHashing { seed: [0; 32], random: take(rest)? != [0], error, tightening };
+        let mut layers = Vec::new();
+        for _ in 0..take_number(rest)? {
+            let len = usize::try_from(take_number(rest)?).ok()?;
+            let (stored, items, capacity) = (rest.split_off(..len)?, take_number(rest)?, take_number(rest)?);
+            layers.push(Layer { items, ..hashing.read_layer(stored, capacity, layers.len())? });
+        }
+        Bloom::from_valkey(layers, expansion, hashing).ok()
+    }
+
     /// A filter of Valkey as a file says it is. It does not grow if `expansion` is 0.
     ///
     /// # Errors
@@ -92,6 +134,22 @@ impl Bloom {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Valkey's module serializes these fields with bincode.
+    #[test]
+    fn the_argument_of_bf_load_is_read() {
+        let layers = [(b"a", 1, 0.01), (b"b", 2, 0.005)].map(|(item, capacity, error)| {
+            let mut layer = bloomfilter::Bloom::<[u8]>::new_for_fp_rate_with_seed(capacity, error, &[7; 32])
+                .expect("it can be");
+            layer.set(item);
+            (layer.to_bytes(), 1i64, capacity as i64)
+        });
+        let dump = bincode::serialize(&(1u8, 2u32, 0.01, 0.5, true, layers.to_vec())).expect("plain values");
+        let bloom = Bloom::load_valkey(&dump).expect("it is whole");
+        assert_eq!([b"a", b"b", b"c"].map(|item| bloom.contains(item)), [true, true, false]);
+        assert_eq!((bloom.len(), bloom.capacity(), bloom.expansion()), (2, 3, 2));
+        assert!((0..dump.len()).all(|len| Bloom::load_valkey(&dump[..len]).is_none()));
+    }
 
     /// Valkey's module keeps its filters with this library, whose bytes are in its files.
     #[test]

@@ -254,6 +254,13 @@ impl Cuckoo {
         Ok(())
     }
 
+    /// Visits the first byte of an item's buckets in the newest layer.
+    #[inline]
+    pub(crate) fn visit_bytes_of(&self, item: &[u8], visit: impl Fn(&u8)) {
+        let newest = self.layers.last().expect("there is at least one layer");
+        newest.buckets(self.size(), Place::of(item)).iter().for_each(|bucket| visit(&bucket[0]));
+    }
+
     #[cold]
     fn make_room(&mut self, place: Place, limit: usize) -> Result<(), Refusal> {
         let (size, iterations) = (self.size(), self.shape.iterations);

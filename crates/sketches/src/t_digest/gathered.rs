@@ -44,6 +44,19 @@ impl Gathered {
         self.means.iter().enumerate().map(move |(at, mean)| Centroid { mean: *mean, weight: weight(at) })
     }
 
+    /// Appends all to centroids that are about to be sorted. Single numbers are sorted here, as integers, which takes less time.
+    pub(super) fn append_to(&self, centroids: &mut Vec<Centroid>) {
+        // Maps the bits of floats to integers of the same order, and back.
+        let flip = |bits: i64| bits ^ ((bits >> 63) & i64::MAX);
+        let mut singles: Vec<i64> =
+            self.means[self.weights.len()..].iter().map(|mean| flip(mean.to_bits() as i64)).collect();
+        singles.sort_unstable();
+        centroids.extend(self.iter().take(self.weights.len()));
+        centroids.extend(
+            singles.into_iter().map(|bits| Centroid { mean: f64::from_bits(flip(bits) as u64), weight: 1.0 }),
+        );
+    }
+
     /// Sum of the weights.
     pub(super) fn weight(&self) -> f64 {
         self.iter().map(|centroid| centroid.weight).sum()

@@ -214,7 +214,7 @@ impl TDigest {
     pub fn in_order(&self) -> Vec<Centroid> {
         let mut centroids = Vec::with_capacity(self.nodes());
         centroids.extend_from_slice(&self.joined);
-        centroids.extend(self.gathered.iter());
+        self.gathered.append_to(&mut centroids);
         sort(&mut centroids);
         centroids
     }
