@@ -17,6 +17,21 @@ pub(crate) const fn alloc_size(bytes: usize) -> usize {
     }
 }
 
+/// Number of parts that the size of a large value is estimated from, unless a client asks for more.
+pub(crate) const SAMPLES: usize = 128;
+
+/// Returns the sum of the sizes of `count` parts of a value. Of more than `samples` parts it is an estimate, from so many that are spread
+/// over all.
+pub(crate) fn sampled_sum(count: usize, samples: usize, size_at: impl Fn(usize) -> usize) -> usize {
+    if count <= samples {
+        return (0..count).map(size_at).sum();
+    }
+    // The middle of each stretch: the first and the last part are seldom full.
+    let stretch = count as f64 / samples as f64;
+    let sum: usize = (0..samples).map(|sample| size_at(((sample as f64 + 0.5) * stretch) as usize)).sum();
+    (sum as f64 * stretch) as usize
+}
+
 #[cfg(test)]
 mod tests {
     use super::alloc_size;

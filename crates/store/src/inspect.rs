@@ -1,9 +1,12 @@
 //! What can be told of an entry: its value by type, a copy of it, its encoding, its memory.
 #![allow(unsafe_code)]
 
-use crate::alloc_size::alloc_size;
+use crate::alloc_size::{SAMPLES, alloc_size};
 use crate::buffer::Buffer;
 use crate::entry::{Collection, Entry, Kind, Str};
+use crate::key::Key;
+use crate::prefetch::{SOON, prefetch};
+use crate::txn::Txn;
 use crate::value::{Value, ValueRef};
 use redoubt_json::Node;
 use std::cell::OnceCell;
@@ -130,14 +133,18 @@ impl Entry {
     }
 
     pub(crate) fn memory_usage(self) -> usize {
+        self.memory_estimate(SAMPLES)
+    }
+
+    fn memory_estimate(self, samples: usize) -> usize {
         let beside = match (self.view(&Holder::new()), self.kind()) {
             (ValueRef::Str(_), Kind::Raw | Kind::Received) => alloc_size(self.text_capacity()),
             // Nothing of a small collection is its own.
             (ValueRef::Str(_), _) => 0,
-            (ValueRef::List(list), _) => list.mem_usage(),
+            (ValueRef::List(list), _) => list.mem_estimate(samples),
             (ValueRef::Hash(hash), _) => hash.mem_usage(),
-            (ValueRef::Set(set), _) => set.mem_usage(),
-            (ValueRef::SortedSet(zset), _) => zset.mem_usage(),
+            (ValueRef::Set(set), _) => set.mem_estimate(samples),
+            (ValueRef::SortedSet(zset), _) => zset.mem_estimate(samples),
             (ValueRef::Stream(stream), _) => stream.mem_usage(),
             (ValueRef::Sketch(sketch), _) => sketch.mem_usage(),
             (ValueRef::Vectors(set), _) => size_of_val(set) + set.mem_usage(),
@@ -149,5 +156,25 @@ impl Entry {
             },
         };
         self.size() + beside
+    }
+}
+
+impl Txn<'_> {
+    /// As `look_ahead`, for the items of a filter too.
+    pub fn prefetch_elements(&self, key: &Key<'_>, elements: &[&[u8]]) {
+        match self.view(key) {
+            Some(ValueRef::Sketch(sketch)) => sketch.visit_bytes_of(elements, |byte| prefetch::<SOON>(byte)),
+            _ => self.look_ahead(key, elements),
+        }
+    }
+
+    /// As `memory_usage`, from at least this many parts of a large list, set or sorted set.
+    pub fn memory_estimate(&mut self, key: &Key<'_>, samples: usize) -> Option<usize> {
+        let usual = self.memory_usage(key)?;
+        if samples <= SAMPLES {
+            return Some(usual);
+        }
+        let entry = self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)?.entry();
+        Some(usual - entry.memory_usage() + entry.memory_estimate(samples))
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod alloc_size;
+mod buckets;
 mod buffer;
 mod cut;
 mod effects;

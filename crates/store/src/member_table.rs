@@ -1,32 +1,28 @@
-//! Hash table of members behind one pointer each, for large hashes, sets and sorted sets.
+//! Hash table of members behind one pointer each, for large hashes.
 //!
-//! A bucket is one cache line: seven tags of seven hash bits, seven pointers, and a count of members that had to
-//! move on to a following bucket. Lookups touch one line, then the member. The number of buckets is a power of two and
+//! A bucket (`buckets`) has seven pointers. Lookups touch one cache line, then the member. The number of buckets is a power of two and
 //! a member is found from its home bucket, so a scan cursor that counts in reversed bits, as Redis's SCAN does
 //! (<https://redis.io/docs/latest/commands/scan/>), survives growth and shrinking between calls.
 //!
 //! A large table is resized in steps: the old buckets are emptied a few at a time by the changes that follow.
 
 use crate::alloc_size::alloc_size;
+use crate::buckets::{BucketArray, TaggedBucket};
 use crate::prefetch::{NOW, SOON, prefetch};
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
-use std::ptr;
 use std::sync::LazyLock;
 
 /// Slots of a bucket.
 const SLOTS: usize = 7;
 /// Members per bucket, on average, above which the table doubles.
 const LOAD_MAX: usize = 6;
-/// Buckets of a table that is left whose members move with each change.
-const STEP: usize = 2;
+/// Buckets of a table that is left whose members move with each change. Until the last has moved, both tables take memory.
+const STEP: usize = 16;
 /// Tables of up to this many buckets are resized in one go.
 const AT_ONCE: usize = 512;
-/// Byte of a bucket's `meta` that counts members which passed it by; 255 means "many" and stays.
-const PASSED: usize = 7;
 /// Bit of a tag that marks a member whose home is an earlier bucket.
 const FOREIGN: u8 = 0x80;
-const ONES: u64 = 0x0001_0101_0101_0101;
 
 /// What a `MemberTable` holds.
 pub trait Member {
@@ -59,138 +55,16 @@ pub fn member_hash(key: &[u8]) -> u64 {
     SEED.hash_one(key)
 }
 
-#[derive(Clone)]
-#[repr(C, align(64))]
-struct Bucket<T> {
-    /// A tag per slot, 0 when it is free; then the `PASSED` count.
-    meta: [u8; 8],
-    slots: [Option<T>; SLOTS],
-}
+type Bucket<T> = TaggedBucket<Option<T>, SLOTS, 8>;
+type Buckets<T> = BucketArray<Option<T>, SLOTS, 8, FOREIGN>;
 
-impl<T> Default for Bucket<T> {
-    fn default() -> Bucket<T> {
-        Bucket { meta: [0; 8], slots: [const { None }; SLOTS] }
-    }
-}
-
-impl<T> Bucket<T> {
-    /// Slots whose tag may be `tag`, as one set bit per byte. Never misses one; may report too many.
-    #[inline]
-    fn candidates(&self, tag: u8) -> u64 {
-        let tags = u64::from_le_bytes(self.meta) & (ONES * 0x7F);
-        let differing = tags ^ (ONES * u64::from(tag));
-        differing.wrapping_sub(ONES) & !differing & (ONES << 7)
-    }
-
-    #[inline]
-    fn free_slot(&self) -> Option<usize> {
-        let free = self.candidates(0);
-        (free != 0).then(|| free.trailing_zeros() as usize / 8)
-    }
-}
-
+/// Returns the test for the slot of the member with these bytes.
 #[inline]
-fn tag_of(hash: u64) -> u8 {
-    ((hash >> 57) as u8).max(1)
-}
-
-/// Buckets, a power of two of them or none.
-struct Buckets<T: Member> {
-    all: Vec<Bucket<T>>,
-}
-
-impl<T: Member + Clone> Clone for Buckets<T> {
-    fn clone(&self) -> Buckets<T> {
-        Buckets { all: self.in_order().cloned().collect() }
-    }
+fn has_key<T: Member>(key: &[u8]) -> impl Fn(&Option<T>) -> bool {
+    move |slot| slot.as_ref().is_some_and(|member| member.key() == key)
 }
 
 impl<T: Member> Buckets<T> {
-    fn new(count: usize) -> Buckets<T> {
-        let mut all = Vec::with_capacity(count);
-        all.resize_with(count, Bucket::default);
-        Buckets { all }
-    }
-
-    #[inline]
-    fn mask(&self) -> usize {
-        self.all.len().wrapping_sub(1)
-    }
-
-    /// Bucket and slot of the member with these bytes.
-    #[inline]
-    fn find(&self, key: &[u8], hash: u64) -> Option<(usize, usize)> {
-        self.find_where(hash, |member| member.key() == key)
-    }
-
-    /// Bucket and slot of the member with this hash that `is` accepts.
-    #[inline]
-    fn find_where(&self, hash: u64, is: impl Fn(&T) -> bool) -> Option<(usize, usize)> {
-        let mask = self.mask();
-        let tag = tag_of(hash);
-        let mut at = hash as usize & mask;
-        for _ in 0..self.all.len() {
-            let bucket = &self.all[at];
-            let mut candidates = bucket.candidates(tag);
-            while candidates != 0 {
-                let slot = candidates.trailing_zeros() as usize / 8;
-                if bucket.slots[slot].as_ref().is_some_and(&is) {
-                    return Some((at, slot));
-                }
-                candidates &= candidates - 1;
-            }
-            if bucket.meta[PASSED] == 0 {
-                return None;
-            }
-            at = (at + 1) & mask;
-        }
-        None
-    }
-
-    #[inline]
-    fn get(&self, key: &[u8], hash: u64) -> Option<&T> {
-        let (at, slot) = self.find(key, hash)?;
-        self.all[at].slots[slot].as_ref()
-    }
-
-    fn get_mut(&mut self, key: &[u8], hash: u64) -> Option<&mut T> {
-        let (at, slot) = self.find(key, hash)?;
-        self.all[at].slots[slot].as_mut()
-    }
-
-    /// Puts a member that is not there into the first free slot from its home on. There is one: the load is bounded.
-    #[inline]
-    fn place(&mut self, hash: u64, member: T) {
-        let mask = self.mask();
-        let home = hash as usize & mask;
-        let mut at = home;
-        loop {
-            let bucket = &mut self.all[at];
-            if let Some(slot) = bucket.free_slot() {
-                let foreign = if at == home { 0 } else { FOREIGN };
-                bucket.meta[slot] = tag_of(hash) | foreign;
-                bucket.slots[slot] = Some(member);
-                return;
-            }
-            bucket.meta[PASSED] = bucket.meta[PASSED].saturating_add(1);
-            at = (at + 1) & mask;
-        }
-    }
-
-    fn take(&mut self, hash: u64, is: impl Fn(&T) -> bool) -> Option<T> {
-        let (at, slot) = self.find_where(hash, is)?;
-        let member = self.all[at].slots[slot].take();
-        self.all[at].meta[slot] = 0;
-        let mask = self.mask();
-        let mut passed = hash as usize & mask;
-        while passed != at {
-            let count = &mut self.all[passed].meta[PASSED];
-            *count -= u8::from(*count != u8::MAX);
-            passed = (passed + 1) & mask;
-        }
-        member
-    }
-
     /// Visits the members whose home is the bucket of `cursor`.
     fn visit_home(&self, cursor: u64, visit: &mut impl FnMut(&T)) {
         let mask = self.mask();
@@ -198,7 +72,7 @@ impl<T: Member> Buckets<T> {
         let mut at = home;
         for _ in 0..self.all.len() {
             let bucket = &self.all[at];
-            for (member, &tag) in bucket.slots.iter().zip(&bucket.meta) {
+            for (tag, member) in bucket.entries() {
                 let Some(member) = member else { continue };
                 let at_home = if at == home {
                     tag & FOREIGN == 0
@@ -209,7 +83,7 @@ impl<T: Member> Buckets<T> {
                     visit(member);
                 }
             }
-            if bucket.meta[PASSED] == 0 {
+            if !bucket.was_passed() {
                 break;
             }
             at = (at + 1) & mask;
@@ -217,7 +91,7 @@ impl<T: Member> Buckets<T> {
     }
 
     fn iter(&self) -> impl Iterator<Item = &T> + Clone {
-        self.in_order().flat_map(|bucket| bucket.slots.iter().flatten())
+        self.in_order().flat_map(|bucket| bucket.slots().iter().flatten())
     }
 
     /// All buckets. The processor is asked for the members of a bucket while those of the one before it are used: one by
@@ -225,7 +99,7 @@ impl<T: Member> Buckets<T> {
     fn in_order(&self) -> impl Iterator<Item = &Bucket<T>> + Clone {
         self.all.iter().enumerate().map(|(at, bucket)| {
             let next = self.all.get(at + 1).into_iter();
-            next.flat_map(|next| next.slots.iter().flatten())
+            next.flat_map(|next| next.slots().iter().flatten())
                 .for_each(|member| prefetch::<NOW>(member.key_address()));
             bucket
         })
@@ -236,21 +110,27 @@ impl<T: Member> Buckets<T> {
 #[derive(Clone)]
 struct Leaving<T: Member> {
     buckets: Buckets<T>,
-    /// Buckets before this one are empty. Their `PASSED` counts stand, so that lookups still walk past them.
+    /// Buckets before this one are empty. Lookups still walk past them.
     next: usize,
 }
 
 /// Members found by their bytes. Empty tables take no memory.
-#[derive(Clone)]
 pub struct MemberTable<T: Member> {
     main: Buckets<T>,
     leaving: Option<Box<Leaving<T>>>,
     len: usize,
 }
 
+impl<T: Member + Clone> Clone for MemberTable<T> {
+    fn clone(&self) -> MemberTable<T> {
+        let main = Buckets { all: self.main.in_order().cloned().collect() };
+        MemberTable { main, leaving: self.leaving.clone(), len: self.len }
+    }
+}
+
 impl<T: Member> Default for MemberTable<T> {
     fn default() -> MemberTable<T> {
-        MemberTable { main: Buckets { all: Vec::new() }, leaving: None, len: 0 }
+        MemberTable { main: Buckets::new(0), leaving: None, len: 0 }
     }
 }
 
@@ -291,10 +171,9 @@ impl<T: Member> MemberTable<T> {
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&T> {
         let hash = member_hash(key);
-        let found = self.main.get(key, hash);
-        match &self.leaving {
-            Some(leaving) if found.is_none() => leaving.buckets.get(key, hash),
-            _ => found,
+        match self.main.get(hash, has_key(key)) {
+            Some(slot) => slot.as_ref(),
+            None => self.leaving.as_ref()?.buckets.get(hash, has_key(key))?.as_ref(),
         }
     }
 
@@ -318,10 +197,9 @@ impl<T: Member> MemberTable<T> {
 
     #[inline]
     fn find_mut(&mut self, key: &[u8], hash: u64) -> Option<&mut T> {
-        let found = self.main.get_mut(key, hash);
-        match &mut self.leaving {
-            Some(leaving) if found.is_none() => leaving.buckets.get_mut(key, hash),
-            _ => found,
+        match self.main.get_mut(hash, has_key(key)) {
+            Some(slot) => slot.as_mut(),
+            None => self.leaving.as_mut()?.buckets.get_mut(hash, has_key(key))?.as_mut(),
         }
     }
 
@@ -331,16 +209,9 @@ impl<T: Member> MemberTable<T> {
             return;
         }
         let hashes: SmallVec<[u64; 32]> = members.iter().map(|member| member_hash(member)).collect();
-        let home = |hash: &u64| &self.main.all[*hash as usize & self.main.mask()];
-        hashes.iter().for_each(|hash| prefetch::<SOON>(ptr::from_ref(home(hash)).cast()));
-        for hash in &hashes {
-            let bucket = home(hash);
-            let candidates = bucket.candidates(tag_of(*hash));
-            let member = (candidates != 0).then(|| candidates.trailing_zeros() as usize / 8);
-            if let Some(member) = member.and_then(|slot| bucket.slots[slot].as_ref()) {
-                prefetch::<SOON>(member.key_address());
-            }
-        }
+        hashes.iter().for_each(|hash| self.main.prefetch::<SOON>(*hash));
+        let candidates = hashes.iter().filter_map(|hash| self.main.candidate(*hash)?.as_ref());
+        candidates.for_each(|member| prefetch::<SOON>(member.key_address()));
     }
 
     /// Whether a member has these bytes.
@@ -377,7 +248,7 @@ impl<T: Member> MemberTable<T> {
         if self.len >= self.main.all.len() * LOAD_MAX {
             self.resize((self.main.all.len() * 2).max(1));
         }
-        self.main.place(hash, member);
+        self.main.place(hash, Some(member));
         self.len += 1;
     }
 
@@ -389,13 +260,8 @@ impl<T: Member> MemberTable<T> {
     /// Removes the member whose bytes have this hash and that `is` accepts. At most one may be.
     pub fn remove_where(&mut self, hash: u64, is: impl Fn(&T) -> bool) -> Option<T> {
         self.migrate(STEP);
-        let mut member = self.main.take(hash, &is);
-        if member.is_none()
-            && let Some(leaving) = &mut self.leaving
-        {
-            member = leaving.buckets.take(hash, &is);
-        }
-        let member = member?;
+        let is = |slot: &Option<T>| slot.as_ref().is_some_and(&is);
+        let member = self.main.take(hash, is).or_else(|| self.leaving.as_mut()?.buckets.take(hash, is))??;
         self.len -= 1;
         if self.len == 0 {
             self.clear();
@@ -439,10 +305,9 @@ impl<T: Member> MemberTable<T> {
         let Some(leaving) = &mut self.leaving else { return };
         let end = leaving.next.saturating_add(count).min(leaving.buckets.all.len());
         for bucket in &mut leaving.buckets.all[leaving.next..end] {
-            for member in bucket.slots.iter_mut().filter_map(Option::take) {
-                self.main.place(member_hash(member.key()), member);
+            for member in bucket.drain().into_iter().flatten() {
+                self.main.place(member_hash(member.key()), Some(member));
             }
-            bucket.meta[..PASSED].fill(0);
         }
         leaving.next = end;
         if end == leaving.buckets.all.len() {
@@ -459,7 +324,7 @@ impl<T: Member> MemberTable<T> {
     /// All members by value.
     pub fn into_members(self) -> impl Iterator<Item = T> {
         let leaving = self.leaving.into_iter().flat_map(|leaving| leaving.buckets.all);
-        leaving.chain(self.main.all).flat_map(|bucket| bucket.slots).flatten()
+        leaving.chain(self.main.all).flat_map(|mut bucket| bucket.drain()).flatten()
     }
 
     /// Visits the members of one home bucket; begins at cursor 0 and is complete when it returns 0.
@@ -500,7 +365,7 @@ impl<T: Member> MemberTable<T> {
         }
         // Buckets that were left behind empty are not tried.
         let (leaving, skipped) = match &self.leaving {
-            Some(leaving) => (leaving.buckets.all.as_slice(), leaving.next),
+            Some(leaving) => (&*leaving.buckets.all, leaving.next),
             None => (&[][..], 0),
         };
         let leaving = &leaving[skipped..];
@@ -508,7 +373,7 @@ impl<T: Member> MemberTable<T> {
             let at = rng.usize(..(leaving.len() + self.main.all.len()) * SLOTS);
             let bucket = at / SLOTS;
             let bucket = leaving.get(bucket).unwrap_or_else(|| &self.main.all[bucket - leaving.len()]);
-            if let Some(member) = &bucket.slots[at % SLOTS] {
+            if let Some(member) = &bucket.slots()[at % SLOTS] {
                 return Some(member);
             }
         }
@@ -517,10 +382,13 @@ impl<T: Member> MemberTable<T> {
     /// Bytes on the heap: the buckets, and the members' share estimated from a sample of them.
     pub fn mem_usage(&self) -> usize {
         const SAMPLE: usize = 64;
-        let sampled = self.len.min(SAMPLE);
-        let members: usize = self.iter().take(SAMPLE).map(Member::mem_usage).sum();
+        // Not `iter`, which would first pass all buckets that a resize has emptied.
+        let waiting = self.leaving.iter().flat_map(|leaving| &leaving.buckets.all[leaving.next..]);
+        let members = waiting.chain(&self.main.all).flat_map(|bucket| bucket.slots().iter().flatten());
+        let (members, sampled) =
+            (members.take(SAMPLE).map(Member::mem_usage).sum::<usize>(), self.len.min(SAMPLE));
         let average = if sampled == 0 { 0.0 } else { members as f64 / sampled as f64 };
-        let buckets = |table: &Buckets<T>| alloc_size(table.all.capacity() * size_of::<Bucket<T>>());
+        let buckets = |table: &Buckets<T>| alloc_size(size_of_val(&*table.all));
         let leaving = self.leaving.as_ref().map_or(0, |leaving| buckets(&leaving.buckets));
         buckets(&self.main) + leaving + (average * self.len as f64) as usize
     }

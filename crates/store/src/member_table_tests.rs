@@ -99,7 +99,7 @@ fn growing() -> (Table, u32) {
         table.insert(ThinBytes::new(&text(count)));
         count += 1;
     }
-    for _ in 0..100 {
+    for _ in 0..200 / STEP {
         table.insert(ThinBytes::new(&text(count)));
         count += 1;
     }

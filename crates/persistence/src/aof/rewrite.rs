@@ -289,7 +289,7 @@ fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, place: &mut PartPlace,
 }
 
 fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &Stream, place: &mut PartPlace, end: usize) -> bool {
-    let nth = |at: usize| stream.groups().nth(at).expect("the stream does not change meanwhile");
+    let nth = |at: usize| stream.group_at(at).expect("the stream does not change meanwhile");
     while out.len() < end {
         place.stream = match place.stream {
             StreamPlace::Entries(from) => write_entries(out, key, stream, from),
@@ -303,7 +303,7 @@ fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &Stream, place: &mut Part
                 StreamPlace::Consumer(at, 0)
             }
             StreamPlace::Consumer(at, number) => {
-                let mut consumers = nth(at).consumers().skip(number);
+                let mut consumers = (number..).map_while(|number| nth(at).consumer_at(number));
                 for consumer in consumers.by_ref().take(ELEMENTS) {
                     let mut call = Call::new(out, 5);
                     call.word(b"XGROUP").word(b"CREATECONSUMER").word(key);

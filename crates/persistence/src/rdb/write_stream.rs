@@ -43,7 +43,7 @@ pub(super) fn write_stream_part<W: Write>(
                 out.length(stream.groups().len() as u64);
                 StreamPlace::Group(0)
             }
-            StreamPlace::Group(at) => match stream.groups().nth(at) {
+            StreamPlace::Group(at) => match stream.group_at(at) {
                 Some(group) => {
                     out.string(group.name())?;
                     out.id(group.last_id());
@@ -54,7 +54,7 @@ pub(super) fn write_stream_part<W: Write>(
                 None => StreamPlace::End,
             },
             StreamPlace::Pending(at, from) => write_pending(out, nth(stream, at), at, from)?,
-            StreamPlace::Consumer(at, number) => match nth(stream, at).consumers().nth(number) {
+            StreamPlace::Consumer(at, number) => match nth(stream, at).consumer_at(number) {
                 Some(consumer) => {
                     out.string(consumer.name())?;
                     out.millis(consumer.seen_ms);
@@ -68,7 +68,7 @@ pub(super) fn write_stream_part<W: Write>(
             },
             StreamPlace::Owned(at, number, from) => {
                 let group = nth(stream, at);
-                let consumer = group.consumers().nth(number).expect("it was there");
+                let consumer = group.consumer_at(number).expect("it was there");
                 let mut ids = consumer.pending_from(from);
                 for id in ids.by_ref().take(ELEMENTS) {
                     out.fixed_id(id);
@@ -104,7 +104,7 @@ pub(super) fn write_producers<W: Write>(out: &mut Output<W>, known: &Producers) 
 }
 
 fn nth(stream: &Stream, at: usize) -> &Group {
-    stream.groups().nth(at).expect("the stream does not change meanwhile")
+    stream.group_at(at).expect("the stream does not change meanwhile")
 }
 
 /// The block that begins at `from` or after it.

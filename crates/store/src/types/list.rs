@@ -3,6 +3,7 @@
 //! Node limits and the moments of conversion between "listpack" and "quicklist" follow `list-max-listpack-size`
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/memory-optimization/>).
 
+use crate::alloc_size::sampled_sum;
 use crate::encoding::EncodingLimits;
 use crate::packed::{self, Needle, Packed, PackedValue};
 use std::collections::{VecDeque, vec_deque};
@@ -133,11 +134,18 @@ impl List {
 
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
+        self.mem_estimate(usize::MAX)
+    }
+
+    /// As `mem_usage`, estimated from this many parts where there are more.
+    pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
             Repr::One(node) => node.mem_usage(),
             Repr::Many(nodes) => {
                 let handles = nodes.nodes.capacity() * size_of::<Packed>();
-                size_of::<Nodes>() + handles + nodes.nodes.iter().map(Packed::mem_usage).sum::<usize>()
+                size_of::<Nodes>()
+                    + handles
+                    + sampled_sum(nodes.nodes.len(), samples, |at| nodes.nodes[at].mem_usage())
             }
         }
     }

@@ -7,7 +7,7 @@
 //! added or removed meanwhile.
 
 use super::index::Index;
-use crate::alloc_size::alloc_size;
+use crate::alloc_size::{alloc_size, sampled_sum};
 use crate::member_table::{Member, member_hash};
 use crate::prefetch::{NOW, SOON, prefetch};
 use smallvec::SmallVec;
@@ -238,11 +238,6 @@ impl<M: Member> Numbered<M> {
         self.index.shrink(hash, |other| hash_of(pages, other));
     }
 
-    /// Members in the order of their ids.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &M> {
-        self.pages.iter().flatten().flatten()
-    }
-
     /// Visits up to `count` members below `cursor` (0 begins) and returns the next cursor, 0 at the end. Fewer, where there
     /// are many holes.
     pub(crate) fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&M)) -> u64 {
@@ -261,11 +256,15 @@ impl<M: Member> Numbered<M> {
     }
 
     /// Bytes on the heap, those of the members included.
-    pub(crate) fn mem_usage(&self) -> usize {
-        let members: usize = self.iter().map(Member::mem_usage).sum();
-        let pages: usize = self.pages.iter().map(|page| alloc_size(page.capacity() * size_of::<M>())).sum();
+    pub(crate) fn mem_usage(&self, samples: usize) -> usize {
+        let members = sampled_sum(self.ids, samples, |id| {
+            self.pages[id / PAGE_LEN][id % PAGE_LEN].as_ref().map_or(0, Member::mem_usage)
+        });
+        let pages = sampled_sum(self.pages.len(), samples, |at| {
+            alloc_size(self.pages[at].capacity() * size_of::<M>())
+        });
         let lists = self.pages.capacity() * size_of::<Vec<M>>() + self.holes.capacity() * size_of::<u32>();
-        members + pages + lists + self.index.mem_usage()
+        members + pages + lists + self.index.mem_usage(samples)
     }
 }
 
@@ -310,7 +309,7 @@ mod tests {
             assert_eq!(members.find(&name(*number)), Some(*id));
             assert_eq!(&**members.get(*id), &name(*number)[..]);
         }
-        assert_eq!(members.iter().count(), model.len());
+        assert_eq!(members.pages.iter().flatten().flatten().count(), model.len());
     }
 
     proptest! {

@@ -304,12 +304,17 @@ impl Set {
 
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
+        self.mem_estimate(usize::MAX)
+    }
+
+    /// As `mem_usage`, estimated from this many parts where there are more.
+    pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
             Repr::Ints(ints) => ints.mem_usage(),
             Repr::Packed(packed) => packed.mem_usage(),
-            Repr::Table(table) => size_of::<Numbered<ThinBytes>>() + table.mem_usage(),
+            Repr::Table(table) => size_of::<Numbered<ThinBytes>>() + table.mem_usage(samples),
             Repr::Timed(timed) => {
-                size_of::<Timed>() + timed.members.mem_usage() + timed.deadlines.mem_usage()
+                size_of::<Timed>() + timed.members.mem_estimate(samples) + timed.deadlines.mem_usage()
             }
         }
     }

@@ -90,14 +90,15 @@ pub fn memory_usage(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let mut cursor = args.cursor(3);
+    let (mut cursor, mut samples) = (args.cursor(3), 1);
     while !cursor.is_done() {
-        if !cursor.token("SAMPLES") || cursor.is_done() || cursor.int()? < 0 {
+        if !cursor.token("SAMPLES") || cursor.is_done() {
             return Err(CommandError::Syntax);
         }
+        samples = usize::try_from(cursor.int()?).map_err(|_| CommandError::Syntax)?;
     }
     let key = ctx.key(args.get(2));
-    match ctx.txn.memory_usage(&key) {
+    match ctx.txn.memory_estimate(&key, if samples == 0 { usize::MAX } else { samples }) {
         Some(bytes) => reply.int(bytes as i64),
         None => reply.null(),
     }

@@ -117,7 +117,7 @@ fn full_group(stream: &Stream, group: &Group, count: usize, reply: &mut Reply<'_
         reply.int(pending.deliveries as i64);
     }
     reply.bulk(b"consumers");
-    reply.array(group.real_consumers().count());
+    reply.array(group.real_consumers().len());
     group.real_consumers().for_each(|consumer| full_consumer(group, consumer, count, reply));
 }
 
@@ -159,7 +159,7 @@ pub(crate) fn xinfo_groups(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut R
     for group in stream.groups() {
         reply.map(6);
         text_field(reply, "name", group.name());
-        field(reply, "consumers", group.real_consumers().count() as i64);
+        field(reply, "consumers", group.real_consumers().len() as i64);
         field(reply, "pending", group.pending_len() as i64);
         id_field(reply, "last-delivered-id", group.last_id());
         progress(stream, group, reply);
@@ -173,7 +173,7 @@ pub(crate) fn xinfo_consumers(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mu
     let key = ctx.key(args.get(2));
     let stream = ctx.stream(&key)?.ok_or(CommandError::NoSuchKey)?;
     let group = stream.group(args.get(3)).ok_or_else(|| missing(args))?;
-    reply.array(group.real_consumers().count());
+    reply.array(group.real_consumers().len());
     for consumer in group.real_consumers() {
         reply.map(4);
         text_field(reply, "name", consumer.name());

@@ -6,29 +6,29 @@ use crate::packed::PackedValue;
 impl Array {
     /// Elements from the last insertion back, going round at the beginning. Places without an element count as well.
     pub fn latest(&self) -> impl Iterator<Item = Option<PackedValue<'_>>> {
+        self.back_from(self.last)
+    }
+
+    /// Returns one round of places from an index back; from the last element if the index is `NEVER`.
+    fn back_from(&self, index: u64) -> impl Iterator<Item = Option<PackedValue<'_>>> {
         let len = self.len();
-        // Without an insertion, or with one behind the end, the last element is the latest.
-        let last = self.last.min(len.wrapping_sub(1));
-        (0..len).map(move |back| self.get(if back <= last { last - back } else { len + last - back }))
+        let first = if index == NEVER { len.wrapping_sub(1) } else { index };
+        (0..len).map(move |back| self.get(if back <= first { first - back } else { len - (back - first) }))
     }
 
     /// Makes it a ring of so many places: at least 1. Where that is another number than before, the latest elements that fit are
-    /// laid out anew, the oldest at 0.
+    /// laid out anew, the oldest at 0. As in Redis, they end at the first place without an element.
     pub fn make_ring(&mut self, places: u64) {
         let len = self.len();
         let goes_round = self.last != NEVER && self.last + 1 < len;
         if len <= places && (len == places || !goes_round) {
             return;
         }
-        // From the oldest on.
-        let from = if goes_round { self.last + 1 } else { 0 };
-        let latest = (from > 0).then(|| self.range(0..=from - 1)).into_iter().flatten();
-        let in_order = self.range(from..=len - 1).chain(latest);
-        let surplus = self.count.saturating_sub(places) as usize;
+        let latest = self.back_from(if self.last == NEVER { NEVER } else { self.last % len });
+        let kept: Vec<_> = latest.take(places as usize).map_while(|value| value).collect();
         let mut ring = Array::new();
-        for ((_, value), index) in in_order.skip(surplus).zip(0..) {
-            ring.set(index, value.as_bytes(&mut itoa::Buffer::new()));
-            ring.last = index;
+        for value in kept.into_iter().rev() {
+            ring.insert_in_ring(places, value.as_bytes(&mut itoa::Buffer::new()));
         }
         *self = ring;
     }

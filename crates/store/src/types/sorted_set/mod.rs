@@ -372,9 +372,14 @@ impl SortedSet {
 
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
+        self.mem_estimate(usize::MAX)
+    }
+
+    /// As `mem_usage`, estimated from this many parts where there are more.
+    pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
             Repr::Packed(packed) => packed.mem_usage(),
-            Repr::Tree(big) => size_of::<Big>() + big.members.mem_usage() + big.tree.mem_usage(),
+            Repr::Tree(big) => size_of::<Big>() + big.members.mem_usage(samples) + big.tree.mem_usage(),
         }
     }
 }

@@ -88,6 +88,8 @@ pub struct Group {
     order: Vec<u32>,
     /// By `ConsumerId`; removed ones leave a gap.
     consumers: Vec<Option<Consumer>>,
+    /// Places of the gaps in `consumers`.
+    gaps: Vec<usize>,
 }
 
 impl Group {
@@ -170,14 +172,18 @@ impl Group {
         self.order.iter().map(|place| self.slot(*place))
     }
 
+    /// Returns the consumer at this position of `consumers`.
+    pub fn consumer_at(&self, position: usize) -> Option<&Consumer> {
+        self.order.get(position).map(|place| self.slot(*place))
+    }
+
     /// The consumer of this name, made if missing; whether it was made.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: i64) -> (ConsumerId, bool) {
         let at = match self.find(name) {
             Ok(at) => return (ConsumerId(self.order[at]), false),
             Err(at) => at,
         };
-        let free = self.consumers.iter().position(Option::is_none);
-        let place = free.unwrap_or_else(|| {
+        let place = self.gaps.pop().unwrap_or_else(|| {
             self.consumers.push(None);
             self.consumers.len() - 1
         });
@@ -192,6 +198,7 @@ impl Group {
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let at = self.find(name).ok()?;
         let place = self.order.remove(at);
+        self.gaps.push(place as usize);
         let consumer = self.consumers[place as usize].take().expect("a place in use");
         consumer.pending.iter().for_each(|(id, ())| {
             let pending = self.pending.remove(id);
@@ -310,7 +317,8 @@ impl Group {
     }
 
     /// The consumers that have ever asked for anything, sorted by name.
-    pub fn real_consumers(&self) -> impl Iterator<Item = &Consumer> {
-        self.consumers().filter(|consumer| !consumer.is_nobody())
+    pub fn real_consumers(&self) -> impl ExactSizeIterator<Item = &Consumer> {
+        // The empty name is the first.
+        self.consumers().skip(self.consumers().next().is_some_and(Consumer::is_nobody).into())
     }
 }

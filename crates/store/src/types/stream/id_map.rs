@@ -3,7 +3,7 @@
 //! Ids arrive mostly in rising order, so runs are full: an item costs its own bytes and hardly any more.
 
 use super::id::StreamId;
-use crate::alloc_size::alloc_size;
+use crate::alloc_size::{SAMPLES, alloc_size, sampled_sum};
 use std::collections::VecDeque;
 
 /// Items of a full run.
@@ -164,8 +164,10 @@ impl<V> IdMap<V> {
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
         let index = alloc_size(self.runs.capacity() * size_of::<Run<V>>());
-        let runs = self.runs.iter();
-        index + runs.map(|run| alloc_size(run.items.capacity() * size_of::<(StreamId, V)>())).sum::<usize>()
+        index
+            + sampled_sum(self.runs.len(), SAMPLES, |at| {
+                alloc_size(self.runs[at].items.capacity() * size_of::<(StreamId, V)>())
+            })
     }
 }
 

@@ -49,7 +49,8 @@ struct Inner {
     max_deleted_id: StreamId,
     entries_added: u64,
     /// Sorted by name.
-    groups: Vec<Group>,
+    #[expect(clippy::vec_box, reason = "a new or removed group moves all that follow it")]
+    groups: Vec<Box<Group>>,
     /// None while nobody has asked for idempotence.
     producers: Option<Box<Producers>>,
 }
@@ -132,8 +133,9 @@ impl Stream {
         let sample: usize = inner.older.values().take(sampled).map(|block| INDEXED + of_block(block)).sum();
         let older = (sample as u128 * inner.older.len() as u128 / sampled.max(1) as u128) as usize;
         let tail = inner.tail.as_deref().map_or(0, of_block);
-        let groups = alloc_size(inner.groups.capacity() * size_of::<Group>());
-        let groups = groups + inner.groups.iter().map(|group| group.mem_usage()).sum::<usize>();
+        let groups = alloc_size(inner.groups.capacity() * size_of::<Box<Group>>());
+        let groups =
+            groups + inner.groups.iter().map(|group| size_of::<Group>() + group.mem_usage()).sum::<usize>();
         let producers =
             inner.producers.as_ref().map_or(0, |known| size_of::<Producers>() + known.mem_usage());
         alloc_size(size_of::<Inner>()) + older + tail + groups + producers
@@ -258,7 +260,12 @@ impl Stream {
 
     /// The consumer groups, sorted by name.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = &Group> {
-        self.inner.groups.iter()
+        self.inner.groups.iter().map(|group| &**group)
+    }
+
+    /// Returns the group at this position of `groups`.
+    pub fn group_at(&self, position: usize) -> Option<&Group> {
+        self.inner.groups.get(position).map(|group| &**group)
     }
 
     fn find_group(&self, name: &[u8]) -> Result<usize, usize> {
@@ -267,12 +274,12 @@ impl Stream {
 
     /// The group of this name.
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.find_group(name).ok().map(|at| &self.inner.groups[at])
+        self.find_group(name).ok().map(|at| &*self.inner.groups[at])
     }
 
     /// The group of this name, for change.
     pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
-        self.find_group(name).ok().map(|at| &mut self.inner.groups[at])
+        self.find_group(name).ok().map(|at| &mut *self.inner.groups[at])
     }
 
     /// Adds a group that has delivered everything up to `last_id`. `entries_read` is how many entries that are, where
@@ -285,7 +292,7 @@ impl Stream {
                 // Most streams have one group at most.
                 groups.reserve_exact(1);
             }
-            groups.insert(at, Group::new(name, last_id, entries_read));
+            groups.insert(at, Box::new(Group::new(name, last_id, entries_read)));
         }
         place.is_err()
     }

@@ -218,7 +218,7 @@ fn released_entries_come_first_in_their_order() {
     assert_eq!(waiting(group, i64::MAX), [5, 2, 3, 1, 4, 6]);
     let pending = *group.pending_at(id(5)).unwrap();
     assert!(group.is_released(&pending) && pending.deliveries == 7);
-    assert_eq!((group.released_len(), group.real_consumers().count(), group.consumers().len()), (2, 1, 2));
+    assert_eq!((group.released_len(), group.real_consumers().len(), group.consumers().len()), (2, 1, 2));
     // Whoever takes one makes it a pending entry as others are.
     group.assign(id(5), ann, Pending::new(1 << 41));
     group.acknowledge(id(3));
