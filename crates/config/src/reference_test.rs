@@ -13,6 +13,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("dir", "the test's folder"),
     ("disable-thp", "nothing forks here: decision 0014"),
     ("io-threads", "as many workers as cores, not one"),
+    ("lazyfree-lazy-user-del", "DEL of a large value answers at once, as in Valkey"),
     ("lazyfree-lazy-user-flush", "FLUSHALL answers at once, as in current servers"),
     ("port", "the test's port"),
     ("save", "the test runs without snapshots"),

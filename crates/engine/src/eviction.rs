@@ -7,7 +7,7 @@ use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use redoubt_store::{Candidate, EvictionPolicy, Garbage, Txn};
 use std::sync::Arc;
-use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Rounds of sampling before the call gives up: candidates go, or are used again, at any time.
 const ATTEMPTS_MAX: usize = 8;
@@ -19,8 +19,10 @@ const LASTING_MICROS: u64 = 200_000;
 
 /// Evicts keys until memory is within its limit or nothing more may go. Nothing is held before or after.
 pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize) {
-    // A flushed database gives its memory back in a moment: no key goes for that, and no write is refused.
-    if core.lazy_freed.databases.load(Acquire) > 0 {
+    // Deleted values give their memory back in a moment, also those of this pipeline: no key goes for that, and no write is refused.
+    let has_deleted = !txn.garbage.is_empty();
+    txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
+    if has_deleted || core.lazy_freed.is_about_to_free() || !core.memory.is_over() {
         return core.memory.note_exhausted(false);
     }
     let policy = Core::eviction_policy(values);

@@ -33,7 +33,7 @@ const ROWS: &[Setting] = &[
     Setting::new("lazyfree-lazy-eviction", ValueKind::Bool, "no"),
     Setting::new("lazyfree-lazy-expire", ValueKind::Bool, "no"),
     Setting::new("lazyfree-lazy-server-del", ValueKind::Bool, "no"),
-    Setting::new("lazyfree-lazy-user-del", ValueKind::Bool, "no"),
+    Setting::new("lazyfree-lazy-user-del", ValueKind::Bool, "yes"),
     Setting::new("lazyfree-lazy-user-flush", ValueKind::Bool, "yes"),
     Setting::new("activerehashing", ValueKind::Bool, "yes")
         .no_effect("tables are small (one per hash slot), so a resize never needs a background task")

@@ -29,6 +29,8 @@ struct Answer {
     bytes: Vec<u8>,
     held: Vec<ReplyWait>,
     flow: Flow,
+    /// End of the log after its writes, for a WAIT that follows.
+    written: u64,
 }
 
 /// The part of a session that knows of scripts on threads of their own.
@@ -155,6 +157,7 @@ impl Session {
             // It could not begin there: this server may not be the one any more that has to run it.
             return Some(Ok(self.put_off()));
         }
+        self.written.set(self.written.get().max(answer.written));
         let position = batch.output.buffer.len();
         batch.output.buffer.extend_from_slice(&answer.bytes);
         let released = self.core.log.released();
@@ -208,5 +211,10 @@ fn run(session: &mut Session, core: &Core, words: &[Box<[u8]>], host: &mut dyn H
     let mut output = Output::default();
     let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
     let (_, flow) = session.run(&mut local, &words, &[(0, words.len())], &mut output, host);
-    Answer { held: output.all_holds(), flow, bytes: std::mem::take(&mut output.buffer) }
+    Answer {
+        held: output.all_holds(),
+        flow,
+        written: session.written.get(),
+        bytes: std::mem::take(&mut output.buffer),
+    }
 }

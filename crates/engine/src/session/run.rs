@@ -187,7 +187,7 @@ impl Session {
             })
             .collect();
         if elements.len() > 1 && self.acquire(txn, command, &plans[index].args, Some(&key)) {
-            txn.look_ahead(&key, &elements);
+            txn.prefetch_elements(&key, &elements);
         }
     }
 
