@@ -57,6 +57,40 @@ const CALLS = [
   ["xGroupCreate", ["events", "group", "0"], "OK"],
   ["xNack", ["events", "group", "FAIL", "1-1", { FORCE: true }], 1],
   ["xDelEx", ["events", "1-1"], [1]],
+  ["xAdd", ["jobs", "9999999999999-1", { f: "a" }], "9999999999999-1"],
+  ["xAdd", ["jobs", "*", { f: "b" }, { IDMP: { pid: "p", iid: "one" } }], "9999999999999-2"],
+  ["xAdd", ["jobs", "*", { f: "c" }, { IDMP: { pid: "p", iid: "one" } }], "9999999999999-2"],
+  ["xAdd", ["jobs", "*", { f: "d" }, { IDMPAUTO: { pid: "p" } }], "9999999999999-3"],
+  ["xAdd", ["jobs", "*", { f: "d" }, { IDMPAUTO: { pid: "p" } }], "9999999999999-3"],
+  ["xGroupCreate", ["jobs", "group", "0"], "OK"],
+  [
+    "xReadGroup",
+    ["group", "ann", { key: "jobs", id: ">" }, { CLAIM: 1000, MAXCOUNT: 1, MAXSIZE: 1000 }],
+    [{ name: "jobs", messages: [{ id: "9999999999999-1", message: { f: "a" }, millisElapsedFromDelivery: 0, deliveriesCounter: 0 }] }],
+  ],
+  ["xAckDel", ["jobs", "group", "9999999999999-1", "ACKED"], [1]],
+  ["mSetEx", [{ x: "abc", y: "b" }, { expiration: { type: "EX", value: 100 } }], 1],
+  ["digest", ["x"], "78af5f94892f3950"],
+  ["set", ["x", "c", { condition: "IFDNE", matchValue: "78af5f94892f3950" }], null],
+  ["set", ["x", "c", { condition: "IFDEQ", matchValue: "78af5f94892f3950" }], "OK"],
+  ["bitOp", ["DIFF1", "bits", ["x", "y"]], 1],
+  ["bitOp", ["ANDOR", "bits", ["x", "y"]], 1],
+  ["bitOp", ["ONE", "bits", ["x", "y"]], 1],
+  ["bitOp", ["DIFF", "bits", ["x", "y"]], 1],
+  ["get", ["bits"], "\x01"],
+  ["blMoveM", ["other", "list", "LEFT", "RIGHT", 1, { COUNT: 2, ORDER: "BULK" }], ["a", "b"]],
+  ["bzMove", ["best", "scores", "MIN", 1], [{ value: "a", score: 1 }]],
+  ["zUnionWithScores", [["best", "best"], { AGGREGATE: "COUNT" }], [{ value: "b", score: 2 }]],
+  ["sExpire", ["set", "a", 100, "NX"], [1]],
+  ["spExpire", ["set", "a", 1000, "GT"], [0]],
+  ["sExpireAt", ["set", "a", 4000000000], [1]],
+  ["spExpireTime", ["set", "a"], [4000000000000]],
+  ["spExpireAt", ["set", "a", 5000000000000], [1]],
+  ["sExpireTime", ["set", "a"], [5000000000]],
+  ["spTTL", ["set", "none"], [-2]],
+  ["hotkeysStart", [{ METRICS: { count: 1, NET: true } }], "OK"],
+  ["get", ["x"], "c"],
+  ["hotkeysStop", [], "OK"],
 ];
 
 async function main() {
@@ -73,6 +107,9 @@ async function main() {
   }
   const info = await client.arInfo("log");
   assert.equal((info instanceof Map ? Object.fromEntries(info) : info).len, 2);
+  assert.equal((await client.hotkeysGet()).byNetBytes[0].key, "x");
+  assert.equal(await client.hotkeysReset(), "OK");
+  assert.deepEqual((await client.incrExByFloat("rate", 2.5, { upperBound: 1.5, saturate: true })).map(Number), [1.5, 1.5]);
   await client.close();
 }
 

@@ -94,7 +94,12 @@ pub fn random_calls(newer: bool, count: usize) -> Vec<template::Call> {
             || template.contains("BLOCK")
     };
     let templates: Vec<&str> = templates.into_iter().filter(|template| !waits(template)).collect();
-    let strategy = template::calls(&templates);
+    calls_of(&templates, count)
+}
+
+/// Returns random calls of these templates, the same each time.
+pub fn calls_of(templates: &[&str], count: usize) -> Vec<template::Call> {
+    let strategy = template::calls(templates);
     let mut runner = TestRunner::deterministic();
     let mut calls = Vec::new();
     while calls.len() < count {

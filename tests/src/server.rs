@@ -29,6 +29,8 @@ pub enum Kind {
     Redis8,
     /// redis 8.2 with its modules, in the same place.
     Redis8Modules,
+    /// redis 8.8, in the same place.
+    Redis88,
     /// valkey 9, in the same place.
     Valkey9,
 }
@@ -42,6 +44,7 @@ impl Kind {
             Kind::Redis6 => "redis-server 6.0",
             Kind::Redis8 => "redis-server 8.0",
             Kind::Redis8Modules => "redis-server 8.2 with modules",
+            Kind::Redis88 => "redis-server 8.8",
             Kind::Valkey9 => "valkey-server 9",
         }
     }
@@ -65,6 +68,7 @@ impl Kind {
             Kind::Redis6 => peer("redis6/redis-server"),
             Kind::Redis8 => peer("redis8/redis-server"),
             Kind::Redis8Modules => peer("redis8-modules/redis-server"),
+            Kind::Redis88 => peer("redis8.8/bin/redis-server"),
             Kind::Valkey9 => peer("valkey9/valkey-server"),
         }
     }

@@ -5,6 +5,7 @@
 use proptest::collection::vec;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 use redoubt_tests::random::compare;
+use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::modules::MODULES;
 use redoubt_tests::random::template;
@@ -85,65 +86,27 @@ fn check(name: &str, templates: &[&[&str]], reference: Kind) {
     }
 }
 
-fn family(name: &str) {
-    let templates =
-        FAMILIES.iter().find(|(family, _)| *family == name).expect("the family is in the table").1;
-    check(name, templates, Kind::Redis7);
-}
-
+/// Makes a test of each family of a table, and one that no family is left out.
 macro_rules! families {
-    ($($name:ident)*) => {
+    ($table:ident, $reference:expr, $complete:ident: $($name:ident)*) => {
         $(#[test]
-        fn $name() { family(stringify!($name)); })*
+        fn $name() {
+            let (name, templates) = $table.iter().find(|(name, _)| *name == stringify!($name)).expect("it is in the table");
+            check(name, templates, $reference);
+        })*
 
         #[test]
-        fn every_family_has_a_test() {
-            let tested = [$(stringify!($name)),*];
-            assert_eq!(FAMILIES.iter().map(|(name, _)| *name).collect::<Vec<_>>(), tested);
+        fn $complete() {
+            assert_eq!($table.iter().map(|(name, _)| *name).collect::<Vec<_>>(), [$(stringify!($name)),*]);
         }
     };
 }
 
-families! { string bitmap hyperloglog generic list hash set sorted_set lex expiry sort mixed multi geo pubsub dump }
-
-/// Encodings, and commands younger than 7.0.
-fn newer_family(name: &str) {
-    let templates = NEWER.iter().find(|(family, _)| *family == name).expect("the family is in the table").1;
-    check(name, templates, Kind::Redis8);
+families! { FAMILIES, Kind::Redis7, every_family_has_a_test:
+    string bitmap hyperloglog generic list hash set sorted_set lex expiry sort mixed multi geo pubsub dump
 }
-
-macro_rules! newer_families {
-    ($($name:ident)*) => {
-        $(#[test]
-        fn $name() { newer_family(stringify!($name)); })*
-
-        #[test]
-        fn every_newer_family_has_a_test() {
-            let tested = [$(stringify!($name)),*];
-            assert_eq!(NEWER.iter().map(|(name, _)| *name).collect::<Vec<_>>(), tested);
-        }
-    };
+families! { NEWER, Kind::Redis8, every_newer_family_has_a_test: newer hash_fields stream dump_newer }
+families! { MODULES, Kind::Redis8Modules, every_family_of_modules_has_a_test: bloom cuckoo count_min top_k t_digest }
+families! { CURRENT, Kind::Redis88, every_current_family_has_a_test:
+    arrays rings conditions bounded_counters combinations releases references
 }
-
-newer_families! { newer hash_fields stream dump_newer }
-
-/// Commands that Redis has in modules.
-fn module_family(name: &str) {
-    let templates = MODULES.iter().find(|(family, _)| *family == name).expect("the family is in the table").1;
-    check(name, templates, Kind::Redis8Modules);
-}
-
-macro_rules! module_families {
-    ($($name:ident)*) => {
-        $(#[test]
-        fn $name() { module_family(stringify!($name)); })*
-
-        #[test]
-        fn every_family_of_modules_has_a_test() {
-            let tested = [$(stringify!($name)),*];
-            assert_eq!(MODULES.iter().map(|(name, _)| *name).collect::<Vec<_>>(), tested);
-        }
-    };
-}
-
-module_families! { bloom cuckoo count_min top_k t_digest }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 #[test]
 fn a_running_server_moves_and_can_move_back() {
-    for kind in [Kind::Redis7, Kind::Redis8, Kind::Valkey9, Kind::Ours] {
+    for kind in [Kind::Redis7, Kind::Redis8, Kind::Redis88, Kind::Valkey9, Kind::Ours] {
         let Some(old) = Server::start(kind, &[("save", ""), ("repl-diskless-sync-delay", "0")]) else {
             continue;
         };

@@ -77,6 +77,7 @@ fn our_primary_and_a_redis_8_replica() {
 #[test]
 fn a_redis_8_primary_and_our_replica() {
     exchange(Kind::Redis8, Kind::Ours, HASH_FIELDS);
+    exchange(Kind::Redis88, Kind::Ours, &[HASH_FIELDS, CONDITIONS].concat());
 }
 
 /// A command of the primary that cannot run here takes the link down, and a snapshot brings what it did.

@@ -2,6 +2,7 @@
 
 use redoubt_tests::client::encode;
 use redoubt_tests::data::Folder;
+use redoubt_tests::moving::{migrate, text, url};
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until};
@@ -223,4 +224,27 @@ fn filters_of_valkey_are_made_by_its_log() {
     client.call(&[b"RESTORE", b"copy".as_slice(), b"0", &payload]);
     assert_eq!(client.line("BF.MEXISTS copy x y z q").list(), found);
     assert!(client.call(&make[..12]).is_error());
+}
+
+#[test]
+fn scripts_transactions_and_migrate_give_the_same_bits() {
+    let (primary, replica) = (Server::ours(&[("repl-diskless-sync-delay", "0")]), Server::ours(&[]));
+    follow(&replica, primary.port);
+    let mut client = primary.client();
+    for line in MAKE {
+        let words: Vec<&str> = line.split(' ').collect();
+        let reply =
+            client.call(&[&["EVAL", "return redis.call(unpack(ARGV))", "1", words[1]], &words[..]].concat());
+        assert!(!reply.is_error(), "{line}: {reply}");
+    }
+    client.line("MULTI");
+    add(&mut client, 0);
+    assert!(!client.line("EXEC").list().iter().any(Reply::is_error));
+    settle(&primary, &replica);
+    let (plain, copy) = (Server::ours(&[]), Server::ours(&[]));
+    fill(&mut plain.client());
+    same(&mut plain.client(), &mut replica.client());
+    let output = migrate(&["--copy", "--from", &url(&primary), "--to", &url(&copy)]);
+    assert!(output.status.success(), "{}", text(&output));
+    same(&mut plain.client(), &mut copy.client());
 }

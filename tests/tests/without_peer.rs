@@ -1,4 +1,4 @@
-//! Arrays, keys that are never evicted, and messages of idempotent producers: no other server here has them. They reach replicas, files,
+//! Arrays, keys that are never evicted, and messages of idempotent producers, between our own servers. They reach replicas, files,
 //! copies and other nodes like everything else.
 
 use redoubt_tests::data::Folder;
@@ -57,6 +57,8 @@ fn change(client: &mut Client) {
         "SET {b}text other",
         "BLESS CLEAR {b}list NO-EVICT",
         "BLESS SET {b}free NO-EVICT",
+        "ZADD {b}scores 1 a",
+        "ZUNIONSTORE {b}number 1 {b}scores AGGREGATE COUNT",
         "XADD {b}events IDMP one second * f v",
         "XADD {b}events IDMP one first * f v",
     ] {
@@ -171,4 +173,18 @@ fn it_moves_with_its_slot() {
             change(&mut client);
         }
     }
+}
+
+#[test]
+fn an_imported_hash_stays_protected_on_a_replica() {
+    let (primary, replica) = (Server::ours(&[("repl-diskless-sync-delay", "0")]), Server::ours(&[]));
+    follow(&replica, primary.port);
+    let mut client = primary.client();
+    for line in
+        ["HSET h f v", "BLESS SET h NO-EVICT", "HIMPORT PREPARE fields name", "HIMPORT SET h fields ann"]
+    {
+        call(&mut client, line);
+    }
+    settle(&primary, &replica);
+    assert_eq!(call(&mut replica.client(), "BLESS GET h").list().len(), 1);
 }

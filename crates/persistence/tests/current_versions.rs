@@ -138,7 +138,7 @@ fn stream() -> Vec<u8> {
 
 /// An array of redis 8.8: where something was inserted last, a text, a number, a double.
 fn array() -> Vec<u8> {
-    [&b"\x03\x01\x08\x00\x00\x02hi\x05\x01"[..], &7i64.to_le_bytes(), b"\x08\x02", &1.5f64.to_le_bytes()]
+    [&b"\x03\x01\x08\x00\x00\x02hi\x05\x01"[..], &7i64.to_le_bytes(), b"\x08\x02", &2f64.to_le_bytes()]
         .concat()
 }
 
@@ -155,7 +155,7 @@ fn redis_8_8() {
 
     let lines =
         read(&file("REDIS0014", &[&first, &key(28, "array", &array()), &last]), false).expect("all is known");
-    assert_eq!(lines[1], r#"array [(0, "hi"), (5, "7"), (8, "1.5")] Some(8)"#);
+    assert_eq!(lines[1], r#"array [(0, "hi"), (5, "7"), (8, "2.0")] Some(8)"#);
 }
 
 #[test]

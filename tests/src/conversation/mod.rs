@@ -19,7 +19,7 @@ pub struct Conversation {
     pub both: bool,
     /// `@ours`: not run against the reference.
     pub ours_only: bool,
-    /// The server that it is compared with: redis 7.0, with `@needs 8.0` redis 8.0, with `@needs modules` redis 8.2 and its modules.
+    /// The server that it is compared with: redis 7.0, or the one that `@needs` names.
     pub reference: Kind,
     /// `@config name value`: options the server is started with.
     pub config: Vec<(String, String)>,
@@ -157,6 +157,8 @@ fn parse_directive(conversation: &mut Conversation, directive: &str) -> Result<O
         ("both", "") => conversation.both = true,
         ("ours", "") => conversation.ours_only = true,
         ("needs", "8.0") => conversation.reference = Kind::Redis8,
+        ("needs", "8.8") => conversation.reference = Kind::Redis88,
+        ("needs", "valkey") => conversation.reference = Kind::Valkey9,
         ("needs", "modules") => conversation.reference = Kind::Redis8Modules,
         ("config", _) => {
             let (name, value) = value.split_once(' ').unwrap_or((value, ""));

@@ -3,6 +3,7 @@
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::families::generic::log_protection;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Hash, Value};
 
@@ -61,6 +62,7 @@ fn import(ctx: &mut Context<'_>, args: &Args<'_>, fields: &[Box<[u8]>]) -> Outco
         let mut words: Vec<&[u8]> = vec![b"HSET", key.bytes];
         fields.iter().zip(values).for_each(|(field, value)| words.extend([&**field, *value]));
         ctx.txn.effect(&words);
+        log_protection(ctx, &key);
     }
     ctx.txn.insert(&key, Value::Hash(hash), None);
     ctx.txn.changed_times(&key, Class::Hash, "hset", fields.len());

@@ -1,7 +1,7 @@
 //! Arrays of redis 8.8.
 
 use super::input::Result;
-use super::output::{Output, score_text};
+use super::output::Output;
 use super::read_value::{ValueReader, located};
 use crate::place::{BYTES, ELEMENTS, PartPlace};
 use redoubt_store::Array;
@@ -67,6 +67,17 @@ fn write_element<W: Write>(out: &mut Output<W>, (index, value): (u64, PackedValu
     }
 }
 
+/// Returns the text of an element that Redis keeps as a double. A whole number ends in `.0`: without that it is kept as an integer.
+fn double_text(number: f64) -> String {
+    /// Redis prints all digits of whole numbers up to this one, and only the significant ones of others.
+    const EXACT_MAX: f64 = (1u64 << 62) as f64;
+    match number.fract() {
+        0.0 if number.abs() <= EXACT_MAX => format!("{number:.1}"),
+        0.0 => format!("{number}.0"),
+        _ => number.to_string(),
+    }
+}
+
 impl<R: Read> ValueReader<'_, R> {
     pub(super) fn array(&mut self) -> Result<Array> {
         let mut array = Array::new();
@@ -80,7 +91,7 @@ impl<R: Read> ValueReader<'_, R> {
             let index = self.input.length()?;
             let value = match self.input.length()? {
                 tag::INTEGER => i64::from_le_bytes(self.input.array()?).to_string().into_bytes(),
-                tag::DOUBLE => score_text(f64::from_le_bytes(self.input.array()?)).into_bytes(),
+                tag::DOUBLE => double_text(f64::from_le_bytes(self.input.array()?)).into_bytes(),
                 tag::STRING | tag::SHORT_STRING => self.input.string()?,
                 _ => return self.input.corrupt("an element of an array of unknown form"),
             };

@@ -139,6 +139,11 @@ pub(crate) fn dump(space: &Keyspace, now_ms: i64) -> Dump {
             let digest = Digest::of_value(value).hex();
             all.insert((db, key.to_vec()), (value.type_name(), digest, expires));
         });
+        for ((_, key), (_, digest, _)) in all.range_mut((db, Vec::new())..) {
+            if txn.is_blessed(&space.key(key)) {
+                digest.push_str(" NO-EVICT");
+            }
+        }
     }
     all
 }

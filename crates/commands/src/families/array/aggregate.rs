@@ -34,11 +34,11 @@ impl Number {
         }
     }
 
-    /// Cuts off what is behind the point.
-    fn whole(self) -> i64 {
+    /// Cuts off what is behind the point; `None` if the rest does not fit 64 bits.
+    fn whole(self) -> Option<i64> {
         match self {
-            Number::Int(number) => number,
-            Number::Float(number) => number as i64,
+            Number::Int(number) => Some(number),
+            Number::Float(number) => i64::try_from(number as i128).ok(),
         }
     }
 
@@ -73,35 +73,59 @@ const FOLDS: [(&str, Fold); 3] = [
 const INT_FOLDS: [(&str, IntFold); 3] =
     [("AND", |all, next| all & next), ("OR", |all, next| all | next), ("XOR", |all, next| all ^ next)];
 
+/// Operation of an AROP call.
+enum ArrayOperation<'a> {
+    Match(&'a [u8]),
+    Used,
+    Numbers(Fold),
+    Integers(IntFold),
+}
+
+impl<'a> ArrayOperation<'a> {
+    fn parse(args: &Args<'a>) -> Result<ArrayOperation<'a>, CommandError> {
+        let operation = if args.is(4, "MATCH") {
+            return match args.rest(5) {
+                [value] => Ok(ArrayOperation::Match(value)),
+                _ => Err(CommandError::text("ERR MATCH requires a value argument")),
+            };
+        } else if args.is(4, "USED") {
+            ArrayOperation::Used
+        } else if let Some((_, fold)) = FOLDS.iter().find(|(name, _)| args.is(4, name)) {
+            ArrayOperation::Numbers(*fold)
+        } else if let Some((_, fold)) = INT_FOLDS.iter().find(|(name, _)| args.is(4, name)) {
+            ArrayOperation::Integers(*fold)
+        } else {
+            return Err(CommandError::text("ERR unknown operation"));
+        };
+        if args.len() == 5 { Ok(operation) } else { Err(CommandError::WrongArity("arop".into())) }
+    }
+}
+
 /// AROP key start end <SUM | MIN | MAX | AND | OR | XOR | MATCH value | USED>.
 /// <https://redis.io/docs/latest/commands/arop/>
 pub fn arop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
-    let (matches, is) = (args.is(4, "MATCH"), |name: &str| args.is(4, name));
-    if args.len() != if matches { 6 } else { 5 } {
-        return Err(CommandError::Syntax);
-    }
+    let operation = ArrayOperation::parse(args)?;
     let key = ctx.key(args.get(1));
     let array = ctx.array(&key)?;
     let values = array.into_iter().flat_map(|array| between(array, start.min(end), start.max(end)));
-    let mut values = values.map(|(_, value)| value);
-    if matches {
-        let wanted = Needle::new(args.get(5));
-        reply_u64(reply, values.filter(|value| wanted.matches(*value)).count() as u64);
-    } else if is("USED") {
-        reply_u64(reply, values.count() as u64);
-    } else if let Some((_, fold)) = FOLDS.iter().find(|(name, _)| is(name)) {
-        match values.filter_map(Number::of).reduce(fold) {
+    let values = values.map(|(_, value)| value);
+    match operation {
+        ArrayOperation::Match(wanted) => {
+            let wanted = Needle::new(wanted);
+            reply_u64(reply, values.filter(|value| wanted.matches(*value)).count() as u64);
+        }
+        ArrayOperation::Used => reply_u64(reply, values.count() as u64),
+        ArrayOperation::Numbers(fold) => match values.filter_map(Number::of).reduce(fold) {
             Some(number) => number.reply(reply),
             None => reply.null(),
+        },
+        ArrayOperation::Integers(fold) => {
+            match values.filter_map(|value| Number::of(value)?.whole()).reduce(fold) {
+                Some(number) => reply.int(number),
+                None => reply.null(),
+            }
         }
-    } else if let Some((_, fold)) = INT_FOLDS.iter().find(|(name, _)| is(name)) {
-        match values.by_ref().filter_map(Number::of).map(Number::whole).reduce(fold) {
-            Some(number) => reply.int(number),
-            None => reply.null(),
-        }
-    } else {
-        return Err(CommandError::Syntax);
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Commands that add elements to arrays one behind the other, and read the latest.
 
-use super::{BAD_INDEX, PLACES_MAX, TOO_MANY_PLACES, parse_u64, reply_u64, reply_value};
+use super::{BAD_INDEX, parse_u64, reply_u64, reply_value};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -26,8 +26,9 @@ pub fn arinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
 
 /// ARRING key size value [value ...]. <https://redis.io/docs/latest/commands/arring/>
 pub fn arring(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let size = parse_u64(args.get(2)).filter(|size| *size > 0);
-    let size = size.ok_or(CommandError::text("ERR the size of a ring must be a positive integer"))?;
+    let size = args.int(2).map_err(|_| CommandError::text("ERR invalid size"))?;
+    let size = u64::try_from(size).ok().filter(|size| *size > 0);
+    let size = size.ok_or(CommandError::text("ERR size must be positive"))?;
     let (key, values) = (ctx.key(args.get(1)), args.rest(3));
     let array = ctx.array_or_create(&key)?;
     array.make_ring(size);
@@ -68,21 +69,23 @@ pub fn arlastitems(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
+    let count = args.int(2).map_err(|_| CommandError::text("ERR invalid COUNT"))?;
+    if count <= 0 {
+        reply.array(0);
+        return Ok(());
+    }
     let latest_first = match args.len() {
         3 => false,
         4 if args.is(3, "REV") => true,
-        _ => return Err(CommandError::Syntax),
+        4 => return Err(CommandError::Syntax),
+        _ => return Err(CommandError::WrongArity("arlastitems".into())),
     };
-    let count = u64::try_from(args.int(2)?).unwrap_or(0);
     let key = ctx.key(args.get(1));
     let Some(array) = ctx.array(&key)? else {
         reply.array(0);
         return Ok(());
     };
-    let count = count.min(array.len());
-    if count > PLACES_MAX {
-        return Err(TOO_MANY_PLACES);
-    }
+    let count = array.count().min(count as u64);
     let latest: Vec<_> = array.latest().take(count as usize).collect();
     reply.array(latest.len());
     if latest_first {

@@ -23,12 +23,11 @@ use redoubt_store::types::array::INDEX_MAX;
 const PLACES_MAX: u64 = 1_000_000;
 
 const BAD_INDEX: CommandError = CommandError::text("ERR invalid array index");
-const TOO_MANY_PLACES: CommandError = CommandError::text("ERR the range has more than 1000000 places");
+const TOO_MANY_PLACES: CommandError = CommandError::text("ERR range exceeds maximum of 1000000 items");
 
-/// Reads a number from 0 to 2^64 - 1.
+/// Reads a number from 0 to 2^64 - 1. As in Redis, it may begin with blanks, `+` and zeros.
 fn parse_u64(word: &[u8]) -> Option<u64> {
-    let is_number = matches!(word, [b'0'] | [b'1'..=b'9', ..]) && word.iter().all(u8::is_ascii_digit);
-    std::str::from_utf8(word).ok().filter(|_| is_number)?.parse().ok()
+    u64::try_from(std::str::from_utf8(word.trim_ascii_start()).ok()?.parse::<i128>().ok()?).ok()
 }
 
 /// Reads the index of an element.

@@ -10,8 +10,9 @@ use redoubt_store::types::array::SLICE_LEN;
 
 /// ARGET key index. <https://redis.io/docs/latest/commands/arget/>
 pub fn arget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (key, index) = (ctx.key(args.get(1)), index(args.get(2))?);
-    reply_value(reply, ctx.array(&key)?.and_then(|array| array.get(index)));
+    let key = ctx.key(args.get(1));
+    let (array, index) = (ctx.array(&key)?, index(args.get(2))?);
+    reply_value(reply, array.and_then(|array| array.get(index)));
     Ok(())
 }
 
@@ -30,14 +31,15 @@ pub fn armget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 /// ARGETRANGE key start end. <https://redis.io/docs/latest/commands/argetrange/>
 pub fn argetrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
+    let key = ctx.key(args.get(1));
+    let array = ctx.array(&key)?;
     let places = start.abs_diff(end) + 1;
     if places > PLACES_MAX {
         return Err(TOO_MANY_PLACES);
     }
-    let key = ctx.key(args.get(1));
     reply.array(places as usize);
     let mut answered = 0;
-    for (index, value) in ctx.array(&key)?.into_iter().flat_map(|array| between(array, start, end)) {
+    for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
         let place = index.abs_diff(start);
         (answered..place).for_each(|_| reply.null());
         reply_value(reply, Some(value));
@@ -50,6 +52,9 @@ pub fn argetrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
 /// ARSCAN key start end [LIMIT limit]. <https://redis.io/docs/latest/commands/arscan/>
 pub fn arscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
+    if !matches!(args.len(), 4 | 6) {
+        return Err(CommandError::WrongArity("arscan".into()));
+    }
     let mut cursor = args.cursor(4);
     let most = limit(&mut cursor)?.unwrap_or(usize::MAX);
     if !cursor.is_done() {

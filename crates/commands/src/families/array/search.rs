@@ -77,6 +77,7 @@ impl<'a> Search<'a> {
                 let bytes = text.iter().map(|byte| format!("\\x{byte:02x}"));
                 compile(&format!("(?-u:{})", bytes.collect::<String>()))
             }
+            Kind::Re if text.is_empty() => return Err(CommandError::text("ERR regular expression is empty")),
             Kind::Re => compile(std::str::from_utf8(text).map_err(|_| BAD_PATTERN)?),
         };
         compiled.map(Condition::Pattern).map_err(|_| BAD_PATTERN)
@@ -96,24 +97,25 @@ impl<'a> Search<'a> {
 const BAD_PATTERN: CommandError =
     CommandError::text("ERR invalid regular expression, or one that is too long");
 
-/// Reads an end of the range: an index, or `-` and `+` for those of the array.
-fn end(word: &[u8], array: Option<&Array>) -> Result<u64, CommandError> {
+/// Reads an end of the range: an index, `-` for the first, or `+` for the last (`None`).
+fn end(word: &[u8]) -> Result<Option<u64>, CommandError> {
     match word {
-        b"-" => Ok(0),
-        b"+" => Ok(array.map_or(0, |array| array.len() - 1)),
-        _ => index(word),
+        b"-" => Ok(Some(0)),
+        b"+" => Ok(None),
+        _ => index(word).map(Some),
     }
 }
 
 /// ARGREP key start end <EXACT string | MATCH string | GLOB pattern | RE pattern> [...]
 /// [AND | OR | LIMIT limit | WITHVALUES | NOCASE] [...]. <https://redis.io/docs/latest/commands/argrep/>
 pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let ends = [end(args.get(2))?, end(args.get(3))?];
     let search = Search::parse(&mut args.cursor(4))?;
     let conditions = search.conditions.iter().map(|(kind, text)| search.condition(*kind, text));
     let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
     let key = ctx.key(args.get(1));
     let array = ctx.array(&key)?;
-    let (start, end) = (end(args.get(2), array)?, end(args.get(3), array)?);
+    let [start, end] = ends.map(|end| end.unwrap_or(array.map_or(0, Array::len).saturating_sub(1)));
     let (open, mut count) = (reply.open(), 0);
     for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
         let mut digits = itoa::Buffer::new();

@@ -1,6 +1,6 @@
 //! Commands that set and remove elements of arrays by their indexes.
 
-use super::{BAD_INDEX, index};
+use super::index;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -13,7 +13,7 @@ use std::borrow::Cow;
 pub fn arset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (first, values) = (index(args.get(2))?, args.rest(3));
     if INDEX_MAX - first < values.len() as u64 - 1 {
-        return Err(BAD_INDEX);
+        return Err(CommandError::text("ERR array index overflow"));
     }
     let key = ctx.key(args.get(1));
     let array = ctx.array_or_create(&key)?;

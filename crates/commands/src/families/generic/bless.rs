@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::scan;
 use redoubt_resp::Reply;
-use redoubt_store::Class;
+use redoubt_store::{Class, Key};
 
 /// The only kind of protection there is.
 const FLAG: &str = "NO-EVICT";
@@ -80,4 +80,11 @@ pub fn bless_scan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     let next = ctx.txn.scan_blessed(cursor, count, |key| found.push(key.into()));
     scan::reply(reply, next, &found);
     Ok(())
+}
+
+/// Logs the protection of a key, if it has one, after its new value was logged as DEL and other commands. DEL ends it on replicas.
+pub(crate) fn log_protection(ctx: &mut Context<'_>, key: &Key<'_>) {
+    if ctx.txn.effects.is_enabled() && ctx.txn.is_blessed(key) {
+        ctx.txn.effect(&[b"BLESS", b"SET", key.bytes, b"NO-EVICT"]);
+    }
 }

@@ -10,6 +10,7 @@ mod scan;
 pub mod slots;
 mod sort;
 
+pub(crate) use bless::log_protection;
 pub use bless::{bless_clear, bless_get, bless_scan, bless_set};
 pub use database::{dbsize, flushall, flushdb, swapdb};
 pub use dump::{dump, restore};

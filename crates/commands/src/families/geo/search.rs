@@ -6,6 +6,7 @@ use super::shape::Shape;
 use super::{Done, write_distance, write_point};
 use crate::args::Args;
 use crate::context::Context;
+use crate::families::generic::log_protection;
 use crate::families::members::bulk;
 use crate::families::sorted_set::{log_added, store};
 use redoubt_resp::Reply;
@@ -120,6 +121,9 @@ fn log(ctx: &mut Context<'_>, args: &Args<'_>, query: &Query<'_>, destination: &
     let members: Vec<(Vec<u8>, f64)> =
         result.iter().map(|(member, score)| (member.to_vec(), score)).collect();
     log_added(ctx, destination, &members);
+    if !members.is_empty() {
+        log_protection(ctx, destination);
+    }
 }
 
 fn answer(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply<'_>) {

@@ -4,6 +4,7 @@ use super::{Done, log_added, open_members, store, write_member};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::families::generic::log_protection;
 use hashbrown::HashMap;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
@@ -291,6 +292,7 @@ fn answer_store(
             ctx.txn.effect(&[b"DEL", destination.bytes]);
         }
         log_added(ctx, &destination, &members);
+        log_protection(ctx, &destination);
     } else if ctx.txn.counters.dirty != dirty {
         ctx.txn.effect(args.words());
     }

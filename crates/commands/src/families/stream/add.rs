@@ -25,10 +25,10 @@ pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     let new_id = loop {
         if words.token("nomkstream") {
             make = false;
-        } else if message.is_none()
-            && let Some(given) = Message::take(&mut words)?
-        {
-            message = Some(given);
+        } else if let Some(given) = Message::take(&mut words)? {
+            if message.replace(given).is_some() {
+                return Err(CommandError::text("ERR syntax error, IDMP/IDMPAUTO specified multiple times"));
+            }
         } else if words.peek() == Some(b"*") || !options.take(&mut words)? {
             break parse_new(words.word()?)?;
         }
@@ -42,7 +42,9 @@ pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         return Err(CommandError::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
     if message.is_some() && new_id != NewId::Auto {
-        return Err(CommandError::text("ERR IDMP and IDMPAUTO can be used only with auto-generated IDs"));
+        return Err(CommandError::text(
+            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+        ));
     }
     let key = ctx.key(args.get(1));
     let (message, now_ms) = (message.map(|message| message.named(pairs)), ctx.now_ms());

@@ -86,10 +86,17 @@ impl<'a> Request<'a> {
             self.count_all = Some(at_least_one(words, "ERR MAXCOUNT must be a positive integer")?);
         } else if more && words.token("maxsize") {
             self.size_all = Some(at_least_one(words, "ERR MAXSIZE must be a positive integer")?);
-        } else if for_group && more && words.token("claim") {
-            let idle = words.int().ok().filter(|idle| *idle >= 0);
-            let error = CommandError::text("ERR min-idle-time is not an integer or out of range");
-            self.idle_min_ms = Some(idle.ok_or(error)?);
+        } else if more && words.token("claim") {
+            if !for_group {
+                return Err(only_for_groups("CLAIM"));
+            }
+            let idle = words
+                .int()
+                .map_err(|_| CommandError::text("ERR min-idle-time is not an integer or out of range"))?;
+            if idle < 0 {
+                return Err(CommandError::text("ERR min-idle-time must be a positive integer"));
+            }
+            self.idle_min_ms = Some(idle);
         } else if more && words.token("streams") {
             if words.remaining() % 2 == 1 {
                 return Err(unbalanced(for_group));
@@ -99,16 +106,12 @@ impl<'a> Request<'a> {
             self.ids = words.take(count)?;
         } else if words.remaining() > 2 && words.token("group") {
             if !for_group {
-                return Err(CommandError::text(
-                    "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.",
-                ));
+                return Err(only_for_groups("GROUP"));
             }
             self.group = Some((words.word()?, words.word()?));
         } else if words.token("noack") {
             if !for_group {
-                return Err(CommandError::text(
-                    "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.",
-                ));
+                return Err(only_for_groups("NOACK"));
             }
             self.noack = true;
         } else {
@@ -350,6 +353,13 @@ impl<'a> Request<'a> {
         redelivered.into_iter().for_each(|id| log_claim(ctx, key, group_name, consumer_name, id));
         Ok(true)
     }
+}
+
+/// Returns the error for an option of XREADGROUP in a call of XREAD.
+fn only_for_groups(option: &str) -> CommandError {
+    CommandError::owned(format!(
+        "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+    ))
 }
 
 /// Up to how many entries of a group are delivered that have not been; 0 is all, and `None` none.

@@ -85,7 +85,7 @@ impl Done {
     /// Deletes an entry as far as the references to it allow.
     fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> Fate {
         match references {
-            References::Acked if stream.contains(id) && stream.is_needed(id) => return Fate::Needed,
+            References::Acked if stream.is_needed(id) => return Fate::Needed,
             // References to an entry that is gone already go too.
             References::Delete => self.forget(stream, id),
             References::Acked | References::Keep => {}

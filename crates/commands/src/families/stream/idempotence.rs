@@ -25,37 +25,57 @@ pub(super) struct Message<'a> {
     producer: &'a [u8],
     /// `None`: by what it says.
     name: Option<Cow<'a, [u8]>>,
+    /// Name that earlier versions gave a message of IDMPAUTO. A producer may repeat it across an upgrade.
+    former_name: Option<[u8; 16]>,
 }
 
-const EMPTY: CommandError = CommandError::text("ERR a producer id and an idempotent id can't be empty");
+/// Returns the name of a message of IDMPAUTO as Redis's files have it. The order of the fields does not matter.
+fn content_name(pairs: &[&[u8]]) -> Vec<u8> {
+    let (mut low, mut high, mut xor) = (0u64, 0u64, 0u128);
+    for [field, value] in pairs.as_chunks().0 {
+        let mut digest = Xxh3::new();
+        [*field, &(field.len() as u64).to_le_bytes(), value].iter().for_each(|part| digest.update(part));
+        let hash = digest.digest128();
+        (low, high) = (low.wrapping_add(hash as u64), high.wrapping_add((hash >> 64) as u64));
+        xor ^= hash;
+    }
+    [low ^ ((xor >> 64) as u64).rotate_left(1), high ^ (xor as u64).rotate_left(1)]
+        .map(u64::to_le_bytes)
+        .concat()
+}
 
 impl<'a> Message<'a> {
     /// Takes IDMPAUTO or IDMP, if one comes next.
     pub(super) fn take(words: &mut Cursor<'a>) -> Result<Option<Message<'a>>, CommandError> {
-        let message = if words.token("idmpauto") {
-            Message { producer: words.word()?, name: None }
-        } else if words.token("idmp") {
-            Message { producer: words.word()?, name: Some(Cow::Borrowed(words.word()?)) }
-        } else {
+        let Some(option) = ["IDMPAUTO", "IDMP"].into_iter().find(|option| words.token(option)) else {
             return Ok(None);
         };
-        if message.producer.is_empty() || message.name.as_deref().is_some_and(<[u8]>::is_empty) {
-            return Err(EMPTY);
-        }
-        Ok(Some(message))
+        let mut id = |kind| match words.word()? {
+            [] => {
+                Err(CommandError::owned(format!("ERR syntax error, {option} requires a non-empty {kind} ID")))
+            }
+            id => Ok(id),
+        };
+        let producer = id("producer")?;
+        let name = if option == "IDMP" { Some(Cow::Borrowed(id("idempotent")?)) } else { None };
+        Ok(Some(Message { producer, name, former_name: None }))
     }
 
     /// Names the message by its fields, unless it has a name.
     pub(super) fn named(self, pairs: &[&[u8]]) -> Message<'a> {
-        let name = self.name.unwrap_or_else(|| {
-            let mut digest = Xxh3::new();
-            for text in pairs {
-                digest.update(&(text.len() as u64).to_le_bytes());
-                digest.update(text);
-            }
-            Cow::Owned(digest.digest128().to_be_bytes().to_vec())
-        });
-        Message { name: Some(name), ..self }
+        if self.name.is_some() {
+            return self;
+        }
+        let mut former = Xxh3::new();
+        for text in pairs {
+            former.update(&(text.len() as u64).to_le_bytes());
+            former.update(text);
+        }
+        Message {
+            name: Some(content_name(pairs).into()),
+            former_name: Some(former.digest128().to_be_bytes()),
+            ..self
+        }
     }
 
     fn name(&self) -> &[u8] {
@@ -64,7 +84,8 @@ impl<'a> Message<'a> {
 
     /// The entry that the message was added as before.
     pub(super) fn find(&self, stream: &mut Stream, now_ms: i64) -> Option<StreamId> {
-        let found = stream.producers()?.find(self.producer, self.name(), now_ms)?;
+        let find = |name: &[u8]| stream.producers()?.find(self.producer, name, now_ms);
+        let found = find(self.name()).or_else(|| find(&self.former_name?))?;
         stream.producers_mut().repeated += 1;
         Some(found)
     }
@@ -118,6 +139,8 @@ fn limit(stream: &mut Stream, duration_s: Option<u64>, max: Option<usize>) {
 
 /// XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]. <https://redis.io/docs/latest/commands/xcfgset/>
 pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+    let key = ctx.key(args.get(1));
+    let stream = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
     let (mut duration_s, mut max) = (None, None);
     let mut words = args.cursor(2);
     while !words.is_done() {
@@ -140,14 +163,19 @@ pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     if duration_s.is_none() && max.is_none() {
         return Err(CommandError::text("ERR At least one parameter must be specified"));
     }
-    let key = ctx.key(args.get(1));
-    let stream = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
+    reply.ok();
+    // A producer that sets the same limits whenever it starts must not lose what it has sent.
+    let is_same = |known: &Producers| {
+        duration_s.is_none_or(|new| new == known.duration_s) && max.is_none_or(|new| new == known.max)
+    };
+    if stream.producers().is_some_and(is_same) {
+        return Ok(());
+    }
     limit(stream, duration_s, max);
     let Producers { duration_s, max, .. } = *stream.producers_mut();
     let record = [LIMITS, format!("{duration_s}:{max}").as_bytes()].concat();
     ctx.txn.effect(&[b"XACK", key.bytes, &record, b"0-0"]);
     noted(ctx, &key, "xcfgset");
-    reply.ok();
     Ok(())
 }
 
@@ -156,18 +184,23 @@ pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 pub(crate) fn xidmprecord(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
     let (producer, name, id) = (args.get(2), args.get(3), id::parse(args.get(4), 0)?);
     if producer.is_empty() || name.is_empty() {
-        return Err(EMPTY);
+        let kind = if producer.is_empty() { "producer" } else { "idempotent" };
+        return Err(CommandError::owned(format!("ERR {kind} ID must be non-empty")));
     }
     let (key, now_ms) = (ctx.key(args.get(1)), ctx.now_ms());
     let stream = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
     if !stream.contains(id) {
-        return Err(CommandError::text("ERR the stream has no such entry"));
+        return Err(CommandError::text("ERR No such message in stream"));
     }
     match stream.producers().and_then(|known| known.find(producer, name, now_ms)) {
         Some(known) if known == id => {}
-        Some(_) => return Err(CommandError::text("ERR the message was added as another entry")),
+        Some(_) => {
+            return Err(CommandError::text(
+                "ERR IID already exists for this producer with a different stream ID",
+            ));
+        }
         None => {
-            Message { producer, name: Some(Cow::Borrowed(name)) }.note(ctx, &key, id)?;
+            Message { producer, name: Some(Cow::Borrowed(name)), former_name: None }.note(ctx, &key, id)?;
             ctx.txn.counters.dirty += 1;
         }
     }

@@ -47,12 +47,11 @@ impl TrimOptions {
     }
 
     fn take_references(&mut self, words: &mut Cursor<'_>) -> Result<bool, CommandError> {
-        let found = take_references(words);
-        if found.is_some() && self.references.is_some() {
-            return Err(CommandError::Syntax);
+        if self.references.is_some() {
+            return Ok(false);
         }
-        self.references = self.references.or(found);
-        Ok(found.is_some())
+        self.references = take_references(words);
+        Ok(self.references.is_some())
     }
 
     fn set(&mut self, to: TrimTo) -> Result<(), CommandError> {
@@ -125,7 +124,8 @@ pub(super) fn references_and_ids(mut words: Cursor<'_>) -> Result<(References, V
                 return Err(CommandError::Syntax);
             }
         } else if ids.is_none() && words.token("ids") {
-            let count = usize::try_from(words.int()?).ok().filter(|count| *count > 0);
+            let count =
+                words.int().ok().and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
             let count = count.ok_or(CommandError::NO_IDS)?;
             let listed = words.take(count).map_err(|_| CommandError::OTHER_IDS)?;
             ids = Some(listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?);

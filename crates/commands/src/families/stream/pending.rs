@@ -97,7 +97,7 @@ fn list(group: &Group, filter: &Filter<'_>, now_ms: i64, reply: &mut Reply<'_>) 
             let ids = consumer.into_iter().flat_map(|consumer| consumer.pending_from(filter.from));
             let ids = ids.take_while(|id| *id <= filter.to);
             let mut own = ids.filter_map(|id| group.pending_at(id).map(|pending| (id, pending)));
-            while own.next().is_some_and(|(id, pending)| show(id, pending)) {}
+            while own.next().is_some_and(|(id, pending)| group.is_released(pending) || show(id, pending)) {}
         }
     }
     reply.close_array(open, len);

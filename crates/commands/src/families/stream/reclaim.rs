@@ -47,7 +47,8 @@ pub(super) fn reclaim(
         reply.array(4);
         write_id(reply, id);
         write_fields(reply, entry.fields);
-        reply.int(if released { -1 } else { now_ms - before.delivered_ms });
+        // A released entry counts as delivered at time 0.
+        reply.int(if released { now_ms } else { now_ms - before.delivered_ms });
         reply.int(before.deliveries as i64);
         let mut after = Pending::new(now_ms);
         after.deliveries = before.once_more();
@@ -94,30 +95,35 @@ impl Release {
     fn parse(args: &Args<'_>) -> Result<Release, CommandError> {
         const FATAL: u64 = i64::MAX as u64;
         let mut words = args.cursor(3);
-        let (silent, mut deliveries) =
-            match (words.token("silent"), words.token("fail"), words.token("fatal")) {
-                (true, ..) => (true, None),
-                (_, true, _) => (false, None),
-                (.., true) => (false, Some(FATAL)),
-                _ => return Err(CommandError::Syntax),
-            };
+        let (silent, mut deliveries) = if words.token("silent") {
+            (true, None)
+        } else if words.token("fail") {
+            (false, None)
+        } else if words.token("fatal") {
+            (false, Some(FATAL))
+        } else {
+            return Err(CommandError::text("ERR mode must be SILENT, FAIL, or FATAL"));
+        };
         if !words.token("ids") {
             return Err(CommandError::Syntax);
         }
         let count = usize::try_from(words.int()?).ok().filter(|count| *count > 0);
-        let count = count.ok_or(CommandError::NO_IDS)?;
-        let listed = words.take(count).map_err(|_| CommandError::OTHER_IDS)?;
-        let ids = listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?;
+        let count = count.ok_or(CommandError::text("ERR numids must be a positive integer"))?;
+        let listed =
+            words.take(count).map_err(|_| CommandError::text("ERR number of IDs doesn't match numids"))?;
         let mut force = false;
         while !words.is_done() {
             if words.token("force") {
                 force = true;
             } else if words.remaining() > 1 && words.token("retrycount") {
-                deliveries = Some(u64::try_from(words.int()?).map_err(|_| CommandError::NotPositive)?);
+                let negative = CommandError::text("ERR Invalid RETRYCOUNT value, must be >= 0");
+                deliveries = Some(u64::try_from(words.int()?).map_err(|_| negative)?);
             } else {
-                return Err(CommandError::Syntax);
+                let word = String::from_utf8_lossy(words.word()?);
+                return Err(CommandError::owned(format!("ERR Unrecognized XNACK option '{word}'")));
             }
         }
+        let ids = listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?;
         Ok(Release { deliveries, silent, ids, force })
     }
 
@@ -136,10 +142,10 @@ impl Release {
 /// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
 /// <https://redis.io/docs/latest/commands/xnack/>
 pub(crate) fn xnack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let release = Release::parse(args)?;
     let (key, group_name) = (ctx.key(args.get(1)), args.get(2));
     let stream = ctx.stream_mut(&key)?.filter(|stream| stream.group(group_name).is_some());
     let Some(stream) = stream else { return Err(no_group(args.get(1), group_name)) };
+    let release = Release::parse(args)?;
     let (mut released, mut gone) = (Vec::new(), Vec::new());
     for id in &release.ids {
         let exists = stream.contains(*id);

@@ -11,12 +11,11 @@ pub(super) fn of(text: &[u8]) -> u64 {
     xxh3_64(text)
 }
 
-/// Reads a digest as DIGEST answers it.
-pub(super) fn parse(word: &[u8]) -> Result<u64, CommandError> {
-    let digits =
-        std::str::from_utf8(word).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    digits
-        .filter(|text| text.len() == DIGITS)
-        .and_then(|text| u64::from_str_radix(text, 16).ok())
-        .ok_or(CommandError::text("ERR a digest must be exactly 16 hexadecimal characters"))
+/// True if the string has this digest, as DIGEST answers it. Fails if the digest has another length.
+pub(super) fn matches(text: &[u8], digest: &[u8]) -> Result<bool, CommandError> {
+    if digest.len() != DIGITS {
+        return Err(CommandError::text("ERR must be exactly 16 hexadecimal characters"));
+    }
+    let add = |number: u64, digit: &u8| Some(number << 4 | u64::from(char::from(*digit).to_digit(16)?));
+    Ok(digest.iter().try_fold(0, add) == Some(of(text)))
 }

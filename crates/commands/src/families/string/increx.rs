@@ -61,9 +61,6 @@ impl<'a> Request<'a> {
             }
         }
         request.increment = increment.unwrap_or(request.increment);
-        if request.keeps_expiry && !matches!(request.options.lifetime, Lifetime::Expire(..)) {
-            return Err(CommandError::Syntax);
-        }
         Ok(request)
     }
 }
@@ -71,6 +68,8 @@ impl<'a> Request<'a> {
 /// A number as the call counts: all of one kind.
 trait Number: Copy {
     const ZERO: Self;
+    /// End of the error for an argument that is no such number.
+    const INVALID: &str;
     fn parse(text: &[u8]) -> Result<Self, CommandError>;
     fn of(string: Str<'_>) -> Result<Self, CommandError>;
     fn add(self, other: Self) -> Option<Self>;
@@ -84,6 +83,7 @@ trait Number: Copy {
 
 impl Number for i64 {
     const ZERO: i64 = 0;
+    const INVALID: &str = "is not an integer or out of range";
 
     fn parse(text: &[u8]) -> Result<i64, CommandError> {
         number::parse_i64(text).ok_or(CommandError::NotAnInteger)
@@ -101,7 +101,7 @@ impl Number for i64 {
     }
 
     fn subtract(self, other: i64) -> Result<i64, CommandError> {
-        self.checked_sub(other).ok_or(CommandError::Overflow)
+        self.checked_sub(other).ok_or(CommandError::text("ERR applied increment would overflow"))
     }
 
     fn is_below(self, other: i64) -> bool {
@@ -123,6 +123,7 @@ impl Number for i64 {
 
 impl Number for LongDouble {
     const ZERO: LongDouble = LongDouble::ZERO;
+    const INVALID: &str = "is not a valid float";
 
     fn parse(text: &[u8]) -> Result<LongDouble, CommandError> {
         LongDouble::parse(text).ok_or(CommandError::NotAFloat)
@@ -140,7 +141,7 @@ impl Number for LongDouble {
     }
 
     fn subtract(self, other: LongDouble) -> Result<LongDouble, CommandError> {
-        self.checked_add(other.negated()).ok_or(CommandError::InfiniteIncrement)
+        self.checked_add(other.negated()).ok_or(CommandError::text("ERR applied increment would be Infinity"))
     }
 
     fn is_below(self, other: LongDouble) -> bool {
@@ -160,14 +161,38 @@ impl Number for LongDouble {
     }
 }
 
-/// Returns the new value and the applied increment; `None` if the value is out of bounds and stays as it is.
-fn step<N: Number>(request: &Request<'_>, value: N) -> Result<Option<(N, N)>, CommandError> {
-    let increment = N::parse(request.increment)?;
-    let lower = request.lower.map(N::parse).transpose()?;
-    let upper = request.upper.map(N::parse).transpose()?;
-    if lower.zip(upper).is_some_and(|(lower, upper)| upper.is_below(lower)) {
-        return Err(CommandError::text("ERR LBOUND can't be greater than UBOUND"));
+/// Increment and bounds of a call, as numbers.
+struct BoundedIncrement<N> {
+    increment: N,
+    lower: Option<N>,
+    upper: Option<N>,
+}
+
+impl<N: Number> BoundedIncrement<N> {
+    fn of(request: &Request<'_>) -> Result<BoundedIncrement<N>, CommandError> {
+        let read = |name, text| {
+            N::parse(text).map_err(|_| CommandError::owned(format!("ERR {name} {}", N::INVALID)))
+        };
+        let increment = read("Increment", request.increment)?;
+        if increment.add(N::ZERO).is_none() {
+            return Err(CommandError::text("ERR BYFLOAT increment cannot be Infinity"));
+        }
+        let lower = request.lower.map(|text| read("LBOUND", text)).transpose()?;
+        let upper = request.upper.map(|text| read("UBOUND", text)).transpose()?;
+        if lower.zip(upper).is_some_and(|(lower, upper)| upper.is_below(lower)) {
+            return Err(CommandError::text("ERR LBOUND can't be greater than UBOUND"));
+        }
+        Ok(BoundedIncrement { increment, lower, upper })
     }
+}
+
+/// Returns the new value and the applied increment; `None` if the value is out of bounds and stays as it is.
+fn step<N: Number>(
+    request: &Request<'_>,
+    numbers: BoundedIncrement<N>,
+    value: N,
+) -> Result<Option<(N, N)>, CommandError> {
+    let BoundedIncrement { increment, lower, upper } = numbers;
     let below = |sum: N| lower.filter(|lower| sum.is_below(*lower));
     let above = |sum: N| upper.filter(|upper| upper.is_below(sum));
     let (sum, is_within) = match value.add(increment) {
@@ -175,10 +200,7 @@ fn step<N: Number>(request: &Request<'_>, value: N) -> Result<Option<(N, N)>, Co
         None if !request.saturates => return Ok(None),
         None => (N::limit(increment)?, false),
     };
-    if is_within {
-        return Ok(Some((sum, increment)));
-    }
-    if !request.saturates {
+    if !is_within && !request.saturates {
         return Ok(None);
     }
     let sum = below(sum).or(above(sum)).unwrap_or(sum);
@@ -203,10 +225,14 @@ fn run<N: Number>(
     event: &'static str,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
+    let numbers = BoundedIncrement::of(request)?;
+    if request.keeps_expiry && !matches!(request.options.lifetime, Lifetime::Expire(..)) {
+        return Err(CommandError::text("ERR ENX flag requires an expiration"));
+    }
     let expiry = expiry(ctx, &request.options, "increx")?;
     let key = ctx.key(args.get(1));
     let value = ctx.string(&key)?.map_or(Ok(N::ZERO), N::of)?;
-    let step = step(request, value)?;
+    let step = step(request, numbers, value)?;
     let step = if holds(ctx, &key, request.options.condition)? { step } else { None };
     if let Some((sum, _)) = step {
         store(ctx, &key, &sum.text(), request, expiry, event);

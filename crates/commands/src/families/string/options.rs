@@ -1,6 +1,5 @@
 //! Options of SET, MSETEX and GETEX.
 
-use super::hash64;
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -68,7 +67,7 @@ pub(super) enum Condition<'a> {
     /// IFNE: it has another value, or none.
     Unequal(&'a [u8]),
     /// IFDEQ (true) and IFDNE: what its value's digest is, or is not.
-    Digest(bool, u64),
+    Digest(bool, &'a [u8]),
 }
 
 /// Which command the options belong to.
@@ -129,7 +128,10 @@ impl<'a> Options<'a> {
 
     fn demand(&mut self, condition: Condition<'a>) -> Result<(), CommandError> {
         let before = std::mem::replace(&mut self.condition, condition);
-        let same = std::mem::discriminant(&before) == std::mem::discriminant(&condition);
+        let same = match (before, condition) {
+            (Condition::Digest(before, _), Condition::Digest(now, _)) => before == now,
+            _ => std::mem::discriminant(&before) == std::mem::discriminant(&condition),
+        };
         if before == Condition::Always || same { Ok(()) } else { Err(CommandError::Syntax) }
     }
 
@@ -164,9 +166,9 @@ pub(super) fn comparison<'a>(cursor: &mut Cursor<'a>) -> Result<Option<Condition
     } else if cursor.token("IFNE") {
         Condition::Unequal(cursor.word()?)
     } else if cursor.token("IFDEQ") {
-        Condition::Digest(true, hash64::parse(cursor.word()?)?)
+        Condition::Digest(true, cursor.word()?)
     } else if cursor.token("IFDNE") {
-        Condition::Digest(false, hash64::parse(cursor.word()?)?)
+        Condition::Digest(false, cursor.word()?)
     } else {
         return Ok(None);
     }))

@@ -81,8 +81,9 @@ pub(super) fn holds(
         // Whoever wrote the stream has compared.
         Condition::Digest(..) if ctx.applies() => true,
         Condition::Digest(equal, digest) => {
-            let found = ctx.string(key)?.map(|string| hash64::of(string.as_bytes(&mut digits)));
-            (found == Some(digest)) == equal
+            let matches =
+                ctx.string(key)?.map(|string| hash64::matches(string.as_bytes(&mut digits), digest));
+            matches.unwrap_or(Ok(false))? == equal
         }
         Condition::Missing => !ctx.txn.contains(key),
         Condition::Present => ctx.txn.contains(key),

@@ -1,0 +1,137 @@
+//! Files, dumps and replication of a real Redis 8.8 (RDB 14), with the values that older servers do not have.
+
+use redoubt_tests::data::{self, Folder};
+use redoubt_tests::moving::{migrate, text, url};
+use redoubt_tests::random::current::CURRENT;
+use redoubt_tests::random::state;
+use redoubt_tests::replication::{calls_of, follow, run, settle};
+use redoubt_tests::wait::{number, until};
+use redoubt_tests::{Kind, Reply, Server};
+use std::process::Command;
+
+const AT_ONCE: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0")];
+
+const VALUES: &[&str] = &[
+    "ARSET new:array 5 1.0 -0.0 0.0 1.5 1.50 1e3 0.0009765625 4611686018427387904.0 9223372036854776000.0 7 007 a-longer-text",
+    "ARSET new:array 18446744073709551614 last",
+    "ARRING new:ring 3 a b c d",
+    "XADD new:stream 1 f a",
+    "XADD new:stream 2 f b",
+    "XCFGSET new:stream IDMP-DURATION 5000",
+    "XADD new:stream IDMP producer message * f c",
+    "XADD new:stream IDMPAUTO producer * f d other e",
+    "XGROUP CREATE new:stream group 0",
+    "XREADGROUP GROUP group ann STREAMS new:stream >",
+    "XNACK new:stream group FATAL IDS 1 2",
+    "XNACK new:stream group SILENT IDS 1 1",
+];
+
+/// Calls about what `state` does not read. The messages are repeated ones, and add nothing.
+const QUESTIONS: &[&str] = &[
+    "ARNEXT new:ring",
+    "XPENDING new:stream group 1 2 10",
+    "XADD new:stream IDMP producer message * f c",
+    "XADD new:stream IDMPAUTO producer * other e f d",
+];
+
+fn answers(server: &Server, lines: &[&str]) -> Vec<Reply> {
+    let mut client = server.client();
+    let replies: Vec<Reply> = lines.iter().map(|line| client.line(line)).collect();
+    assert!(!replies.iter().any(Reply::is_error), "{replies:?}");
+    replies
+}
+
+#[track_caller]
+fn assert_same(ours: &Server, redis: &Server) {
+    let [left, right] = [ours, redis].map(|server| state::read(&mut server.client()).unwrap());
+    assert_eq!(state::difference(&left, &right), None);
+    assert_eq!(answers(ours, QUESTIONS), answers(redis, QUESTIONS));
+}
+
+#[test]
+fn snapshots_and_append_only_files_are_read() {
+    let options = [("appendonly", "yes"), ("appendfsync", "always"), ("aof-use-rdb-preamble", "no")];
+    let Some(redis) = Server::start(Kind::Redis88, &options) else { return };
+    data::fill(&mut redis.client(), true);
+    answers(&redis, &[VALUES, &["SAVE", "BGREWRITEAOF"]].concat());
+    until("it is rewritten", || number(&redis, "persistence", "aof_rewrite_in_progress") == 0);
+    let snapshot = std::fs::read(redis.dir.join("dump.rdb")).unwrap();
+    assert!(snapshot.starts_with(b"REDIS0014"));
+    let folder = Folder::with("dump.rdb", &snapshot);
+    assert_same(&Server::ours(&[("dir", folder.path())]), &redis);
+    let folder = Folder::with("none", b"");
+    std::fs::rename(redis.dir.join("appendonlydir"), folder.0.join("appendonlydir")).unwrap();
+    assert_same(&Server::ours(&[("dir", folder.path()), ("appendonly", "yes")]), &redis);
+}
+
+#[test]
+fn new_values_come_by_full_sync_and_by_commands() {
+    for (before, after) in [(VALUES, &[][..]), (&[], VALUES)] {
+        let Some(redis) = Server::start(Kind::Redis88, AT_ONCE) else { return };
+        let ours = Server::ours(&[]);
+        answers(&redis, before);
+        follow(&ours, redis.port);
+        answers(&redis, after);
+        settle(&redis, &ours);
+        assert_eq!(number(&redis, "stats", "sync_full"), 1, "{}", ours.log());
+        answers(&ours, &["REPLICAOF NO ONE"]);
+        assert_same(&ours, &redis);
+    }
+}
+
+#[test]
+fn random_calls_reach_the_replica_in_both_directions() {
+    for kinds in [[Kind::Redis88, Kind::Ours], [Kind::Ours, Kind::Redis88]] {
+        let [Some(primary), Some(replica)] = kinds.map(|kind| Server::start(kind, AT_ONCE)) else { return };
+        answers(&primary, &VALUES[..3]);
+        follow(&replica, primary.port);
+        settle(&primary, &replica);
+        // Redis shows the entries that we have released as those of a consumer without a name.
+        for (_, templates) in
+            CURRENT.iter().filter(|(name, _)| primary.kind != Kind::Ours || *name != "releases")
+        {
+            for calls in calls_of(&templates.concat(), 600).chunks(60) {
+                answers(&primary, &["FLUSHALL"]);
+                run(&mut primary.client(), calls);
+                settle(&primary, &replica);
+            }
+        }
+        assert_eq!(number(&primary, "stats", "sync_full"), 1, "{}", replica.log());
+    }
+}
+
+#[test]
+fn migrate_copies_the_new_values() {
+    let Some(redis) = Server::start(Kind::Redis88, &[]) else { return };
+    let ours = Server::ours(&[]);
+    answers(&redis, VALUES);
+    let output = migrate(&["--copy", "--from", &url(&redis), "--to", &url(&ours)]);
+    assert!(output.status.success(), "{}", text(&output));
+    assert_same(&ours, &redis);
+}
+
+#[test]
+fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
+    let Some(redis) = Server::start(Kind::Redis8Modules, AT_ONCE) else { return };
+    answers(&redis, &["SET text v", "BF.ADD filter item", "TS.ADD temperatures 1 20", "SAVE"]);
+    let (file, from) = (redis.dir.join("dump.rdb").display().to_string(), url(&redis));
+    assert!(text(&migrate(&["--check", "--from", &from])).contains("do not come along"));
+    for (tool, arguments) in [
+        ("--check-rdb", file.clone()),
+        ("restore", format!("--replace --to TARGET {file}")),
+        ("migrate", format!("--copy --replace --from {from} --to TARGET")),
+        ("migrate", format!("--cutover auto --from {from} --to TARGET")),
+    ] {
+        let ours = Server::ours(&[]);
+        for skips in [false, true] {
+            let mut command = Command::new(Kind::Ours.program().unwrap());
+            command.arg(tool).args(skips.then_some("--skip-unknown"));
+            let output = command.args(arguments.replace("TARGET", &url(&ours)).split(' ')).output().unwrap();
+            assert_eq!(output.status.success(), skips, "{command:?}: {}", text(&output));
+            assert!(text(&output).contains("temperatures"), "{command:?}: {}", text(&output));
+        }
+        if arguments.contains("TARGET") {
+            assert_eq!(answers(&ours, &["DBSIZE", "BF.EXISTS filter item"]), [Reply::Int(2), Reply::Int(1)]);
+        }
+    }
+}
