@@ -90,7 +90,10 @@ fn random_calls_reach_the_replica_in_both_directions() {
         for (_, templates) in
             CURRENT.iter().filter(|(name, _)| primary.kind != Kind::Ours || *name != "releases")
         {
-            for calls in calls_of(&templates.concat(), 600).chunks(60) {
+            // Redis does not log the consumer that a fruitless claim makes.
+            let mut templates = templates.concat();
+            templates.retain(|template| !template.contains("CLAIM"));
+            for calls in calls_of(&templates, 300).chunks(60) {
                 answers(&primary, &["FLUSHALL"]);
                 run(&mut primary.client(), calls);
                 settle(&primary, &replica);

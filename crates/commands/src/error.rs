@@ -133,6 +133,8 @@ impl CommandError {
     /// More members are announced than there are, or fewer.
     pub const OTHER_MEMBERS: CommandError =
         CommandError::text("ERR The `nummembers` parameter must match the number of arguments");
+    /// The key that a dump is to become exists.
+    pub const BUSY_KEY: CommandError = CommandError::text("BUSYKEY Target key name already exists.");
     /// No ids are announced.
     pub const NO_IDS: CommandError = CommandError::text("ERR Number of IDs must be a positive integer");
     /// More ids are announced than there are, or fewer.

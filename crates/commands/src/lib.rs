@@ -16,6 +16,7 @@ pub mod specs;
 pub mod table;
 #[cfg(test)]
 mod testing;
+pub mod work;
 
 pub use args::{Args, Cursor};
 pub use context::{Context, Deadline, Park, Settings};

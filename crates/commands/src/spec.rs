@@ -4,6 +4,7 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::operation::{EngineOp, ServerOp};
+use crate::work::{self, WorkEstimate};
 use redoubt_resp::Reply;
 
 /// A data command's handler: reads arguments, works on the transaction in `Context`, writes one reply.
@@ -475,6 +476,8 @@ pub struct CommandSpec {
     /// Position of the first element (field, member) it looks for in the collection at its key; 0 is none. Only a hint:
     /// the memory of the elements that a pipeline names is fetched ahead.
     pub element: usize,
+    /// Estimate of the elements that a call visits, with `ALL_ELEMENTS`.
+    pub work: WorkEstimate,
     /// What it leaves in the log.
     pub propagate: Propagate,
     /// Who runs it.
@@ -520,6 +523,7 @@ impl CommandSpec {
         keys: &[],
         databases: DatabaseUse::Selected,
         element: 0,
+        work: work::all_keys,
         propagate: Propagate::Never,
         run: Run::Container,
         doc: Doc::new("", "", ""),

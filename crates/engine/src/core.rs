@@ -317,6 +317,8 @@ impl Core {
 
     /// Passes a large value to the thread that frees values.
     pub fn free_lazily(&self, garbage: Garbage) {
+        // It gives its memory back later, and counts as given back now: no key is evicted and no write refused for it.
+        self.memory.credit(garbage.memory() as i64);
         self.bin.add(garbage);
     }
 

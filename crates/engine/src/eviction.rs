@@ -5,9 +5,9 @@ use crate::commit;
 use crate::core::Core;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
-use redoubt_store::{Candidate, EvictionPolicy, Garbage, Txn};
+use redoubt_store::{Candidate, EvictionPolicy, Txn};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
 
 /// Rounds of sampling before the call gives up: candidates go, or are used again, at any time.
 const ATTEMPTS_MAX: usize = 8;
@@ -19,10 +19,10 @@ const LASTING_MICROS: u64 = 200_000;
 
 /// Evicts keys until memory is within its limit or nothing more may go. Nothing is held before or after.
 pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize) {
-    // Deleted values give their memory back in a moment, also those of this pipeline: no key goes for that, and no write is refused.
-    let has_deleted = !txn.garbage.is_empty();
+    // What this pipeline has deleted may be room enough.
     txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
-    if has_deleted || core.lazy_freed.is_about_to_free() || !core.memory.is_over() {
+    // A flushed database gives its memory back in a moment: no key goes for that, and no write is refused.
+    if core.lazy_freed.databases.load(Acquire) > 0 {
         return core.memory.note_exhausted(false);
     }
     let policy = Core::eviction_policy(values);
@@ -37,11 +37,8 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
     while core.memory.is_over() && removed < REMOVALS_MAX && !is_exhausted {
         is_exhausted = !evict_one(core, txn, policy, values);
         removed += usize::from(!is_exhausted);
-        // What is dropped elsewhere gives its memory back later, and counts as given back now.
-        let dropped = txn.garbage.iter().map(Garbage::memory).sum::<usize>() as i64;
         txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
         core.memory.report();
-        core.memory.credit(dropped);
     }
     core.memory.note_exhausted(is_exhausted);
     core.stats.evicted(worker, removed as u64);

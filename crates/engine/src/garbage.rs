@@ -3,7 +3,7 @@
 use crate::memory::Memory;
 use redoubt_store::Garbage;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::Release};
 use std::sync::mpsc::Sender;
 
 /// Values dropped by the background thread.
@@ -18,13 +18,6 @@ pub struct LazyFreed {
 }
 
 impl LazyFreed {
-    /// True if memory is about to be given back: that of a flushed database, or of a few deleted values. With more values waiting, clients
-    /// may be deleting faster than the thread frees.
-    pub(crate) fn is_about_to_free(&self) -> bool {
-        const FEW: u64 = 64;
-        self.databases.load(Acquire) > 0 || (1..=FEW).contains(&self.pending.load(Acquire))
-    }
-
     /// Drops it.
     pub fn free(&self, garbage: Garbage) {
         self.free_by(garbage, drop);
@@ -39,7 +32,7 @@ impl LazyFreed {
         let (objects, databases) = (garbage.objects(), databases_in(&garbage));
         free(garbage);
         self.databases.fetch_sub(databases, Release);
-        self.pending.fetch_sub(objects, Release);
+        self.pending.fetch_sub(objects, Relaxed);
         self.done.fetch_add(objects, Relaxed);
     }
 }

@@ -1,5 +1,6 @@
 //! Values taken out of the keyspace and not dropped yet, so that dropping can happen elsewhere.
 
+use crate::alloc_size::SAMPLES;
 use crate::table::Detached;
 use crate::value::Value;
 
@@ -15,10 +16,10 @@ impl Garbage {
     /// Bytes on the heap, of a value; tables of a whole database are not measured.
     pub fn memory(&self) -> usize {
         match self {
-            Garbage::Value(Value::List(list)) => list.mem_usage(),
+            Garbage::Value(Value::List(list)) => list.mem_estimate(SAMPLES),
             Garbage::Value(Value::Hash(hash)) => hash.mem_usage(),
-            Garbage::Value(Value::Set(set)) => set.mem_usage(),
-            Garbage::Value(Value::SortedSet(set)) => set.mem_usage(),
+            Garbage::Value(Value::Set(set)) => set.mem_estimate(SAMPLES),
+            Garbage::Value(Value::SortedSet(set)) => set.mem_estimate(SAMPLES),
             Garbage::Value(Value::Stream(stream)) => stream.mem_usage(),
             Garbage::Value(Value::Sketch(sketch)) => sketch.mem_usage(),
             Garbage::Value(Value::Json(document)) => document.capacity(),

@@ -55,7 +55,7 @@ const CONDITIONS: &[&str] = &[
 
 const COUNTERS: &[&str] = &[
     "INCREX {k} [LBOUND {n}] [UBOUND {n}] [SATURATE] BYINT (1|-1|9223372036854775807|-9223372036854775808)",
-    "INCREX {k} [BYINT {i}] [LBOUND {i}] [UBOUND {i}] [SATURATE] [(EX {e}|PXAT {ms}|PERSIST)] [ENX]",
+    "INCREX {k} [BYINT {i}] [LBOUND {i}] [UBOUND {i}] [SATURATE] [(EX {e} [ENX]|PXAT (9999999999000|-5) [ENX]|PERSIST|ENX)]",
     "INCREX {k} BYFLOAT {number} [LBOUND {number}] [UBOUND {number}] [SATURATE]",
     "TTL {k}",
 ];

@@ -3,6 +3,7 @@
 use super::row::{KEY, RW_DELETE, RW_UPDATE, data, key};
 use crate::families::array;
 use crate::spec::{Arg, Categories, CommandSpec, Flags, internal::ALL_ELEMENTS};
+use crate::work;
 
 const READ: CommandSpec = CommandSpec::reader(Categories::ARRAY);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::ARRAY).keys(&[key(RW_UPDATE)]);
@@ -72,6 +73,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(N), N = places of the range")
         .args(&[KEY, START, END]),
     data("argrep", -6, array::argrep, READ.with(ALL_ELEMENTS))
+        .work(work::index_range)
         .doc("8.8.0", "Finds elements of an array by their text.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, Arg::string("start"), Arg::string("end"), CONDITIONS, SEARCH_OPTIONS]),
@@ -102,6 +104,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .doc("8.8.0", "Answers the index that ARINSERT takes next.")
         .args(&[KEY]),
     data("arop", -5, array::arop, READ.with(ALL_ELEMENTS))
+        .work(work::index_range)
         .doc("8.8.0", "Computes one answer from the elements of a range.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, OPERATION]),
@@ -110,6 +113,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .complexity("O(N), N = elements given; with another size also those there")
         .args(&[KEY, Arg::integer("size"), VALUES]),
     data("arscan", -4, array::arscan, READ.with(ALL_ELEMENTS))
+        .work(work::index_range)
         .doc("8.8.0", "Reads the elements of a range of an array with their indexes.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, LIMIT]),

@@ -3,6 +3,7 @@
 use super::row::{KEY, OW_UPDATE, RO_ACCESS, RW_ACCESS_UPDATE, data, key};
 use crate::families::bitmap;
 use crate::spec::{Arg, Categories, CommandSpec, KeyFlags, KeySpec, Propagate, internal};
+use crate::work;
 
 const READ: CommandSpec = CommandSpec::reader(Categories::BITMAP);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::BITMAP);
@@ -14,6 +15,7 @@ const GET_BLOCK: Arg = Arg::block("get-block", &[Arg::string("encoding"), OFFSET
 /// Commands on bitmaps, by name.
 pub const BITMAP: &[CommandSpec] = &[
     data("bitcount", -2, bitmap::bitcount, READ.with(internal::ALL_ELEMENTS))
+        .work(work::index_range)
         .doc("2.6.0", "Counts the bits that are one, over the whole string or a part of it.")
         .complexity("O(N), N = bytes looked at")
         .history(&[("7.0.0", "the range can be given in bits")])

@@ -12,6 +12,7 @@ const ITEM: Arg = Arg::string("item");
 /// Commands on Bloom filters, by name.
 pub const BLOOM: &[CommandSpec] = &[
     data("bf.add", 3, bloom::add, WRITE)
+        .element(2)
         .doc("8.0.0", "Adds an item to a Bloom filter, made if missing.")
         .complexity("O(k), k = hashes of an item")
         .args(&[KEY, ITEM]),
@@ -24,6 +25,7 @@ pub const BLOOM: &[CommandSpec] = &[
         .system()
         .args(&[KEY]),
     data("bf.exists", 3, bloom::exists, READ)
+        .element(2)
         .doc("8.0.0", "Checks if an item is in a Bloom filter.")
         .complexity("O(k), k = hashes of an item")
         .args(&[KEY, ITEM]),
@@ -56,6 +58,10 @@ pub const BLOOM: &[CommandSpec] = &[
             Arg::pure_token("nonscaling", "NONSCALING").optional(),
             Arg::string("item").token("ITEMS").multiple(),
         ]),
+    data("bf.load", 3, bloom::load, WRITE)
+        .doc("8.0.0", "Restores a Bloom filter as Valkey's append-only files have it.")
+        .complexity("O(N), N = bytes of the filter")
+        .args(&[KEY, Arg::string("dump")]),
     data("bf.loadchunk", 4, bloom::loadchunk, WRITE)
         .doc("8.0.0", "Restores a Bloom filter from a part that `BF.SCANDUMP` answered.")
         .complexity("O(N), N = bytes of the part")

@@ -12,10 +12,12 @@ const ITEM: Arg = Arg::string("item");
 /// Commands on cuckoo filters, by name.
 pub const CUCKOO: &[CommandSpec] = &[
     data("cf.add", 3, cuckoo::add, WRITE)
+        .element(2)
         .doc("8.0.0", "Adds an item to a cuckoo filter, made if missing.")
         .complexity("O(N), N = layers and iterations")
         .args(&[KEY, ITEM]),
     data("cf.addnx", 3, cuckoo::addnx, WRITE)
+        .element(2)
         .doc("8.0.0", "Adds an item to a cuckoo filter, made if missing, unless it is there.")
         .complexity("O(N), N = layers and iterations")
         .args(&[KEY, ITEM]),
@@ -38,6 +40,7 @@ pub const CUCKOO: &[CommandSpec] = &[
         .complexity("O(N), N = layers")
         .args(&[KEY, ITEM]),
     data("cf.exists", 3, cuckoo::exists, READ)
+        .element(2)
         .doc("8.0.0", "Checks if an item is in a cuckoo filter.")
         .complexity("O(N), N = layers")
         .args(&[KEY, ITEM]),

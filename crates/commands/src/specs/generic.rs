@@ -223,6 +223,7 @@ pub const GENERIC: &[CommandSpec] = &[
             KeySpec::unknown(OW_UPDATE, "The STORE option may stand anywhere among the options"),
         ])
         .propagate(Propagate::Verbatim)
+        .work(generic::sort_work)
         .doc("1.0.0", "Sorts the elements of a list, set or sorted set; may store the outcome.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
         .args(&[
@@ -253,6 +254,7 @@ pub const GENERIC: &[CommandSpec] = &[
             key(RO_ACCESS),
             KeySpec::unknown(RO_ACCESS, "Keys named by BY and GET patterns depend on the elements sorted"),
         ])
+        .work(generic::sort_work)
         .doc("7.0.0", "Sorts the elements of a list, set or sorted set.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
         .args(&[

@@ -5,6 +5,7 @@ use super::row::{
 };
 use crate::families::set;
 use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate, internal};
+use crate::work;
 
 const READ: CommandSpec = CommandSpec::reader(Categories::SET);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::SET);
@@ -27,33 +28,39 @@ pub const SET: &[CommandSpec] = &[
         .args(&[KEY]),
     data("sdiff", -2, set::sdiff, READ.with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
+        .work(work::difference)
         .doc("1.0.0", "Answers the members of the first set that no other has.")
         .complexity("O(N), N = members of all sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
-    data("sdiffcard", -3, set::sdiffcard, READ.with(Flags::MOVABLEKEYS))
+    data("sdiffcard", -3, set::sdiffcard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+        .work(work::difference)
         .doc("8.10.0", "Counts the members of the first set that no other one has.")
         .complexity("O(N*M), N = members of the first set, M = sets")
         .args(&[Arg::integer("numkeys"), KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
     data("sdiffstore", -3, set::sdiffstore, WRITE.with(internal::ALL_ELEMENTS))
         .keys(&[key(OW_UPDATE), KeySpec::range(RO_ACCESS, 2, -1, 1)])
+        .work(work::difference)
         .doc("1.0.0", "Stores the members of the first set that no other has.")
         .complexity("O(N), N = members of all sets")
         .args(&[Arg::key("destination", 0), Arg::key("key", 1).multiple()]),
     data("sinter", -2, set::sinter, READ.with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
+        .work(work::intersection)
         .doc("1.0.0", "Answers the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
     data("sintercard", -3, set::sintercard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+        .work(work::intersection)
         .doc("7.0.0", "Counts the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[Arg::integer("numkeys"), KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
     data("sinterstore", -3, set::sinterstore, WRITE.with(internal::ALL_ELEMENTS))
         .keys(&[key(OW_UPDATE), KeySpec::range(RO_ACCESS, 2, -1, 1)])
+        .work(work::intersection)
         .doc("1.0.0", "Stores the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[Arg::key("destination", 0), Arg::key("key", 1).multiple()]),
@@ -113,7 +120,7 @@ pub const SET: &[CommandSpec] = &[
         .complexity("O(N), N = members of all sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
-    data("sunioncard", -3, set::sunioncard, READ.with(Flags::MOVABLEKEYS))
+    data("sunioncard", -3, set::sunioncard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
         .doc("8.10.0", "Counts the members any of the sets has.")
         .complexity("O(N), N = members of all sets")

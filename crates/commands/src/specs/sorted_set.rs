@@ -5,6 +5,7 @@ use super::row::{
 };
 use crate::families::sorted_set;
 use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate, internal};
+use crate::work;
 
 const READ: CommandSpec = CommandSpec::reader(Categories::SORTEDSET);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::SORTEDSET);
@@ -112,6 +113,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
         .args(&[KEY, Arg::double("min"), Arg::double("max")]),
     data("zdiff", -3, sorted_set::zdiff, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+        .work(work::difference)
         .doc("6.2.0", "Answers the members of the first sorted set that no other has.")
         .complexity("O(L+(N-K)*log(N)), L = members of all sets, N = of the first, K = of the outcome")
         .args(&[NUMKEYS, KEY.multiple(), WITHSCORES.optional()]),
@@ -123,6 +125,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
     )
     .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
     .propagate(Propagate::Effects)
+    .work(work::difference)
     .doc("6.2.0", "Stores the members of the first sorted set that no other has.")
     .complexity("O(L+(N-K)*log(N)), L = members of all sets, N = of the first, K = of the outcome")
     .args(&[Arg::key("destination", 0), NUMKEYS, Arg::key("key", 1).multiple()]),
@@ -133,6 +136,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
         .args(&[KEY, Arg::integer("increment"), MEMBER]),
     data("zinter", -3, sorted_set::zinter, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+        .work(work::intersection)
         .doc("6.2.0", "Answers the members all sorted sets have.")
         .complexity("O(N*K+M*log(M)), N = members of the smallest set, K = sets, M = members of the outcome")
         .args(&[
@@ -149,6 +153,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
         READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS),
     )
     .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+    .work(work::intersection)
     .doc("7.0.0", "Counts the members all sorted sets have.")
     .complexity("O(N*K), N = members of the smallest set, K = sets")
     .args(&[NUMKEYS, KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
@@ -160,6 +165,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
     )
     .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
     .propagate(Propagate::Effects)
+    .work(work::intersection)
     .doc("2.0.0", "Stores the members all sorted sets have.")
     .complexity("O(N*K+M*log(M)), N = members of the smallest set, K = sets, M = members of the outcome")
     .args(&[

@@ -5,9 +5,12 @@ use super::long_script::Occupation;
 use super::{Batch, RunStatus, Session};
 use crate::local::Plan;
 use crate::scripts::Occupant;
+use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
+use redoubt_commands::spec::{Flags, KeyFlags};
 use redoubt_commands::table::Command;
 use redoubt_store::Txn;
+use smallvec::SmallVec;
 
 /// Number of elements from which on a call moves: some milliseconds of work.
 const MANY_ELEMENTS: usize = 50_000;
@@ -31,7 +34,12 @@ impl Session {
         let _ = keys_of(command.spec, &plan.args, &mut keys);
         let names = || keys.iter().map(|key| plan.args.get(key.index));
         if !self.long.is_there {
-            if batch.ctx.may_block && self.elements(&batch.ctx.txn, names()) > MANY_ELEMENTS {
+            // A tracked key is remembered on this thread, where a change right after a read elsewhere would be missed.
+            let is_tracked = self.tracking.is_some() && command.spec.flags.has(Flags::READONLY);
+            if batch.ctx.may_block
+                && !is_tracked
+                && self.elements(&batch.ctx.txn, command, &plan.args, &keys) > MANY_ELEMENTS
+            {
                 batch.ctx.txn.release();
                 return self.run_apart(&plan.args, None, batch);
             }
@@ -51,11 +59,16 @@ impl Session {
         status
     }
 
-    /// Number of elements that these keys have, or of keys where a call names none.
-    fn elements<'a>(&self, txn: &Txn<'_>, names: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
-        match names.len() {
-            0 => txn.visible_len(self.db),
-            _ => names.map(|name| txn.elements(&self.core.keyspace.key(name))).sum(),
+    /// Returns the number of elements that a call visits, or of all keys where it names none.
+    fn elements(&self, txn: &Txn<'_>, command: &Command, args: &Args<'_>, keys: &KeyList) -> usize {
+        if keys.is_empty() {
+            return txn.visible_len(self.db);
         }
+        let (mut read, mut replaced) = (SmallVec::<[usize; 4]>::new(), 0);
+        for key in keys {
+            let size = txn.elements(&self.core.keyspace.key(args.get(key.index)));
+            if key.flags.has(KeyFlags::RO) { read.push(size) } else { replaced += size }
+        }
+        (command.spec.work)(args, &read).saturating_add(replaced)
     }
 }

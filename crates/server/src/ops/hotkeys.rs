@@ -18,7 +18,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: HotkeysOp) -> Result<(), CommandE
         HotkeysOp::Start => {
             let options = parse(call.args, call.batch.ctx.settings.in_cluster)?;
             if !hotkeys.start(options, now_ms, cpu_ms) {
-                return Err(CommandError::text("ERR hotkeys tracking session already in progress"));
+                return Err(CommandError::text("ERR hotkey tracking session already in progress"));
             }
             call.reply().ok();
         }
@@ -27,7 +27,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: HotkeysOp) -> Result<(), CommandE
         HotkeysOp::Reset => {
             if !hotkeys.reset(now_ms) {
                 return Err(CommandError::text(
-                    "ERR hotkeys tracking session in progress, stop tracking first",
+                    "ERR hotkey tracking session in progress, stop tracking first",
                 ));
             }
             call.reply().ok();
@@ -161,7 +161,8 @@ fn answer(report: &Report, reply: &mut Reply<'_>) {
     reply.bulk(b"sample-ratio");
     reply.int(options.sample as i64);
     reply.bulk(b"selected-slots");
-    ranges(&options.slots, reply);
+    let all: Vec<u16> = (0..SLOTS as u16).collect();
+    ranges(if in_slots { &options.slots } else { &all }, reply);
     for (name, number) in numbers {
         reply.bulk(name.as_bytes());
         reply.int(number as i64);

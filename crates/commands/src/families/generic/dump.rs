@@ -63,7 +63,7 @@ pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let options = Options::parse(args)?;
     let key = ctx.key(args.get(1));
     if !options.replace && ctx.txn.contains(&key) {
-        return Err(CommandError::text("BUSYKEY Target key name already exists."));
+        return Err(CommandError::BUSY_KEY);
     }
     let ttl = args.int(2)?;
     if ttl < 0 {

@@ -30,6 +30,15 @@ pub fn sort_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
+/// Returns the number of elements that a call of SORT visits.
+pub(crate) fn sort_work(args: &Args<'_>, sizes: &[usize]) -> usize {
+    let len = sizes.first().copied().unwrap_or(0);
+    match Options::parse(args, true) {
+        Ok(options) if options.unsorted() && options.store.is_none() => options.window(len).end,
+        _ => len,
+    }
+}
+
 #[derive(Default)]
 struct Options<'a> {
     by: Option<&'a [u8]>,

@@ -202,6 +202,18 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
+/// BF.LOAD key dump. <https://valkey.io/commands/bf.load/>
+pub fn load(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let key = ctx.key(args.get(1));
+    if read::<Bloom>(ctx, &key)?.is_some() {
+        return Err(CommandError::BUSY_KEY);
+    }
+    let filter = Bloom::load_valkey(args.get(2));
+    put(ctx, &key, filter.ok_or(CommandError::text("ERR bloom object decoding failed"))?);
+    reply.ok();
+    Ok(())
+}
+
 /// BF.EXISTS key item. <https://redis.io/docs/latest/commands/bf.exists/>
 pub fn exists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let key = ctx.key(args.get(1));

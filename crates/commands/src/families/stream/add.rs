@@ -41,14 +41,15 @@ pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     if new_id == NewId::Given(StreamId::MIN) {
         return Err(CommandError::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    if message.is_some() && new_id != NewId::Auto {
+    // Redis logs a new message with the id that it was given.
+    if message.is_some() && new_id != NewId::Auto && !ctx.applies() {
         return Err(CommandError::text(
             "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
         ));
     }
     let key = ctx.key(args.get(1));
     let (message, now_ms) = (message.map(|message| message.named(pairs)), ctx.now_ms());
-    if let Some(message) = &message
+    if let (Some(message), NewId::Auto) = (&message, new_id)
         && let Some(id) = ctx.stream_mut(&key)?.and_then(|stream| message.find(stream, now_ms))
     {
         write_id(reply, id);

@@ -166,6 +166,7 @@ pub(crate) fn xnack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
         return Ok(());
     }
     noted(ctx, &key, "xnack");
+    ctx.txn.counters.dirty += (released.len() + gone.len() - 1) as u64;
     released.iter().for_each(|id| log_claim(ctx, &key, group_name, b"", *id));
     gone.iter().for_each(|id| ctx.txn.effect(&[b"XACK", key.bytes, group_name, &IdText::new(*id)]));
     // Whoever waits with CLAIM can have them at once.

@@ -61,6 +61,9 @@ impl<'a> Request<'a> {
             }
         }
         request.increment = increment.unwrap_or(request.increment);
+        if request.keeps_expiry && request.options.lifetime == Lifetime::Persist {
+            return Err(CommandError::Syntax);
+        }
         Ok(request)
     }
 }
