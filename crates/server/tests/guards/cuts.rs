@@ -16,7 +16,7 @@ struct Saved(Mutex<Dump>);
 
 impl CutSink for Saved {
     fn save(&self, key: &CutKey<'_>) -> usize {
-        let digest = Digest::of_value(key.value).hex();
+        let digest = Digest::of_value(key.value).hex() + if key.is_blessed { " NO-EVICT" } else { "" };
         let mut saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = saved.insert((key.db, key.key.to_vec()), (key.value.type_name(), digest, key.expire_ms));
         assert!(before.is_none(), "{} was saved twice", key.key.escape_ascii());
