@@ -4,9 +4,6 @@
 use crate::alloc_size::{SAMPLES, alloc_size};
 use crate::buffer::Buffer;
 use crate::entry::{Collection, Entry, Kind, Str};
-use crate::key::Key;
-use crate::prefetch::{SOON, prefetch};
-use crate::txn::Txn;
 use crate::value::{Value, ValueRef};
 use redoubt_json::Node;
 use std::cell::OnceCell;
@@ -136,7 +133,7 @@ impl Entry {
         self.memory_estimate(SAMPLES)
     }
 
-    fn memory_estimate(self, samples: usize) -> usize {
+    pub(crate) fn memory_estimate(self, samples: usize) -> usize {
         let beside = match (self.view(&Holder::new()), self.kind()) {
             (ValueRef::Str(_), Kind::Raw | Kind::Received) => alloc_size(self.text_capacity()),
             // Nothing of a small collection is its own.
@@ -156,25 +153,5 @@ impl Entry {
             },
         };
         self.size() + beside
-    }
-}
-
-impl Txn<'_> {
-    /// As `look_ahead`, for the items of a filter too.
-    pub fn prefetch_elements(&self, key: &Key<'_>, elements: &[&[u8]]) {
-        match self.view(key) {
-            Some(ValueRef::Sketch(sketch)) => sketch.visit_bytes_of(elements, |byte| prefetch::<SOON>(byte)),
-            _ => self.look_ahead(key, elements),
-        }
-    }
-
-    /// As `memory_usage`, from at least this many parts of a large list, set or sorted set.
-    pub fn memory_estimate(&mut self, key: &Key<'_>, samples: usize) -> Option<usize> {
-        let usual = self.memory_usage(key)?;
-        if samples <= SAMPLES {
-            return Some(usual);
-        }
-        let entry = self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)?.entry();
-        Some(usual - entry.memory_usage() + entry.memory_estimate(samples))
     }
 }

@@ -16,6 +16,7 @@ pub mod glob;
 mod inspect;
 mod key;
 mod keyspace;
+mod large_values;
 pub mod member_table;
 mod moving;
 pub mod number;

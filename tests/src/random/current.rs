@@ -27,7 +27,7 @@ const ARRAYS: &[&str] = &[
     "ARGETRANGE {k} {o} {o}",
     "ARSCAN {k} {o} {o} [LIMIT {i}]",
     "(ARLEN|ARCOUNT|ARNEXT) {k}",
-    "ARLASTITEMS {k} ({i}|x) [REV]",
+    "ARLASTITEMS {k} {i} [REV]",
     "AROP {k} {o} {o} (AND|OR|XOR|MATCH {v}|USED|x)",
     "ARGREP {k} (-|{o}) {o} (EXACT {v}|MATCH {m}|GLOB {p}|RE (^a|l.*D|{v}))+ [(AND|OR|LIMIT {i}|WITHVALUES|NOCASE)+]",
 ];

@@ -69,7 +69,7 @@ pub fn arlastitems(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let count = args.int(2).map_err(|_| CommandError::text("ERR invalid COUNT"))?;
+    let count = args.int(2)?;
     if count <= 0 {
         reply.array(0);
         return Ok(());
