@@ -14,7 +14,7 @@ mod run;
 
 use cli::{Request, Sources};
 use redoubt_server::config::{Config, decode_text};
-use redoubt_server::{check_certificates, process, version};
+use redoubt_server::{check_certificates, version};
 use std::io::Read;
 use std::process::ExitCode;
 
@@ -29,8 +29,6 @@ static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 static ALLOCATOR_OPTIONS: &[u8] = b"thp:always\0";
 
 fn main() -> ExitCode {
-    // Before the first allocation, which would take a huge page. A server decides again when it has its settings.
-    process::hold_huge_pages(true);
     let mut args = std::env::args();
     let program = args.next().unwrap_or_else(|| "redoubt-server".into());
     let mut args: Vec<String> = args.collect();

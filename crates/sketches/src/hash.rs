@@ -28,27 +28,36 @@ pub(crate) fn murmur_64(bytes: &[u8], seed: u64) -> u64 {
     hash ^ hash >> 47
 }
 
-/// MurmurHash2 with several seeds at once. The mixing of the item's words is the same for all of them.
+/// MurmurHash2 with `N` consecutive seeds at once. The mixing of the item's words is the same for all of them.
+// Plain loops: without link-time optimization `array::map` makes a call for each element.
 #[inline(always)]
-fn murmur_32_lanes<const N: usize>(item: &[u8], seeds: [u32; N]) -> [u32; N] {
-    let mut hashes = seeds.map(|seed| seed ^ item.len() as u32);
+fn murmur_32_lanes<const N: usize>(item: &[u8], mut seed: u32) -> [u32; N] {
+    let mut hashes = [item.len() as u32; N];
+    for hash in &mut hashes {
+        *hash ^= seed;
+        seed = seed.wrapping_add(1);
+    }
     let (words, rest) = item.as_chunks::<4>();
     for word in words {
         let word = u32::from_le_bytes(*word).wrapping_mul(FACTOR_32);
         let mixed = (word ^ word >> 24).wrapping_mul(FACTOR_32);
-        hashes = hashes.map(|hash| hash.wrapping_mul(FACTOR_32) ^ mixed);
+        for hash in &mut hashes {
+            *hash = hash.wrapping_mul(FACTOR_32) ^ mixed;
+        }
     }
-    if !rest.is_empty() {
-        let tail = tail(rest) as u32;
-        hashes = hashes.map(|hash| (hash ^ tail).wrapping_mul(FACTOR_32));
+    let (tail, factor) = (tail(rest) as u32, if rest.is_empty() { 1 } else { FACTOR_32 });
+    for hash in &mut hashes {
+        *hash = (*hash ^ tail).wrapping_mul(factor);
+        *hash = (*hash ^ *hash >> 13).wrapping_mul(FACTOR_32);
+        *hash ^= *hash >> 15;
     }
-    hashes.map(|hash| (hash ^ hash >> 13).wrapping_mul(FACTOR_32)).map(|hash| hash ^ hash >> 15)
+    hashes
 }
 
 /// MurmurHash2.
 #[inline]
 pub(crate) fn murmur_32(item: &[u8], seed: u32) -> u32 {
-    murmur_32_lanes(item, [seed])[0]
+    murmur_32_lanes::<1>(item, seed)[0]
 }
 
 /// Visits an item's cell in each row of a table that is stored row by row. The number of a row is the seed of its hash.
@@ -56,12 +65,13 @@ pub(crate) fn murmur_32(item: &[u8], seed: u32) -> u32 {
 pub(crate) fn for_each_cell(item: &[u8], width: u32, depth: u32, mut visit: impl FnMut(usize)) {
     // Remainders by multiplication: Lemire, Kaser and Kurz, "Faster remainder by direct computation".
     let inverse = (u64::MAX / u64::from(width)).wrapping_add(1);
-    for first in (0..depth).step_by(LANES) {
-        let hashes = murmur_32_lanes::<LANES>(item, std::array::from_fn(|lane| first + lane as u32));
-        for (row, hash) in (first..depth).zip(hashes) {
-            let column = (u128::from(inverse.wrapping_mul(hash.into())) * u128::from(width)) >> 64;
-            visit(row as usize * width as usize + column as usize);
+    let mut hashes = [0; LANES];
+    for row in 0..depth as usize {
+        if row % LANES == 0 {
+            hashes = murmur_32_lanes(item, row as u32);
         }
+        let column = (u128::from(inverse.wrapping_mul(hashes[row % LANES].into())) * u128::from(width)) >> 64;
+        visit(row * width as usize + column as usize);
     }
 }
 

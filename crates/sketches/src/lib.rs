@@ -61,15 +61,15 @@ impl Sketch {
 
     /// Visits the bytes of a large filter that these items concern, for a caller who has them fetched ahead.
     #[inline]
-    pub fn visit_bytes_of(&self, items: &[&[u8]], visit: impl Fn(&u8)) {
+    pub fn visit_bytes_of(&self, items: &[&[u8]], visit: impl Fn(&u8) + Copy) {
         /// Smaller filters stay in the processor's cache, bytes.
         const LARGE: usize = 512 << 10;
         match self {
             Sketch::Bloom(bloom) if bloom.mem_usage() > LARGE => {
-                items.iter().for_each(|item| bloom.visit_bytes_of(item, &visit))
+                items.iter().for_each(|item| bloom.visit_bytes_of(item, visit))
             }
             Sketch::Cuckoo(cuckoo) if cuckoo.mem_usage() > LARGE => {
-                items.iter().for_each(|item| cuckoo.visit_bytes_of(item, &visit))
+                items.iter().for_each(|item| cuckoo.visit_bytes_of(item, visit))
             }
             _ => {}
         }

@@ -22,7 +22,7 @@ pub(crate) struct TaggedBucket<T, const SLOTS: usize, const META: usize> {
 impl<T: Default, const SLOTS: usize, const META: usize> TaggedBucket<T, SLOTS, META> {
     /// Returns the first slot that has `tag` in the bits of `mask` and that `is` accepts.
     #[inline(always)]
-    fn position(&self, tag: u8, mask: u8, mut is: impl FnMut(&T) -> bool) -> Option<usize> {
+    fn position(&self, tag: u8, mask: u8, is: &mut impl FnMut(&T) -> bool) -> Option<usize> {
         for word in 0..META / 8 {
             let lanes = LOW_BITS >> (8 * (8 * word + 8).saturating_sub(SLOTS));
             let tags = u64::from_le_bytes(self.meta.as_chunks().0[word]);
@@ -57,6 +57,11 @@ impl<T: Default, const SLOTS: usize, const META: usize> TaggedBucket<T, SLOTS, M
         &self.slots
     }
 
+    /// Returns all slots by value.
+    pub(crate) fn into_slots(self) -> [T; SLOTS] {
+        self.slots
+    }
+
     /// Returns the entries with their tags.
     #[inline]
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, &T)> {
@@ -65,9 +70,9 @@ impl<T: Default, const SLOTS: usize, const META: usize> TaggedBucket<T, SLOTS, M
 
     /// Empties the slots and returns what they held. Look-ups still walk past the bucket.
     #[inline]
-    pub(crate) fn drain(&mut self) -> [T; SLOTS] {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> {
         self.meta[..SLOTS].fill(0);
-        self.slots.each_mut().map(std::mem::take)
+        self.slots.iter_mut().map(std::mem::take)
     }
 }
 
@@ -108,7 +113,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
     #[inline]
     pub(crate) fn candidate(&self, hash: u64) -> Option<&T> {
         let bucket = &self.all[hash as usize & self.mask()];
-        bucket.position(Self::tag_of(hash), !DISPLACED, |_| true).map(|slot| &bucket.slots[slot])
+        bucket.position(Self::tag_of(hash), !DISPLACED, &mut |_| true).map(|slot| &bucket.slots[slot])
     }
 
     /// Returns bucket and slot of the entry with this hash that `is` accepts.
@@ -147,7 +152,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
         let (mut at, mut tag) = (hash as usize & mask, Self::tag_of(hash));
         loop {
             let bucket = &mut self.all[at];
-            if let Some(slot) = bucket.position(0, !DISPLACED, |_| true) {
+            if let Some(slot) = bucket.position(0, !DISPLACED, &mut |_| true) {
                 bucket.meta[slot] = tag;
                 bucket.slots[slot] = entry;
                 return;

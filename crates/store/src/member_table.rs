@@ -305,7 +305,7 @@ impl<T: Member> MemberTable<T> {
         let Some(leaving) = &mut self.leaving else { return };
         let end = leaving.next.saturating_add(count).min(leaving.buckets.all.len());
         for bucket in &mut leaving.buckets.all[leaving.next..end] {
-            for member in bucket.drain().into_iter().flatten() {
+            for member in bucket.drain().flatten() {
                 self.main.place(member_hash(member.key()), Some(member));
             }
         }
@@ -324,7 +324,7 @@ impl<T: Member> MemberTable<T> {
     /// All members by value.
     pub fn into_members(self) -> impl Iterator<Item = T> {
         let leaving = self.leaving.into_iter().flat_map(|leaving| leaving.buckets.all);
-        leaving.chain(self.main.all).flat_map(|mut bucket| bucket.drain()).flatten()
+        leaving.chain(self.main.all).flat_map(Bucket::into_slots).flatten()
     }
 
     /// Visits the members of one home bucket; begins at cursor 0 and is complete when it returns 0.
