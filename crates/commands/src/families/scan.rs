@@ -2,9 +2,10 @@
 //! <https://redis.io/docs/latest/commands/scan/>
 
 use crate::args::Cursor;
+use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::glob;
+use redoubt_store::{Txn, glob};
 
 /// Steps of a scan for each element that COUNT asks for, at most: sparse tables do not hold a call up.
 const STEPS_PER_ELEMENT: usize = 10;
@@ -17,6 +18,54 @@ pub(crate) fn cursor(word: &[u8]) -> Result<u64, CommandError> {
         _ => text.parse(),
     }
     .map_err(|_| CommandError::BAD_CURSOR)
+}
+
+/// Bits of a cursor that identify the server. Few enough for clients that keep cursors in doubles.
+const SERVER_BITS: u32 = 14;
+/// Bits of a cursor that count how often its scan began again.
+const RESTART_BITS: u32 = 3;
+/// A scan begins again this often at most, so that it ends even if each call goes to another server.
+const RESTARTS_MAX: u64 = (1 << RESTART_BITS) - 1;
+/// Low bits of a SCAN cursor that hold the hash slot, which means the same on all servers.
+const SLOT_BITS: u32 = 14;
+
+/// The low bits of a cursor: the server that issued it, and the number of restarts. Each server orders its tables in its own
+/// way, so a scan begins again when it comes to another one, after a failover or a slot migration.
+#[derive(Clone, Copy)]
+pub(crate) struct CursorTag(u64);
+
+impl CursorTag {
+    /// Returns the tag for the next cursor, and the position at which the scan of a table continues.
+    pub(crate) fn resume(ctx: &Context<'_>, cursor: u64) -> (CursorTag, u64) {
+        // Keys are hashed with a random seed of the server.
+        CursorTag::resume_on(ctx.key(b"cursor").hash % (1 << SERVER_BITS), cursor)
+    }
+
+    fn resume_on(server: u64, cursor: u64) -> (CursorTag, u64) {
+        let restarts = cursor >> SERVER_BITS & RESTARTS_MAX;
+        if cursor == 0 || cursor % (1 << SERVER_BITS) == server || restarts == RESTARTS_MAX {
+            (CursorTag(restarts << SERVER_BITS | server), cursor >> (SERVER_BITS + RESTART_BITS))
+        } else {
+            (CursorTag((restarts + 1) << SERVER_BITS | server), 0)
+        }
+    }
+
+    /// Returns the cursor for a position; 0 at the end.
+    pub(crate) fn cursor(self, position: u64) -> u64 {
+        if position == 0 { 0 } else { position << (SERVER_BITS + RESTART_BITS) | self.0 }
+    }
+}
+
+/// Runs one step of a scan over keys and returns the next cursor. With another server's cursor, the current slot begins again.
+pub(crate) fn over_keys<'t>(
+    ctx: &mut Context<'t>,
+    cursor: u64,
+    step: impl FnOnce(&mut Txn<'t>, u64) -> u64,
+) -> u64 {
+    let slot = |cursor: u64| cursor % (1 << SLOT_BITS);
+    let (tag, position) = CursorTag::resume(ctx, cursor >> SLOT_BITS);
+    let next = step(&mut ctx.txn, position << SLOT_BITS | slot(cursor));
+    tag.cursor(next >> SLOT_BITS) << SLOT_BITS | slot(next)
 }
 
 /// Answers the next cursor and the keys that were found.
@@ -85,7 +134,7 @@ impl<'a> ScanOptions<'a> {
     /// elements they wrote as the third item.
     pub(crate) fn run(
         &self,
-        cursor: u64,
+        (tag, cursor): (CursorTag, u64),
         reply: &mut Reply<'_>,
         mut step: impl FnMut(u64, &mut Reply<'_>) -> ScanStep,
     ) {
@@ -102,7 +151,7 @@ impl<'a> ScanOptions<'a> {
             }
         }
         reply.array(2);
-        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+        reply.bulk(itoa::Buffer::new().format(tag.cursor(cursor)).as_bytes());
         reply.array(written);
         reply.raw(&frames);
     }
@@ -129,6 +178,17 @@ pub(crate) fn empty(reply: &mut Reply<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scan_begins_again_on_another_server_but_not_for_ever() {
+        let (mut cursor, mut positions) = (0, Vec::new());
+        for server in [1, 1, 2, 2, 1, 2, 1, 2, 1, 2, 1, 2] {
+            let (tag, position) = CursorTag::resume_on(server, cursor);
+            positions.push(position);
+            cursor = tag.cursor(position + 1);
+        }
+        assert_eq!(positions, [0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 1, 2]);
+    }
 
     #[test]
     fn cursors_are_unsigned_and_64_bits_wide() {

@@ -254,7 +254,7 @@ fn repeat_random(
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count]
 pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let cursor = scan::cursor(args.get(2))?;
+    let (tag, cursor) = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.set(&key)? else {
         scan::empty(reply);
@@ -270,7 +270,7 @@ pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
         }
     });
     reply.array(2);
-    reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+    reply.bulk(itoa::Buffer::new().format(tag.cursor(next)).as_bytes());
     reply.array(found.len());
     found.iter().for_each(|member| reply.bulk(member));
     Ok(())

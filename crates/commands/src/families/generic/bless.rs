@@ -77,7 +77,9 @@ pub fn bless_scan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
         return Err(CommandError::Syntax);
     }
     let mut found: Vec<Box<[u8]>> = Vec::new();
-    let next = ctx.txn.scan_blessed(cursor, count, |key| found.push(key.into()));
+    let next = scan::over_keys(ctx, cursor, |txn, cursor| {
+        txn.scan_blessed(cursor, count, |key| found.push(key.into()))
+    });
     scan::reply(reply, next, &found);
     Ok(())
 }

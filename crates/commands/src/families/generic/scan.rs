@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::scan::{self, Beside, ScanOptions};
 use redoubt_resp::Reply;
-use redoubt_store::glob;
+use redoubt_store::{ValueRef, glob};
 
 /// KEYS pattern. <https://redis.io/docs/latest/commands/keys/>
 pub fn keys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
@@ -30,12 +30,13 @@ pub fn scan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     let cursor = scan::cursor(args.get(1))?;
     let options = ScanOptions::parse(args.cursor(2), Beside::Type)?;
     let mut found: Vec<Box<[u8]>> = Vec::new();
-    let next = ctx.txn.scan(cursor, options.count, |key, value| {
+    let visit = |key: &[u8], value: ValueRef<'_>| {
         let typed = options.kind.is_none_or(|kind| value.type_name().as_bytes().eq_ignore_ascii_case(kind));
         if typed && options.admits(key) {
             found.push(key.into());
         }
-    });
+    };
+    let next = scan::over_keys(ctx, cursor, |txn, cursor| txn.scan(cursor, options.count, visit));
     scan::reply(reply, next, &found);
     Ok(())
 }

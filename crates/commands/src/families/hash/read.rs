@@ -120,7 +120,7 @@ fn value_len(ctx: &mut Context<'_>, args: &Args<'_>) -> Result<Option<usize>, Co
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]
 pub(crate) fn hscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let cursor = scan::cursor(args.get(2))?;
+    let cursor = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let Some(hash) = ctx.hash(&key)? else {
         scan::empty(reply);

@@ -180,7 +180,7 @@ fn repeat_random(
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]
 pub fn zscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let cursor = scan::cursor(args.get(2))?;
+    let (tag, cursor) = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.sorted_set(&key)? else {
         scan::empty(reply);
@@ -196,7 +196,7 @@ pub fn zscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
         }
     });
     reply.array(2);
-    reply.bulk(itoa::Buffer::new().format(next).as_bytes());
+    reply.bulk(itoa::Buffer::new().format(tag.cursor(next)).as_bytes());
     reply.array(if options.novalues { found.len() } else { found.len() * 2 });
     let mut text = DoubleBuffer::new();
     for (member, score) in &found {
