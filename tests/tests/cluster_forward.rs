@@ -245,3 +245,16 @@ fn a_watch_is_lost_with_the_primary_that_kept_it() {
     assert!(ended.is_nil(), "{ended}");
     assert_eq!(other.line("GET a").text(), "3");
 }
+
+#[test]
+fn subscribers_of_every_node_get_each_message_once() {
+    let cluster = Deployment::start_cluster(2, 1, &[FORWARDS]);
+    let mut subscribers: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
+    subscribers.iter_mut().for_each(|client| drop(client.line("SUBSCRIBE news")));
+    for (number, node) in cluster.nodes.iter().cycle().take(8).enumerate() {
+        assert!(!node.client().line(&format!("PUBLISH news {number}")).is_error());
+        for subscriber in &mut subscribers {
+            assert_eq!(subscriber.read().unwrap().list()[2].text(), number.to_string());
+        }
+    }
+}

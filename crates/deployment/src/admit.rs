@@ -47,6 +47,8 @@ pub fn admit(
     };
     let placement = match slot {
         None if session.is_restricted() => return Ok(None),
+        // A primary that got such a message from its replica would send it to all nodes again.
+        None if state.tells_messages => Placement::Here,
         None => place(call, client, view.route(), values.ha.route),
         Some(slot) => {
             if let Some(admitted) = cluster::admit_filling(shared, state, session, slot)? {
