@@ -172,6 +172,11 @@ impl Gate {
         let until = self.until.load(Acquire);
         let state = self.state.load(Acquire);
         let serves = state & SERVES != 0;
+        debug_assert!(!serves || state & LAPSED == 0, "a lease is live or over, not both");
+        debug_assert!(
+            tenure.leases <= leases && tenure.fences <= state / FENCE,
+            "leases and fences only count up"
+        );
         let needs_none = !serves && !tenure.serves && tenure.leases == leases;
         match () {
             () if tenure.fences != state / FENCE => Confirmation::Void,

@@ -299,6 +299,16 @@ impl Log {
             }
             _ => inner.compose_and_append(start, effects),
         };
+        self.extend(start, len)
+    }
+
+    /// Moves the end of the log past `len` bytes that were appended at `start`. Returns the new end.
+    #[inline]
+    fn extend(&self, start: u64, len: usize) -> u64 {
+        debug_assert!(
+            self.inner.is_locked() && self.end() == start,
+            "offsets grow without gaps, under the lock"
+        );
         let end = start + len as u64;
         self.end.store(end, Release);
         end
@@ -329,9 +339,7 @@ impl Log {
         }
         let start = self.end.load(Acquire);
         inner.attached.iter().for_each(|consumer| consumer.append(start, frames));
-        let end = start + frames.len() as u64;
-        self.end.store(end, Release);
-        end
+        self.extend(start, frames.len())
     }
 
     /// Appends the record that begins an epoch.

@@ -55,6 +55,10 @@ impl Output {
 
     /// What is written from `position` of `buffer` on waits until the log has released this.
     pub fn hold(&mut self, position: usize, held: ReplyWait) {
+        debug_assert!(
+            (self.sent..=self.buffer.len()).contains(&position),
+            "a held reply has a position in unsent output"
+        );
         let place = self.next + (self.front_bytes + position - self.sent) as u64;
         if !self.holds.back().is_some_and(|(_, last)| last.covers(held)) {
             self.holds.push_back((place, held));
@@ -64,6 +68,7 @@ impl Output {
     /// What was written since the end was there waits for this, too.
     pub fn hold_since(&mut self, end: u64, held: ReplyWait) {
         if self.end() > end {
+            debug_assert!(end >= self.next, "a reply is held before any of it is sent");
             let before = self.holds.partition_point(|(place, _)| *place < end);
             self.holds.insert(before, (end, held));
         }
@@ -181,7 +186,10 @@ impl Output {
 
     /// Notes that `n` more bytes went out.
     pub fn advance(&mut self, n: usize) {
+        debug_assert!(n <= self.pending(), "only output that exists is sent");
         self.next += n as u64;
+        let is_released = n == 0 || self.holds.front().is_none_or(|(place, _)| self.next <= *place);
+        assert!(is_released, "no byte of a held reply is sent");
         self.sent += self.advance_front(n);
         if self.sent == self.buffer.len() {
             empty(&mut self.buffer);

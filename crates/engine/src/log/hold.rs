@@ -207,7 +207,11 @@ impl ReleaseGates {
     /// Publishes what the ledger says, and wakes those who have waited for it.
     fn settle(&self, mut state: MutexGuard<'_, State>) {
         let released = state.ledger.released();
-        if self.life.load(Acquire) != released.life {
+        assert!(released.life >= self.life(), "replies that are void stay void");
+        if self.life() == released.life {
+            let grows = || load(&self.upto).iter().zip(released.upto).all(|(old, new)| *old <= new);
+            debug_assert!(grows(), "released offsets never go back");
+        } else {
             store(&self.upto, [0; 3]);
             store(&self.ended[(released.life % 2) as usize], released.ended);
             self.life.store(released.life, Release);
