@@ -7,6 +7,7 @@
 mod append;
 mod big_saves;
 mod blocked;
+mod cluster;
 mod eviction;
 pub(crate) mod floor;
 mod forward;
@@ -94,6 +95,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     if options.failover {
         let ours = contenders[0].program.to_str().context("a path that is text")?;
         crate::e2e::failover(ours, options.rounds)?;
+    }
+    if options.cluster {
+        cluster::run(&options, &contenders)?;
     }
     if options.resharding {
         resharding::run(&options, &contenders)?;

@@ -17,7 +17,7 @@ pub(crate) const USAGE: &str = "\
       --server PATH             this program as ours, instead of building one
       --speed-only, --memory-only, --latency-only, --stall-only, --push-only, --blocked-only,
       --persistence-only, --forward-only, --replication-only, --resharding-only, --workers-only,
-      --eviction-only, --growth-only (or --growth)
+      --eviction-only, --growth-only (or --growth), --cluster-only
       --json                    JSON documents beside a Redis with modules, which is not part of the other runs
       --sketches                Bloom filters and their kin beside a Redis with modules, which is not part of the other runs
       --vectors                 vector sets beside a Redis 8, which is not part of the other runs
@@ -60,6 +60,8 @@ pub(super) struct Options {
     pub(super) forward: bool,
     /// What clients see while slots of a cluster move.
     pub(super) resharding: bool,
+    /// CPU time of idle nodes, and of a SET in a cluster.
+    pub(super) cluster: bool,
     /// What more workers cost.
     pub(super) workers: bool,
     /// JSON documents.
@@ -99,6 +101,7 @@ impl Options {
             stall: true,
             forward: true,
             resharding: true,
+            cluster: true,
             workers: true,
             json: false,
             sketches: false,
@@ -114,7 +117,9 @@ impl Options {
                 "--speed-only" | "--memory-only" | "--latency-only" | "--stall-only" | "--push-only"
                 | "--blocked-only" | "--persistence-only" | "--forward-only" | "--replication-only"
                 | "--resharding-only" | "--workers-only" | "--failover-only" | "--eviction-only"
-                | "--growth-only" | "--json" | "--sketches" | "--vectors" => options.choose(name),
+                | "--growth-only" | "--cluster-only" | "--json" | "--sketches" | "--vectors" => {
+                    options.choose(name)
+                }
                 name => {
                     let value = rest.next().with_context(|| format!("{name} needs a value\n{USAGE}"))?;
                     options.set(name, value).with_context(|| format!("{name} {value}"))?;
@@ -141,6 +146,7 @@ impl Options {
         self.forward = name == "--forward-only";
         self.replication = name == "--replication-only";
         self.resharding = name == "--resharding-only";
+        self.cluster = name == "--cluster-only";
         self.workers = name == "--workers-only";
     }
 

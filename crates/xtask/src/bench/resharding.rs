@@ -27,7 +27,14 @@ struct Cluster {
 }
 
 /// The nodes' files, removed at the end.
-struct Folder(PathBuf);
+pub(super) struct Folder(pub(super) PathBuf);
+
+impl Folder {
+    /// Returns a new path in the folder of temporary files.
+    pub(super) fn new() -> Folder {
+        Folder(std::env::temp_dir().join(format!("redoubt-bench-{}", fresh())))
+    }
+}
 
 impl Drop for Folder {
     fn drop(&mut self) {
@@ -103,7 +110,7 @@ fn measure(options: &Options, contender: &Contender, way: Way) -> Result<(Durati
 
 impl Cluster {
     fn start(contender: &Contender) -> Result<Cluster> {
-        let folder = Folder(std::env::temp_dir().join(format!("redoubt-bench-{}", fresh())));
+        let folder = Folder::new();
         let start = |core: &str| -> Result<Running> {
             let own = folder.0.join(core);
             fs::create_dir_all(&own)?;
@@ -175,7 +182,7 @@ impl Cluster {
 }
 
 /// A port that is free, and so is the one for nodes: 10000 more.
-fn free_port() -> Result<u16> {
+pub(super) fn free_port() -> Result<u16> {
     let is_free = |port: &u16| {
         let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
         bind(*port) && bind(port + 10_000)
@@ -188,7 +195,7 @@ fn fresh() -> u128 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_nanos())
 }
 
-fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let end = Instant::now() + PATIENCE;
     loop {
         match attempt() {

@@ -17,8 +17,8 @@ use std::time::Duration;
 const CLIENTS: usize = 8;
 /// Clients that send one write and wait, for each stream that is cut.
 const WAITING: usize = 20;
-/// Keys with a megabyte each, and clients that write such values all the time.
-const LARGE: (usize, usize) = (300, 4);
+/// Clients that write values of a megabyte all the time.
+const HEAVY_CLIENTS: usize = 4;
 const MEGABYTE: usize = 1 << 20;
 /// Before a fault, and after all is well again.
 const CALM: Duration = Duration::from_millis(700);
@@ -93,15 +93,15 @@ impl Bench {
         Ok(Bench { deployment, heavy: None, away: Vec::new() })
     }
 
-    /// Gives it much data, which clients go on writing.
-    pub(super) fn fill(&mut self) -> Result<()> {
+    /// Writes so many values of a megabyte, and starts clients that go on writing such values.
+    pub(super) fn fill(&mut self, megabytes: usize) -> Result<()> {
         let (primary, value) = (self.deployment.wait_ready()?, value(MEGABYTE));
         let mut link = Link::connect(self.deployment.nodes[primary].address, PATIENCE)?;
-        for key in 0..LARGE.0 {
+        for key in 0..megabytes {
             let reply = link.call(&[&b"SET"[..], format!("data:{key}").as_bytes(), &value], PATIENCE)?;
             anyhow::ensure!(!reply.is_error(), "{reply}");
         }
-        self.heavy = Some(Heavy::start(&self.deployment.addresses(), LARGE.1, MEGABYTE));
+        self.heavy = Some(Heavy::start(&self.deployment.addresses(), HEAVY_CLIENTS, MEGABYTE));
         Ok(())
     }
 

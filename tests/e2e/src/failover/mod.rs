@@ -43,11 +43,16 @@ pub fn run(settings: &Settings) -> Result<()> {
         rows.push(bench.measure("SIGTERM of the primary", settings.rounds, Bench::terminate)?);
         rows.push(bench.measure("rolling restart of all", few, Bench::roll)?);
     }
-    {
+    for (size, megabytes) in [("300 MB", 300), ("5 GB", 5_000_000_000 >> 20)] {
+        // Three copies, and the streams between them.
+        if available_megabytes().is_none_or(|available| available < megabytes * 4) {
+            eprintln!("skipped: too little free memory for three nodes with {size}");
+            continue;
+        }
         let mut bench = Bench::start(&options)?;
-        bench.fill()?;
-        let name = "kill -9 of the primary, with 300 MB of data and writes of 1 MB all the time";
-        rows.push(bench.measure(name, few, Bench::kill)?);
+        bench.fill(megabytes)?;
+        let name = format!("kill -9 of the primary, with {size} of data and writes of 1 MB all the time");
+        rows.push(bench.measure(&name, few, Bench::kill)?);
         rows.push(bench.measure("the same with SIGTERM", few, Bench::terminate)?);
     }
     println!("{}", Row::HEAD);
@@ -56,4 +61,10 @@ pub fn run(settings: &Settings) -> Result<()> {
     }
     println!();
     acks::run(&options)
+}
+
+fn available_megabytes() -> Option<usize> {
+    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
+    Some(line.split_whitespace().next()?.parse::<usize>().ok()? / 1024)
 }

@@ -3,11 +3,13 @@
 use super::trouble::{self, Scene, Trouble};
 use super::{Settings, operator};
 use crate::applications::{Application, Client, Kind, Phase, World};
+use crate::clock;
 use crate::deployment::{Deployment, Options};
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
+use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Time limit for applications to finish their work.
@@ -68,6 +70,7 @@ pub fn run(plan: &Plan) -> Result<String> {
     let world = World::new(deployment.addresses(), is_simple, trouble::hire(&mut deployment)?);
     // They end when the world has.
     let mut running = Vec::new();
+    let gaps = watch_writes(&world);
     let done = work(plan, &mut deployment, &world, &mut running);
     world.end();
     drop(running);
@@ -80,7 +83,24 @@ pub fn run(plan: &Plan) -> Result<String> {
     }
     done?;
     let (calls, failures) = (world.calls.load(Relaxed), world.failures.load(Relaxed));
-    Ok(format!("{calls} calls succeeded, {failures} failed"))
+    let gap = clock::ms(gaps.load(Relaxed));
+    Ok(format!("{calls} calls succeeded, {failures} failed, {gap:.0} ms without writes at most"))
+}
+
+/// Starts a writer for each third of the slots. Returns the longest time between two acknowledged writes of one of them, in
+/// nanoseconds. That includes troubles during which writes must be refused.
+fn watch_writes(world: &Arc<World>) -> Arc<AtomicU64> {
+    let longest = Arc::new(AtomicU64::new(0));
+    for key in ["{a}:probe", "{b}:probe", "{c}:probe"] {
+        let (longest, last) = (Arc::clone(&longest), Cell::new(clock::now()));
+        world.start(1, Phase::Open, move |client| {
+            client.work(20);
+            let written = client.call::<()>(redis::cmd("SET").arg(key).arg(1));
+            longest.fetch_max(clock::now() - last.get(), Relaxed);
+            written.map(|()| last.set(clock::now()))
+        });
+    }
+    longest
 }
 
 type Running = Vec<(&'static str, Box<dyn Application>)>;
