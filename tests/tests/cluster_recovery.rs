@@ -205,3 +205,66 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     until("it serves", || is_up(&cluster.nodes[left[1]]));
     until("it has the keys of one shard", || (1..100).contains(&count(&cluster)));
 }
+
+/// A Raft leader without a majority goes on sending heartbeats to the nodes that are left.
+#[test]
+fn a_follower_of_a_leader_without_a_majority_knows_it() {
+    let mut cluster = Deployment::start_cluster(3, 1, &[TIMEOUT]);
+    until("five vote", || voters(&cluster).len() == 5);
+    let leader = || cluster.nodes.iter().position(|node| node.field("ha", "ha_raft_role") == "leader");
+    let mut found = None;
+    until("one leads", || {
+        found = leader();
+        found.is_some()
+    });
+    let left = [found.unwrap(), (found.unwrap() + 1) % 6];
+    (0..6).filter(|node| !left.contains(node)).for_each(|node| cluster.nodes[node].kill());
+    let both_say =
+        |value: &str| left.iter().all(|node| cluster.nodes[*node].field("ha", "ha_majority") == value);
+    until("both know it", || both_say("0"));
+    let answer = cluster.nodes[left[1]].client().line("CLUSTER FAILOVER TAKEOVER").text();
+    assert!(answer.starts_with("OK, but all keys are lost in the slots "), "{answer}");
+    until("both serve", || both_say("1") && left.iter().all(|node| is_up(&cluster.nodes[*node])));
+}
+
+/// Returns the `health` of a node in the CLUSTER SHARDS of another.
+fn health(asked: &Node, node: &Node) -> String {
+    let field = |map: &Reply, name: &str| {
+        map.list().chunks(2).find(|pair| pair[0].text() == name).unwrap()[1].clone()
+    };
+    let shards = asked.client().line("CLUSTER SHARDS").list();
+    let mut nodes = shards.iter().flat_map(|shard| field(shard, "nodes").list());
+    field(&nodes.find(|entry| field(entry, "ip").text() == node.ip.to_string()).unwrap(), "health").text()
+}
+
+#[test]
+fn a_replica_that_is_behind_leads_only_by_force() {
+    let mut cluster =
+        Deployment::start_cluster(3, 1, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
+    until("five vote", || voters(&cluster).len() == 5);
+    // The slot of the key `b`.
+    let slot = 3300;
+    // While the primary answers, both are planned failovers.
+    for force in ["FORCE", "TAKEOVER"] {
+        let replica = cluster.replica_of(slot);
+        let call = format!("CLUSTER FAILOVER {force}");
+        until("it is accepted", || cluster.nodes[replica].ask(&call) == Some(ok()));
+        until("the replica leads", || cluster.try_primary_of(slot) == Some(replica));
+        cluster.wait_cluster();
+    }
+    let (primary, replica) = (cluster.primary_of(slot), cluster.replica_of(slot));
+    assert_eq!(cluster.nodes[primary].client().line("SET b copied"), ok());
+    until("it is online", || health(&cluster.nodes[replica], &cluster.nodes[primary]) == "online");
+    cluster.nodes[replica].kill();
+    until("the primary goes on alone", || cluster.nodes[primary].ask("SET b lost") == Some(ok()));
+    cluster.nodes[primary].kill();
+    cluster.nodes[replica].start();
+    let (node, dead) = (&cluster.nodes[replica], &cluster.nodes[primary]);
+    until("it is back", || node.field("ha", "ha_majority") == "1" && node.field("ha", "ha_members") == "6");
+    until("the primary has failed", || health(node, dead) == "fail" && health(node, node) == "online");
+    assert!(node.client().line("CLUSTER FAILOVER").is_error());
+    assert_eq!(node.field("ha", "ha_serving"), "0");
+    assert_eq!(node.client().line("CLUSTER FAILOVER FORCE"), ok());
+    until("it serves what it has", || node.client().line("GET b").text() == "copied");
+    assert_eq!(node.client().line("SET b new"), ok());
+}

@@ -4,6 +4,7 @@
 use redoubt_tests::deployment::{Deployment, free_port};
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{Client, Reply, Server, loopback};
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -206,4 +207,65 @@ fn prepared_fields_go_where_the_client_is_served() {
     assert_eq!(client.line("HIMPORT SET bob people Bob Rome"), ok());
     assert_eq!(client.line("HGET bob town").text(), "Rome");
     assert!(all.other().client().line("HIMPORT SET bob people Bob Rome").is_error());
+}
+
+#[test]
+fn scans_miss_nothing_over_a_failover() {
+    const COUNT: usize = 2000;
+    let mut all = loopback::Deployment::start(3, &[]);
+    let primary = all.wait_ready();
+    let mut client = all.nodes[primary].client();
+    // Removed members leave holes in the primary's tables, which a copy does not have.
+    let fill = "for i = 1, 2 * ARGV[1] do
+            redis.call('HSET', 'h', 'm' .. i, 1) redis.call('SADD', 's', 'm' .. i)
+            redis.call('ZADD', 'z', -i, 'm' .. i) redis.call('SET', 'm{slot}' .. i, 1)
+        end
+        for i = 1, 2 * ARGV[1], 2 do
+            redis.call('HDEL', 'h', 'm' .. i) redis.call('SREM', 's', 'm' .. i)
+            redis.call('ZREM', 'z', 'm' .. i) redis.call('DEL', 'm{slot}' .. i)
+        end";
+    assert!(!client.call(&["EVAL", fill, "0", &COUNT.to_string()]).is_error());
+    let next = (primary + 1) % 3;
+    all.nodes[next].kill();
+    all.nodes[next].start();
+    all.wait_copies(&[0, 1, 2]);
+    let mut scans =
+        ["HSCAN h", "SSCAN s", "ZSCAN z", "SCAN"].map(|call| (call, "0".to_owned(), BTreeSet::new()));
+    // Returns true at the end of the scan.
+    let mut step = |(call, cursor, seen): &mut (&str, String, BTreeSet<String>)| {
+        let reply = client.line(&format!("{call} {cursor} COUNT {}", COUNT / 3)).list();
+        seen.extend(reply[1].list().iter().map(Reply::text).filter(|word| word.starts_with('m')));
+        *cursor = reply[0].text();
+        cursor == "0"
+    };
+    scans.iter_mut().for_each(|scan| assert!(!step(scan)));
+    let failover = format!("FAILOVER TO {} 6379", all.nodes[next].ip);
+    until("the copy leads", || all.nodes[primary].ask(&failover) == Some(ok()));
+    for scan in &mut scans {
+        while !step(scan) {}
+        assert_eq!(scan.2.len(), COUNT, "{}", scan.0);
+    }
+}
+
+#[test]
+fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
+    let all = Deployment::start(&[]);
+    until("all speak version 1", || {
+        all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1")
+    });
+    assert_eq!(all.other().client().line("SET k v"), ok());
+    let primary = &all.nodes[all.primary()];
+    let id = field(primary, "ha", "ha_cluster_id");
+    for prefix in ["REPLCONF redoubt-", "REPLCONF redoubt 1 "] {
+        let mut node = primary.client();
+        assert!(node.line(&format!("{prefix}relay")).is_error());
+        assert_eq!(node.line(&format!("{prefix}relay {id}")), ok());
+        node.send(&["BLPOP", "queue", "0"]).unwrap();
+        until("it is blocked", || field(primary, "clients", "blocked_clients") == "1");
+        node.send(&format!("{prefix}unblock error").split(' ').collect::<Vec<_>>()).unwrap();
+        assert!(node.read().unwrap().text().starts_with("UNBLOCKED"));
+    }
+    assert!(
+        primary.client().line(&format!("REPLCONF redoubt 2 relay {id}")).text().contains("speaks version 1")
+    );
 }

@@ -242,3 +242,30 @@ fn probes_speak_tls() {
     let missing = probe("ping", &["--cacert", "/no/such"]);
     assert!(said(&missing).contains("/no/such"), "{}", said(&missing));
 }
+
+#[test]
+fn cluster_shards_names_the_tls_port_as_redis_does() {
+    if Kind::Redis7.program().is_none() {
+        return;
+    }
+    let files = Certificates::new();
+    let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
+    let options = [
+        ("cluster-enabled", "yes"),
+        ("ha-peers", ""),
+        ("port", "0"),
+        ("tls-port", "6379"),
+        ("tls-cluster", "yes"),
+        ("tls-auth-clients", "no"),
+        ("tls-cert-file", &certificate),
+        ("tls-key-file", &key),
+        ("tls-ca-cert-file", &authority),
+    ];
+    let mut cluster = redoubt_tests::loopback::Deployment::new(1, &options);
+    cluster.nodes[0].start();
+    let shards =
+        || said(&cli(&files, 6379, &["-h", &cluster.nodes[0].ip.to_string()], &["CLUSTER", "SHARDS"]));
+    until("it lists itself", || shards().contains("health\nonline"));
+    let shards = shards();
+    assert!(shards.contains("\ntls-port\n6379\n") && !shards.contains("\nport\n"), "{shards}");
+}

@@ -183,6 +183,7 @@ fn a_login_ends_speaking_for_others() {
         assert_eq!(client.line("REPLCONF redoubt-user default"), ok(), "as a node that relays does");
         client.line(give_up);
         assert!(client.line("REPLCONF redoubt-user default").text().contains("NOPERM"));
+        assert!(client.line("REPLCONF redoubt 1 user default").text().contains("NOPERM"));
         assert_eq!(client.line("ACL WHOAMI").text(), "less");
     }
 }

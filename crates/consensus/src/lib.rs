@@ -38,7 +38,7 @@ pub use group::GroupError;
 pub use network::{Connection, Connections, Encryption, Peer, Plain, Secret, Stream, Traffic};
 pub use node::Node;
 pub use propose::ProposeError;
-pub use pulse::next_beat;
+pub use pulse::{AlignedTimer, next_beat};
 pub use redoubt_clock::lease_now as now;
 pub use settings::{Settings, StartError};
 pub use standing::Standing;

@@ -3,13 +3,13 @@
 //! What waits returns a boxed future. So openraft is compiled in this crate only: code that awaits a plain `async fn` of another
 //! crate compiles everything that is awaited in there again.
 
-use super::clock::Clock;
 use super::group::GroupError;
 use super::network::{
     CallError, Connections, Encryption, Factory, Net, Peer, Request, Secret, Service, Times,
 };
 use super::promise::Promise;
 use super::propose::{ProposeError, propose};
+use super::pulse::Pulse;
 use super::service::{Answers, proposed};
 use super::settings::{Settings, StartError};
 use super::standing::{self, Standing};
@@ -22,6 +22,7 @@ use redoubt_ha::{Incarnation, NodeId, Process, Timing};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -44,6 +45,7 @@ pub struct Node {
     pub(super) net: Arc<Net>,
     identities: Arc<IdentityStore>,
     promise: Arc<Promise>,
+    is_idle: Arc<AtomicBool>,
     times: Times,
     tasks: Mutex<JoinSet<()>>,
     disk: DiskEnd,
@@ -139,17 +141,12 @@ impl Node {
                 });
             }
             let (tell, standing) = watch::channel(Standing::default());
-            let (clock, heartbeat) = (Clock::new(), millis(timing.heartbeat));
-            tasks.spawn(standing::watch(
-                raft.clone(),
-                Arc::clone(&net),
-                Arc::clone(&promise),
-                clock,
-                heartbeat,
-                tell,
-            ));
+            let is_idle = Arc::new(AtomicBool::new(false));
+            let pulse = Pulse::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
+            tasks.spawn(standing::watch(raft.metrics(), Arc::clone(&net), Arc::clone(&promise), pulse, tell));
             let times = times(&timing);
-            let node = Node { raft, net, identities, promise, times, tasks: Mutex::new(tasks), disk };
+            let node =
+                Node { raft, net, identities, promise, is_idle, times, tasks: Mutex::new(tasks), disk };
             Ok((node, messages, standing))
         })
     }
@@ -177,6 +174,11 @@ impl Node {
                 Err(error) => Err(ProposeError::Unknown(error.to_string())),
             }
         })
+    }
+
+    /// Switches between the heartbeats of an idle deployment and the normal ones.
+    pub fn set_idle(&self, on: bool) {
+        self.is_idle.store(on, Relaxed);
     }
 
     /// Who this is.

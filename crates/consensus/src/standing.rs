@@ -3,46 +3,30 @@
 use super::clock::Clock;
 use super::network::Net;
 use super::promise::Promise;
-use super::pulse::{Pulse, next_beat};
-use super::storage::Machine;
+use super::pulse::Pulse;
 use super::types::Types;
-use openraft::type_config::alias::{StoredMembershipOf, WatchReceiverOf};
+use openraft::RaftMetrics;
+use openraft::type_config::alias::{SerdeInstantOf, StoredMembershipOf, WatchReceiverOf};
 use openraft::type_config::async_runtime::Instant as _;
 use openraft::type_config::async_runtime::WatchReceiver;
-use openraft::{Raft, RaftMetrics};
 pub use redoubt_ha::group::Standing;
 use redoubt_ha::{NodeId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::watch::Sender;
-use tokio::time::{Interval, MissedTickBehavior};
 
 /// Keeps the standing until the node ends.
 pub(super) async fn watch(
-    raft: Raft<Types, Machine>,
+    mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     net: Arc<Net>,
     promise: Arc<Promise>,
-    clock: Clock,
-    heartbeat: Duration,
+    mut pulse: Pulse,
     tell: Sender<Standing>,
 ) {
-    let mut metrics = raft.metrics();
-    let pulse = Pulse::new(raft, Arc::clone(&promise), heartbeat);
-    // openraft tells of changes; the clocks and a quorum of one are looked at as often as heartbeats are sent.
-    let mut ticks = tokio::time::interval_at(next_beat(heartbeat), heartbeat);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut told, mut known) = (Instant::now(), None);
+    let clock = Clock::new();
     loop {
-        let outline = Some(Outline::of(&metrics.borrow_watched()));
-        if outline == known && told.elapsed() < heartbeat {
-            // Another has answered a heartbeat: that is told with the next.
-            if !next(&mut metrics, &mut ticks, &pulse).await {
-                return end(&tell);
-            }
-            continue;
-        }
-        known = outline;
+        let known = Outline::of(&metrics.borrow_watched());
         clock.observe();
         let new = {
             let metrics = metrics.borrow_watched();
@@ -58,35 +42,42 @@ pub(super) async fn watch(
         if tell.borrow().term != new.term {
             tracing::debug!("Raft term {}, leader {:?}", new.term, new.leader);
         }
-        // Answers to heartbeats come one by one: their moments are told together.
-        if told.elapsed() >= heartbeat || !tell.borrow().is_like(&new) {
-            told = Instant::now();
-            tell.send_if_modified(|standing| {
-                let is_new = *standing != new;
-                *standing = new;
-                is_new
-            });
-        }
-        if !next(&mut metrics, &mut ticks, &pulse).await {
+        tell.send_if_modified(|standing| {
+            let is_new = *standing != new;
+            *standing = new;
+            is_new
+        });
+        if !next(&mut metrics, &known, &mut pulse).await {
             return end(&tell);
         }
     }
 }
 
-/// Waits for news of openraft, or for the next heartbeat. False once there is no openraft any more.
+/// Sends heartbeats until the standing has to be read again. On a leader that is whenever a quorum has answered one, and
+/// at every second one without that. False once there is no openraft any more.
 async fn next(
     metrics: &mut WatchReceiverOf<Types, RaftMetrics<Types>>,
-    ticks: &mut Interval,
-    pulse: &Pulse,
+    known: &Outline,
+    pulse: &mut Pulse,
 ) -> bool {
-    tokio::select! {
-        changed = metrics.changed() => changed.is_ok(),
-        _ = ticks.tick() => {
-            let leads = metrics.borrow_watched().state.is_leader();
-            pulse.beat(leads).await;
-            true
+    let mut beats = 0;
+    loop {
+        tokio::select! {
+            changed = metrics.changed() => if changed.is_err() { return false },
+            () = pulse.due() => {
+                pulse.beat(known.leads).await;
+                beats += u32::from(known.leads);
+            }
+        }
+        let metrics = metrics.borrow_watched();
+        if beats > u32::from(!is_only_voter(&metrics)) || Outline::of(&metrics) != *known {
+            return true;
         }
     }
+}
+
+fn is_only_voter(metrics: &RaftMetrics<Types>) -> bool {
+    metrics.membership_config.voter_ids().eq([metrics.id])
 }
 
 fn end(tell: &Sender<Standing>) {
@@ -102,7 +93,7 @@ struct Outline {
     term: u64,
     leader: Option<u64>,
     leads: bool,
-    has_quorum: bool,
+    quorum: Option<SerdeInstantOf<Types>>,
     runs: bool,
     /// Indexes of the memberships, of the last entry, and of the last that was applied.
     places: [Option<u64>; 4],
@@ -115,7 +106,7 @@ impl Outline {
             term: metrics.current_term,
             leader: metrics.current_leader,
             leads: metrics.state.is_leader(),
-            has_quorum: metrics.last_quorum_acked.is_some(),
+            quorum: metrics.last_quorum_acked,
             runs: metrics.running_state.is_ok(),
             places: [
                 index(&metrics.membership_config),
@@ -165,8 +156,7 @@ fn read(metrics: &RaftMetrics<Types>, before: &Standing, promise: &Promise, cloc
 
 /// When the last heartbeat that a quorum answered was sent.
 fn quorum_acked(metrics: &RaftMetrics<Types>) -> Option<Instant> {
-    let mut voters = metrics.membership_config.voter_ids();
-    if voters.next() == Some(metrics.id) && voters.next().is_none() {
+    if is_only_voter(metrics) {
         // A quorum of one agrees with itself; openraft tells of answers only.
         return Some(Instant::now());
     }
@@ -175,7 +165,7 @@ fn quorum_acked(metrics: &RaftMetrics<Types>) -> Option<Instant> {
 
 fn answered(metrics: &RaftMetrics<Types>, clock: &Clock) -> Option<BTreeMap<NodeId, Time>> {
     let of = |(node, at): (&u64, &Option<_>)| {
-        let at: &openraft::type_config::alias::SerdeInstantOf<Types> = at.as_ref()?;
+        let at: &SerdeInstantOf<Types> = at.as_ref()?;
         Some((NodeId(*node), clock.time_of(Instant::now().checked_sub(at.elapsed())?)))
     };
     Some(metrics.heartbeat.as_ref()?.iter().filter_map(of).collect())

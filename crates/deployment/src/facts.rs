@@ -30,6 +30,7 @@ pub fn print(shared: &Shared, page: &mut Page) {
             page.field("ha_follows_offset", offset);
         }
     }
+    page.field("ha_node_protocol", shared.replication.node_protocol());
     page.field("ha_majority", u8::from(!view.is_cut_off));
     if let Some(shard) = view.shard() {
         page.field("ha_epoch", shard.epoch);

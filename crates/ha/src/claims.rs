@@ -59,7 +59,7 @@ mod tests {
     use crate::event::Cause;
     use crate::ids::{Epoch, Incarnation, NodeId, Process, SetVersion};
     use crate::rules::Rules;
-    use crate::topology::SlotRange;
+    use crate::topology::{Announcement, Member, SlotRange};
 
     fn shard(nodes: &[u64]) -> Shard {
         Shard {
@@ -83,6 +83,10 @@ mod tests {
             slots: slots.map(|(first, last, id)| SlotRange { first, last, shard: ShardId(id) }).into(),
             ..Topology::default()
         };
+        let announcement =
+            Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: String::new(), priority: 1 };
+        let member = Member { incarnation: Incarnation(1), announcement };
+        topology.members = [1, 2, 3].map(|node| (NodeId(node), member.clone())).into();
         assert_eq!(
             [5, 15, 25, 35].map(|slot| topology.server_of(slot).map(|id| id.0)),
             [Some(0), None, Some(2), None]

@@ -208,6 +208,20 @@ impl Topology {
     /// # Errors
     /// Why the entry is void; then nothing has changed.
     pub fn apply(&mut self, entry: &Entry, rules: Rules) -> Result<Applied, Void> {
+        // Debug builds only: an entry that ended the process would end every node, at every start.
+        let before = cfg!(debug_assertions).then(|| self.clone());
+        let outcome = self.resolve(entry, rules);
+        if let Some(before) = before {
+            debug_assert!(
+                outcome.is_ok() || *self == before,
+                "a void entry has changed something: {entry:?}"
+            );
+            debug_assert_eq!(self.violation().or(self.regression(&before)), None, "after {entry:?}");
+        }
+        outcome
+    }
+
+    fn resolve(&mut self, entry: &Entry, rules: Rules) -> Result<Applied, Void> {
         match entry {
             Entry::Mandate { holder } => {
                 (self.mandate, self.controller) = (self.mandate.next(), Some(*holder));

@@ -35,6 +35,7 @@ pub mod event;
 pub mod group;
 pub mod handover;
 pub mod ids;
+mod invariants;
 pub mod lease;
 pub mod membership;
 pub mod message;

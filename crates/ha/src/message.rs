@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 pub struct Heartbeat {
     /// Who.
     pub from: Process,
-    /// Counts the heartbeats of this process; older ones than the last seen are ignored.
+    /// Counts the heartbeats of this process; older ones than the last seen are ignored. The highest byte is
+    /// [`Heartbeat::protocol`].
     pub seq: u64,
     /// When it was sent, on the sender's clock. The answer repeats it.
     pub sent: Time,
@@ -28,6 +29,19 @@ pub struct Heartbeat {
     pub writable: bool,
     /// What it says as the primary of an epoch.
     pub leading: Option<Leading>,
+}
+
+impl Heartbeat {
+    /// Highest version of the commands between nodes (`REPLCONF redoubt`) that this program understands.
+    pub const PROTOCOL: u8 = 1;
+    /// Start of `seq`. The version travels there because released nodes refuse a heartbeat with another field.
+    pub(crate) const FIRST_SEQ: u64 = (Heartbeat::PROTOCOL as u64) << 56;
+
+    /// Returns the highest version of the commands between nodes that the sender understands.
+    #[must_use]
+    pub fn protocol(&self) -> u8 {
+        self.seq.to_be_bytes()[0]
+    }
 }
 
 /// The part of a heartbeat that only a primary has.
@@ -100,7 +114,8 @@ pub enum Message {
     /// To a node that was forgotten, and is not gone: it may come back as another. Says by which deployment, as the
     /// connection may be older than that.
     Forgotten(NodeId, u128),
-    /// To nodes that do not hear all others: the controller in office hears these members no more, and all others.
+    /// To nodes that do not hear all others: the controller in office hears these members no more, and all others. A
+    /// Raft leader without a majority sends it to all nodes.
     Silent(Vec<NodeId>),
     /// To the nodes that are left of a deployment whose majority is gone for good: it goes on under this name, and begins at
     /// this address.

@@ -107,6 +107,12 @@ impl Timing {
         }
     }
 
+    /// Returns the time between two heartbeats of an idle node: T/5.
+    #[must_use]
+    pub fn idle_heartbeat(&self) -> Span {
+        self.heartbeat.times(2)
+    }
+
     /// The longest time for which writes wait for a silent member of the in-sync set: no longer than a silent primary leads,
     /// unless `ha-replica-timeout` was set.
     #[must_use]

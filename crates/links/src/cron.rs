@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 /// Time between two rounds. Without replicas there is less to look at.
 const TICK: Duration = Duration::from_millis(50);
+/// The same in a deployment, while nothing is written and the replicas have everything.
+const CAUGHT_UP: Duration = Duration::from_millis(250);
 const SECOND: Duration = Duration::from_secs(1);
 /// Replicas that ask for a snapshot within this time of each other share it, if `repl-diskless-sync-delay` allows any.
 /// A snapshot costs no fork here, so nobody is kept waiting for long.
@@ -39,7 +41,11 @@ async fn run(shared: Arc<Replicated>) {
     loop {
         let replication = &shared.replication;
         let is_idle = replication.feeds.read().is_empty() && !replication.failover.is_running();
-        let pause = if is_idle && replication.gathering.lock().is_empty() { SECOND } else { TICK };
+        let pause = match () {
+            () if is_idle && replication.gathering.lock().is_empty() => SECOND,
+            () if rounds.is_caught_up(&shared) => CAUGHT_UP,
+            () => TICK,
+        };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = replication.hurry.notified() => tokio::time::sleep(TICK).await,
@@ -54,11 +60,28 @@ struct Rounds {
     ping: Instant,
     gathering: Option<Instant>,
     pace: Pace,
+    /// End of the log in the last round.
+    end: u64,
 }
 
 impl Rounds {
     fn new() -> Rounds {
-        Rounds { second: Instant::now(), ping: Instant::now(), gathering: None, pace: Pace::default() }
+        Rounds {
+            second: Instant::now(),
+            ping: Instant::now(),
+            gathering: None,
+            pace: Pace::default(),
+            end: 0,
+        }
+    }
+
+    /// True on a node of a deployment whose replicas have everything, if nothing was written since the last call.
+    fn is_caught_up(&mut self, shared: &Replicated) -> bool {
+        let end = shared.log.end();
+        let has_all = |feed: &Arc<Feed>| feed.is_online() && feed.standing().offset >= end;
+        std::mem::replace(&mut self.end, end) == end
+            && shared.replication.is_watched()
+            && shared.replication.feeds().iter().all(has_all)
     }
 
     fn tick(&mut self, shared: &Arc<Replicated>) {

@@ -15,7 +15,7 @@ use redoubt_files::{Lineage, epoch_record, said_epoch};
 use redoubt_ha::{Epoch, Incarnation, NodeId, Position, Process, ShardId, Span, Time};
 use redoubt_replication::{Member, Stranger};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 
@@ -60,6 +60,10 @@ pub(super) struct Deployment {
     role: Mutex<Role>,
     /// The watcher wants to know of every write.
     watches_end: AtomicBool,
+    /// True while no reply of the primary waits for acknowledgements (`ha-acks local`).
+    defers_acks: AtomicBool,
+    /// Version of the commands that are sent to other nodes.
+    protocol: AtomicU8,
     /// The old data was given up, and the new data is not complete yet.
     void: AtomicBool,
     /// The epoch that the record being applied begins; 0: none.
@@ -136,6 +140,8 @@ impl Default for Deployment {
             in_sync: Mutex::default(),
             primary: Mutex::default(),
             watches_end: AtomicBool::new(false),
+            defers_acks: AtomicBool::new(false),
+            protocol: AtomicU8::new(0),
             void: AtomicBool::new(false),
             said: AtomicU64::new(0),
         }
@@ -288,6 +294,25 @@ impl Replication {
     pub fn watch_end(&self, on: bool) -> bool {
         let was = self.deployment.watches_end.swap(on, AcqRel);
         on && !was
+    }
+
+    /// Lets this node, as a replica, acknowledge several pieces of the stream together.
+    pub fn defer_acks(&self, on: bool) {
+        self.deployment.defers_acks.store(on, Relaxed);
+    }
+
+    pub(crate) fn defers_acks(&self) -> bool {
+        self.deployment.defers_acks.load(Relaxed)
+    }
+
+    /// Sets the version of the commands that are sent to other nodes.
+    pub fn set_node_protocol(&self, version: u8) {
+        self.deployment.protocol.store(version, Relaxed);
+    }
+
+    /// Returns the version of the commands that are sent to other nodes.
+    pub fn node_protocol(&self) -> u8 {
+        self.deployment.protocol.load(Relaxed)
     }
 
     /// Other nodes may ask for the stream from this offset on, whoever leads next; nothing: nobody.

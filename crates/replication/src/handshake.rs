@@ -1,7 +1,8 @@
 //! The handshake of a replica with its primary: PING, AUTH, REPLCONF, PSYNC, and what each answer means.
 
 use crate::history::ReplId;
-use crate::member::{Member, OPTION, RESYNC, Stranger};
+use crate::member::{Member, RESYNC, Stranger};
+use crate::node_command::NodeCommand;
 use redoubt_resp::Reply;
 
 /// The Valkey whose format is read here. A primary that does not hear a version leaves the expiries of hash fields out.
@@ -126,6 +127,7 @@ pub struct Handshake {
     resume: Resume,
     takes_over: bool,
     capabilities: Vec<String>,
+    protocol: u8,
     step: AwaitedReply,
 }
 
@@ -134,7 +136,14 @@ impl Handshake {
     /// the primary.
     pub fn new(identity: Identity, resume: Resume, takes_over: bool, out: &mut Vec<u8>) -> Handshake {
         request(out, &[b"PING"]);
-        Handshake { identity, resume, takes_over, capabilities: Vec::new(), step: AwaitedReply::Ping }
+        Handshake {
+            identity,
+            resume,
+            takes_over,
+            capabilities: Vec::new(),
+            protocol: 0,
+            step: AwaitedReply::Ping,
+        }
     }
 
     /// Names a further capability. Primaries ignore those they do not know.
@@ -142,6 +151,12 @@ impl Handshake {
     pub fn with_capability(mut self, name: String) -> Handshake {
         self.capabilities.push(name);
         self
+    }
+
+    /// Sets the version of [`NodeCommand`] in which a member introduces itself. The default is 0.
+    #[must_use]
+    pub fn with_protocol(self, protocol: u8) -> Handshake {
+        Handshake { protocol, ..self }
     }
 
     /// What is waited for, for messages.
@@ -225,11 +240,8 @@ impl Handshake {
         request(out, &words);
         if let Some(member) = &identity.member {
             let member = member.to_string();
-            let words: Vec<&[u8]> = [&b"REPLCONF"[..], OPTION.as_bytes()]
-                .into_iter()
-                .chain(member.split(' ').map(str::as_bytes))
-                .collect();
-            request(out, &words);
+            let arguments: Vec<&[u8]> = member.split(' ').map(str::as_bytes).collect();
+            request(out, &NodeCommand::Member.request(self.protocol, &arguments));
         } else {
             request(out, &[b"REPLCONF", b"version", READS_VALKEY]);
         }

@@ -1,7 +1,7 @@
 //! Members of a deployment, to each other: between REPLCONF and PSYNC a replica says whose it is, and its primary confirms.
 //!
 //! ```text
-//! REPLCONF redoubt-member <cluster> <shard> <epoch> <node> <incarnation>
+//! REPLCONF redoubt 1 member <cluster> <shard> <epoch> <node> <incarnation>
 //! +MEMBER <cluster> <shard> <epoch> <node> <incarnation>
 //! ```
 //!
@@ -10,8 +10,6 @@
 
 use std::fmt;
 
-/// The word after REPLCONF.
-pub(crate) const OPTION: &str = "redoubt-member";
 /// How a primary's confirmation begins.
 const CONFIRMED: &str = "+MEMBER";
 /// How an error begins that tells a member that it must be given everything, which it has not asked for.
@@ -70,7 +68,7 @@ impl fmt::Display for Member {
 }
 
 impl Member {
-    /// From the words after `OPTION`; none if they are not what it takes.
+    /// From the arguments of the command; none if they are not what it takes.
     pub fn parse(words: &[&[u8]]) -> Option<Member> {
         let [cluster, shard, epoch, node, incarnation] = words else { return None };
         let text = std::str::from_utf8(cluster).ok()?;

@@ -1,6 +1,7 @@
 //! What a primary knows of a connection that is, or may become, a replica: what it said with REPLCONF.
 
-use crate::member::{Member, OPTION};
+use crate::member::Member;
+use crate::node_command::NodeCommand;
 
 /// What a replica has said of itself with REPLCONF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,10 +79,8 @@ impl Peer {
         if !words.len().is_multiple_of(2) {
             return Err(PeerError::Syntax);
         }
-        if let [option, member @ ..] = words
-            && option.eq_ignore_ascii_case(OPTION.as_bytes())
-        {
-            return Member::parse(member).map(Ask::Member).ok_or(PeerError::Syntax);
+        if let Ok(Some((NodeCommand::Member, first))) = NodeCommand::parse(words) {
+            return Member::parse(&words[first..]).map(Ask::Member).ok_or(PeerError::Syntax);
         }
         for pair in words.chunks_exact(2) {
             match pair[0].to_ascii_lowercase().as_slice() {

@@ -18,19 +18,12 @@ const EXPIRE_SHARE: f64 = 0.25;
 /// Time between two looks at idle connections.
 const SHRINK_EVERY: Duration = Duration::from_secs(1);
 
-/// Starts the thread. It ends with the server.
+/// Starts the thread. It ends with the server, at once if it is unparked then.
 pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let vital = VitalThread::new(&shared, "the thread of periodic work");
     std::thread::Builder::new().name("cron".into()).spawn(move || {
         let _vital = vital;
-        runtime.block_on(async {
-            let mut stop = shared.stop.subscribe();
-            tokio::select! {
-                () = run(Arc::clone(&shared)) => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        });
+        run(&shared);
     })
 }
 
@@ -53,15 +46,16 @@ impl Quiet {
     }
 }
 
-async fn run(shared: Arc<Shared>) {
+fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
     let mut quiet = Quiet::default();
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
-    loop {
+    let mut totals = shared.totals();
+    while !*shared.stop.borrow() {
         let values = shared.values();
         let period = Duration::from_millis(1000 / u64::from(values.hz.max(1)));
-        let is_quiet = quiet.look(&shared, values.hz);
+        let is_quiet = quiet.look(shared, values.hz);
         if !is_quiet {
             shared.memory.calibrate();
         }
@@ -69,47 +63,53 @@ async fn run(shared: Arc<Shared>) {
         redoubt_system::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.
         let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());
-        redoubt_files::aof::rewrite::look(&shared);
-        shared.aof.bound(&shared);
+        redoubt_files::aof::rewrite::look(shared);
+        shared.aof.bound(shared);
         // No command may come for a while.
-        make_room_idle(&shared, &values);
+        make_room_idle(shared, &values);
         if !shared.memory.is_over() {
             shared.memory.note_exceeded(false);
         }
-        evict_clients(&shared, values.maxmemory_clients);
+        evict_clients(shared, values.maxmemory_clients);
         if shrunk.elapsed() >= SHRINK_EVERY {
             shrunk = Instant::now();
             shared.shrink_idle();
             shared.tls.follow_files(&values.tls);
             shared.limit_tracking(values.tracking_table_max);
-            shared.snapshots.kept.look(&shared, &values);
-            clean(&shared);
-            rebalance(&shared);
-            use_spares(&shared);
-            announce_name(&shared);
+            shared.snapshots.kept.look(shared, &values);
+            clean(shared);
+            rebalance(shared);
+            use_spares(shared);
+            announce_name(shared);
         }
-        shared.snapshots.saves.look(&shared, &values);
-        shared.rates.sample(Instant::now(), || shared.totals());
+        shared.snapshots.saves.look(shared, &values);
+        shared.rates.sample(Instant::now(), || {
+            if !is_quiet {
+                totals = shared.totals();
+            }
+            totals
+        });
         // While clients are paused the data stays as it is; while it is loaded it comes to be.
         let idle = shared.pause.is_on() || shared.loading.is_on() || values.import_mode;
         if shared.active_expire.load(Relaxed) && !idle {
             let share = EXPIRE_SHARE + 0.02 * f64::from(values.active_expire_effort - 1);
             let budget = period.mul_f64(share);
             if shared.follows() {
-                expire_own(&shared, &values, budget).await;
+                expire_own(shared, &values, budget);
             } else if may_expire || !is_quiet {
                 if !is_quiet {
-                    sample_ttls(&shared);
+                    sample_ttls(shared);
                 }
-                may_expire = expire_cycle(&shared, &values, budget).await;
+                may_expire = expire_cycle(shared, &values, budget);
             }
         }
-        tokio::time::sleep(period).await;
+        // A timer of Tokio would wake the thread twice for this.
+        std::thread::park_timeout(period);
     }
 }
 
 /// Removes due keys, partition by partition, within the time given. Says whether there may be more that will be due.
-async fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> bool {
+fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> bool {
     let started = Instant::now();
     let (mut removed, mut volatile, mut waits) = (0, 0, false);
     let mut rng = fastrand::Rng::new();
@@ -130,7 +130,6 @@ async fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> boo
                 note_expiry(shared, started, removed, volatile);
                 return true;
             }
-            tokio::task::yield_now().await;
         }
     }
     note_expiry(shared, started, removed, volatile);
@@ -148,9 +147,7 @@ fn note_expiry(shared: &Shared, started: Instant, removed: usize, volatile: usiz
 
 /// Removes keys that a replica's own clients have given an expiry, and that are due, within the time given. Of what its
 /// primary wrote nothing expires but by the primary.
-async fn expire_own(shared: &Shared, values: &Values, budget: Duration) {
+fn expire_own(shared: &Shared, values: &Values, budget: Duration) {
     let started = Instant::now();
-    while expire_own_key(shared, values) && started.elapsed() <= budget {
-        tokio::task::yield_now().await;
-    }
+    while expire_own_key(shared, values) && started.elapsed() <= budget {}
 }

@@ -395,6 +395,7 @@ fn start_control(
         for worker in workers {
             let _ = worker.join();
         }
+        cron.thread().unpark();
         let _ = cron.join();
         let _ = replication.join();
         // Whoever wants a last snapshot has waited for it.

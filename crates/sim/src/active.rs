@@ -15,6 +15,9 @@ use redoubt_ha::topology::Topology;
 use redoubt_ha::{Process, Rule, ShardId, Span, Time, message};
 use std::sync::Arc;
 
+/// An idle node gets one in so many ticks of its machine.
+const TICKS_PER_IDLE_HEARTBEAT: u64 = 8;
+
 /// Entries before a snapshot that are kept all the same.
 const KEPT: usize = 3;
 
@@ -60,14 +63,18 @@ impl Active<'_> {
             self.news();
         }
         let raft = &self.running.raft;
-        self.running.inputs.push_back(Input::Tick(Surroundings {
-            stalled_for,
-            writable: true,
-            priority: self.setup.priority(self.running.machine),
-            initialised: raft.group.is_some(),
-            cluster: raft.group.map(u128::from),
-            leader_heard: raft.leader_heard(self.local),
-            ..Surroundings::default()
+        let is_due =
+            !self.running.node.is_idle() || self.running.ticks.is_multiple_of(TICKS_PER_IDLE_HEARTBEAT);
+        self.running.inputs.extend(is_due.then(|| {
+            Input::Tick(Surroundings {
+                stalled_for,
+                writable: true,
+                priority: self.setup.priority(self.running.machine),
+                initialised: raft.group.is_some(),
+                cluster: raft.group.map(u128::from),
+                leader_heard: raft.leader_heard(self.local),
+                ..Surroundings::default()
+            })
         }));
         self.settle();
         if !self.hung {

@@ -105,6 +105,8 @@ pub(crate) struct Plan {
     pub(crate) sly: u32,
     /// Out of a hundred faults, so many are what operators do.
     pub(crate) operated: u32,
+    /// True if every fault cuts the Raft leader off from its voters, one by one, within a lease.
+    pub(crate) only_elections: bool,
 }
 
 impl Plan {
@@ -136,6 +138,7 @@ impl Plan {
             starved: [0, 0, 10, 60][rng.usize(0..4)],
             sly: [0, 20, 80][rng.usize(0..3)],
             operated: [0, 20, 60][rng.usize(0..3)],
+            only_elections: false,
         }
     }
 
@@ -182,11 +185,20 @@ impl Plan {
             starved: 0,
             sly: 100,
             operated: 0,
+            only_elections: false,
         }
+    }
+
+    /// Three healthy nodes, of which one stands for election while a lease is live.
+    pub(crate) fn elections(rng: &mut Rng) -> Plan {
+        Plan { machines: 3, expect: 3, only_elections: true, ..Plan::patient(rng) }
     }
 
     /// The next fault.
     pub(crate) fn fault(&self, rng: &mut Rng) -> Fault {
+        if self.only_elections {
+            return Fault::Creep { machine: LEADER, pace: rng.u64(100_000..450_000), length: 1_200_000 };
+        }
         let machine = rng.usize(0..self.machines);
         let other = rng.usize(0..self.machines);
         let length = [rng.u64(20_000..400_000), rng.u64(300_000..2_500_000)][rng.usize(0..2)];

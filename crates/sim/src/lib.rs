@@ -36,6 +36,8 @@ pub enum Kind {
     Moving,
     /// One shard, of whose nodes some may not lead (`replica-priority 0`).
     Readers,
+    /// One shard, whose Raft leader is cut off again and again.
+    Elections,
 }
 
 /// Runs one seed.

@@ -12,7 +12,7 @@ usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many
   --minutes M      runs seeds from there on for so long
   --threads T      on so many threads; all cores if not given
   --shards many    several shards instead of one; moving: and keys that move between them; readers: one, of whose nodes
-                   some may not lead
+                   some may not lead; elections: one, whose Raft leader is cut off again and again
   --without RULE   with a rule broken, by its name in crates/ha/src/rules.rs: something must be found
 ";
 
@@ -68,6 +68,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
                     ("one", Kind::Single),
                     ("many", Kind::Sharded),
                     ("moving", Kind::Moving),
+                    ("elections", Kind::Elections),
                     ("readers", Kind::Readers),
                 ];
                 options.world.kind = kinds.into_iter().find(|(name, _)| *name == value)?.1;

@@ -64,7 +64,7 @@ pub(crate) struct Moves {
     pub(crate) leaving: Option<Leaving>,
     pub(crate) fills: Vec<Fill>,
     /// Answers that wait until all copies have what they tell of.
-    pub(crate) answers: Vec<(ReplyWait, NodeId, MoveMessage)>,
+    pub(crate) answers: Vec<(ReplyWait, usize, NodeId, MoveMessage)>,
 }
 
 impl Moves {

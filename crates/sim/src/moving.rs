@@ -94,7 +94,9 @@ impl Active<'_> {
         self.send_data(out);
         let answer = MoveMessage::Answer { token, number, done: held.is_some() };
         match held {
-            Some(held) => self.running.moves.answers.push((held, source, answer)),
+            Some(held) => {
+                self.running.moves.answers.push((held, self.running.data.log.len(), source, answer))
+            }
             None => self.tell_other(source, answer),
         }
         if self.running.watches_end {
@@ -105,10 +107,15 @@ impl Active<'_> {
 
     /// Tells sources of what all copies have.
     pub(crate) fn answer_fills(&mut self) {
-        for (held, source, answer) in std::mem::take(&mut self.running.moves.answers) {
+        for (held, records, source, answer) in std::mem::take(&mut self.running.moves.answers) {
             match self.running.data.frees(held) {
-                Some(true) => self.tell_other(source, answer),
-                Some(false) => self.running.moves.answers.push((held, source, answer)),
+                Some(true) => {
+                    if !held.is_nothing() && self.serves() {
+                        self.step.imported = Some(records);
+                    }
+                    self.tell_other(source, answer);
+                }
+                Some(false) => self.running.moves.answers.push((held, records, source, answer)),
                 // The connection is closed, and the source finds out by itself.
                 None => {}
             }

@@ -138,6 +138,23 @@ impl Oracle {
         Ok(())
     }
 
+    /// Machine `from` acknowledges a key that migrates to it. The source relies on that as a client does on a reply.
+    pub(crate) fn on_imported(
+        &mut self,
+        from: usize,
+        records: usize,
+        machines: &[Machine],
+    ) -> Result<(), String> {
+        let Some(running) = &machines[from].running else { return Ok(()) };
+        let id = running.data.shard;
+        let is_in_sync =
+            self.topology.shards.get(&id).is_some_and(|shard| shard.is_in_sync(running.node.me()));
+        if is_in_sync && records > self.shards.entry(id).or_default().committed.len() {
+            self.extend(id, &running.data.log[..records], machines)?;
+        }
+        Ok(())
+    }
+
     /// The committed part gets longer. It must agree with what was committed, every member of the set must have it, and so
     /// many machines as the minimum asks for must have had it.
     fn extend(&mut self, id: ShardId, log: &[Record], machines: &[Machine]) -> Result<(), String> {

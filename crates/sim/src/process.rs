@@ -47,6 +47,8 @@ impl To {
 /// What a machine does in one step, beside changing itself.
 #[derive(Debug, Default)]
 pub(crate) struct StepResult {
+    /// Length of the log up to which keys of another shard were acknowledged to their source.
+    pub(crate) imported: Option<usize>,
     pub(crate) out: Vec<(To, Message, u64)>,
     /// Replies that leave, with the epoch they are acknowledged in, and whether at once: then nothing is promised.
     pub(crate) acknowledged: Vec<(Pending, Epoch, bool)>,

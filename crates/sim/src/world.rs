@@ -152,6 +152,7 @@ impl World {
             Kind::Single => Plan::new(&mut rng),
             Kind::Sharded => Plan::sharded(&mut rng),
             Kind::Moving => Plan::moving(&mut rng),
+            Kind::Elections => Plan::elections(&mut rng),
             Kind::Readers => Plan::with_readers(&mut rng),
         };
         // Scripts of the simulator are as short as its runs, and the dead are replaced within them.
@@ -401,6 +402,10 @@ impl World {
             self.check(result);
             let reply = if at_once { Reply::AtOnce(pending.value) } else { Reply::Done(pending.value) };
             self.reply(pending.client, pending.op, reply);
+        }
+        if let Some(records) = step.imported {
+            let result = self.oracle.on_imported(index, records, &self.machines);
+            self.check(result);
         }
         for (client, op, reply) in step.replies {
             self.reply(client, op, reply);

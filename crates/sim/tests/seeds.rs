@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const SEEDS: u64 = 3_000;
 
 /// Seeds beyond those that once failed.
-const REGRESSIONS: &[u64] = &[47_962, 118_932, 502_211, 645_881, 1_083_402];
+const REGRESSIONS: &[u64] = &[12_852, 47_962, 118_932, 502_211, 645_881, 1_083_402];
 /// The same, with several shards.
-const SHARDED_REGRESSIONS: &[u64] = &[1131, 2541, 3991];
+const SHARDED_REGRESSIONS: &[u64] = &[1131, 2541, 3991, 10_493];
+/// The same, while slots move.
+const MOVING_REGRESSIONS: &[u64] = &[10_222];
 
 /// Runs `work` on all these seeds, on all cores, until it gives something.
 fn first<T: Send>(seeds: Range<u64>, work: impl Fn(u64) -> Option<T> + Sync) -> Option<(u64, T)> {
@@ -78,8 +80,10 @@ fn seeds_that_failed_once_hold() {
     for seed in REGRESSIONS {
         assert_eq!(violation(*seed), None, "seed {seed}");
     }
-    for seed in SHARDED_REGRESSIONS {
-        assert_eq!(run(Kind::Sharded, *seed, Rules::default(), false).violation, None, "seed {seed}");
+    for (kind, seeds) in [(Kind::Sharded, SHARDED_REGRESSIONS), (Kind::Moving, MOVING_REGRESSIONS)] {
+        for seed in seeds {
+            assert_eq!(run(kind, *seed, Rules::default(), false).violation, None, "seed {seed}");
+        }
     }
 }
 
@@ -97,6 +101,12 @@ fn is_missed(rule: Rule, kind: Kind, seeds: Range<u64>) {
     let found = first(seeds.clone(), |seed| run(kind, seed, Rules::without(rule), false).violation);
     let (seed, violation) = found.unwrap_or_else(|| panic!("seeds {seeds:?} do not miss {rule:?}"));
     println!("without {rule:?}, seed {seed}: {}", violation.lines().next().unwrap_or_default());
+}
+
+#[test]
+fn rule_2_voters_keep_their_promise() {
+    is_missed(Rule::VoterPromise, Kind::Elections, 0..1_000);
+    assert_eq!(first(0..100, |seed| run(Kind::Elections, seed, Rules::default(), false).violation), None);
 }
 
 macro_rules! missed {
@@ -120,14 +130,13 @@ missed! {
     rule_8_bootstrap_once: BootstrapOnce in 0..10;
     rule_9_hold_on_handover: HoldOnHandover in 0..500;
     rule_10_hung_data_plane: Stall in 0..1_000;
-    rule_2_voters_keep_their_promise: VoterPromise in 8_010..8_040;
     rule_2_a_leader_by_transfer_waits: TransferWait in 0..1_000;
-    rule_2_decisions_need_a_mandate: Mandate in 230..260;
+    rule_2_decisions_need_a_mandate: Mandate in 680..710;
     rule_4_an_offer_counts: OfferCounts in 0..500;
-    rule_4_alone_it_holds_replies_too: HoldAlone in 0..200;
+    rule_4_alone_it_holds_replies_too: HoldAlone in 1_970..2_000;
     rule_3_replies_leave_only_when_released: OnlyReleased in 570..620;
     rule_6_discard_under_a_new_life: DiscardByEntry in 0..200;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 1_100..1_120;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 300..330;
     slots_that_change_hands_are_held: MoveHolds in 0..20;
     what_may_still_count_is_kept: OpenMoves in 0..100;
 }

@@ -11,6 +11,9 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+/// Bytes reserved for a frame before they have come.
+const RESERVED_MAX: usize = 1024;
+
 /// A question to another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -97,7 +100,8 @@ where
     let rest = async {
         reader.read_exact(&mut header[1..]).await?;
         let length = codec::body_length(kind, &header)?;
-        let mut bytes = header.to_vec();
+        let mut bytes = Vec::with_capacity(HEADER + length.min(RESERVED_MAX));
+        bytes.extend_from_slice(&header);
         reader.take(length as u64).read_to_end(&mut bytes).await?;
         Ok::<Vec<u8>, WireError>(bytes)
     };

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use redoubt_config::host_and_port;
 use redoubt_ha::NodeId;
 use redoubt_links::Login;
+use redoubt_replication::NodeCommand;
 use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_system::socket::Socket;
 use std::cell::Cell;
@@ -20,8 +21,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// What a node says of itself when it connects to tell of messages.
-pub const GREETING: &str = "redoubt-messages";
 /// Bytes that may wait for a node. It gets nothing more until there are fewer.
 const UNSENT_MAX: usize = 32 * 1024 * 1024;
 /// How long a node may take to accept a connection.
@@ -180,7 +179,7 @@ async fn connect_as(shared: &Shared, address: &str, login: Option<Login>) -> io:
     let (host, port) = host_and_port(address).ok_or(io::ErrorKind::InvalidInput)?;
     let mut stream = Socket::connect(&host, port, shared.tls.to_nodes()).await?;
     let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default();
-    let (greeting, count) = greeting(login, cluster);
+    let (greeting, count) = greeting(login, cluster, shared.replication.node_protocol());
     stream.write_all(&greeting).await?;
     let (mut scanner, mut buf) = (ReplyScanner::default(), Vec::new());
     let (mut from, mut left) = (0, count);
@@ -198,13 +197,13 @@ async fn connect_as(shared: &Shared, address: &str, login: Option<Login>) -> io:
 }
 
 /// What a connection begins with, and how many replies that gets.
-fn greeting(login: Option<Login>, cluster: u128) -> (Vec<u8>, usize) {
+fn greeting(login: Option<Login>, cluster: u128, protocol: u8) -> (Vec<u8>, usize) {
     let (mut bytes, mut count) = (Vec::new(), 1);
     if let Some(Login { user, password }) = login {
         encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut bytes);
         count += 1;
     }
-    encode(&[b"REPLCONF", GREETING.as_bytes(), format!("{cluster:032x}").as_bytes()], &mut bytes);
+    encode(&NodeCommand::Messages.request(protocol, &[format!("{cluster:032x}").as_bytes()]), &mut bytes);
     encode(&[b"CLIENT", b"REPLY", b"OFF"], &mut bytes);
     (bytes, count)
 }

@@ -15,10 +15,9 @@ mod names;
 mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
-pub use broadcast::GREETING;
 pub use describe::{Description, shard_id};
-pub use moving::{END, Plan, VOID, clean, empty, fills_slots, new_name, rebalance, use_spares};
 pub(crate) use moving::{Jobs, Spares};
+pub use moving::{Plan, VOID, clean, empty, new_name, rebalance, use_spares};
 pub use names::announce_name;
 pub(crate) use slot_route::{LATE, admit_filling, slot_route, tell};
 pub use slot_route::{forwards, moved};

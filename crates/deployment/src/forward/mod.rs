@@ -27,7 +27,7 @@ pub use machine::{Received, RequestTraits};
 pub use relay::{Relay, exec_request, unblock_request};
 pub use shared_connection::SharedConnections;
 pub use split::{Split, may_split};
-pub use state::{FOR_USER, is_about_login};
+pub use state::is_about_login;
 pub use upstream_event::UpstreamEvent;
 
 use crate::Shared;

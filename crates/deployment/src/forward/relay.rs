@@ -13,6 +13,7 @@ use crate::ha::{Endpoint, Route, View};
 use redoubt_engine::output::Output;
 use redoubt_engine::renames::Renames;
 use redoubt_engine::session::{Multi, Session};
+use redoubt_replication::NodeCommand;
 use redoubt_system::socket::{Socket, poll_fill};
 use rustls::ClientConfig;
 use std::future::Future;
@@ -337,7 +338,11 @@ impl Relay {
             self.moves |= wanted.common().as_ref() != Some(place.state());
             return;
         }
-        let Commands { bytes, count, .. } = upstream.state.changes(&wanted, self.shared.renamed.as_ref());
+        let Commands { bytes, count, .. } = upstream.state.changes(
+            &wanted,
+            self.shared.renamed.as_ref(),
+            self.shared.replication.node_protocol(),
+        );
         upstream.state = wanted;
         if count > 0 {
             upstream.since = Instant::now();
@@ -370,7 +375,8 @@ impl Relay {
     /// The client is to wait no longer (CLIENT UNBLOCK): has the primary told.
     #[inline]
     pub fn unblock(&mut self, with_error: bool) {
-        self.machine.interrupt(unblock_request(with_error, self.shared.renamed.as_ref()));
+        let protocol = self.shared.replication.node_protocol();
+        self.machine.interrupt(unblock_request(with_error, self.shared.renamed.as_ref(), protocol));
     }
 
     /// Closes the connection, if there is one. The machine has been told.
@@ -632,9 +638,12 @@ fn limits(view: &View) -> Limits {
 }
 
 /// What a node that relays a client says behind a command that waits, to have it wait no longer. It is not answered.
-pub fn unblock_request(with_error: bool, renames: Option<&Renames>) -> Vec<u8> {
+pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8) -> Vec<u8> {
     let mut request = Commands::new(renames);
-    request.add(b"REPLCONF", &[b"redoubt-unblock", if with_error { b"error" } else { b"timeout" }]);
+    request.add(
+        b"REPLCONF",
+        &NodeCommand::Unblock.words(protocol, &[if with_error { b"error" } else { b"timeout" }]),
+    );
     request.bytes
 }
 

@@ -7,12 +7,10 @@ use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
 use redoubt_engine::renames::Renames;
-use redoubt_engine::session::{RELAY, Session};
+use redoubt_engine::session::Session;
+use redoubt_replication::NodeCommand;
 use redoubt_resp::Reply;
 use smallvec::SmallVec;
-
-/// `REPLCONF` with this: another node speaks for this user, whom it has logged in.
-pub const FOR_USER: &str = "redoubt-user";
 
 /// The state of a connection, as far as the replies to commands on data depend on it, or people who look at the primary's
 /// list of clients.
@@ -110,24 +108,30 @@ impl State {
 
     /// What a connection begins with that is to have this state, from a node of this deployment.
     pub(super) fn greeting<'s>(&self, shared: &'s Shared) -> Commands<'s> {
-        let mut commands = State::default().changes(self, shared.renamed.as_ref());
+        let protocol = shared.replication.node_protocol();
+        let mut commands = State::default().changes(self, shared.renamed.as_ref(), protocol);
         let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster);
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
-        commands.add(b"REPLCONF", &[RELAY.as_bytes(), cluster.as_bytes()]);
+        commands.add(b"REPLCONF", &NodeCommand::Relay.words(protocol, &[cluster.as_bytes()]));
         commands
     }
 
     /// What brings a connection from this state to that of `wanted`.
-    pub(super) fn changes<'n>(&self, wanted: &State, renames: Option<&'n Renames>) -> Commands<'n> {
+    pub(super) fn changes<'n>(
+        &self,
+        wanted: &State,
+        renames: Option<&'n Renames>,
+        protocol: u8,
+    ) -> Commands<'n> {
         let mut commands = Commands::new(renames);
         let is_other = self.credentials != wanted.credentials || self.vouched != wanted.vouched;
         if let Some((user, password)) = wanted.credentials.as_ref().filter(|_| is_other) {
             commands.add(b"AUTH", &[user, password]);
         }
         match &wanted.vouched {
-            Some(user) if is_other => commands.add(b"REPLCONF", &[FOR_USER.as_bytes(), user]),
+            Some(user) if is_other => commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[user])),
             None if is_other && wanted.credentials.is_none() => {
-                commands.add(b"REPLCONF", &[FOR_USER.as_bytes(), b"default"]);
+                commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[b"default"]));
             }
             _ => {}
         }
@@ -174,7 +178,7 @@ mod tests {
     #[test]
     fn only_what_differs_is_said() {
         let new = State::default();
-        assert_eq!(new.changes(&new, None).count, 0);
+        assert_eq!(new.changes(&new, None, 0).count, 0);
         let wanted = State {
             db: 3,
             resp3: true,
@@ -186,7 +190,7 @@ mod tests {
             fieldsets: Fieldsets::default(),
             watches: true,
         };
-        let all = new.changes(&wanted, None);
+        let all = new.changes(&wanted, None, 0);
         assert_eq!(all.count, 6);
         let text = String::from_utf8(all.bytes).unwrap().replace("\r\n", " ");
         assert_eq!(
@@ -196,11 +200,11 @@ mod tests {
         );
         let vouched = State { vouched: Some(b"app".to_vec()), ..State::default() };
         let text = |commands: Commands<'_>| String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ");
-        assert_eq!(text(new.changes(&vouched, None)), "*3 $8 REPLCONF $12 redoubt-user $3 app ");
-        assert_eq!(text(vouched.changes(&new, None)), "*3 $8 REPLCONF $12 redoubt-user $7 default ");
-        assert!(!text(vouched.changes(&wanted, None)).contains("REPLCONF"), "it has logged in");
+        assert_eq!(text(new.changes(&vouched, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $3 app ");
+        assert_eq!(text(vouched.changes(&new, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $7 default ");
+        assert!(!text(vouched.changes(&wanted, None, 0)).contains("REPLCONF"), "it has logged in");
         let unwatched = State { watches: false, ..wanted.clone() };
-        assert_eq!(wanted.changes(&unwatched, None).bytes, b"*1\r\n$7\r\nUNWATCH\r\n");
+        assert_eq!(wanted.changes(&unwatched, None, 0).bytes, b"*1\r\n$7\r\nUNWATCH\r\n");
     }
 
     #[test]
@@ -209,7 +213,7 @@ mod tests {
         let renames = [rename("select", "choose"), rename("AUTH", ""), rename("hello", "AUTH")];
         let renames = Renames::new(&renames).unwrap();
         let wanted = State { db: 3, resp3: true, ..State::default() };
-        let all = State::default().changes(&wanted, Some(&renames));
+        let all = State::default().changes(&wanted, Some(&renames), 0);
         let text = String::from_utf8(all.bytes).unwrap().replace("\r\n", " ");
         assert_eq!(text, "*2 $4 auth $1 3 *2 $6 choose $1 3 ");
         assert_eq!(renames.name_of(b"AUTH"), None);

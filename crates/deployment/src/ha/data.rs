@@ -32,6 +32,7 @@ pub(super) struct News {
     /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
     resync: AtomicU64,
     loaded: AtomicBool,
+    defers_acks: AtomicBool,
     /// The last order that was carried out.
     done: AtomicU64,
     /// The last of the drains that are over.
@@ -40,6 +41,11 @@ pub(super) struct News {
 }
 
 impl News {
+    /// Leaves acknowledgements to the next tick, or has each wake the driver again.
+    pub(super) fn defer_acks(&self, on: bool) {
+        self.defers_acks.store(on, Release);
+    }
+
     pub(super) fn take_acks(&self) -> BTreeMap<(Process, Epoch), u64> {
         std::mem::take(&mut self.acks.lock())
     }
@@ -85,7 +91,9 @@ impl Watcher for News {
         let ack = acks.entry((from, epoch)).or_default();
         *ack = offset.max(*ack);
         drop(acks);
-        self.arrived.notify_one();
+        if !self.defers_acks.load(Acquire) {
+            self.arrived.notify_one();
+        }
     }
 
     fn receives(&self, from: Process, epoch: Epoch) {

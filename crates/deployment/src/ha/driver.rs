@@ -26,7 +26,6 @@ use std::sync::Arc;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::MissedTickBehavior;
 
 /// Runs one node: tells it what happens, and carries out what it decides.
 pub(crate) struct Driver {
@@ -189,14 +188,15 @@ impl Driver {
         mut inbox: Inbox<Topology>,
         requests: &mut mpsc::UnboundedReceiver<Request>,
     ) -> Option<(PreviousNode, Departure)> {
-        let half = std::time::Duration::from_micros((self.timing.heartbeat.0 / 2).max(1000));
-        let mut ticks = tokio::time::interval_at(redoubt_consensus::next_beat(half), half);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
+            .map(|span| std::time::Duration::from_micros(span.0));
+        let mut ticks = redoubt_consensus::AlignedTimer::new(idle);
         let mut stop = self.shared.stop.subscribe();
         let news = Arc::clone(&self.news);
+        let mut stopped = std::pin::pin!(stopped(&mut stop));
         while self.departure.is_none() {
             tokio::select! {
-                () = stopped(&mut stop) => break,
+                () = &mut stopped => break,
                 Some(applied) = inbox.applied.recv() => {
                     self.on_applied(applied).await;
                     while let Ok(applied) = inbox.applied.try_recv() {
@@ -211,8 +211,9 @@ impl Driver {
                 }
                 Some(request) = requests.recv() => self.on_request(request).await,
                 Some(addresses) = self.addresses.recv() => self.tell(Input::Addresses(addresses)).await,
-                _ = ticks.tick() => self.tick().await,
+                () = ticks.tick(if self.node.is_idle() { idle } else { half }) => self.tick().await,
             }
+            self.group.set_idle(self.node.is_idle());
             self.publish();
             self.ha().applied.store(self.applied, Release);
         }
@@ -244,7 +245,7 @@ impl Driver {
         if let Err(error) = self.orders.start(&self.shared) {
             tracing::error!("could not start a thread: {error}");
         }
-        self.is_between = !self.is_between;
+        self.is_between = !self.is_between && !self.node.is_idle();
         if !self.is_between {
             self.look_around().await;
         }
@@ -262,12 +263,9 @@ impl Driver {
         let applies_for = self.shared.replication.applies_for();
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
+        let watch_every = if self.node.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
         let surroundings = Surroundings {
-            stalled_for: self
-                .watchdog
-                .look(&self.shared, self.timing.heartbeat)
-                .max(waits_for_disk)
-                .max(applies_for),
+            stalled_for: self.watchdog.look(&self.shared, watch_every).max(waits_for_disk).max(applies_for),
             writable: !self.shared.refusal.is_on() && !lacks_space && self.news.is_loaded(),
             lacks_space,
             priority: self.shared.values().replication.replica_priority,
@@ -284,6 +282,7 @@ impl Driver {
     async fn look_around(&mut self) {
         self.shown.may_differ();
         self.guard();
+        self.tune_links();
         self.place_slots();
         self.claim_slots().await;
         if self.node.standing().leads
@@ -294,6 +293,17 @@ impl Driver {
         if self.node.topology().shard_of(self.node.me().node).is_some() {
             self.shared.users.unknown(&self.shared).into_iter().for_each(|user| self.propose_anywhere(user));
         }
+    }
+
+    /// Tells the connections to other nodes their protocol version, and whether any reply waits for acknowledgements.
+    fn tune_links(&self) {
+        let (replication, topology) = (&self.shared.replication, self.node.topology());
+        replication.set_node_protocol(self.node.common_protocol(redoubt_consensus::now()));
+        let shard = topology.shard_of(self.node.me().node);
+        let is_complete = shard.is_some_and(|(_, shard)| shard.in_sync.len() == shard.replicas.len());
+        let defers = is_complete && topology.acks_local();
+        replication.defer_acks(defers);
+        self.news.defer_acks(defers && self.ha().gate.is_open());
     }
 
     /// Who is let in by other nodes follows the settings as they are now.
@@ -336,6 +346,7 @@ impl Driver {
             }
         }
         self.tell(Input::Applied(applied.facts)).await;
+        self.tune_links();
         self.follow_names();
         self.place_slots();
     }
@@ -533,6 +544,7 @@ impl Driver {
             Effect::InSync(members) => self.shared.replication.set_in_sync(members),
             Effect::Writes(writes) => {
                 self.ha().gate.set_writes(writes);
+                self.tune_links();
                 self.refresh_gate();
             }
             Effect::Serve(until) => {

@@ -46,7 +46,7 @@ impl Driver {
             && old.standing.is_like(standing)
             && is_heard_alike(&old.heard, heard)
             // When nodes were heard is looked at in lengths of a lease.
-            && self.shown.at.is_some_and(|at| redoubt_consensus::now().since(at) < old.timing.heartbeat.times(2));
+            && self.shown.at.is_some_and(|at| redoubt_consensus::now().since(at) < old.timing.heartbeat.part(3, 2));
         if same {
             return;
         }

@@ -62,17 +62,26 @@ pub async fn watch(shared: Arc<Shared>) {
     let mut changes = ha.watch();
     let heartbeat = Duration::from_micros(ha.view().timing.heartbeat.0.max(1000));
     let mut before = Sight::default();
+    let has_subscribers = || sentinel.hub.client_count() + shared.hub.client_count() > 0;
+    // The last view and its time, while nobody listens.
+    let mut skipped = None;
     loop {
         let mut forget = false;
         // Silence is no change of the view.
-        let is_heard = sentinel.hub.client_count() + shared.hub.client_count() > 0;
-        let pause = if is_heard { heartbeat } else { 10 * heartbeat };
+        let pause = if has_subscribers() { heartbeat } else { 10 * heartbeat };
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
             () = sentinel.reset.notified() => forget = true,
         }
         let view = Arc::clone(&changes.borrow_and_update());
+        if !has_subscribers() {
+            skipped = Some((view, redoubt_consensus::now()));
+            continue;
+        }
+        if let Some((view, at)) = skipped.take() {
+            before = Sight::of(&view, at);
+        }
         let after = Sight::of(&view, redoubt_consensus::now());
         if forget {
             tell(&shared, &events::reset(&after));

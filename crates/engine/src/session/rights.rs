@@ -120,7 +120,8 @@ impl Session {
             || matches!(command.spec.run, Run::Engine(EngineOp::Unwatch));
         match command.spec.run {
             Run::Server(ServerOp::Replication(ReplicationOp::Replconf)) => {
-                self.client.has(flag::RELAY) || (args.len() > 1 && args.is(1, RELAY))
+                let is_greeting = args.len() == 5 && args.is(1, "redoubt") && args.is(3, "relay");
+                self.client.has(flag::RELAY) || is_greeting || (args.len() > 1 && args.is(1, RELAY))
             }
             _ => is_state && self.client.has(flag::RELAY),
         }

@@ -108,6 +108,10 @@ impl Leadership {
     /// An entry was applied: another version settles all offers, and an offered process that is no longer its node's latest
     /// can never enter.
     pub(super) fn set_changed(&mut self, shard: &Shard, topology: &Topology) {
+        assert!(
+            shard.epoch == self.epoch && shard.version >= self.version,
+            "rule 4: the set is of this epoch"
+        );
         if shard.version != self.version {
             self.version = shard.version;
             self.offers.clear();
@@ -120,6 +124,11 @@ impl Leadership {
     /// Everybody a write must reach before it is acknowledged, but this process.
     fn required<'a>(&'a self, topology: &'a Topology) -> impl Iterator<Item = Process> + 'a {
         let shard = &topology.shards[&self.shard];
+        debug_assert_eq!(
+            (shard.epoch, shard.version),
+            (self.epoch, self.version),
+            "rule 3: the latest set counts"
+        );
         let members = shard.in_sync.iter().map(|(&node, &incarnation)| Process { node, incarnation });
         let others = members.filter(|process| process.node != shard.primary.node);
         others.chain(self.offers.iter().chain(self.awaited.keys()).copied())

@@ -156,6 +156,7 @@ pub struct Agent {
     resync: bool,
     seq: u64,
     last_heartbeat: Option<Time>,
+    defers_heartbeats: bool,
 }
 
 impl Agent {
@@ -173,8 +174,9 @@ impl Agent {
             stalled_for: Span(0),
             writable: true,
             resync: false,
-            seq: 0,
+            seq: Heartbeat::FIRST_SEQ,
             last_heartbeat: None,
+            defers_heartbeats: false,
         }
     }
 
@@ -265,6 +267,11 @@ impl Agent {
         }
     }
 
+    /// Holds periodic heartbeats back, or lets them go again.
+    pub(crate) fn defer_heartbeats(&mut self, on: bool) {
+        self.defers_heartbeats = on;
+    }
+
     /// Takes one input; what is to be done is appended to `effects`.
     pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
         if !matches!(input, Input::Lease(_)) {
@@ -329,7 +336,7 @@ impl Agent {
         self.lead(now, effects);
         // A tick that comes a little early is not to put it off until the next.
         let due = self.timing.heartbeat.part(9, 10);
-        if self.last_heartbeat.is_none_or(|last| now.since(last) >= due) {
+        if !self.defers_heartbeats && self.last_heartbeat.is_none_or(|last| now.since(last) >= due) {
             self.heartbeat(now, effects);
         }
     }
@@ -358,6 +365,7 @@ impl Agent {
 
     /// Rule 1: what this process is comes from the newest applied entry, and from nothing else.
     fn on_topology(&mut self, now: Time, topology: Arc<Topology>, effects: &mut Vec<Effect>) {
+        assert_eq!(topology.regression(&self.topology), None, "entries are applied in order");
         self.topology = topology;
         let topology = self.topology.clone();
         let Some((id, shard)) = topology.shard_of(self.me.node) else {
@@ -413,6 +421,7 @@ impl Agent {
     fn become_primary(&mut self, now: Time, id: ShardId, epoch: Epoch, effects: &mut Vec<Effect>) {
         self.fence_if_serving(effects);
         let shard = &self.topology.shards[&id];
+        assert!(shard.in_sync.contains_key(&self.me.node), "rule 5: the in-sync set has the primary");
         let mut leadership = Leadership::new(id, epoch, shard.version, now);
         leadership.stands_in = self.announcement.priority == 0;
         effects.push(Effect::Lead { shard: id, epoch });
@@ -465,6 +474,8 @@ impl Agent {
         if !leadership.serving {
             return;
         }
+        debug_assert!(now < leadership.lease_until, "rule 2: nothing is committed without a lease");
+        debug_assert!(leadership.announced <= leadership.commit, "the commit offset never goes back");
         let writes = leadership.writes(now, &self.topology, &self.timing, self.rules);
         if leadership.told_writes != Some(writes) {
             leadership.told_writes = Some(writes);

@@ -185,12 +185,25 @@ impl Controller {
         now.since(self.seen.get(&node).map_or(self.began, |seen| seen.at))
     }
 
+    /// Returns the highest protocol version that all members are known to understand. A silent member may come back
+    /// with an older program, so it counts as version 0.
+    pub(crate) fn common_protocol(&self, now: Time) -> u8 {
+        let protocol = |node: &NodeId| {
+            let seen = self.seen.get(node).filter(|seen| now.since(seen.heard) < self.timing.reachable);
+            let seen = seen.filter(|seen| self.topology.is_current(seen.heartbeat.from));
+            seen.map_or(0, |seen| seen.heartbeat.protocol())
+        };
+        self.topology.members.keys().map(protocol).min().unwrap_or(0).min(Heartbeat::PROTOCOL)
+    }
+
     /// Takes one input; what is to be done is appended to `effects`.
     pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
         self.forgive_own_pause(now);
         let mut answer = None;
         let heard = match &input {
-            Input::Heartbeat(heartbeat) if self.topology.is_large() => Some(heartbeat.from.node),
+            Input::Heartbeat(heartbeat) if self.topology.is_large() || self.is_routine(heartbeat) => {
+                Some(heartbeat.from.node)
+            }
             _ => None,
         };
         match input {
@@ -218,13 +231,21 @@ impl Controller {
             return;
         }
         match heard {
-            // The rest is decided with the next tick: there are too many nodes to look at all for each.
+            // The rest is decided with the next tick: looking at all nodes for each heartbeat costs too much.
             Some(node) => self.decide_shard_of(now, node, effects),
             None => self.decide(now, effects),
         }
         if let Some(node) = answer {
             self.grant(now, node, effects);
         }
+    }
+
+    /// True if a heartbeat concerns its own shard only: its sender is known as it is, and has a place.
+    fn is_routine(&self, heartbeat: &Heartbeat) -> bool {
+        let member = self.topology.members.get(&heartbeat.from.node);
+        member.is_some_and(|member| member.announcement == heartbeat.announcement)
+            && self.topology.is_current(heartbeat.from)
+            && self.topology.shard_of(heartbeat.from.node).is_some()
     }
 
     /// A controller that was stopped for a while has heard nobody, and nobody is to blame for it.
@@ -328,7 +349,9 @@ impl Controller {
             sent: heartbeat.sent,
             left,
         };
+        assert!(self.in_office(), "rule 2: leases are granted under a mandate");
         let granted = self.granted.entry(leading.shard).or_insert((leading.epoch, end));
+        assert!(granted.0 <= leading.epoch, "rule 2: no lease follows one of a later epoch");
         *granted =
             if granted.0 == leading.epoch { (granted.0, granted.1.max(end)) } else { (leading.epoch, end) };
         effects.push(Effect::Lease(lease));
@@ -405,11 +428,19 @@ impl Controller {
             let replaced = silent_for > self.timing.replica_timeout
                 && self.replacement(now, node).is_some_and(has_copies);
             let timed_out = self.timing.forget_timeout.is_some_and(|timeout| silent_for > timeout)
-                && !topology.counts_as_copy(node);
+                && !topology.counts_as_copy(node)
+                && !self.is_being_forgotten();
             if replaced || timed_out {
                 self.forget(now, node, !replaced, effects);
             }
         }
+    }
+
+    /// True if this node is removed, or about to be. If it removed the silent ones too, no member might be left.
+    fn is_being_forgotten(&self) -> bool {
+        let me = self.me.node;
+        let names_me = |effect: &Effect| matches!(effect, Effect::Propose(Entry::Forget { process, .. }) if process.node == me);
+        self.topology.forgotten.contains(&me) || self.proposed.iter().any(|(effect, _)| names_me(effect))
     }
 
     /// The member that has the node's address now: the node has lost its disk and will not be heard again.

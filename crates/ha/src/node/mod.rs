@@ -2,6 +2,7 @@
 //! group, the data and the other nodes. The server carries out what it wants, and so does the simulator.
 
 mod backlog;
+mod liveness;
 mod meeting;
 mod plans;
 mod refounding;
@@ -18,7 +19,7 @@ use crate::entry::Entry;
 use crate::event::Event;
 use crate::group::{Changes, GroupStep, Standing};
 use crate::ids::{Epoch, Incarnation, NodeId, Position, Process, ShardId};
-use crate::message::{Heartbeat, Message};
+use crate::message::Message;
 use crate::quorum_loss::Survivors;
 use crate::rules::Rules;
 use crate::time::{Span, Time, Timing};
@@ -34,7 +35,7 @@ use std::sync::Arc;
 /// What a node is told. Each is one moment: several inputs may share it.
 #[derive(Debug)]
 pub enum Input {
-    /// At least every half of a heartbeat.
+    /// At least every half of a heartbeat, unless [`Node::is_idle`].
     Tick(Surroundings),
     /// An entry of the Raft log, or a snapshot of it, was applied: the facts now.
     Applied(Arc<Topology>),
@@ -275,6 +276,8 @@ pub struct Node {
     /// all nodes hear all others, however many they are.
     lonely_since: Option<Time>,
     is_headless: bool,
+    /// Time of the Raft leader's last report that it hears no majority of the voters.
+    minority_reported: Option<Time>,
     /// When this node last had another lead the group, since it cannot write itself or is about to stop.
     stepped_aside: Option<Time>,
     /// It is about to stop; if it is still there then, it has not.
@@ -282,6 +285,8 @@ pub struct Node {
     /// The last tick, and the one since which they have come without a long pause: a process that was suspended has heard nobody.
     ticked: Time,
     awake_since: Time,
+    /// Time of the last write, decision or fault that this node knows of.
+    last_activity: Time,
 }
 
 impl Node {
@@ -335,11 +340,13 @@ impl Node {
             refounding: None,
             lonely_since: None,
             is_headless: false,
+            minority_reported: None,
             is_void: false,
             stepped_aside: None,
             leaves_until: None,
             ticked: now,
             awake_since: now,
+            last_activity: now,
         }
     }
 
@@ -397,17 +404,22 @@ impl Node {
         self.meeting.is_alone()
     }
 
-    /// Whether no leader was heard for so long that nothing can be agreed on: this node may have been removed, or be where
+    /// True if no leader with a majority was heard for so long that nothing can be agreed on: this node may have been removed, or be where
     /// nobody looks for it.
     #[must_use]
     pub fn is_lonely(&self) -> bool {
         let limit = self.timing.lease.times(2);
         let listened = self.ticked.since(self.awake_since);
         self.around.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
+            || self.leader_lacks_majority(limit)
     }
 
     /// Takes one input; what is to be done is appended to `effects`.
     pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+        if self.is_activity(&input) {
+            self.last_activity = now;
+        }
+        self.agent.defer_heartbeats(self.is_idle() && !matches!(input, Input::Tick(_)));
         match input {
             Input::Tick(around) => self.tick(now, around, effects),
             Input::Applied(topology) => self.on_applied(topology, effects),
@@ -436,6 +448,9 @@ impl Node {
             self.awake_since = now;
         }
         self.ticked = now;
+        if self.needs_attention(now) {
+            self.last_activity = now;
+        }
         self.lonely_since = self.is_lonely().then(|| self.lonely_since.unwrap_or(now));
         self.is_headless = self.lonely_since.is_some_and(|since| now.since(since) > self.timing.replace);
         self.step_aside(now, effects);
@@ -627,60 +642,6 @@ impl Node {
                 effects.push(Effect::Rejoin(cluster, address));
             }
             Message::Refounded(..) => {}
-        }
-    }
-
-    fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) {
-        let (process, position) = (heartbeat.from, heartbeat.position);
-        self.heard.insert(process.node, Heard { at: now, process, position });
-        self.controller_input(controller::Input::Heartbeat(heartbeat));
-    }
-
-    /// To whoever has to know, this one's controller included.
-    fn send_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>, effects: &mut Vec<Effect>) {
-        let (direct, told) = self.listeners();
-        effects.push(Effect::Tell(direct, Message::Heartbeat(heartbeat.clone())));
-        if self.controller.in_office() && !told.is_empty() {
-            effects.push(Effect::Tell(told, Message::Silent(self.silent(now))));
-        }
-        self.on_heartbeat(now, heartbeat);
-    }
-
-    /// Who hears this node, and who does not hear everybody, and so has to be told who is silent.
-    fn listeners(&self) -> (Vec<NodeId>, Vec<NodeId>) {
-        let (me, voters) = (self.me().node, &self.standing.voters);
-        let group = voters.iter().chain(&self.standing.learners);
-        let mut all: BTreeSet<NodeId> = self.topology.members.keys().chain(group).copied().collect();
-        all.remove(&me);
-        if !self.topology.is_large() || self.is_headless {
-            return (all.into_iter().collect(), Vec::new());
-        }
-        let shard = self.topology.shard_of(me).map(|(_, shard)| &shard.replicas);
-        let hears = |node: &&NodeId| voters.contains(node) || shard.is_some_and(|shard| shard.contains(node));
-        let told = all.iter().filter(|node| !voters.contains(node));
-        (all.iter().filter(hears).copied().collect(), told.copied().collect())
-    }
-
-    /// Members that were not heard for a while.
-    fn silent(&self, now: Time) -> Vec<NodeId> {
-        let is_heard = |node: &NodeId| {
-            self.heard.get(node).is_some_and(|heard| now.since(heard.at) < self.timing.reachable)
-        };
-        self.topology.members.keys().copied().filter(|node| !is_heard(node)).collect()
-    }
-
-    /// All members but these are there, as the controller in office says. What this node hears by itself it knows better.
-    fn on_silent(&mut self, now: Time, silent: &[NodeId]) {
-        let topology = Arc::clone(&self.topology);
-        let home = topology.shard_of(self.me().node).map(|(_, shard)| &shard.replicas);
-        for (&node, member) in &topology.members {
-            if silent.contains(&node) || home.is_some_and(|home| home.contains(&node)) {
-                continue;
-            }
-            let process = Process { node, incarnation: member.incarnation };
-            let before = self.heard.get(&node).filter(|heard| heard.process == process);
-            let position = before.and_then(|heard| heard.position);
-            self.heard.insert(node, Heard { at: now, process, position });
         }
     }
 

@@ -116,6 +116,7 @@ impl Node {
         request: Request,
         effects: &mut Vec<Effect>,
     ) -> Result<(), &'static str> {
+        self.last_activity = now;
         match request {
             Request::FailOver { leaving: true, .. } | Request::Leave => {
                 self.leaves_until = Some(now.plus(self.timing.handover.times(2)));

@@ -75,6 +75,9 @@ impl Node {
     fn on_agent(&mut self, now: Time, effect: agent::Effect, effects: &mut Vec<Effect>) {
         use agent::Effect as Wanted;
         let me = self.me();
+        let changes_role = matches!(effect, Wanted::Lead { .. } | Wanted::Follow { .. } | Wanted::Rest);
+        let drops_data = matches!(effect, Wanted::NewLife(_) | Wanted::Discard | Wanted::Empty);
+        assert!(!(self.is_serving() && (changes_role || drops_data)), "a fence comes before {effect:?}");
         match effect {
             Wanted::Heartbeat(heartbeat) => self.send_heartbeat(now, heartbeat, effects),
             Wanted::Lead { shard, epoch } => {
@@ -97,8 +100,10 @@ impl Node {
             }
             Wanted::Lapse => self.stop_serving(Effect::Lapse, effects),
             Wanted::Fence => self.stop_serving(Effect::Fence, effects),
-            Wanted::Commit { offset, .. } => {
+            Wanted::Commit { epoch, offset } => {
                 if let Some(leading) = &mut self.leading {
+                    assert_eq!(epoch, leading.epoch, "rule 5: offsets count in their own epoch only");
+                    assert!(offset >= leading.committed, "the commit offset never goes back");
                     leading.committed = offset;
                 }
                 // Before a fence that may come of it: these replies are told the truth.
@@ -157,6 +162,7 @@ impl Node {
         if self.done < order {
             return;
         }
+        debug_assert!(self.agent.leads().is_some(), "rule 1: only a primary serves");
         self.release(committed, effects);
         if self.told.until != Some(until) {
             self.told.until = Some(until);

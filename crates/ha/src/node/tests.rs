@@ -4,7 +4,7 @@ use super::*;
 use crate::entry::ShardChange;
 use crate::event::Cause;
 use crate::ids::Mandate;
-use crate::message::Lease;
+use crate::message::{Heartbeat, Lease};
 use crate::topology::{Holder, ONLY_SHARD};
 
 fn process(node: u64, incarnation: u64) -> Process {
@@ -410,4 +410,70 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
     bench.tell(Input::Message(sender(3, Some(9)), silent));
     let heard = |node| bench.node.heard().contains_key(&NodeId(node));
     assert!(heard(499) && heard(1000) && !heard(500) && !heard(2));
+}
+
+impl Bench {
+    /// Lets 100 ms pass, in which these nodes send a heartbeat, each in its protocol version.
+    fn hear(&mut self, nodes: &[(u64, u64)]) -> Vec<Effect> {
+        self.now = self.now.plus(Span::millis(100));
+        let mut effects = self.lease();
+        for &(node, protocol) in nodes {
+            let heartbeat = Heartbeat {
+                from: process(node, 1),
+                seq: protocol << 56 | self.now.0,
+                sent: self.now,
+                announcement: announcement(node),
+                position: Some(Position { epoch: Epoch(1), offset: 10 }),
+                stalled_for: Span(0),
+                writable: true,
+                leading: None,
+            };
+            effects.extend(
+                self.tell(Input::Message(sender(node, Some(9)), Message::Heartbeat(Box::new(heartbeat)))),
+            );
+        }
+        [effects, self.tick(0)].concat()
+    }
+}
+
+#[test]
+fn a_write_or_a_silent_member_ends_idleness() {
+    let idle = || {
+        let mut bench = Bench::serving();
+        for _ in 0..5 {
+            place(&bench.hear(&[(2, 1), (3, 1)]), |effect| {
+                matches!(effect, Effect::Tell(_, Message::Heartbeat(_)))
+            });
+        }
+        assert!(bench.node.is_idle());
+        bench
+    };
+    let mut bench = idle();
+    bench.news(0, 0, 11, &[]);
+    assert!(!bench.node.is_idle());
+    let mut bench = idle();
+    (0..2).for_each(|_| drop(bench.hear(&[(2, 1)])));
+    assert!(!bench.node.is_idle());
+}
+
+#[test]
+fn nodes_speak_the_version_of_the_oldest_member() {
+    let mut bench = Bench::serving();
+    for (nodes, version) in [(&[(2, 1), (3, 0)][..], 0), (&[(2, 1), (3, 2)], 1), (&[(2, 1)], 0)] {
+        (0..3).for_each(|_| drop(bench.hear(nodes)));
+        assert_eq!(bench.node.common_protocol(bench.now), version, "{nodes:?}");
+    }
+}
+
+#[test]
+fn the_majority_is_lost_when_neither_the_leader_nor_this_node_hears_it() {
+    let mut bench = Bench::serving();
+    let voters = (1..=5).map(NodeId).collect();
+    bench.tell(Input::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
+    (0..10).for_each(|_| drop(bench.hear(&[(2, 1)])));
+    assert!(!bench.node.is_lonely(), "the leader may hear the others");
+    bench.tell(Input::Message(sender(2, Some(9)), Message::Silent((3..=5).map(NodeId).collect())));
+    assert!(bench.node.is_lonely());
+    bench.hear(&[(2, 1), (3, 1)]);
+    assert!(!bench.node.is_lonely());
 }

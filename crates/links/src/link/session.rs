@@ -27,6 +27,8 @@ const ACK: Duration = Duration::from_secs(1);
 /// The same until the stream comes. Redis sends none of it before an acknowledgement that it gets when its snapshot is over, which it
 /// notices a while after the last byte.
 const FIRST_ACK: Duration = Duration::from_millis(50);
+/// Delay of an acknowledgement that no reply waits for.
+const DEFERRED_ACK: Duration = Duration::from_millis(10);
 /// Bytes that may wait for the append-only file before the stream does too; it goes on from half of that.
 const BEHIND_BYTES_MAX: u64 = 64 << 20;
 /// Time between two looks whether a primary outside of the deployment may be followed again.
@@ -152,7 +154,8 @@ impl Wire {
         let resume = shared.replication.resume(shared, state);
         let takes_over = shared.replication.failover.takes_over();
         let mut handshake =
-            Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out);
+            Handshake::new(identity(shared, state, values, member), resume, takes_over, &mut out)
+                .with_protocol(shared.replication.node_protocol());
         if member.is_some() {
             for capability in alike::capabilities(shared) {
                 handshake = handshake.with_capability(capability);
@@ -209,7 +212,8 @@ impl Wire {
                 continue;
             }
             if !self.input.is_empty() && self.apply(shared, state, &mut applier, is_member)? {
-                ack_at = Instant::now();
+                let delay = if shared.replication.defers_acks() { DEFERRED_ACK } else { Duration::ZERO };
+                ack_at = ack_at.min(Instant::now() + delay);
             }
             if client.net_in.swap(self.bytes_read, Relaxed) != self.bytes_read {
                 shared.replication.note_receiving(!self.input.is_empty() || applier.in_transaction());
@@ -259,7 +263,10 @@ impl Wire {
             }
             return Err(error);
         }
-        replication.moved();
+        // The position of a replica is only needed for heartbeats, and is read before each.
+        if !is_member {
+            replication.moved();
+        }
         if self.input.is_empty() {
             output::empty(&mut self.input);
         }

@@ -22,6 +22,9 @@ const READ_BYTES: usize = 256 * 1024;
 /// Bytes that come before the primary is told so, while they cannot be acknowledged.
 const TOLD_EVERY_BYTES: u64 = 1 << 20;
 
+/// A read may wait this much longer or shorter than asked, which saves a system call for most reads.
+const TIMEOUT_SLACK: Duration = Duration::from_millis(5);
+
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
@@ -67,6 +70,8 @@ pub(super) struct Wire {
     pub(super) input: Vec<u8>,
     pub(super) scratch: Box<[u8]>,
     pub(super) timeout: Duration,
+    /// The timeout that the socket has now.
+    read_timeout: Duration,
     pub(super) heard: Instant,
     /// Nothing is read until the disk has caught up.
     pub(super) waits_for_disk: bool,
@@ -119,6 +124,7 @@ impl Wire {
             input,
             scratch,
             timeout: values.replication.repl_timeout,
+            read_timeout: Duration::MAX,
             heard: Instant::now(),
             waits_for_disk: false,
             bytes_read: 0,
@@ -148,7 +154,10 @@ impl Wire {
     /// # Errors
     /// Also when the primary was silent for `repl-timeout`.
     pub(super) fn fill(&mut self, state: &State, wait: Duration) -> io::Result<bool> {
-        self.stream.socket().set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+        if self.read_timeout.abs_diff(wait) > TIMEOUT_SLACK {
+            self.read_timeout = wait.max(Duration::from_millis(1));
+            self.stream.socket().set_read_timeout(Some(self.read_timeout))?;
+        }
         match self.stream.read(&mut self.scratch) {
             Ok(0) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the primary closed the connection")),
             Ok(count) => {

@@ -7,18 +7,18 @@ use redoubt_commands::operation::ReplicationOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Source;
 use redoubt_deployment::cluster;
-use redoubt_deployment::forward::FOR_USER;
 use redoubt_deployment::ha::{FOLLOW, Ha, agree};
 use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
-use redoubt_engine::session::{Outcome, RELAY, ReplyMode, RunStatus};
+use redoubt_engine::session::{Outcome, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_links::{
     FailoverRequest, Follow, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, ReportedRole, WaitOutcome, Waiting, Wanted,
     alike,
 };
 use redoubt_replication::Ask;
+use redoubt_replication::NodeCommand;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,32 +68,9 @@ fn replconf(call: &mut Call<'_, '_>) -> Outcome {
         }
         return Ok(RunStatus::Done);
     }
-    if args.len() == 3 && args.is(1, RELAY) && shared.ha.is_some() {
-        return become_relay(call, args.get(2)).map(|()| RunStatus::Done);
-    }
-    if args.len() == 3 && args.is(1, FOR_USER) && shared.ha.is_some() {
-        return speak_for(call, args.get(2)).map(|()| RunStatus::Done);
-    }
-    if matches!(args.len(), 9 | 11)
-        && cluster::fills_slots(args.get(1))
-        && call.batch.values.ha.cluster.enabled
-    {
-        check_deployment(call, args.get(2))?;
-        return super::cluster::begin_taking(call);
-    }
-    let is_void = args.len() == 5 && args.is(4, cluster::VOID);
-    if (args.len() == 4 || is_void) && args.is(1, cluster::END) && call.forwarding.filled.is_some() {
-        return super::cluster::end_taking(call, is_void);
-    }
-    if args.len() == 3 && args.is(1, cluster::GREETING) && call.batch.values.ha.cluster.enabled {
-        check_deployment(call, args.get(2))?;
-        call.forwarding.tells_messages = true;
-        call.reply().ok();
-        return Ok(RunStatus::Done);
-    }
-    if call.forwarding.relays && args.len() == 3 && args.is(1, "redoubt-unblock") {
-        // The call it was about was answered meanwhile.
-        return Ok(RunStatus::Done);
+    let command = NodeCommand::parse(args.rest(1)).map_err(|error| CommandError::owned(error.to_string()))?;
+    if let Some(outcome) = command.and_then(|(command, first)| from_node(call, command, 1 + first)) {
+        return outcome;
     }
     if let Some(difference) = alike::difference(shared, args.rest(1)) {
         tracing::warn!(
@@ -122,6 +99,34 @@ fn replconf(call: &mut Call<'_, '_>) -> Outcome {
         }
     }
     Ok(RunStatus::Done)
+}
+
+/// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
+/// server or connection, or is part of a replica's handshake.
+fn from_node(call: &mut Call<'_, '_>, command: NodeCommand, first: usize) -> Option<Outcome> {
+    call.shared.ha.as_ref()?;
+    let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
+    let is_filling = call.forwarding.filled.is_some();
+    let done = |()| RunStatus::Done;
+    Some(match (command, args.rest(first)) {
+        (NodeCommand::Relay, [deployment]) => become_relay(call, deployment).map(done),
+        (NodeCommand::User, [name]) => speak_for(call, name).map(done),
+        // The call it was about was answered meanwhile.
+        (NodeCommand::Unblock, [_]) if call.forwarding.relays => Ok(RunStatus::Done),
+        (NodeCommand::Messages, [deployment]) if in_cluster => check_deployment(call, deployment).map(|()| {
+            call.forwarding.tells_messages = true;
+            call.reply().ok();
+            RunStatus::Done
+        }),
+        (NodeCommand::SlotStream, [deployment, rest @ ..]) if in_cluster && matches!(rest.len(), 6 | 8) => {
+            check_deployment(call, deployment).and_then(|()| super::cluster::begin_taking(call, first))
+        }
+        (NodeCommand::SlotsEnd, [_, _]) if is_filling => super::cluster::end_taking(call, first, false),
+        (NodeCommand::SlotsEnd, [_, _, _]) if is_filling && args.is(first + 2, cluster::VOID) => {
+            super::cluster::end_taking(call, first, true)
+        }
+        _ => return None,
+    })
 }
 
 /// Whoever connects as a node says which deployment it belongs to.

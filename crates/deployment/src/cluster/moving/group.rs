@@ -1,7 +1,7 @@
 //! One group of slots on its way to another shard.
 
 use super::copy::SlotCopy;
-use super::imports::{BEGIN, END, VOID};
+use super::imports::VOID;
 use super::link::Link;
 use super::task::Move;
 use crate::Shared;
@@ -10,6 +10,7 @@ use redoubt_engine::client::Mail;
 use redoubt_engine::slots::SlotRange;
 use redoubt_ha::slot_move::{SlotMove, Verdict};
 use redoubt_ha::{Epoch, ShardId};
+use redoubt_replication::NodeCommand;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ const ROUNDS_MAX: usize = 50;
 const AGAIN: Duration = Duration::from_millis(100);
 /// Between two looks at what they have agreed on.
 const LOOK: Duration = Duration::from_micros(100);
-/// Part of the answer of a node that knows no `BEGIN`.
+/// Part of the answer of a node that knows no `slot-stream`.
 const UNKNOWN: &str = "Unrecognized REPLCONF option";
 
 /// Where slots come from and go to, and in which epochs that was decided.
@@ -96,10 +97,10 @@ impl Group<'_> {
         let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
         let numbers = [to.0.0, to.1.0, first, last, from.0.0, from.1.0].map(|number| number.to_string());
         let ranges = self.task.ranges(" ");
-        let mut words: Vec<&[u8]> = vec![b"REPLCONF", BEGIN.as_bytes(), cluster.as_bytes()];
+        let mut words: Vec<&[u8]> = vec![cluster.as_bytes()];
         words.extend(numbers.iter().map(String::as_bytes));
         words.extend([self.task.name().as_bytes(), ranges.as_bytes()]);
-        link.call(&words).map_err(|error| match error.to_string() {
+        self.call(link, NodeCommand::SlotStream, &words).map_err(|error| match error.to_string() {
             text if text.contains(UNKNOWN) => {
                 "the other node is of an earlier version, which takes no slots from this one: upgrade it first".into()
             }
@@ -170,8 +171,11 @@ impl Group<'_> {
     /// Tells the other side that it is certain who has the slots.
     fn end(&self, link: &mut Link, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
-        let words: [&[u8]; 4] = [b"REPLCONF", END.as_bytes(), first.as_bytes(), last.as_bytes()];
-        link.call(&[&words, more].concat())
+        self.call(link, NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
+    }
+
+    fn call(&self, link: &mut Link, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
+        link.call(&command.request(self.shared.replication.node_protocol(), arguments))
     }
 
     /// Returns when it is certain who has the slots. An entry that got lost may still be on its way: the next is the same, and

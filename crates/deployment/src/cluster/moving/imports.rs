@@ -13,13 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};
 use std::time::{Duration, Instant};
 
-/// `REPLCONF` with this begins to fill slots: keys, and commands that change them.
-pub(super) const BEGIN: &str = "redoubt-slot-stream";
-/// `BEGIN` of earlier versions, which send each key again when it has changed.
-const BEGIN_BEFORE: &str = "redoubt-slots";
-/// `REPLCONF` with this ends it.
-pub const END: &str = "redoubt-slots-end";
-/// The last word of `END` if the slots have not moved, and never will by what was sent.
+/// The last word of `slots-end` if the slots have not moved, and never will by what was sent.
 pub const VOID: &str = "void";
 
 /// Why slots have not come, as far as this side knows.
@@ -28,11 +22,6 @@ const GIVEN_UP: &str =
 
 /// How long what may have been decided is waited for after the other side has gone.
 const GRACE: Duration = Duration::from_secs(5);
-
-/// Whether `REPLCONF` with this word begins to fill slots.
-pub fn fills_slots(word: &[u8]) -> bool {
-    [BEGIN, BEGIN_BEFORE].iter().any(|begin| word.eq_ignore_ascii_case(begin.as_bytes()))
-}
 
 /// Slots that are coming, or were.
 #[derive(Default)]

@@ -26,7 +26,7 @@ mod rebalance;
 mod spares;
 mod task;
 
-pub use imports::{END, VOID, clean, empty, fills_slots};
+pub use imports::{VOID, clean, empty};
 pub(crate) use jobs::Jobs;
 pub use rebalance::rebalance;
 pub(crate) use spares::Spares;

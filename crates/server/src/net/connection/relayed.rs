@@ -482,10 +482,11 @@ impl Connection {
     /// longer. Whether there was one.
     pub(super) fn take_unblock(&mut self) -> bool {
         let renames = self.state.shared.renamed.as_ref();
-        let words = [false, true].map(|with_error| unblock_request(with_error, renames));
+        let forms = [(false, 0), (true, 0), (false, 1), (true, 1)];
+        let words = forms.map(|(with_error, protocol)| unblock_request(with_error, renames, protocol));
         let found = self.requests.take_out(&words, &self.limits());
-        if let Some(with_error) = found {
-            self.unblock(with_error == 1);
+        if let Some(form) = found {
+            self.unblock(forms[form].0);
         }
         found.is_some()
     }

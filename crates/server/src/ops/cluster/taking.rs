@@ -1,7 +1,7 @@
 //! The other side of a move of slots: REPLCONF from the primary that has them.
 
 use super::{Call, slot};
-use redoubt_commands::{Args, CommandError};
+use redoubt_commands::CommandError;
 use redoubt_deployment::cluster::{empty, new_name};
 use redoubt_deployment::ha::View;
 use redoubt_engine::client::flag;
@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 /// How long this node may take to know what all have agreed on.
 const TAKE_OVER: Duration = Duration::from_secs(3);
 
-/// `REPLCONF redoubt-slot-stream <deployment> <shard> <epoch> <first> <last> <from shard> <from epoch> [<move> <its slots>]`: this
-/// connection fills these slots from now on.
-pub(in crate::ops) fn begin(call: &mut Call<'_, '_>) -> Outcome {
+/// `REPLCONF redoubt 1 slot-stream <deployment> <shard> <epoch> <first> <last> <from shard> <from epoch> [<move> <its slots>]`: this
+/// connection fills these slots from now on. The arguments begin at index `at`.
+pub(in crate::ops) fn begin(call: &mut Call<'_, '_>, at: usize) -> Outcome {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -27,8 +27,8 @@ pub(in crate::ops) fn begin(call: &mut Call<'_, '_>) -> Outcome {
     let shard = |at: usize| -> Result<_, CommandError> {
         Ok((ShardId(call.args.int(at)? as u64), Epoch(call.args.int(at + 1)? as u64)))
     };
-    let (to, from) = (shard(3)?, shard(7)?);
-    let slots = (slot(call.args, 5)?, slot(call.args, 6)?);
+    let (to, from) = (shard(at + 1)?, shard(at + 5)?);
+    let slots = (slot(call.args, at + 3)?, slot(call.args, at + 4)?);
     let view = ha.view();
     if !ha.gate.is_serving() || !view.topology.leads(view.me, to) || call.session.is_cut_off() {
         return Err(CommandError::text("ERR this node is not the primary of that epoch"));
@@ -38,7 +38,7 @@ pub(in crate::ops) fn begin(call: &mut Call<'_, '_>) -> Outcome {
         return Err(CommandError::text("ERR some of the slots are this node's already"));
     }
     let source = view.topology.shards.get(&from.0).map_or(view.me.node, |shard| shard.primary.node);
-    let (name, all) = task(call.args, slots)?;
+    let (name, all) = task(call.args.rest(at + 7), slots)?;
     let task = shared.jobs.arriving(&name, (all, view.me.node), source);
     let task = task.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     let replaces = shared.jobs.imports().begin(call.client(), SlotMove { slots, from, to }, task);
@@ -61,22 +61,20 @@ pub(in crate::ops) fn begin(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 /// The name of the move, and all its slots. Earlier versions do not say them.
-fn task(args: &Args<'_>, group: SlotRange) -> Result<(String, Vec<SlotRange>), CommandError> {
-    if args.len() < 11 {
-        return Ok((new_name(), vec![group]));
-    }
-    let text = |at: usize| String::from_utf8_lossy(args.get(at)).into_owned();
+fn task(words: &[&[u8]], group: SlotRange) -> Result<(String, Vec<SlotRange>), CommandError> {
+    let [name, all] = words else { return Ok((new_name(), vec![group])) };
+    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let range = |range: &str| {
         let (first, last) = range.split_once('-')?;
         Some((first.parse().ok()?, last.parse().ok()?))
     };
-    let ranges: Option<Vec<SlotRange>> = text(10).split(' ').map(range).collect();
-    Ok((text(9), ranges.ok_or(CommandError::Syntax)?))
+    let ranges: Option<Vec<SlotRange>> = text(all).split(' ').map(range).collect();
+    Ok((text(name), ranges.ok_or(CommandError::Syntax)?))
 }
 
-/// `REPLCONF redoubt-slots-end <first> <last> [void]`: answered when this node knows that the slots are its own; `void`: they never will
+/// `REPLCONF redoubt 1 slots-end <first> <last> [void]`: answered when this node knows that the slots are its own; `void`: they never will
 /// be by what was sent.
-pub(in crate::ops) fn end(call: &mut Call<'_, '_>, is_void: bool) -> Outcome {
+pub(in crate::ops) fn end(call: &mut Call<'_, '_>, at: usize, is_void: bool) -> Outcome {
     let answered = call.job_answered();
     if is_void || answered.as_ref().is_some_and(Result::is_ok) {
         call.shared.jobs.imports().end(call.client().id, !is_void);
@@ -90,7 +88,7 @@ pub(in crate::ops) fn end(call: &mut Call<'_, '_>, is_void: bool) -> Outcome {
         call.reply().ok();
         return Ok(RunStatus::Done);
     }
-    let first = slot(call.args, 2)?;
+    let first = slot(call.args, at)?;
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("slots", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };

@@ -1,0 +1,138 @@
+//! Heartbeats between nodes: their receivers, and the conclusions from silence.
+
+use super::{Effect, Heard, Input, Node};
+use crate::controller;
+use crate::ids::{NodeId, Process};
+use crate::message::{Heartbeat, Message};
+use crate::time::{Span, Time};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Node {
+    /// True if nothing was written or decided for a moment and all members are healthy. An idle node needs a tick only
+    /// every [`Timing::idle_heartbeat`](crate::Timing::idle_heartbeat), and sends its heartbeats then. Silence ends this
+    /// state long before a lease does, so a failover is no slower.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.ticked.since(self.last_activity) > self.timing.heartbeat.times(3)
+    }
+
+    /// True if a tick may have something to do.
+    pub(super) fn needs_attention(&self, now: Time) -> bool {
+        let limit = self.timing.heartbeat.times(3);
+        let is_healthy =
+            |node: &NodeId| self.heard.get(node).is_some_and(|heard| now.since(heard.at) <= limit);
+        let mut shards = self.topology.shards.values();
+        let is_settled = self.around.leader_heard.is_some_and(|heard| heard <= limit)
+            && self.around.writable
+            && self.around.stalled_for == Span(0)
+            && (self.is_serving() || self.agent.follows().is_some())
+            && self.topology.members.keys().all(is_healthy)
+            && shards.all(|shard| self.topology.current_in_sync(shard).count() == shard.replicas.len());
+        !is_settled
+            || self.plan.is_some()
+            || self.drain.is_some()
+            || self.leaves_until.is_some_and(|until| now < until)
+    }
+
+    /// True for any input but the periodic ones that report no change.
+    pub(super) fn is_activity(&self, input: &Input) -> bool {
+        match input {
+            Input::Tick(_)
+            | Input::Addresses(_)
+            | Input::Message(_, Message::Lease(_) | Message::Silent(_)) => false,
+            Input::Message(_, Message::Heartbeat(heartbeat)) => {
+                let before =
+                    self.heard.get(&heartbeat.from.node).map(|heard| (heard.process, heard.position));
+                before != Some((heartbeat.from, heartbeat.position))
+            }
+            Input::News(news) => news.position != self.reported,
+            Input::Standing(standing) => !standing.is_like(&self.standing),
+            Input::Applied(_) | Input::Message(..) => true,
+        }
+    }
+
+    /// Returns the highest version of the commands between nodes that all members are known to understand.
+    #[must_use]
+    pub fn common_protocol(&self, now: Time) -> u8 {
+        self.controller.common_protocol(now)
+    }
+
+    /// True if the Raft leader has just reported that it hears no majority, and this node has heard none for `limit`.
+    /// Such a leader goes on sending heartbeats.
+    pub(super) fn leader_lacks_majority(&self, limit: Span) -> bool {
+        let is_silent = |node: &NodeId| {
+            let heard = self.heard.get(node).map(|heard| heard.at).unwrap_or_default();
+            self.ticked.since(heard.max(self.awake_since)) > limit
+        };
+        self.minority_reported.is_some_and(|at| self.ticked.since(at) <= limit)
+            && !self.has_majority_without(is_silent)
+    }
+
+    fn has_majority_without(&self, is_silent: impl Fn(&NodeId) -> bool) -> bool {
+        let voters = &self.standing.voters;
+        voters.iter().filter(|node| !is_silent(node)).count() > voters.len() / 2
+    }
+
+    pub(super) fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) {
+        let (process, position) = (heartbeat.from, heartbeat.position);
+        self.heard.insert(process.node, Heard { at: now, process, position });
+        self.controller_input(controller::Input::Heartbeat(heartbeat));
+    }
+
+    /// To whoever has to know, this one's controller included.
+    pub(super) fn send_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>, effects: &mut Vec<Effect>) {
+        let (direct, mut told) = self.listeners();
+        let lacks_majority = self.standing.leads && self.is_lonely();
+        if lacks_majority {
+            told = self.topology.members.keys().copied().filter(|node| *node != self.me().node).collect();
+        }
+        effects.push(Effect::Tell(direct, Message::Heartbeat(heartbeat.clone())));
+        if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
+            effects.push(Effect::Tell(told, Message::Silent(self.silent(now))));
+        }
+        self.on_heartbeat(now, heartbeat);
+    }
+
+    /// Who hears this node, and who does not hear everybody, and so has to be told who is silent.
+    pub(super) fn listeners(&self) -> (Vec<NodeId>, Vec<NodeId>) {
+        let (me, voters) = (self.me().node, &self.standing.voters);
+        let group = voters.iter().chain(&self.standing.learners);
+        let mut all: BTreeSet<NodeId> = self.topology.members.keys().chain(group).copied().collect();
+        all.remove(&me);
+        if !self.topology.is_large() || self.is_headless {
+            return (all.into_iter().collect(), Vec::new());
+        }
+        let shard = self.topology.shard_of(me).map(|(_, shard)| &shard.replicas);
+        let hears = |node: &&NodeId| voters.contains(node) || shard.is_some_and(|shard| shard.contains(node));
+        let told = all.iter().filter(|node| !voters.contains(node));
+        (all.iter().filter(hears).copied().collect(), told.copied().collect())
+    }
+
+    /// Members that were not heard for a while.
+    fn silent(&self, now: Time) -> Vec<NodeId> {
+        let is_heard = |node: &NodeId| {
+            self.heard.get(node).is_some_and(|heard| now.since(heard.at) < self.timing.reachable)
+        };
+        self.topology.members.keys().copied().filter(|node| !is_heard(node)).collect()
+    }
+
+    /// All members but these are there, as the controller in office says. What this node hears by itself it knows better.
+    pub(super) fn on_silent(&mut self, now: Time, silent: &[NodeId]) {
+        self.minority_reported = (!self.has_majority_without(|node| silent.contains(node))).then_some(now);
+        if !self.topology.is_large() || self.is_headless || self.standing.voters.contains(&self.me().node) {
+            return;
+        }
+        let topology = Arc::clone(&self.topology);
+        let home = topology.shard_of(self.me().node).map(|(_, shard)| &shard.replicas);
+        for (&node, member) in &topology.members {
+            if silent.contains(&node) || home.is_some_and(|home| home.contains(&node)) {
+                continue;
+            }
+            let process = Process { node, incarnation: member.incarnation };
+            let before = self.heard.get(&node).filter(|heard| heard.process == process);
+            let position = before.and_then(|heard| heard.position);
+            self.heard.insert(node, Heard { at: now, process, position });
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The one private command between the nodes of a deployment:
+//!
+//! ```text
+//! REPLCONF redoubt <version> <verb> <argument>...
+//! ```
+//!
+//! Version 0 is written `REPLCONF redoubt-<verb> <argument>...`, with the same arguments. Each node understands all versions
+//! up to its own, and sends the highest that all members are known to understand.
+
+/// The word after REPLCONF.
+const OPTION: &str = "redoubt";
+/// Version 1, as it is written.
+const VERSION: &str = "1";
+
+/// The verb of a command between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeCommand {
+    /// A replica introduces itself: see [`Member`](crate::Member).
+    Member,
+    /// `<deployment>`: the connection carries commands that another node forwards.
+    Relay,
+    /// `<name>`: the following commands are those of a user whom the sender has authenticated.
+    User,
+    /// `timeout|error`: CLIENT UNBLOCK for the forwarded command that is blocked.
+    Unblock,
+    /// `<deployment>`: the connection carries messages that were published in another shard.
+    Messages,
+    /// The connection carries slots that migrate: their keys, and the commands that change them.
+    SlotStream,
+    /// The migration of these slots is over.
+    SlotsEnd,
+}
+
+/// Each verb with its option in version 0. The last one is only received.
+const VERBS: [(NodeCommand, &str); 8] = [
+    (NodeCommand::Member, "redoubt-member"),
+    (NodeCommand::Relay, "redoubt-relay"),
+    (NodeCommand::User, "redoubt-user"),
+    (NodeCommand::Unblock, "redoubt-unblock"),
+    (NodeCommand::Messages, "redoubt-messages"),
+    (NodeCommand::SlotStream, "redoubt-slot-stream"),
+    (NodeCommand::SlotsEnd, "redoubt-slots-end"),
+    (NodeCommand::SlotStream, "redoubt-slots"),
+];
+
+/// Error for a version or a verb that this program does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("ERR unknown version or verb of REPLCONF {OPTION}: this node speaks version {VERSION}")]
+pub struct UnknownNodeCommand;
+
+fn verb_of(option: &str) -> &[u8] {
+    &option.as_bytes()[OPTION.len() + 1..]
+}
+
+impl NodeCommand {
+    /// Returns the words that follow REPLCONF in this version.
+    pub fn words<'a>(self, version: u8, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        let (_, option) = VERBS[self as usize];
+        match version {
+            0 => [&[option.as_bytes()], arguments].concat(),
+            _ => [&[OPTION.as_bytes(), VERSION.as_bytes(), verb_of(option)], arguments].concat(),
+        }
+    }
+
+    /// Returns the whole request in this version.
+    pub fn request<'a>(self, version: u8, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+        [vec![&b"REPLCONF"[..]], self.words(version, arguments)].concat()
+    }
+
+    /// Reads the words that follow REPLCONF. Returns the verb and the index of its first argument, or nothing for an
+    /// option of Redis.
+    ///
+    /// # Errors
+    /// When the version or the verb is unknown.
+    pub fn parse(words: &[&[u8]]) -> Result<Option<(NodeCommand, usize)>, UnknownNodeCommand> {
+        let is = |at: usize, name: &[u8]| words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
+        if !is(0, OPTION.as_bytes()) {
+            return Ok(VERBS.iter().find(|(_, option)| is(0, option.as_bytes())).map(|(verb, _)| (*verb, 1)));
+        }
+        let found = VERBS.iter().find(|(_, option)| is(1, VERSION.as_bytes()) && is(2, verb_of(option)));
+        found.map(|(verb, _)| Some((*verb, 3))).ok_or(UnknownNodeCommand)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_versions_are_read_as_they_are_written() {
+        assert_eq!(NodeCommand::User.words(0, &[b"app"]).join(&b' '), b"redoubt-user app");
+        assert_eq!(NodeCommand::User.words(1, &[b"app"]).join(&b' '), b"redoubt 1 user app");
+        for (verb, _) in VERBS {
+            for words in [0, 1].map(|version| verb.words(version, &[b"x"])) {
+                assert_eq!(NodeCommand::parse(&words), Ok(Some((verb, words.len() - 1))));
+            }
+        }
+    }
+
+    #[test]
+    fn later_versions_are_refused() {
+        let parse = |line: &str| NodeCommand::parse(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        for line in ["redoubt", "redoubt 1", "redoubt 2 user app", "redoubt 1 other"] {
+            assert_eq!(parse(line), Err(UnknownNodeCommand), "{line}");
+        }
+        assert_eq!(parse("ack 1"), Ok(None));
+    }
+}
