@@ -195,6 +195,7 @@ impl Driver {
         let news = Arc::clone(&self.news);
         let mut stopped = std::pin::pin!(stopped(&mut stop));
         while self.departure.is_none() {
+            let period = if self.is_idle() { idle } else { half };
             tokio::select! {
                 () = &mut stopped => break,
                 Some(applied) = inbox.applied.recv() => {
@@ -211,9 +212,9 @@ impl Driver {
                 }
                 Some(request) = requests.recv() => self.on_request(request).await,
                 Some(addresses) = self.addresses.recv() => self.tell(Input::Addresses(addresses)).await,
-                () = ticks.tick(if self.node.is_idle() { idle } else { half }) => self.tick().await,
+                () = ticks.tick(period) => self.tick().await,
             }
-            self.group.set_idle(self.node.is_idle());
+            self.group.set_idle(self.is_idle());
             self.publish();
             self.ha().applied.store(self.applied, Release);
         }
@@ -241,14 +242,25 @@ impl Driver {
         }
     }
 
+    /// True if the node is idle and its shard's copies are at one position. No position moves while a large value is on its
+    /// way either, and then a thread that stalls must be noticed at once.
+    fn is_idle(&self) -> bool {
+        let me = self.node.me().node;
+        let position = |node: &NodeId| self.node.heard().get(node).map(|heard| heard.position);
+        let mut copies = self.node.topology().shard_of(me).into_iter().flat_map(|(_, shard)| &shard.replicas);
+        self.node.is_idle() && copies.all(|node| position(node) == position(&me))
+    }
+
     async fn tick(&mut self) {
         if let Err(error) = self.orders.start(&self.shared) {
             tracing::error!("could not start a thread: {error}");
         }
-        self.is_between = !self.is_between && !self.node.is_idle();
+        self.is_between = !self.is_between && !self.is_idle();
         if !self.is_between {
             self.look_around().await;
         }
+        // Before the position: a replica that has just finished a long command must not look idle at its old position.
+        let applies_for = self.shared.replication.applies_for();
         // Whoever gets nothing of the stream any more says nothing either: the end of the log is looked at all the same.
         self.tell_news().await;
         // A failover could have helped meanwhile.
@@ -260,10 +272,9 @@ impl Driver {
             self.shared.log.give_up_after((patience / 1000) as i64);
         }
         let waits_for_disk = Span(self.shared.aof.hung_for().as_micros() as u64);
-        let applies_for = self.shared.replication.applies_for();
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
-        let watch_every = if self.node.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
+        let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
         let surroundings = Surroundings {
             stalled_for: self.watchdog.look(&self.shared, watch_every).max(waits_for_disk).max(applies_for),
             writable: !self.shared.refusal.is_on() && !lacks_space && self.news.is_loaded(),
