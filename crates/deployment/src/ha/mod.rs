@@ -390,8 +390,25 @@ impl Ha {
             |now: &View| now.holds_vote() || (!goes_alone && (now.is_counted_on() || now.awaits_successor()));
         let limit = Duration::from_micros(view.timing.handover.0);
         let end = Instant::now() + limit;
-        while is_missed(&self.view()) && Instant::now() < end {
+        let has_handed_over = |now: &View| {
+            let has_copies = now.shard().is_some_and(|shard| {
+                shard.in_sync.keys().filter(|node| **node != now.me.node).count()
+                    > now.topology.min_replicas(shard)
+            });
+            matches!((view.role, now.role), (Role::Primary { .. }, Role::Replica { .. }))
+                && has_copies
+                && !now.awaits_successor()
+        };
+        while is_missed(&self.view()) && !has_handed_over(&self.view()) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(2));
+        }
+        if has_handed_over(&self.view()) {
+            // As a replica it would enter the in-sync set again, and writes would wait for it after its end.
+            self.leave();
+            // An offer to the set may be under way. It is void once the new incarnation is known.
+            while self.view().topology.is_current(view.me) && Instant::now() < end {
+                std::thread::sleep(Duration::from_millis(2));
+            }
         }
     }
 

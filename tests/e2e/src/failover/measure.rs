@@ -20,6 +20,8 @@ const WAITING: usize = 20;
 /// Clients that write values of a megabyte all the time.
 const HEAVY_CLIENTS: usize = 4;
 const MEGABYTE: usize = 1 << 20;
+/// Time limit for a full sync of gigabytes under load.
+const FULL_SYNC: Duration = Duration::from_secs(600);
 /// Before a fault, and after all is well again.
 const CALM: Duration = Duration::from_millis(700);
 
@@ -247,6 +249,10 @@ impl Bench {
         self.deployment.wait_other_primary(node)?;
         std::thread::sleep(CALM);
         undo(self)?;
+        let is_complete = |all: &Deployment| {
+            (all.facts(all.primary()?)?.number("ha_in_sync") == all.nodes.len() as u64).then_some(())
+        };
+        self.deployment.until("the node has copied the data", FULL_SYNC, is_complete)?;
         self.deployment.wait_ready()?;
         self.away.push(Away { node, from, to: clock::now() });
         Ok(())
