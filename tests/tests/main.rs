@@ -60,6 +60,7 @@ mod replication_peers;
 mod role_changes;
 mod rolling;
 mod scripting;
+mod search;
 mod secrets;
 mod sentinel;
 mod sentinel_api;

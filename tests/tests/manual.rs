@@ -40,6 +40,7 @@ pages! {
     performance: "docs/performance.md";
     persistence: "docs/persistence.md";
     scripting: "docs/scripting.md";
+    search: "docs/search.md";
     security: "docs/security.md";
     sketches: "docs/sketches.md";
     vector_sets: "docs/vector-sets.md";

@@ -345,6 +345,17 @@ impl Selector {
         denied.map_or(Ok(()), |key| Err(Denial::Key(key.index)))
     }
 
+    /// True if every key with this prefix may be read, or with `writes` also changed.
+    pub(crate) fn allows_prefix(&self, prefix: &[u8], writes: bool) -> bool {
+        let is_open = |key: &&KeyPattern| key.pattern.ends_with(b"*") && !key.pattern.ends_with(b"\\*");
+        self.all_keys
+            || self
+                .keys
+                .iter()
+                .filter(is_open)
+                .any(|key| key.access.covers(Access { reads: true, writes }) && key.fits(prefix))
+    }
+
     fn allows_key(&self, name: &[u8], wanted: Access) -> bool {
         self.keys.iter().any(|key| key.access.covers(wanted) && key.fits(name))
     }

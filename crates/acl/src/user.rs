@@ -154,6 +154,14 @@ impl User {
             .any(|selector| selector.reads_all() && selector.check(command, args, db).is_ok())
     }
 
+    /// True if a selector allows a call in database 0, and also reading, or with `writes` changing, every key with this prefix.
+    #[must_use]
+    pub fn may_access_prefix(&self, command: &Command, args: &Args<'_>, prefix: &[u8], writes: bool) -> bool {
+        self.selectors.iter().any(|selector| {
+            selector.allows_prefix(prefix, writes) && selector.check(command, args, 0).is_ok()
+        })
+    }
+
     /// Whether he may listen to a channel, or to a pattern of channels.
     #[must_use]
     pub fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {

@@ -2,6 +2,7 @@
 
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
+use crate::long_call::LongCall;
 use redoubt_store::{Array, Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
 
 /// Settings that change how data commands behave. Copied out of the configuration when it changes.
@@ -88,12 +89,23 @@ pub struct Context<'t> {
     pub fieldsets: Option<Box<Fieldsets>>,
     /// Set by `block`: park the call until a key of it changes.
     pub parked: Option<Park>,
+    /// Conditions of a call whose row has the flag `SEARCHES`.
+    pub long_call: Option<Box<LongCall>>,
 }
 
 impl<'t> Context<'t> {
     /// For a call on its own, by somebody who may do everything and does not wait.
     pub fn new(txn: Txn<'t>, settings: &'t Settings, rng: &'t mut fastrand::Rng) -> Context<'t> {
-        Context { txn, settings, rng, may_block: false, reads_all: true, fieldsets: None, parked: None }
+        Context {
+            txn,
+            settings,
+            rng,
+            may_block: false,
+            reads_all: true,
+            fieldsets: None,
+            parked: None,
+            long_call: None,
+        }
     }
 }
 
@@ -124,6 +136,17 @@ impl Context<'_> {
     #[inline]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         self.txn.key(bytes)
+    }
+
+    /// True if the call runs on a worker thread and could run on its own.
+    pub(crate) fn may_move(&self) -> bool {
+        self.long_call.as_ref().is_some_and(|call| call.may_move)
+    }
+
+    /// Asks for the call to run again on its own thread. Returns true if it will; the handler then returns without a reply.
+    pub(crate) fn move_to_own_thread(&mut self) -> bool {
+        self.long_call.iter_mut().for_each(|call| call.moves = call.may_move);
+        self.may_move()
     }
 
     /// Parks the call: nothing was written to the reply; the handler runs again when one of its keys is signalled,

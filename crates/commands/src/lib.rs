@@ -7,6 +7,7 @@ pub mod families;
 pub mod fieldsets;
 pub mod introspect;
 pub mod keys;
+pub mod long_call;
 mod long_double;
 pub mod needs;
 pub mod number;

@@ -101,6 +101,10 @@ pub mod internal {
     pub const ALL_ELEMENTS: Flags = Flags(1 << 23);
     /// With `ALL_PARTITIONS`: outside a transaction its handler takes the partitions itself, one after the other (SCAN).
     pub const WALKS: Flags = Flags(1 << 30);
+    /// Its handler gets a `LongCall`, by which it can ask for a thread of its own.
+    pub const SEARCHES: Flags = Flags(1 << 31);
+    /// With `SEARCHES`: in a cluster its handler asks all shards.
+    pub const ALL_SHARDS: Flags = Flags(1 << 15);
 }
 
 bits! { Categories, CATEGORY_NAMES:
@@ -132,6 +136,7 @@ bits! { Categories, CATEGORY_NAMES:
     TDIGEST = 25, "tdigest";
     JSON = 26, "json";
     ARRAY = 27, "array";
+    SEARCH = 28, "search";
 }
 
 /// What a successful write leaves in the replication log.

@@ -38,6 +38,7 @@ const FAMILIES: &[Family] = &[
     Family { group: "list", rows: specs::list::LIST },
     Family { group: "pubsub", rows: specs::pubsub::PUBSUB },
     Family { group: "scripting", rows: specs::scripting::SCRIPTING },
+    Family { group: "search", rows: specs::search::SEARCH },
     Family { group: "sentinel", rows: specs::sentinel::SENTINEL },
     Family { group: "server", rows: specs::acl::ACL },
     Family { group: "server", rows: specs::command_log::COMMAND_LOG },

@@ -18,7 +18,7 @@ pub use role::reported_role;
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;
 
-use cluster::{Broadcast, Jobs, Spares};
+use cluster::{Broadcast, Jobs, ShardLinks, Spares};
 use forward::Figures;
 use ha::Ha;
 use redoubt_config::{Config, Values};
@@ -52,6 +52,8 @@ pub struct Shared {
     pub jobs: Jobs,
     /// Copies of shards that can be spared.
     pub(crate) spares: Spares,
+    /// Idle connections for searches of a cluster.
+    pub(crate) shard_links: ShardLinks,
     /// Users that the deployment has agreed on.
     pub(crate) users: AgreedUsers,
     /// What the workers do.
@@ -90,6 +92,7 @@ impl Shared {
             broadcast: Broadcast::default(),
             jobs: Jobs::default(),
             spares: Spares::default(),
+            shard_links: ShardLinks::default(),
             users: AgreedUsers::default(),
             activities: Activities::default(),
         }

@@ -20,6 +20,7 @@ pub mod gate;
 pub mod histogram;
 pub mod hotkeys;
 pub mod inbox;
+pub mod indexes;
 pub mod interpreter;
 pub mod job;
 pub mod latency;

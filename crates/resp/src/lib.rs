@@ -7,7 +7,7 @@ mod reply;
 mod scan;
 mod span;
 
-pub use double::DoubleBuffer;
+pub use double::{DoubleBuffer, general};
 pub use parser::{Limits, ProtocolError, RequestParser, Status};
 pub use reply::{Open, Reply};
 pub use scan::{BrokenReply, ReplyScanner};

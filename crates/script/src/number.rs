@@ -1,6 +1,7 @@
 //! Numbers as C prints them.
 
 use mlua::Value;
+pub(crate) use redoubt_resp::general;
 
 /// A value that is a number.
 pub(crate) fn of(value: &Value) -> Option<f64> {
@@ -9,32 +10,6 @@ pub(crate) fn of(value: &Value) -> Option<f64> {
         Value::Number(value) => Some(*value),
         _ => None,
     }
-}
-
-/// As `%.{digits}g`.
-pub(crate) fn general(value: f64, digits: usize) -> String {
-    if value.is_nan() {
-        return if value.is_sign_negative() { "-nan" } else { "nan" }.into();
-    }
-    if value.is_infinite() {
-        return if value > 0.0 { "inf" } else { "-inf" }.into();
-    }
-    if value == 0.0 {
-        return if value.is_sign_negative() { "-0" } else { "0" }.into();
-    }
-    let text = format!("{value:.*e}", digits - 1);
-    let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let trimmed = |text: &str| match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
-        false => text.to_owned(),
-    };
-    if exponent < -4 || exponent >= digits as i32 {
-        let sign = if exponent < 0 { '-' } else { '+' };
-        return format!("{}e{sign}{:02}", trimmed(mantissa), exponent.abs());
-    }
-    let decimals = usize::try_from(digits as i32 - 1 - exponent).unwrap_or(0);
-    trimmed(&format!("{value:.decimals$}"))
 }
 
 /// As C converts a double to a 64-bit integer on x86: what does not fit becomes the least one.

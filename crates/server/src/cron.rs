@@ -6,6 +6,7 @@ use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{announce_name, clean, rebalance, use_spares};
 use redoubt_engine::eviction::{evict_clients, make_room_idle};
 use redoubt_engine::expiry::{expire_own_key, expire_slice, sample_ttls};
+use redoubt_engine::indexes::IndexBuilder;
 use redoubt_engine::vital::VitalThread;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -48,6 +49,7 @@ impl Quiet {
 
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
+    let mut indexer = IndexBuilder::default();
     let mut quiet = Quiet::default();
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
@@ -65,6 +67,7 @@ fn run(shared: &Arc<Shared>) {
         let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());
         redoubt_files::aof::rewrite::look(shared);
         shared.aof.bound(shared);
+        indexer.look(shared);
         // No command may come for a while.
         make_room_idle(shared, &values);
         if !shared.memory.is_over() {

@@ -1,6 +1,7 @@
 //! What the server's parts know of one client beside its session, and what the engine leaves to them.
 
 use crate::ops::{self, Call};
+use redoubt_commands::long_call::ShardCaller;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
@@ -81,6 +82,12 @@ impl Host for ClientState {
     }
 
     fn another(&self) -> Box<dyn Host + Send> {
-        Box::new(ClientState::new(Arc::clone(&self.shared)))
+        let mut other = ClientState::new(Arc::clone(&self.shared));
+        other.forwarding.reads_here = self.forwarding.reads_here;
+        Box::new(other)
+    }
+
+    fn shards(&self) -> Option<Arc<dyn ShardCaller>> {
+        Some(Arc::new(cluster::AllShards(Arc::clone(&self.shared))))
     }
 }

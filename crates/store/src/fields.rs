@@ -9,7 +9,7 @@ use crate::entry::{Collection, Entry};
 use crate::events::Class;
 use crate::key::Key;
 use crate::keyspace::{DueKeys, DueParts};
-use crate::txn::Txn;
+use crate::txn::{ChangedPart, Txn};
 use crate::types::hash::Hash;
 use crate::types::set::Set;
 
@@ -210,6 +210,7 @@ impl Txn<'_> {
             return;
         }
         self.touched = true;
+        self.note_for_indexes(key, ChangedPart::Value);
         self.counters.expired_fields += gone.len() as u64;
         if self.effects.is_enabled() {
             let mut words: Vec<&[u8]> = vec![names.command, key.bytes];

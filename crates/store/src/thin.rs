@@ -1,13 +1,18 @@
 //! Byte string behind one pointer: `[length, 7 bits per byte][bytes]` in a single allocation. Tables of members hold
 //! these, so an element costs 8 bytes in the table and one byte more than its text on the heap.
 //!
+//! A long string has one more byte behind its text, the number of its handles, so that search indexes can share it with its hash.
+//!
 //! The only module of its kind with `unsafe`: allocation, and the slice made from the pointer.
 #![allow(unsafe_code)]
 
 use crate::alloc_size::alloc_size;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
+use std::sync::atomic::{AtomicU8, Ordering};
 
+/// Length from which on a string counts its handles.
+const SHARED_FROM: usize = redoubt_search::SearchIndex::SHARED_FROM;
 /// Longest length prefix: 64 bits in groups of seven.
 const PREFIX_MAX: usize = 10;
 
@@ -17,8 +22,8 @@ pub struct ThinBytes {
     ptr: NonNull<u8>,
 }
 
-// SAFETY: the allocation is owned by the handle, holds plain bytes and is never written after construction except
-// through `&mut self`.
+// SAFETY: the allocation is owned by its handles, holds plain bytes and is never written after construction except
+// through `&mut self` of the only handle; their count is atomic.
 unsafe impl Send for ThinBytes {}
 // SAFETY: as above; shared handles only read.
 unsafe impl Sync for ThinBytes {}
@@ -34,7 +39,7 @@ impl ThinBytes {
     pub fn from_parts(parts: &[&[u8]]) -> ThinBytes {
         let len = parts.iter().map(|part| part.len()).sum::<usize>();
         let (prefix, prefix_len) = encode(len);
-        let layout = layout(prefix_len + len);
+        let layout = layout(size(len, prefix_len));
         // SAFETY: the layout has a size of at least 1, the length prefix.
         let Some(ptr) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
         let mut at = 0;
@@ -44,7 +49,32 @@ impl ThinBytes {
             unsafe { ptr.as_ptr().add(at).copy_from_nonoverlapping(part.as_ptr(), part.len()) };
             at += part.len();
         }
+        if len >= SHARED_FROM {
+            // SAFETY: `size` has left room for the count behind the text.
+            unsafe { ptr.as_ptr().add(at).write(1) };
+        }
         ThinBytes { ptr }
+    }
+
+    /// Returns the count of handles, if the string is long enough to have one.
+    #[inline]
+    fn handles(&self) -> Option<&AtomicU8> {
+        let (len, prefix) = self.lengths();
+        // SAFETY: `from_parts` wrote the count there, and it is only accessed atomically since.
+        (len >= SHARED_FROM).then(|| unsafe { AtomicU8::from_ptr(self.ptr.as_ptr().add(prefix + len)) })
+    }
+
+    #[inline]
+    fn is_shared(&self) -> bool {
+        self.handles().is_some_and(|count| count.load(Ordering::Acquire) > 1)
+    }
+
+    /// Returns another handle of the same memory, unless the string is short or has 255 handles. A change through either makes a copy.
+    pub(crate) fn share(&self) -> Option<ThinBytes> {
+        self.handles()?
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_add(1))
+            .ok()?;
+        Some(ThinBytes { ptr: self.ptr })
     }
 
     /// Where the allocation begins, for a prefetch.
@@ -77,8 +107,14 @@ impl ThinBytes {
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
         let (len, prefix) = self.lengths();
-        alloc_size(len + prefix)
+        alloc_size(size(len, prefix))
     }
+}
+
+/// Returns the bytes of the allocation for a text and its length prefix.
+#[inline]
+fn size(len: usize, prefix: usize) -> usize {
+    prefix + len + usize::from(len >= SHARED_FROM)
 }
 
 fn layout(size: usize) -> Layout {
@@ -111,8 +147,11 @@ impl std::ops::Deref for ThinBytes {
 impl std::ops::DerefMut for ThinBytes {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
+        if self.is_shared() {
+            *self = self.clone();
+        }
         let (len, prefix) = self.lengths();
-        // SAFETY: as in `deref`, and the handle is borrowed for change.
+        // SAFETY: as in `deref`, and the only handle is borrowed for change.
         unsafe { std::slice::from_raw_parts_mut(self.ptr.as_ptr().add(prefix), len) }
     }
 }
@@ -120,9 +159,18 @@ impl std::ops::DerefMut for ThinBytes {
 impl Drop for ThinBytes {
     #[inline]
     fn drop(&mut self) {
+        if self.is_shared() && self.handles().is_some_and(|count| count.fetch_sub(1, Ordering::AcqRel) > 1) {
+            return;
+        }
         let (len, prefix) = self.lengths();
-        // SAFETY: allocated by `from_parts` with this layout, and not used after.
-        unsafe { dealloc(self.ptr.as_ptr(), layout(len + prefix)) };
+        // SAFETY: allocated by `from_parts` with this layout, and this was the last handle.
+        unsafe { dealloc(self.ptr.as_ptr(), layout(size(len, prefix))) };
+    }
+}
+
+impl AsRef<[u8]> for ThinBytes {
+    fn as_ref(&self) -> &[u8] {
+        self
     }
 }
 
@@ -158,6 +206,18 @@ mod tests {
         assert_eq!(&*thin, b"abcde");
         thin[1] = b'x';
         assert_eq!(&*thin, b"axcde");
+    }
+
+    #[test]
+    fn a_shared_string_outlives_and_ignores_its_other_handles() {
+        let mut first = ThinBytes::new(&[7; 300]);
+        let others: Vec<ThinBytes> = std::iter::from_fn(|| first.share()).collect();
+        assert!(others.len() == 254 && others.iter().all(|other| other.address() == first.address()));
+        first[0] = 8;
+        assert_eq!(first[..2], [8, 7]);
+        drop(first);
+        others.into_iter().for_each(|other| assert_eq!(*other, [7; 300]));
+        assert!(ThinBytes::new(b"short").share().is_none());
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::inspect::Holder;
 use crate::side::Signal;
 use crate::txn::Txn;
 use crate::value::ValueRef;
+use redoubt_search::Catalog;
 
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
@@ -38,6 +39,9 @@ impl Txn<'_> {
         self.mark_watched(db, None);
         self.note_emptied(db);
         self.signal_lost_streams(db);
+        if db == 0 {
+            self.replace_indexes(|_| Catalog::default());
+        }
         let Some(database) = self.database_of(db) else { return 0 };
         self.touched = true;
         let removed = database.counts.iter().map(|count| count.keys.take()).sum();
@@ -67,6 +71,9 @@ impl Txn<'_> {
         self.signal_lost_streams(b);
         self.touched = true;
         self.swap_in_cut(a, b);
+        if a == 0 || b == 0 {
+            self.replace_indexes(Catalog::emptied);
+        }
         self.put_back();
         let (first, second) = (self.space.database_or_create(a), self.space.database_or_create(b));
         first.tables.iter().zip(&second.tables).for_each(|(x, y)| x.swap(y));

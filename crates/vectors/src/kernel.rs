@@ -7,6 +7,12 @@ use std::sync::LazyLock;
 /// Sums that are kept side by side, so that vector instructions can do several additions at once.
 const LANES: usize = 32;
 
+/// Numbers in a block of `dot_nibbles`.
+pub(crate) const NIBBLE_BLOCK: usize = 64;
+
+/// A function of two vectors in the form that clients send.
+pub(crate) type RawKernel = fn(&[u8], &[u8]) -> f32;
+
 /// Products for one instruction set.
 #[derive(Clone, Copy)]
 pub(crate) struct Kernels {
@@ -14,8 +20,16 @@ pub(crate) struct Kernels {
     pub(crate) dot: fn(&[f32], &[f32]) -> f32,
     /// Scalar product of quantized vectors.
     pub(crate) dot_bytes: fn(&[i8], &[i8]) -> i32,
+    /// Scalar product of 8-bit numbers, one in each word, and 4-bit numbers, four in each word.
+    pub(crate) dot_nibbles: fn(&[i16], &[i16]) -> i32,
     /// Number of bits that differ.
     pub(crate) differing_bits: fn(&[u64], &[u64]) -> u32,
+    /// Scalar product and squared Euclidean distance of little-endian 32-bit floats.
+    pub(crate) dot_singles: RawKernel,
+    pub(crate) squares_singles: RawKernel,
+    /// The same for 16-bit floats.
+    pub(crate) dot_halves: RawKernel,
+    pub(crate) squares_halves: RawKernel,
 }
 
 /// The fastest products that this processor can compute.
@@ -24,66 +38,160 @@ pub(crate) fn kernels() -> &'static Kernels {
     &KERNELS
 }
 
+/// Prefetches up to `bytes` from the beginning of a vector.
+#[inline]
+pub(crate) fn prefetch<T>(vector: &[T], bytes: usize) {
+    for line in 0..size_of_val(vector).min(bytes).div_ceil(64) {
+        let _address = vector.as_ptr().cast::<i8>().wrapping_add(64 * line);
+        #[cfg(all(target_arch = "x86_64", not(miri)))]
+        // SAFETY: a prefetch never faults.
+        unsafe {
+            std::arch::x86_64::_mm_prefetch::<{ std::arch::x86_64::_MM_HINT_T0 }>(_address);
+        }
+        #[cfg(all(target_arch = "aarch64", not(miri)))]
+        // SAFETY: a prefetch never faults, and changes neither registers nor memory.
+        unsafe {
+            std::arch::asm!("prfm pldl1keep, [{}]", in(reg) _address, options(nostack, preserves_flags, readonly));
+        }
+    }
+}
+
+/// Adds up a term for each pair of numbers.
 #[inline(always)]
-fn dot(a: &[f32], b: &[f32]) -> f32 {
+fn sum<T: Copy>(a: &[T], b: &[T], term: impl Fn(T, T) -> f32) -> f32 {
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     let mut sums = [0.0; LANES];
-    for (a, b) in a.iter().zip(b) {
+    for at in 0..a.len().min(b.len()) {
+        let (a, b) = (&a[at], &b[at]);
         for lane in 0..LANES {
-            sums[lane] += a[lane] * b[lane];
+            sums[lane] += term(a[lane], b[lane]);
         }
     }
-    let mut width = LANES / 2;
-    while width > 0 {
-        for lane in 0..width {
-            sums[lane] += sums[lane + width];
-        }
-        width /= 2;
+    // Without this barrier the compiler makes the loop as narrow as the last additions: two numbers at a time.
+    let sums = std::hint::black_box(sums);
+    let eight: [f32; 8] =
+        std::array::from_fn(|at| (sums[at] + sums[at + 16]) + (sums[at + 8] + sums[at + 24]));
+    let mut rest = -0.0;
+    for at in 0..a_rest.len().min(b_rest.len()) {
+        rest += term(a_rest[at], b_rest[at]);
     }
-    sums[0] + a_rest.iter().zip(b_rest).map(|(a, b)| a * b).sum::<f32>()
+    ((eight[0] + eight[4]) + (eight[2] + eight[6])) + ((eight[1] + eight[5]) + (eight[3] + eight[7])) + rest
+}
+
+/// Returns the bits of the nearest 16-bit float, or those of infinity beyond the largest one.
+pub(crate) fn narrow(number: f64) -> u16 {
+    let exponent = ((number.to_bits() >> 52 & 0x7FF) as i32 - 1023).max(-14);
+    let units = (number.abs() / 2f64.powi(exponent - 10)).round_ties_even() as i32;
+    u16::from(number.is_sign_negative()) << 15
+        | units.saturating_add((exponent + 14) << 10).min(0x7C00) as u16
+}
+
+/// Converts a finite 16-bit float, in steps that vector instructions have.
+#[inline(always)]
+pub(crate) fn widen(half: [u8; 2]) -> f32 {
+    let half = u32::from(u16::from_le_bytes(half));
+    let (sign, rest) = ((half & 0x8000) << 16, half & 0x7FFF);
+    let subnormal = (rest as i32 as f32 * (1.0 / 16_777_216.0)).to_bits();
+    f32::from_bits(sign | if rest < 0x400 { subnormal } else { (rest << 13) + (112 << 23) })
+}
+
+#[inline(always)]
+fn square(number: f32) -> f32 {
+    number * number
+}
+
+#[inline(always)]
+fn dot(a: &[f32], b: &[f32]) -> f32 {
+    sum(a, b, |a, b| a * b)
+}
+
+#[inline(always)]
+fn dot_singles(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| f32::from_le_bytes(a) * f32::from_le_bytes(b))
+}
+
+#[inline(always)]
+fn squares_singles(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| square(f32::from_le_bytes(a) - f32::from_le_bytes(b)))
+}
+
+#[inline(always)]
+fn dot_halves(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| widen(a) * widen(b))
+}
+
+#[inline(always)]
+fn squares_halves(a: &[u8], b: &[u8]) -> f32 {
+    sum(a.as_chunks().0, b.as_chunks().0, |a, b| square(widen(a) - widen(b)))
 }
 
 #[inline(always)]
 fn dot_bytes(a: &[i8], b: &[i8]) -> i32 {
-    a.iter().zip(b).map(|(a, b)| i32::from(*a) * i32::from(*b)).sum()
+    let mut sum = 0;
+    for at in 0..a.len().min(b.len()) {
+        sum += i32::from(a[at]) * i32::from(b[at]);
+    }
+    sum
+}
+
+#[inline(always)]
+fn dot_nibbles(numbers: &[i16], words: &[i16]) -> i32 {
+    const QUARTER: usize = NIBBLE_BLOCK / 4;
+    let (numbers, words) = (numbers.as_chunks::<NIBBLE_BLOCK>().0, words.as_chunks::<QUARTER>().0);
+    let mut sums = [0; QUARTER];
+    for at in 0..numbers.len().min(words.len()) {
+        // The barrier keeps the compiler from running several blocks side by side, instead of the numbers of one.
+        let (numbers, words) = (&numbers[at], std::hint::black_box(&words[at]));
+        for lane in 0..QUARTER {
+            let term =
+                |quarter: usize| numbers[QUARTER * quarter + lane] * (words[lane] >> (4 * quarter) & 15);
+            sums[lane] += i32::from(term(0) + term(1) + term(2) + term(3));
+        }
+    }
+    sums.into_iter().sum()
 }
 
 #[inline(always)]
 fn differing_bits(a: &[u64], b: &[u64]) -> u32 {
-    a.iter().zip(b).map(|(a, b)| (a ^ b).count_ones()).sum()
+    let mut sum = 0;
+    for at in 0..a.len().min(b.len()) {
+        sum += (a[at] ^ b[at]).count_ones();
+    }
+    sum
 }
 
 /// Products for whatever the program is compiled for.
 const PLAIN: Kernels = Kernels {
-    dot: |a, b| dot(a, b),
-    dot_bytes: |a, b| dot_bytes(a, b),
-    differing_bits: |a, b| differing_bits(a, b),
+    dot,
+    dot_bytes,
+    dot_nibbles,
+    differing_bits,
+    dot_singles,
+    squares_singles,
+    dot_halves,
+    squares_halves,
 };
 
 /// Defines products that use these instructions.
 #[cfg(target_arch = "x86_64")]
 macro_rules! compiled_for {
     ($name:ident, $features:literal) => {
-        const $name: Kernels = {
-            #[target_feature(enable = $features)]
-            fn dot(a: &[f32], b: &[f32]) -> f32 {
-                super::kernel::dot(a, b)
-            }
-            #[target_feature(enable = $features)]
-            fn dot_bytes(a: &[i8], b: &[i8]) -> i32 {
-                super::kernel::dot_bytes(a, b)
-            }
-            #[target_feature(enable = $features)]
-            fn differing_bits(a: &[u64], b: &[u64]) -> u32 {
-                super::kernel::differing_bits(a, b)
-            }
-            // SAFETY for all three: `choose` takes them only where the processor has these instructions.
-            Kernels {
-                dot: |a, b| unsafe { dot(a, b) },
-                dot_bytes: |a, b| unsafe { dot_bytes(a, b) },
-                differing_bits: |a, b| unsafe { differing_bits(a, b) },
-            }
-        };
+        const $name: Kernels = compiled_for!(
+            $features: dot(f32) -> f32, dot_bytes(i8) -> i32, dot_nibbles(i16) -> i32, differing_bits(u64) -> u32,
+            dot_singles(u8) -> f32, squares_singles(u8) -> f32, dot_halves(u8) -> f32, squares_halves(u8) -> f32
+        );
+    };
+    ($features:literal: $($kernel:ident($number:ty) -> $result:ty),*) => {
+        Kernels {
+            $($kernel: {
+                #[target_feature(enable = $features)]
+                fn compiled(a: &[$number], b: &[$number]) -> $result {
+                    $kernel(a, b)
+                }
+                // SAFETY: `choose` takes it only where the processor has these instructions.
+                |a, b| unsafe { compiled(a, b) }
+            }),*
+        }
     };
 }
 
@@ -117,6 +225,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn halves_are_converted_exactly() {
+        for half in (0..0x7C00u16).chain(0x8000..0xFC00) {
+            assert_eq!(narrow(widen(half.to_le_bytes()).into()), half);
+        }
+        assert_eq!(
+            [1.0, -2.0, 0.1, 65504.0, 65520.0, 6e-8].map(narrow),
+            [0x3C00, 0xC000, 0x2E66, 0x7BFF, 0x7C00, 1]
+        );
+    }
+
+    #[test]
     fn all_instruction_sets_give_the_same_bits() {
         let mut rng = fastrand::Rng::with_seed(1);
         for len in (0..140).chain([384, 768, 1000]) {
@@ -125,6 +244,14 @@ mod tests {
             assert_eq!((kernels().dot)(&a, &b).to_bits(), dot(&a, &b).to_bits(), "{len} floats");
             let exact: f64 = a.iter().zip(&b).map(|(a, b)| f64::from(*a) * f64::from(*b)).sum();
             assert!((f64::from(dot(&a, &b)) - exact).abs() < 1e-4);
+            let raw =
+                |floats: &[f32]| -> Vec<u8> { floats.iter().flat_map(|float| float.to_le_bytes()).collect() };
+            let raws = |of: &Kernels| {
+                [of.dot_singles, of.squares_singles, of.dot_halves, of.squares_halves]
+                    .map(|kernel| kernel(&raw(&a), &raw(&b)).to_bits())
+            };
+            assert_eq!(raws(kernels()), raws(&PLAIN), "{len} floats as bytes");
+            assert_eq!(raws(&PLAIN)[0], dot(&a, &b).to_bits());
             let mut bytes = || -> Vec<i8> { (0..len).map(|_| rng.i8(-127..=127)).collect() };
             let (a, b) = (bytes(), bytes());
             assert_eq!((kernels().dot_bytes)(&a, &b), dot_bytes(&a, &b), "{len} bytes");

@@ -2,9 +2,12 @@
 //! of vector sets. No clock, no IO and no random source: the same calls give the same sets everywhere.
 
 mod attributes;
+mod coarse;
+mod column;
 pub mod filter;
 mod graph;
 mod kernel;
+mod metric;
 mod near;
 mod projection;
 mod rows;
@@ -12,11 +15,13 @@ mod set;
 mod space;
 mod value;
 
+pub use column::{GraphOptions, Neighbours, QueryVector, SavedNode, VectorColumn};
 pub use filter::Filter;
-pub use graph::{LINKS_MAX, LINKS_MIN};
+pub use graph::{Exploration, LINKS_MAX, LINKS_MIN};
+pub use metric::{FloatType, Metric, RawVector, VectorFormat};
 pub use near::Near;
 pub use projection::Projection;
-pub use set::{Element, Mismatch, Query, Records, Search, Shape, VectorSet};
+pub use set::{Element, Mismatch, Query, Records, Search, SearchableSet, Shape, VectorSet};
 pub use space::{Packed, Quantization};
 
 /// Most numbers of a vector. The product of two quantized vectors of this length fits into 32 bits.

@@ -1,5 +1,8 @@
 //! Elements with their distances.
 
+/// Sign bit of a float.
+const SIGN: u32 = 1 << 31;
+
 /// An element and its distance from something. Nearer ones come first; of equally near ones, the older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Near(u64);
@@ -7,8 +10,9 @@ pub struct Near(u64);
 impl Near {
     #[inline]
     pub(crate) fn new(distance: f32, element: u32) -> Near {
-        // The bits of positive floats are in the order of the floats. Rounding may have led beyond its ends.
-        Near(u64::from(distance.clamp(0.0, 2.0).to_bits()) << 32 | u64::from(element))
+        // With these bits turned over, floats of either sign are in the order of their bits.
+        let bits = distance.to_bits();
+        Near(u64::from(bits ^ ((bits as i32 >> 31) as u32 | SIGN)) << 32 | u64::from(element))
     }
 
     /// Number of the element.
@@ -17,10 +21,11 @@ impl Near {
         self.0 as u32
     }
 
-    /// The distance, from 0 to 2.
+    /// Distance of the element.
     #[inline]
     pub fn distance(self) -> f32 {
-        f32::from_bits((self.0 >> 32) as u32)
+        let bits = (self.0 >> 32) as u32;
+        f32::from_bits(bits ^ ((!bits as i32 >> 31) as u32 | SIGN))
     }
 }
 
@@ -32,7 +37,7 @@ mod tests {
     fn nearer_ones_come_first() {
         let sorted = [(-0.1, 5), (0.0, 6), (1e-20, 1), (0.5, 2), (0.5, 3), (2.0, 0)];
         let near = sorted.map(|(distance, element)| Near::new(distance, element));
-        assert!(near.is_sorted() && near[0].distance() == 0.0 && near[5].distance() == 2.0);
+        assert!(near.is_sorted() && near[0].distance() == -0.1 && near[5].distance() == 2.0);
         assert_eq!(near[4].element(), 3);
     }
 }

@@ -1,19 +1,21 @@
 //! Rows of equal length.
 
+use std::sync::Arc;
+
 /// Rows in a block. Blocks keep the memory of a growing set from being copied, and from being needed in one piece.
 const BLOCK_ROWS: usize = 256;
 /// Rows that a new block has room for.
 const FIRST_ROWS: usize = 4;
 
-/// Rows of equal length under consecutive numbers.
+/// Rows of equal length under consecutive numbers. A clone shares each block until one side changes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Rows<T> {
-    blocks: Vec<Vec<T>>,
+    blocks: Vec<Arc<Vec<T>>>,
     width: usize,
     len: usize,
 }
 
-impl<T: Copy> Rows<T> {
+impl<T: Clone> Rows<T> {
     /// No rows, of this length.
     pub(crate) fn new(width: usize) -> Rows<T> {
         Rows { blocks: Vec::new(), width, len: 0 }
@@ -36,7 +38,7 @@ impl<T: Copy> Rows<T> {
     #[inline]
     pub(crate) fn get_mut(&mut self, row: u32) -> &mut [T] {
         let (block, at) = self.place(row as usize);
-        &mut self.blocks[block][at..at + self.width]
+        &mut Arc::make_mut(&mut self.blocks[block])[at..at + self.width]
     }
 
     #[inline]
@@ -48,9 +50,9 @@ impl<T: Copy> Rows<T> {
     pub(crate) fn push(&mut self, row: &[T]) {
         assert_eq!(row.len(), self.width, "all rows have the same length");
         if self.len.is_multiple_of(BLOCK_ROWS) {
-            self.blocks.push(Vec::new());
+            self.blocks.push(Arc::default());
         }
-        let block = self.blocks.last_mut().expect("there is one for this row");
+        let block = Arc::make_mut(self.blocks.last_mut().expect("there is one for this row"));
         if block.capacity() < block.len() + self.width {
             let rows = (self.len % BLOCK_ROWS).max(FIRST_ROWS).min(BLOCK_ROWS - self.len % BLOCK_ROWS);
             block.reserve_exact(rows * self.width);
@@ -65,9 +67,9 @@ impl<T: Copy> Rows<T> {
         let (block, at) = self.place(last);
         if row as usize != last {
             let moved = self.blocks[block][at..at + self.width].to_vec();
-            self.get_mut(row).copy_from_slice(&moved);
+            self.get_mut(row).clone_from_slice(&moved);
         }
-        self.blocks[block].truncate(at);
+        Arc::make_mut(&mut self.blocks[block]).truncate(at);
         if at == 0 {
             self.blocks.pop();
         }
@@ -76,10 +78,11 @@ impl<T: Copy> Rows<T> {
 
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
-        let blocks = self.blocks.capacity() * size_of::<Vec<T>>();
+        let blocks = self.blocks.capacity() * size_of::<usize>()
+            + self.blocks.len() * size_of::<(usize, usize, Vec<T>)>();
         // All blocks but the last are full.
         let full = self.blocks.len().saturating_sub(1) * BLOCK_ROWS * self.width;
-        blocks + (full + self.blocks.last().map_or(0, Vec::capacity)) * size_of::<T>()
+        blocks + (full + self.blocks.last().map_or(0, |block| block.capacity())) * size_of::<T>()
     }
 }
 

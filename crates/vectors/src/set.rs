@@ -1,16 +1,19 @@
 //! A set of named vectors.
 
 mod records;
+mod searchable;
 
 pub use records::{Element, Records};
+pub use searchable::SearchableSet;
 
 use crate::filter::Filter;
-use crate::graph::{All, Filtered, Graph};
+use crate::graph::Graph;
 use crate::near::Near;
 use crate::projection::Projection;
+use crate::rows::Rows;
 use crate::space::{Packed, Quantization, Space};
-use std::collections::{BTreeMap, BinaryHeap};
-use std::ops::Bound;
+use std::collections::BTreeMap;
+use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
 /// Properties that all vectors of a set have in common.
@@ -50,13 +53,8 @@ pub struct Search<'f> {
 /// Named vectors, with a graph that finds near ones.
 #[derive(Clone, Debug)]
 pub struct VectorSet {
-    space: Space,
-    graph: Graph,
-    /// Names by the numbers of the elements.
-    names: Vec<Arc<[u8]>>,
+    elements: SearchableSet,
     numbers: BTreeMap<Arc<[u8]>, u32>,
-    /// Attributes by the numbers of the elements. Empty until one has some.
-    attributes: Vec<Option<Box<[u8]>>>,
     /// Number of elements with attributes.
     described: usize,
     /// Bytes of all names and attributes.
@@ -66,23 +64,25 @@ pub struct VectorSet {
     added: u64,
 }
 
-/// A number that names are evenly distributed by, the same everywhere.
-fn hash(name: &[u8]) -> u64 {
-    let mixed = name.iter().fold(0xCBF2_9CE4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01B3)
-    });
-    (mixed ^ mixed >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 8
+impl Deref for VectorSet {
+    type Target = SearchableSet;
+
+    fn deref(&self) -> &SearchableSet {
+        &self.elements
+    }
 }
 
 impl VectorSet {
     /// An empty set. Vectors that come in go through the projection, if there is one.
     pub fn new(shape: Shape, projection: Option<Projection>) -> VectorSet {
         VectorSet {
-            space: Space::new(shape.dimensions, shape.quantization),
-            graph: Graph::new(shape.links),
-            names: Vec::new(),
+            elements: SearchableSet {
+                space: Space::new(shape.dimensions, shape.quantization),
+                graph: Graph::new(shape.links),
+                names: Rows::new(1),
+                attributes: Rows::new(1),
+            },
             numbers: BTreeMap::new(),
-            attributes: Vec::new(),
             described: 0,
             text_bytes: 0,
             projection,
@@ -111,7 +111,7 @@ impl VectorSet {
 
     /// True if there are no elements.
     pub fn is_empty(&self) -> bool {
-        self.names.is_empty()
+        self.len() == 0
     }
 
     /// Number of elements that were ever added.
@@ -147,11 +147,6 @@ impl VectorSet {
         self.numbers.get(name).copied()
     }
 
-    /// Name of an element.
-    pub fn name(&self, element: u32) -> &[u8] {
-        &self.names[element as usize]
-    }
-
     /// Names from one bound to the other, in the order of their bytes.
     pub fn names<'a>(&'a self, from: Bound<&'a [u8]>, to: Bound<&'a [u8]>) -> impl Iterator<Item = &'a [u8]> {
         let is_within = move |name: &&[u8]| match to {
@@ -171,13 +166,14 @@ impl VectorSet {
     /// Adds an element, or gives it another vector. `effort`: near elements among which its links are chosen. True if it is new.
     pub fn add(&mut self, name: &[u8], vector: &Query, effort: usize) -> bool {
         let attributes = self.find(name).map(|element| {
-            let attributes = self.attributes.get_mut(element as usize).and_then(Option::take);
-            self.discount(attributes.as_deref());
+            let attributes = self.attributes(element).map(<[u8]>::to_vec);
             self.remove(name);
             attributes
         });
         let element = self.push(name, vector);
-        self.graph.insert(&self.space, element, hash(name), effort);
+        let SearchableSet { space, graph, .. } = &mut self.elements;
+        let level = graph.level_of(name);
+        graph.insert(space, element, level, &graph.neighbours(space, &(&*space, vector), level, effort));
         let is_new = attributes.is_none();
         if let Some(Some(attributes)) = attributes {
             self.set_attributes(element, &attributes);
@@ -191,10 +187,10 @@ impl VectorSet {
         let name: Arc<[u8]> = name.into();
         self.text_bytes += name.len();
         self.numbers.insert(Arc::clone(&name), element);
-        self.names.push(name);
-        self.space.push(vector);
-        if !self.attributes.is_empty() {
-            self.attributes.push(None);
+        self.elements.names.push(&[name]);
+        self.elements.space.push(vector);
+        if self.attributes.len() > 0 {
+            self.elements.attributes.push(&[None]);
         }
         self.added += 1;
         element
@@ -203,43 +199,34 @@ impl VectorSet {
     /// Removes an element. True if it was there.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let Some(element) = self.numbers.remove(name) else { return false };
-        self.graph.remove(&self.space, element);
-        self.space.swap_remove(element);
+        self.set_attributes(element, b"");
         self.text_bytes -= name.len();
-        self.names.swap_remove(element as usize);
-        if let Some(moved) = self.names.get(element as usize) {
-            *self.numbers.get_mut(moved).expect("each element has a name") = element;
+        let SearchableSet { space, graph, names, attributes } = &mut self.elements;
+        graph.remove(space, element);
+        space.swap_remove(element);
+        names.swap_remove(element);
+        if (element as usize) < names.len() {
+            *self.numbers.get_mut(&names.get(element)[0]).expect("each element has a name") = element;
         }
-        if !self.attributes.is_empty() {
-            let attributes = self.attributes.swap_remove(element as usize);
-            self.discount(attributes.as_deref());
+        if attributes.len() > 0 {
+            attributes.swap_remove(element);
         }
         true
     }
 
-    /// Attributes of an element.
-    pub fn attributes(&self, element: u32) -> Option<&[u8]> {
-        self.attributes.get(element as usize)?.as_deref()
-    }
-
     /// Gives an element attributes; an empty text takes them away.
     pub fn set_attributes(&mut self, element: u32, attributes: &[u8]) {
-        if self.attributes.is_empty() {
+        if self.attributes.len() == 0 {
             if attributes.is_empty() {
                 return;
             }
-            self.attributes = vec![None; self.names.len()];
+            (0..self.len()).for_each(|_| self.elements.attributes.push(&[None]));
         }
         let new = (!attributes.is_empty()).then(|| attributes.into());
-        let old = std::mem::replace(&mut self.attributes[element as usize], new);
+        let old = std::mem::replace(&mut self.elements.attributes.get_mut(element)[0], new);
         self.text_bytes += attributes.len();
         self.described += usize::from(!attributes.is_empty());
-        self.discount(old.as_deref());
-    }
-
-    /// Counts attributes that an element has no more.
-    fn discount(&mut self, attributes: Option<&[u8]>) {
-        if let Some(attributes) = attributes {
+        if let Some(attributes) = old {
             self.text_bytes -= attributes.len();
             self.described -= 1;
         }
@@ -256,46 +243,12 @@ impl VectorSet {
         (0..=self.graph.level(element)).rev().map(level).collect()
     }
 
-    fn accepts(&self, filter: &Filter, element: u32) -> bool {
-        self.attributes(element).is_some_and(|attributes| filter.accepts(attributes))
-    }
-
-    /// The nearest elements, nearest first, as far as the graph leads to them.
-    pub fn nearest(&self, query: &Query, search: &Search<'_>) -> Vec<Near> {
-        let distance = |element| self.space.distance(query, element);
-        let effort = search.effort.max(search.count);
-        let mut near = match search.filter {
-            None => self.graph.nearest(distance, effort, &mut All),
-            Some((filter, left)) => {
-                let mut judge = Filtered { filter: |element| self.accepts(filter, element), left };
-                self.graph.nearest(distance, effort, &mut judge)
-            }
-        };
-        near.truncate(search.count);
-        near
-    }
-
-    /// The nearest elements, nearest first, found by looking at all.
-    pub fn nearest_of_all(&self, query: &Query, count: usize, filter: Option<&Filter>) -> Vec<Near> {
-        let mut found = BinaryHeap::new();
-        for element in 0..self.names.len() as u32 {
-            if filter.is_some_and(|filter| !self.accepts(filter, element)) {
-                continue;
-            }
-            found.push(Near::new(self.space.distance(query, element), element));
-            if found.len() > count {
-                found.pop();
-            }
-        }
-        found.into_sorted_vec()
-    }
-
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
         /// Counts before the bytes of a name, and what an entry of the sorted names takes.
         const NAME_BYTES: usize = 16 + 36;
-        let names = self.names.capacity() * size_of::<Arc<[u8]>>() + self.names.len() * NAME_BYTES;
-        let attributes = self.attributes.capacity() * size_of::<Option<Box<[u8]>>>();
+        let names = self.names.mem_usage() + self.names.len() * NAME_BYTES;
+        let attributes = self.attributes.mem_usage();
         let projection = self.projection.as_ref().map_or(0, Projection::mem_usage);
         self.space.mem_usage() + self.graph.mem_usage() + names + attributes + self.text_bytes + projection
     }

@@ -1,6 +1,7 @@
 //! Vectors as a set keeps them, and their distances.
 
-use crate::kernel::{Kernels, kernels};
+use crate::graph::{Points, Probe};
+use crate::kernel::{Kernels, kernels, prefetch};
 use crate::rows::Rows;
 
 /// Greatest amount of a quantized number.
@@ -128,9 +129,9 @@ impl Packed {
 pub(crate) struct Space {
     rows: RowsOf,
     dimensions: usize,
-    norms: Vec<f32>,
+    norms: Rows<f32>,
     /// Only where numbers are bytes.
-    ranges: Vec<f32>,
+    ranges: Rows<f32>,
     kernels: &'static Kernels,
 }
 
@@ -154,7 +155,7 @@ impl Space {
             Quantization::Bytes => RowsOf::Bytes(Rows::new(dimensions)),
             Quantization::Bits => RowsOf::Bits(Rows::new(dimensions.div_ceil(64))),
         };
-        Space { rows, dimensions, norms: Vec::new(), ranges: Vec::new(), kernels: kernels() }
+        Space { rows, dimensions, norms: Rows::new(1), ranges: Rows::new(1), kernels: kernels() }
     }
 
     pub(crate) fn dimensions(&self) -> usize {
@@ -175,12 +176,12 @@ impl Space {
             (RowsOf::Floats(rows), Numbers::Floats(numbers)) => rows.push(numbers),
             (RowsOf::Bytes(rows), Numbers::Bytes(numbers)) => {
                 rows.push(numbers);
-                self.ranges.push(vector.range);
+                self.ranges.push(&[vector.range]);
             }
             (RowsOf::Bits(rows), Numbers::Bits(words)) => rows.push(words),
             _ => unreachable!("vectors are packed for their set"),
         }
-        self.norms.push(vector.norm);
+        self.norms.push(&[vector.norm]);
     }
 
     /// Removes a vector. The last one takes its number.
@@ -189,11 +190,11 @@ impl Space {
             RowsOf::Floats(rows) => rows.swap_remove(element),
             RowsOf::Bytes(rows) => {
                 rows.swap_remove(element);
-                self.ranges.swap_remove(element as usize);
+                self.ranges.swap_remove(element);
             }
             RowsOf::Bits(rows) => rows.swap_remove(element),
         }
-        self.norms.swap_remove(element as usize);
+        self.norms.swap_remove(element);
     }
 
     pub(crate) fn get(&self, element: u32) -> Packed {
@@ -202,17 +203,17 @@ impl Space {
             RowsOf::Bytes(rows) => Numbers::Bytes(rows.get(element).to_vec()),
             RowsOf::Bits(rows) => Numbers::Bits(rows.get(element).to_vec()),
         };
-        let range = self.ranges.get(element as usize).copied().unwrap_or(0.0);
-        Packed { numbers, norm: self.norms[element as usize], range }
+        let range = if self.ranges.len() == 0 { 0.0 } else { self.ranges.get(element)[0] };
+        Packed { numbers, norm: self.norms.get(element)[0], range }
     }
 
     /// Distance of two elements: 0 for the same direction, 2 for opposite ones.
     #[inline]
     pub(crate) fn between(&self, a: u32, b: u32) -> f32 {
         match &self.rows {
-            RowsOf::Floats(rows) => 1.0 - (self.kernels.dot)(rows.get(a), rows.get(b)),
+            RowsOf::Floats(rows) => self.of_floats(rows.get(a), rows.get(b)),
             RowsOf::Bytes(rows) => {
-                let ranges = self.ranges[a as usize] * self.ranges[b as usize];
+                let ranges = self.ranges.get(a)[0] * self.ranges.get(b)[0];
                 self.of_bytes(rows.get(a), rows.get(b), ranges)
             }
             RowsOf::Bits(rows) => self.of_bits(rows.get(a), rows.get(b)),
@@ -223,11 +224,9 @@ impl Space {
     #[inline]
     pub(crate) fn distance(&self, vector: &Packed, element: u32) -> f32 {
         match (&self.rows, &vector.numbers) {
-            (RowsOf::Floats(rows), Numbers::Floats(numbers)) => {
-                1.0 - (self.kernels.dot)(numbers, rows.get(element))
-            }
+            (RowsOf::Floats(rows), Numbers::Floats(numbers)) => self.of_floats(numbers, rows.get(element)),
             (RowsOf::Bytes(rows), Numbers::Bytes(numbers)) => {
-                self.of_bytes(numbers, rows.get(element), vector.range * self.ranges[element as usize])
+                self.of_bytes(numbers, rows.get(element), vector.range * self.ranges.get(element)[0])
             }
             (RowsOf::Bits(rows), Numbers::Bits(words)) => self.of_bits(words, rows.get(element)),
             _ => unreachable!("vectors are packed for their set"),
@@ -235,8 +234,14 @@ impl Space {
     }
 
     #[inline]
+    fn of_floats(&self, a: &[f32], b: &[f32]) -> f32 {
+        // Rounding may lead beyond the ends.
+        (1.0 - (self.kernels.dot)(a, b)).clamp(0.0, 2.0)
+    }
+
+    #[inline]
     fn of_bytes(&self, a: &[i8], b: &[i8], ranges: f32) -> f32 {
-        1.0 - (self.kernels.dot_bytes)(a, b) as f32 * (ranges / (BYTE_MAX * BYTE_MAX))
+        (1.0 - (self.kernels.dot_bytes)(a, b) as f32 * (ranges / (BYTE_MAX * BYTE_MAX))).clamp(0.0, 2.0)
     }
 
     #[inline]
@@ -251,7 +256,30 @@ impl Space {
             RowsOf::Bytes(rows) => rows.mem_usage(),
             RowsOf::Bits(rows) => rows.mem_usage(),
         };
-        rows + 4 * (self.norms.capacity() + self.ranges.capacity())
+        rows + self.norms.mem_usage() + self.ranges.mem_usage()
+    }
+}
+
+impl Points for Space {
+    #[inline]
+    fn between(&self, a: u32, b: u32) -> f32 {
+        Space::between(self, a, b)
+    }
+}
+
+impl Probe for (&Space, &Packed) {
+    #[inline]
+    fn distance(&self, element: u32) -> f32 {
+        self.0.distance(self.1, element)
+    }
+
+    #[inline]
+    fn prefetch(&self, element: u32, bytes: usize) {
+        match &self.0.rows {
+            RowsOf::Floats(rows) => prefetch(rows.get(element), bytes),
+            RowsOf::Bytes(rows) => prefetch(rows.get(element), bytes),
+            RowsOf::Bits(rows) => prefetch(rows.get(element), bytes),
+        }
     }
 }
 

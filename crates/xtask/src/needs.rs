@@ -27,6 +27,33 @@ const REDIS_PY_PACKAGES: [&str; 9] = [
 const NODE_PACKAGES: [&str; 5] =
     ["ioredis@5.11.1", "redis@6.4.0", "bullmq@6.7.12", "typescript@7.1.2", "@types/node@20"];
 
+/// The frameworks that use search: variable, folder, modules and packages of each environment. llama-index needs an older redisvl.
+const SEARCH_ENVIRONMENTS: [(&str, &str, &str, &[&str]); 2] = [
+    (
+        "REDOUBT_FRAMEWORKS_PYTHON",
+        "frameworks",
+        "redisvl, langgraph",
+        &[
+            "redisvl==0.30.0",
+            "langgraph==1.3.6",
+            "langgraph-checkpoint-redis==0.5.2",
+            "langchain-redis==0.2.6",
+            "redis-om==1.2.0",
+        ],
+    ),
+    (
+        "REDOUBT_RETRIEVAL_PYTHON",
+        "retrieval",
+        "llama_index, tokenizers",
+        &[
+            "llama-index-vector-stores-redis==0.9.0",
+            "onnxruntime==1.32.0",
+            "tokenizers==1.0.0",
+            "huggingface_hub==2.8.0",
+        ],
+    ),
+];
+
 /// Helm as a library, and the schemas of Kubernetes.
 const HELM_PACKAGES: [&str; 3] = ["helm-sdkpy==0.1.32", "kubernetes-validate==1.37.0", "PyYAML"];
 
@@ -46,6 +73,12 @@ pub(crate) fn get() -> Vec<(&'static str, PathBuf)> {
         eprintln!("the tests of the image and of the compose file are skipped: {error:#}");
     }
     let mut found = libraries();
+    for (variable, folder, modules, packages) in SEARCH_ENVIRONMENTS {
+        match environment(folder, modules, &[&["--no-compile"], packages].concat()) {
+            Ok(program) => found.push((variable, program)),
+            Err(error) => eprintln!("the tests of search with {modules} are skipped: {error:#}"),
+        }
+    }
     match monitoring() {
         Ok(folder) => found.push(("REDOUBT_MONITORING", folder)),
         Err(error) => eprintln!("the tests with Prometheus' programs are skipped: {error:#}"),

@@ -14,6 +14,7 @@ mod members;
 mod multi_pop;
 mod part_expiry;
 pub(crate) mod scan;
+pub mod search;
 pub mod set;
 pub mod set_expiry;
 pub mod sketches;

@@ -5,12 +5,13 @@ use super::sorted_set::lex_range;
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::long_call::WORKER_BUDGET_NS;
 use crate::number::parse_f64;
 use redoubt_resp::Reply;
 use redoubt_store::types::sorted_set::LexBound;
 use redoubt_store::vectors::{
     DIMENSIONS_MAX, Filter, LINKS_MAX, LINKS_MIN, Mismatch, Near, Packed, Projection, Quantization, Search,
-    Shape,
+    SearchableSet, Shape,
 };
 use redoubt_store::{Key, Value, ValueMut, ValueRef, VectorSet};
 use std::ops::Bound;
@@ -462,7 +463,7 @@ impl SimOptions {
             } else if cursor.token("TRUTH") {
                 options.of_all = true;
             } else if cursor.token("NOTHREAD") {
-                // Searches run on the thread of their client.
+                // The size of a search decides on its thread.
             } else if cursor.remaining() < 2 {
                 return Err(syntax());
             } else if cursor.token("COUNT") {
@@ -485,14 +486,36 @@ impl SimOptions {
         Ok(options)
     }
 
-    fn search(&self, set: &VectorSet, query: &Packed) -> Vec<Near> {
-        let count = self.count.min(set.len());
+    /// Number of elements that the filter may look at.
+    fn filtered(&self) -> usize {
+        self.filter_effort.unwrap_or(self.count.saturating_mul(FILTERED_EACH))
+    }
+
+    /// Returns the estimated time of the search, nanoseconds.
+    fn cost_ns(&self, set: &VectorSet) -> u64 {
+        let shape = set.shape();
+        let filtered = if self.filter.is_none() {
+            0
+        } else if self.of_all {
+            set.len()
+        } else {
+            self.filtered().min(set.len())
+        };
+        let compared = if self.of_all {
+            set.len()
+        } else {
+            self.effort.max(self.count).saturating_mul(shape.links).min(set.len())
+        };
+        ((compared + filtered) * (50 + shape.quantization.bytes(shape.dimensions) / 10) + 300 * filtered)
+            as u64
+    }
+
+    fn search(&self, set: &SearchableSet, query: &Packed) -> Vec<Near> {
         if self.of_all {
-            return set.nearest_of_all(query, count, self.filter.as_ref());
+            return set.nearest_of_all(query, self.count, self.filter.as_ref());
         }
-        let looked_at = self.filter_effort.unwrap_or(self.count.saturating_mul(FILTERED_EACH));
-        let filter = self.filter.as_ref().map(|filter| (filter, looked_at));
-        set.nearest(query, &Search { count, effort: self.effort.min(set.len()), filter })
+        let filter = self.filter.as_ref().map(|filter| (filter, self.filtered()));
+        set.nearest(query, &Search { count: self.count, effort: self.effort, filter })
     }
 }
 
@@ -502,6 +525,7 @@ pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
     let name = if cursor.token("ELE") { Some(cursor.word()?) } else { None };
     let vector = if name.is_none() { vector(&mut cursor)? } else { Vec::new() };
     let options = SimOptions::read(&mut cursor)?;
+    let may_unlock = ctx.long_call.as_ref().is_some_and(|call| call.may_unlock);
     let Some(set) = read(ctx, &key)? else {
         reply.array(0);
         return Ok(());
@@ -510,7 +534,22 @@ pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
         Some(name) => set.vector(set.find(name).ok_or(NO_ELEMENT)?),
         None => set.query(&vector).map_err(mismatch)?,
     };
-    let mut near = options.search(set, &query);
+    let cost_ns = options.cost_ns(set);
+    // The time of a filter depends on the attributes, so it cannot be told.
+    if !may_unlock || (options.filter.is_none() && cost_ns < WORKER_BUDGET_NS / 2) {
+        reply_similar(set, &query, &options, reply);
+        return Ok(());
+    }
+    let snapshot = set.snapshot(&query);
+    if cost_ns < WORKER_BUDGET_NS || !ctx.move_to_own_thread() {
+        ctx.txn.release_after_reading();
+        reply_similar(&snapshot, &query, &options, reply);
+    }
+    Ok(())
+}
+
+fn reply_similar(set: &SearchableSet, query: &Packed, options: &SimOptions, reply: &mut Reply<'_>) {
+    let mut near = options.search(set, query);
     near.retain(|near| score(near) >= options.least);
     let both = options.with_scores && options.with_attributes;
     match options.with_scores || options.with_attributes {
@@ -529,5 +568,4 @@ pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
             reply_text(reply, set.attributes(near.element()));
         }
     }
-    Ok(())
 }

@@ -26,6 +26,7 @@ pub mod module;
 pub mod pubsub;
 pub mod replication;
 pub mod scripting;
+pub mod search;
 pub mod sentinel;
 pub mod server;
 pub mod server_keys;

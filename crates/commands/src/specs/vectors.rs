@@ -2,7 +2,7 @@
 
 use super::row::{KEY, data};
 use crate::families::vectors;
-use crate::spec::{Arg, Categories, CommandSpec, Flags};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, internal};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::NONE);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::NONE);
@@ -79,7 +79,7 @@ pub const VECTORS: &[CommandSpec] = &[
         .flags(Flags::WRITE.with(Flags::FAST))
         .doc("8.0.0", "Gives an element attributes; an empty text takes them away.")
         .args(&[KEY, ELEMENT, Arg::string("json")]),
-    data("vsim", -4, vectors::sim, READ)
+    data("vsim", -4, vectors::sim, READ.with(internal::SEARCHES))
         .doc("8.0.0", "Finds the elements whose vectors are most similar to one.")
         .complexity("O(log(N)), N = elements; O(N) with `TRUTH`")
         .args(&[

@@ -5,6 +5,7 @@
 //! - `broadcast`: messages of PUBLISH on their way to the other nodes.
 //! - `moving`: slots on their way to another shard.
 //! - `names`: what nodes are called.
+//! - `shard_calls`: calls to the primaries of all shards.
 //! - `slot_route`: where commands on keys of a hash slot go.
 //! - `describe`: the cluster in the words of CLUSTER NODES, SLOTS, SHARDS and INFO.
 
@@ -12,6 +13,7 @@ mod broadcast;
 mod describe;
 mod moving;
 mod names;
+mod shard_calls;
 mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
@@ -19,5 +21,7 @@ pub use describe::{Description, shard_id};
 pub(crate) use moving::{Jobs, Spares};
 pub use moving::{Plan, VOID, clean, empty, new_name, rebalance, use_spares};
 pub use names::announce_name;
+pub use shard_calls::AllShards;
+pub(crate) use shard_calls::ShardLinks;
 pub(crate) use slot_route::{LATE, admit_filling, slot_route, tell};
 pub use slot_route::{forwards, moved};

@@ -45,6 +45,8 @@ impl Session {
         if let Some(end) = commit::append(&self.core, &mut ctx.txn) {
             self.written.set(end);
         }
+        // A client that hears of a change may search for it at once.
+        ctx.txn.update_indexes();
         self.tell_events(ctx);
     }
 

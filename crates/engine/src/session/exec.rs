@@ -193,6 +193,9 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> Result<(), ()> {
         batch.ctx.txn.set_db(self.db);
+        if command.spec.flags.has(internal::SEARCHES) {
+            batch.ctx.long_call = Some(self.long_call(command, args, batch));
+        }
         let own = self.own_words(args);
         let own = own.as_deref().map(Args::new);
         let args = own.as_ref().unwrap_or(args);

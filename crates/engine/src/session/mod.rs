@@ -24,6 +24,7 @@ mod reply_mode;
 mod rights;
 mod run;
 mod script;
+mod searching;
 mod stream;
 mod thorough;
 mod tracking;
@@ -138,6 +139,11 @@ pub trait Host {
 
     /// The same server, for a session beside this one.
     fn another(&self) -> Box<dyn Host + Send>;
+
+    /// Returns connections to all shards, in a cluster.
+    fn shards(&self) -> Option<Arc<dyn redoubt_commands::long_call::ShardCaller>> {
+        None
+    }
 }
 
 /// What the requests of a batch share.
@@ -623,6 +629,7 @@ impl<'b> Batch<'b> {
                 reads_all: true,
                 fieldsets: None,
                 parked: None,
+                long_call: None,
             },
             values,
             worker: local.index,

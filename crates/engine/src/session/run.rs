@@ -313,6 +313,9 @@ impl Session {
     fn execute(&mut self, command: &'static Command, plan: &Plan<'_>, batch: &mut Batch<'_>) -> RunStatus {
         self.ran = Some(command);
         match command.spec.run {
+            Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
+                self.run_search(command, plan, batch)
+            }
             Run::Data(_) if command.spec.flags.has(internal::ALL_ELEMENTS) => {
                 self.run_thorough(command, plan, batch)
             }

@@ -9,7 +9,7 @@ use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Flags, KeyFlags};
 use redoubt_commands::table::Command;
-use redoubt_store::Txn;
+use redoubt_store::{Txn, slot_of};
 use smallvec::SmallVec;
 
 /// Number of elements from which on a call moves: some milliseconds of work.
@@ -46,8 +46,7 @@ impl Session {
             batch.ctx.txn.prime(plan.key.as_ref());
             return self.run_data(command, &plan.args, batch);
         }
-        // Nobody waits for what was admitted on this thread: the keys may be another server's by now.
-        if !self.has_data_of(&names().collect::<Vec<_>>()) {
+        if self.is_too_late(command, names()) {
             batch.ctx.txn.release();
             return self.put_off();
         }
@@ -57,6 +56,22 @@ impl Session {
         batch.ctx.txn.release();
         drop(occupation);
         status
+    }
+
+    /// True if the call runs on its own thread, and this server has lost its keys since it was admitted: nobody waits for such a thread.
+    pub(super) fn is_too_late<'a>(
+        &self,
+        command: &Command,
+        mut keys: impl Iterator<Item = &'a [u8]>,
+    ) -> bool {
+        if !self.long.is_there {
+            return false;
+        }
+        // A replica serves nothing, but answers the reads that it has admitted.
+        if self.core.follows() && !command.spec.is_write() {
+            return keys.any(|key| self.core.keyspace.hidden().has(slot_of(key)));
+        }
+        !self.has_data_of(&keys.collect::<Vec<_>>())
     }
 
     /// Returns the number of elements that a call visits, or of all keys where it names none.

@@ -8,6 +8,8 @@ use redoubt_engine::core::Core;
 use redoubt_engine::memory::Buffers;
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_persistence::rdb;
+use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, encode};
+use redoubt_store::search::{OwnedCall, SearchIndex};
 use redoubt_store::{AccessClock, CutBudget, CutSink, CutWalk, EvictionPolicy, Txn};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -56,10 +58,12 @@ pub(super) fn run(shared: &Storage, job: Job) {
     targets.iter_mut().for_each(|target| target.cut(offset));
     let aux = aux(offset);
     let sizes = sizes(&txn);
+    let indexes = (shared.keyspace.indexes().catalog().definitions(), redoubt_engine::indexes::all(shared));
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());
-    let mut writing = Writing { shared, sink: &sink, targets, trailer: None, spare: Vec::new(), delayed: 0 };
+    let mut writing =
+        Writing { shared, sink: &sink, targets, indexes, trailer: None, spare: Vec::new(), delayed: 0 };
     let outcome = writing.file(walk, format, &aux, &sizes);
     writing.end(outcome);
     drop(sink);
@@ -120,6 +124,8 @@ struct Writing<'s> {
     sink: &'s Sink,
     /// Those that have not failed.
     targets: Vec<Box<dyn Target>>,
+    /// The search indexes at the cut, and the calls that define them.
+    indexes: (Vec<OwnedCall>, Vec<Arc<SearchIndex>>),
     trailer: Option<rdb::Trailer>,
     /// Exchanged for the sink's buffer.
     spare: Vec<u8>,
@@ -147,6 +153,7 @@ impl Writing<'_> {
             }
             self.write(&head)?;
         }
+        self.write_indexes(format)?;
         self.walk(walk)?;
         if let Some(reason) = self.sink.failure() {
             return Err(SnapshotError::Format(reason));
@@ -189,6 +196,30 @@ impl Writing<'_> {
         let mut head = Vec::new();
         writer.take_into(&mut head);
         Ok(head)
+    }
+
+    /// Writes the search indexes, which stand before the keys. Only the RDB format has room for their graphs.
+    fn write_indexes(&mut self, format: Format) -> Result<(), SnapshotError> {
+        let ((definitions, indexes), mut bytes) = (std::mem::take(&mut self.indexes), Vec::new());
+        if definitions.is_empty() {
+            return Ok(());
+        }
+        let Format::Rdb(options) = format else {
+            definitions.iter().for_each(|call| {
+                redoubt_engine::log::frame(&mut bytes, &call.iter().map(Vec::as_slice).collect::<Vec<_>>())
+            });
+            return self.write(&bytes);
+        };
+        let failed = |error: redoubt_persistence::Error| SnapshotError::Format(error.to_string());
+        let mut writer = rdb::Writer::records(options).map_err(failed)?;
+        let images = indexes.iter().flat_map(|index| index.image()).map(|piece| (IMAGE_FIELD, piece));
+        for (name, value) in std::iter::once((DEFINITIONS_FIELD, encode(&definitions))).chain(images) {
+            writer.aux(name, &value).map_err(failed)?;
+            writer.take_into(&mut bytes);
+            self.write(&bytes)?;
+            bytes.clear();
+        }
+        Ok(())
     }
 
     /// Walks to the end of the cut, writing whenever enough is gathered: what writers had to save must not pile up.

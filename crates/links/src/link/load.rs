@@ -5,6 +5,7 @@ use super::{Phase, State, new_id};
 use crate::Replicated;
 use crate::outside_stream::OutsideStream;
 use redoubt_clock::unix_ms;
+use redoubt_engine::indexes;
 use redoubt_engine::loading::Loaded;
 use redoubt_engine::log::frame;
 use redoubt_engine::situation::Situation;
@@ -68,7 +69,9 @@ fn import(shared: &Arc<Replicated>, state: &Arc<State>, wire: &mut Wire) -> Resu
     shared.while_all_held(|txn| replication.empty_for(shared, txn, OutsideStream::Partial));
     let retelling =
         Retelling { shared, state, signs: wire.stream.clone(), told: Cell::new(0), db: Cell::new(None) };
-    let received = receive(shared, state, wire, payload, Some(&retelling))?;
+    let received = receive(shared, state, wire, payload, Some(&retelling));
+    indexes::finish_loading(shared);
+    let received = received?;
     tracing::info!("The snapshot of the outside primary is taken over");
     Ok(received.db)
 }
@@ -175,6 +178,7 @@ pub(super) fn take_over(
     let loaded = receive(shared, state, wire, payload, None);
     match &loaded {
         Ok(Received { db, epoch, outside }) => {
+            indexes::finish_loading(shared);
             replication.note_outside(*outside);
             state.db.store(*db, Relaxed);
             shared.log.set_epoch(offset, *epoch);
@@ -292,6 +296,8 @@ fn receive(
                 redoubt_engine::interpreter::remember_script(shared, &value);
                 tell_words(retelling, &[b"SCRIPT", b"LOAD", &value]);
             }
+            Record::Aux(name, value)
+                if indexes::load_field(shared, &name, &value, |call| tell_words(retelling, call)) => {}
             Record::Aux(name, value) => received.note(&name, &value),
             Record::Function(library) => {
                 tell_words(retelling, &[b"FUNCTION", b"LOAD", b"REPLACE", &library]);

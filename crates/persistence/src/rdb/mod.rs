@@ -4,6 +4,7 @@ mod array;
 mod beside;
 mod bulk;
 mod compact;
+mod indexes;
 mod input;
 mod json;
 mod module;

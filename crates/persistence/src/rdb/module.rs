@@ -52,7 +52,7 @@ fn version_of(name: &str) -> Option<u64> {
 }
 
 /// Nine characters of six bits, above ten bits of a version.
-fn name_of(id: u64) -> String {
+pub(super) fn name_of(id: u64) -> String {
     let letter = |at: u32| char::from(ALPHABET[(id >> (10 + 6 * at) & 0x3F) as usize]);
     (0..9).rev().map(letter).collect()
 }

@@ -1,6 +1,7 @@
 //! Reading a whole file, record by record.
 
 use super::beside::Beside;
+use super::indexes::{ModuleItem, REDIS_SEARCH, VALKEY_SEARCH, as_field};
 use super::input::{Input, Result};
 use super::read_value::ValueReader;
 use super::templates::Templates;
@@ -186,7 +187,11 @@ impl<R: Read> Reader<R> {
                 }
                 mark::NOT_EVICTED if self.dialect == Dialect::Redis => is_blessed = true,
                 mark::FUNCTION => return Ok(Record::Function(self.input.string()?)),
-                mark::MODULE_AUX => self.skip_module()?,
+                mark::MODULE_AUX => {
+                    if let Some(record) = self.module_aux()? {
+                        return Ok(record);
+                    }
+                }
                 mark::END => return self.end(),
                 byte => {
                     let db = self.db;
@@ -263,24 +268,37 @@ impl<R: Read> Reader<R> {
         Ok(())
     }
 
-    /// Passes over what a module keeps beside keys.
-    fn skip_module(&mut self) -> Result<()> {
-        // Its id, and a number written as modules write theirs: when it wants to be told.
-        self.input.length()?;
-        self.skip_module_data()
+    /// Reads the data that a module keeps beside keys. Those of search indexes become an auxiliary field; all others are skipped.
+    fn module_aux(&mut self) -> Result<Option<Record>> {
+        /// Most bytes of such data that are looked at. Valkey saves whole indexes there.
+        const BYTES_MAX: u64 = 16 << 20;
+        let (id, end) = (self.input.length()?, self.input.position() + BYTES_MAX);
+        let (module, mut items) = (super::module::name_of(id), Vec::new());
+        let is_search = [REDIS_SEARCH, VALKEY_SEARCH].contains(&&*module);
+        while let Some(item) = self.module_item()? {
+            items.extend((is_search && self.input.position() < end).then_some(item));
+        }
+        let has_names = items.iter().any(|item| matches!(item, ModuleItem::Text(_)));
+        Ok(has_names
+            .then(|| as_field(&module, id & 0x3FF, &items))
+            .map(|(name, value)| Record::Aux(name, value)))
     }
 
     pub(super) fn skip_module_data(&mut self) -> Result<()> {
-        loop {
-            match self.input.length()? {
-                0 => return Ok(()),
-                1 | 2 => drop(self.input.length()?),
-                3 => drop(self.input.array::<4>()?),
-                4 => drop(self.input.array::<8>()?),
-                5 => drop(self.input.string()?),
-                _ => return self.input.corrupt("unknown data of a module"),
-            }
-        }
+        while self.module_item()?.is_some() {}
+        Ok(())
+    }
+
+    /// Reads the next value of a module's data; `None` at their end.
+    fn module_item(&mut self) -> Result<Option<ModuleItem>> {
+        Ok(Some(match self.input.length()? {
+            0 => return Ok(None),
+            1 | 2 => ModuleItem::Number(self.input.length()?),
+            3 => ModuleItem::Double(f32::from_le_bytes(self.input.array()?).into()),
+            4 => ModuleItem::Double(f64::from_le_bytes(self.input.array()?)),
+            5 => ModuleItem::Text(self.input.string()?),
+            _ => return self.input.corrupt("unknown data of a module"),
+        }))
     }
 
     fn end(&mut self) -> Result<Record> {

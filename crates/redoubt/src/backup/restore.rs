@@ -8,6 +8,8 @@ use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::slot_of;
 use redoubt_server::store::EncodingLimits;
+use redoubt_server::store::search::OwnedCall;
+use redoubt_server::store::search::codec::{DEFINITIONS_FIELD, UNREADABLE_FIELD, decode};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
@@ -65,6 +67,13 @@ fn restore(target: &mut Target, source: Box<dyn Read>, skips_unknown: bool) -> R
                 if unknown <= UNKNOWN_NAMED {
                     eprintln!("'{}' of database {db} is left out: {what}", key.escape_ascii());
                 }
+            }
+            Record::Aux(name, value) if name == DEFINITIONS_FIELD => {
+                let calls: Vec<OwnedCall> = decode(&value).map_err(|error| error.to_string())?;
+                target.shards.iter_mut().try_for_each(|shard| shard.define_indexes(&calls))?;
+            }
+            Record::Aux(name, why) if name == UNREADABLE_FIELD => {
+                eprintln!("Search indexes are left out: {}", why.escape_ascii())
             }
             Record::Aux(..) | Record::Select(_) | Record::Resize { .. } | Record::End => {}
         }

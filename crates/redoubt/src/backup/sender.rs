@@ -6,6 +6,7 @@ use redoubt_server::persistence::aof::write_key_part;
 use redoubt_server::persistence::rdb::{KeyRecord, VERSION_MIN_WRITTEN, dump_as};
 use redoubt_server::remote::{Client, Frame, slot_of, text};
 use redoubt_server::store::ValueRef;
+use redoubt_server::store::search::OwnedCall;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Calls that are sent before the first answer is read, and bytes.
@@ -77,6 +78,15 @@ impl Sender {
             self.call(&[b"BLESS", b"SET", &record.key, b"NO-EVICT"])?;
         }
         Ok(Sent::Restored)
+    }
+
+    /// Creates search indexes and their aliases.
+    pub(super) fn define_indexes(&mut self, calls: &[OwnedCall]) -> Result<(), String> {
+        if std::mem::take(&mut self.db) != 0 {
+            self.call(&[b"SELECT", b"0"])?;
+        }
+        self.settle(0)?;
+        crate::migrate::indexes::define(&mut self.client, calls).map_err(|error| error.to_string())
     }
 
     fn restore_value(&mut self, record: &KeyRecord) -> Result<(), String> {

@@ -141,6 +141,8 @@ fn read<R: Read>(
         let record = record?;
         let offset = Reader::position(reader);
         match record {
+            // Megabytes of links tell a reader nothing.
+            Record::Aux(name, _) if name == redoubt_server::store::search::codec::IMAGE_FIELD => {}
             Record::Aux(name, value) => {
                 let (name, value) = (name.escape_ascii(), value.escape_ascii());
                 console.say(format_args!("[offset {offset}] AUX FIELD {name} = '{value}'"));

@@ -1,6 +1,7 @@
 //! The way for servers that feed no replicas, as managed services are: keys are read there and written here, first all of them, then
 //! those that keyspace events name. It cannot promise what a replica can: see `LIMITS`.
 
+use super::indexes;
 use super::nodes::{TRIES_MAX, Writer, primaries};
 use super::server::{Server, databases};
 use redis_protocol::resp2::types::OwnedFrame;
@@ -15,7 +16,8 @@ use std::time::{Duration, Instant};
 pub(super) const LIMITS: &str = "\
 Keys are copied one by one, so the new server never has them as they were at one moment. A change arrives when its event does, and \
 events are lost if that connection breaks. Stop writing to the old server before the new one takes over. Scripts that clients call by \
-their digest (EVALSHA) are not copied: libraries send them again when they are missing.";
+their digest (EVALSHA) are not copied: libraries send them again when they are missing. Search indexes are created as FT.INFO \
+    shows them, without aliases and EF_RUNTIME.";
 /// Keys read in one go.
 const BATCH: usize = 200;
 /// How long to wait for an event before looking whether to end.
@@ -226,6 +228,10 @@ pub(super) fn run(
     println!("{LIMITS}\n");
     let mut sources = primaries(from)?;
     copy_functions(from, to)?;
+    let definitions = indexes::definitions(&mut from.open()?).map_err(in_words)?;
+    for primary in primaries(to)? {
+        indexes::define(&mut primary.open()?, &definitions).map_err(in_words)?;
+    }
     let (mut copiers, mut listens, mut total) = (Vec::new(), true, 0);
     let (mut events, mut flushed) = (Vec::new(), Vec::new());
     for source in &mut sources {

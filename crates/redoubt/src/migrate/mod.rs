@@ -2,6 +2,7 @@
 //! step, the old server serves on, and the same command goes on where it was.
 
 mod copy;
+pub(crate) mod indexes;
 mod look;
 pub(crate) mod nodes;
 mod report;

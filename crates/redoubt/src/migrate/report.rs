@@ -228,13 +228,13 @@ mod tests {
         );
         let timed = found(|facts| drop(facts.unreadable.insert("set".into(), (2, "s:1".into()))));
         assert!(timed.starts_with("[stop] 2 of the keys looked at are of a kind of set, which"), "{timed}");
-        assert!(found(|facts| facts.modules.push("search".into())).starts_with("[note] Modules"));
+        assert!(found(|facts| facts.modules.push("graph".into())).starts_with("[note] Modules"));
         assert!(found(|facts| facts.users.push("app".into())).contains("app"));
         assert!(found(|facts| facts.settings = None).contains("CONFIG"));
         let used = found(|facts| {
-            drop(facts.info.insert("cmdstat_ft.search".into(), "calls=3,failed_calls=1".into()))
+            drop(facts.info.insert("cmdstat_ft.sugadd".into(), "calls=3,failed_calls=1".into()))
         });
-        assert!(used.ends_with("FT.SEARCH."), "{used}");
+        assert!(used.ends_with("FT.SUGADD."), "{used}");
         let policy = found(|facts| {
             facts.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
         });

@@ -116,6 +116,7 @@ pub(super) fn write(facts: &Facts, values: &Values, history: &History, took: Dur
     commands(facts, &mut metrics);
     replication(facts, &mut metrics);
     nodes(facts, &mut metrics);
+    indexes(facts, &mut metrics);
     for (name, value) in facts.section("Cluster info") {
         if let Some(value) = number(value).filter(|_| !name.starts_with("cluster_stats_messages")) {
             metrics.add(gauge, &format!("redis_{name}"), &[], value);
@@ -154,6 +155,20 @@ fn databases(facts: &Facts, count: usize, metrics: &mut Metrics) {
         if !fields.is_empty() {
             metrics.add(Kind::Gauge, "redis_db_avg_ttl_seconds", &labels, value("avg_ttl") / 1000.0);
             metrics.add(Kind::Gauge, "redis_db_keys_with_expiring_items", &labels, value("subexpiry"));
+        }
+    }
+}
+
+fn indexes(facts: &Facts, metrics: &mut Metrics) {
+    for fields in facts.section("Search").iter().map(|(_, line)| parts(line)) {
+        for (kind, metric, field) in [
+            (Kind::Gauge, "redoubt_search_documents", "documents"),
+            (Kind::Gauge, "redoubt_search_memory_bytes", "bytes"),
+            (Kind::Counter, "redoubt_search_failures_total", "failures"),
+        ] {
+            if let Some((name, value)) = fields.get("name").zip(fields.get(field).copied().and_then(number)) {
+                metrics.add(kind, metric, &[("index", name)], value);
+            }
         }
     }
 }

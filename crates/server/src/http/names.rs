@@ -235,4 +235,10 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "Clients that were disconnected because they did not speak the protocol",
     ),
     ("redoubt_caught_panics_total", "Commands that failed by a mistake in Redoubt: please report it"),
+    ("redoubt_search_documents", "Documents that this node has in a search index"),
+    (
+        "redoubt_search_memory_bytes",
+        "Bytes of a search index, without the vectors that it shares with hashes",
+    ),
+    ("redoubt_search_failures_total", "Writes whose document a search index could not take"),
 ];

@@ -90,6 +90,7 @@ const SECTIONS: &[Section] = &[
     Section { by_default: false, ..section("Latencystats", activity::latency_stats) },
     section("Cluster", node::cluster),
     section("Keyspace", node::keyspace),
+    Section { by_default: false, in_all: false, ..section("Search", node::search) },
     Section { whose: Whose::Sentinels, ..section("Sentinel", sentinel::sentinel) },
 ];
 

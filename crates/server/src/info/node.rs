@@ -62,6 +62,22 @@ pub(super) fn modules(_: &Facts<'_>, page: &mut Page) {
     }
 }
 
+/// A line for each search index, with the documents of this node.
+pub(super) fn search(facts: &Facts<'_>, page: &mut Page) {
+    let indexes = redoubt_engine::indexes::all(facts.shared);
+    page.field("search_number_of_indexes", indexes.len());
+    for (number, index) in indexes.iter().enumerate() {
+        let name =
+            index.schema().name().escape_debug().to_string().replace(',', "\\x2c").replace('=', "\\x3d");
+        let statistics = index.statistics();
+        let (documents, bytes, failures) = (statistics.documents, statistics.bytes(), statistics.failures);
+        page.field(
+            &format!("search_index{number}"),
+            format_args!("name={name},documents={documents},bytes={bytes},failures={failures}"),
+        );
+    }
+}
+
 fn listeners(facts: &Facts<'_>, page: &mut Page) {
     let mut number = 0;
     let port = facts.shared.port.load(Relaxed);

@@ -4,6 +4,7 @@ use super::error::LoadError;
 use super::failure::Failure;
 use super::workers::{Found, Insert, Placed, Pool};
 use redoubt_clock::unix_ms;
+use redoubt_engine::indexes;
 use redoubt_engine::loading::Loaded;
 use redoubt_links::Replicated;
 use redoubt_persistence::Error;
@@ -67,6 +68,7 @@ pub fn load<R: Read>(
             (None, outcome) => outcome,
         }
     });
+    indexes::finish_loading(shared);
     match outcome {
         Ok(()) => {}
         Err(Failed::Load(error)) => return Err(error),
@@ -180,6 +182,7 @@ impl Reading<'_, '_> {
 
     fn record(&mut self, record: Record, offset: u64) -> Result<(), Failed> {
         match record {
+            Record::Aux(name, value) if indexes::load_field(self.shared, &name, &value, |_| ()) => {}
             Record::Aux(name, value) => self.aux(name, value),
             // Said before keys that may never come: a database without keys is no mistake.
             Record::Select(_) | Record::Resize { .. } | Record::End => {}

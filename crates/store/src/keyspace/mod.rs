@@ -3,10 +3,12 @@
 
 mod cuts;
 mod due;
+mod indexes;
 
 pub use cuts::{CutKey, CutSink};
 pub(crate) use cuts::{Cuts, Gone, Orphan, Owned, RunningCut};
 pub(crate) use due::{DueKeys, DueParts};
+pub use indexes::Indexes;
 
 use crate::events::Class;
 use crate::key::{Key, KeyHasher, SLOTS};
@@ -213,6 +215,7 @@ pub struct Keyspace {
     hidden: SlotSet,
     /// Slots that tools have moved, as far as they were told: no tool is shown their keys.
     leaving: SlotSet,
+    indexes: Indexes,
 }
 
 impl Keyspace {
@@ -239,10 +242,17 @@ impl Keyspace {
             cuts: Cuts::default(),
             hidden: SlotSet::default(),
             leaving: SlotSet::default(),
+            indexes: Indexes::default(),
         };
         // Nearly every server uses the first database: its tables are part of what an empty one takes.
         space.database_or_create(0);
         space
+    }
+
+    /// The search indexes.
+    #[inline]
+    pub fn indexes(&self) -> &Indexes {
+        &self.indexes
     }
 
     /// Slots whose keys no walk over all keys shows.

@@ -1,7 +1,7 @@
 //! Changing, making and removing keys.
 #![allow(unsafe_code)]
 
-use super::{Expiry, GivenExpiry, Txn};
+use super::{ChangedPart, Expiry, GivenExpiry, Txn};
 use crate::entry::{EMBED_BYTES_MAX, Entry, Payload};
 use crate::events::Class;
 use crate::garbage::Garbage;
@@ -215,7 +215,7 @@ impl Txn<'_> {
     /// Sets or clears the expiry of an existing key. True if the key exists.
     pub fn set_expire(&mut self, key: &Key<'_>, expire_ms: Option<i64>) -> bool {
         let Some(place) = self.find(key) else { return false };
-        self.touch_for_change(key);
+        self.touch_part(key, ChangedPart::Expiry);
         let entry = place.entry();
         let before = entry.expire_ms();
         match expire_ms {

@@ -5,6 +5,7 @@ mod blessing;
 mod changes;
 mod events;
 mod expiry;
+mod indexing;
 mod reads;
 mod suspended;
 mod views;
@@ -22,6 +23,8 @@ use crate::small::Opened;
 use crate::table::Place;
 use crate::value::ValueRef;
 use bytes::Bytes;
+pub(crate) use indexing::ChangedPart;
+use indexing::UnindexedKeys;
 use std::cell::Cell;
 pub use suspended::SuspendedTxn;
 use views::Views;
@@ -102,6 +105,7 @@ pub struct Txn<'k> {
     /// The entry whose access was counted last in the current call.
     counted: Cell<Option<Entry>>,
     views: Views,
+    unindexed: UnindexedKeys,
     /// The collection that is being changed, until something else is looked at (`put_back`).
     opened: Cell<Option<Opened>>,
     is_open: Cell<bool>,
@@ -155,6 +159,7 @@ impl<'k> Txn<'k> {
             primed: None,
             counted: Cell::new(None),
             views: Views::default(),
+            unindexed: Vec::new(),
             opened: Cell::new(None),
             is_open: Cell::new(false),
             spare: Cell::default(),
@@ -270,6 +275,7 @@ impl<'k> Txn<'k> {
     #[inline]
     pub fn release(&mut self) {
         self.put_back();
+        self.update_indexes();
         match std::mem::replace(&mut self.single, NOTHING) {
             NOTHING => {}
             MANY => self.release_many(),
@@ -395,6 +401,12 @@ impl<'k> Txn<'k> {
     /// A value may be changed from here on.
     #[inline]
     fn touch_for_change(&mut self, key: &Key<'_>) {
+        self.touch_part(key, ChangedPart::Value);
+    }
+
+    #[inline]
+    fn touch_part(&mut self, key: &Key<'_>, part: ChangedPart) {
+        self.note_for_indexes(key, part);
         self.touched = true;
         self.recorder.note(self.db, key.bytes, true);
     }

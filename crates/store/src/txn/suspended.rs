@@ -1,7 +1,7 @@
 //! A transaction on its way to another thread, with everything that it holds and has done.
 #![allow(unsafe_code)]
 
-use super::{Counters, GivenExpiry, MANY, Txn};
+use super::{Counters, GivenExpiry, MANY, Txn, UnindexedKeys};
 use crate::effects::Effects;
 use crate::events::Event;
 use crate::garbage::Garbage;
@@ -20,6 +20,7 @@ pub struct SuspendedTxn {
     garbage_of_caller: Vec<Garbage>,
     lapsed: Vec<Box<[u8]>>,
     own_expiries: Option<Vec<GivenExpiry>>,
+    unindexed: UnindexedKeys,
     counters: Counters,
     walked_offset: u64,
     touched: bool,
@@ -49,6 +50,7 @@ impl Txn<'_> {
             garbage_of_caller: std::mem::take(&mut self.garbage_of_caller),
             lapsed: std::mem::take(&mut self.lapsed),
             own_expiries: self.own_expiries.take(),
+            unindexed: std::mem::take(&mut self.unindexed),
             counters: std::mem::take(&mut self.counters),
             walked_offset: std::mem::take(&mut self.walked_offset),
             touched: std::mem::take(&mut self.touched),
@@ -69,7 +71,7 @@ impl Txn<'_> {
         if suspended.own_expiries.is_some() {
             self.own_expiries = suspended.own_expiries;
         }
-        self.counters = suspended.counters;
+        (self.counters, self.unindexed) = (suspended.counters, suspended.unindexed);
         (self.walked_offset, self.touched) = (suspended.walked_offset, suspended.touched);
     }
 }

@@ -1,12 +1,20 @@
 //! Adding elements.
 
-use super::{All, Graph, LEVEL_MAX};
+use super::{All, Graph, LEVEL_MAX, Points, Probe};
 use crate::near::Near;
-use crate::space::Space;
+
+/// Hashes the name of an element, with the same result on every machine.
+fn hash(name: &[u8]) -> u64 {
+    let mixed = name.iter().fold(0xCBF2_9CE4_8422_2325, |hash: u64, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01B3)
+    });
+    (mixed ^ mixed >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 8
+}
 
 impl Graph {
-    /// Highest level of an element with this hash: one in `links` of those on a level is also on the next.
-    fn level_of(&self, mut hash: u64) -> usize {
+    /// Highest level of an element with this name: one in `links` of those on a level is also on the next.
+    pub(crate) fn level_of(&self, name: &[u8]) -> usize {
+        let mut hash = hash(name);
         let mut level = 0;
         while level < LEVEL_MAX && hash.is_multiple_of(self.links as u64) {
             hash /= self.links as u64;
@@ -15,33 +23,48 @@ impl Graph {
         level
     }
 
-    /// Links the newest element of `space` to those that are near it. `hash` is any number that is evenly distributed; `effort` says among how
-    /// many near elements the links are chosen.
-    pub(crate) fn insert(&mut self, space: &Space, element: u32, hash: u64, effort: usize) {
-        let (level, top) = (self.level_of(hash), self.top());
-        self.add(element, level);
-        let Some(entry) = self.entry else {
-            self.entry = Some(element);
-            return;
-        };
-        let distance = |other| space.between(element, other);
-        let first = Near::new(distance(entry), entry);
-        let mut near = vec![self.descend(distance, first, top, level + 1)];
-        for level in (0..=level.min(top)).rev() {
-            near = self.explore(distance, &near, (level, effort), &mut All);
-            for other in Graph::choose(space, &near, self.links) {
-                self.make_room(space, other, level);
-                self.link(element, other, level);
-            }
+    /// Chooses the elements that a new one is to be linked to, for each existing level up to `level`, lowest first. They are chosen
+    /// among the nearest `effort`.
+    pub(crate) fn neighbours(
+        &self,
+        space: &impl Points,
+        probe: &impl Probe,
+        level: usize,
+        effort: usize,
+    ) -> Vec<Vec<u32>> {
+        let Some(first) = self.descend(probe, level + 1) else { return Vec::new() };
+        let (mut near, mut levels) = (vec![first], Vec::new());
+        for level in (0..=level.min(self.top())).rev() {
+            near = self.explore(probe, &near, (level, effort), &mut All);
+            levels.push(Graph::choose(space, &near, self.links));
         }
-        if level > top {
+        levels.reverse();
+        levels
+    }
+
+    /// Adds an element on all levels up to `level`, and links it to its `neighbours`.
+    pub(crate) fn insert(
+        &mut self,
+        space: &impl Points,
+        element: u32,
+        level: usize,
+        neighbours: &[Vec<u32>],
+    ) {
+        if self.entry.is_none() || level > self.top() {
             self.entry = Some(element);
+        }
+        self.add(element, level);
+        for (level, others) in neighbours.iter().enumerate() {
+            for other in others {
+                self.make_room(space, *other, level);
+                self.link(element, *other, level);
+            }
         }
     }
 
     /// Drops links of an element that has no room for another: those that matter least to searches, and several at once, so that it
     /// happens rarely. Whoever has few links keeps them if possible.
-    fn make_room(&mut self, space: &Space, element: u32, level: usize) {
+    fn make_room(&mut self, space: &impl Points, element: u32, level: usize) {
         if self.has_room(element, level) {
             return;
         }

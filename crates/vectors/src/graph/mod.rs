@@ -7,11 +7,11 @@ mod insert;
 mod remove;
 mod search;
 
+pub use search::Exploration;
 pub(crate) use search::{All, Filtered};
 
 use crate::near::Near;
 use crate::rows::Rows;
-use crate::space::Space;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -21,6 +21,21 @@ pub const LINKS_MIN: usize = 4;
 pub const LINKS_MAX: usize = 4096;
 /// Highest level.
 pub(crate) const LEVEL_MAX: usize = 15;
+
+/// The vectors that the elements of a graph stand for.
+pub(crate) trait Points {
+    /// Returns the distance between two elements.
+    fn between(&self, a: u32, b: u32) -> f32;
+}
+
+/// A query vector together with the vectors that it is compared with.
+pub(crate) trait Probe {
+    /// Returns the distance of an element from the query vector.
+    fn distance(&self, element: u32) -> f32;
+
+    /// Prefetches the first bytes of an element's vector.
+    fn prefetch(&self, element: u32, bytes: usize);
+}
 
 /// Links between the elements of a set.
 #[derive(Clone, Debug)]
@@ -53,6 +68,18 @@ impl Graph {
     /// Highest level of an element.
     pub(crate) fn level(&self, element: u32) -> usize {
         self.upper.get(&element).map_or(0, |links| links.len() / (1 + self.links))
+    }
+
+    /// Element at which searches begin.
+    pub(crate) fn entry(&self) -> Option<u32> {
+        self.entry
+    }
+
+    /// Makes searches begin at this element, if it is on the highest level.
+    pub(crate) fn prefer_entry(&mut self, element: u32) {
+        if self.level(element) == self.top() {
+            self.entry = Some(element);
+        }
     }
 
     /// Highest level of all.
@@ -113,7 +140,9 @@ impl Graph {
 
     /// Adds an element without links, which is on all levels up to this one.
     fn add(&mut self, element: u32, level: usize) {
-        self.lowest.push(&vec![0; self.lowest.width()]);
+        while self.lowest.len() <= element as usize {
+            self.lowest.push(&vec![0; self.lowest.width()]);
+        }
         if level > 0 {
             self.upper.insert(element, vec![0; level * (1 + self.links)].into());
         }
@@ -121,7 +150,7 @@ impl Graph {
 
     /// Elements to link to, nearest first, of those in `near`, which are in order. Who is nearer to a chosen one than to the element
     /// itself comes last: a search gets there by way of that one.
-    fn choose(space: &Space, near: &[Near], most: usize) -> Vec<u32> {
+    fn choose(space: &impl Points, near: &[Near], most: usize) -> Vec<u32> {
         let (mut chosen, mut others): (Vec<u32>, Vec<u32>) = (Vec::with_capacity(most), Vec::new());
         for candidate in near {
             if chosen.len() == most {
@@ -139,16 +168,19 @@ impl Graph {
         chosen
     }
 
+    /// True if an element may be on so many levels, with so many links on each.
+    pub(crate) fn fits(&self, levels: &[Vec<u32>]) -> bool {
+        let fits = |(level, links): (usize, &Vec<u32>)| links.len() <= self.links_most(level);
+        (1..=LEVEL_MAX + 1).contains(&levels.len()) && levels.iter().enumerate().all(fits)
+    }
+
     /// Adds an element as a file has it: with its links on each level, from the lowest up. Links must go both ways once all are there
     /// (`is_sound`). False if there are more than an element may have.
     pub(crate) fn load(&mut self, element: u32, levels: &[Vec<u32>]) -> bool {
-        let Some(level) = levels.len().checked_sub(1).filter(|level| *level <= LEVEL_MAX) else {
-            return false;
-        };
-        let fits = |(level, links): (usize, &Vec<u32>)| links.len() <= self.links_most(level);
-        if !levels.iter().enumerate().all(fits) {
+        if !self.fits(levels) {
             return false;
         }
+        let level = levels.len() - 1;
         self.add(element, level);
         for (level, links) in levels.iter().enumerate() {
             let slots = self.slots_mut(element, level);
@@ -198,7 +230,8 @@ impl Graph {
 
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
-        let upper = self.upper.values().map(|links| size_of_val(&**links)).sum::<usize>();
+        // One in `links` elements of a level is on the next one too.
+        let upper = self.upper.len() * size_of::<u32>() * (1 + self.links) * self.links / (self.links - 1);
         self.lowest.mem_usage() + upper + self.upper.allocation_size()
     }
 }

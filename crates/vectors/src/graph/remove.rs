@@ -1,13 +1,18 @@
 //! Removing elements.
 
-use super::Graph;
+use super::{Graph, Points};
 use crate::near::Near;
-use crate::space::Space;
 
 impl Graph {
     /// Removes an element. Those that were linked by way of it are linked to each other. The last element takes its number; `space` still has
     /// all vectors.
-    pub(crate) fn remove(&mut self, space: &Space, element: u32) {
+    pub(crate) fn remove(&mut self, space: &impl Points, element: u32) {
+        self.detach(space, element, |_| true);
+        self.renumber(element);
+    }
+
+    /// Removes an element and leaves its number unused. `exists` tells which other numbers are in use.
+    pub(crate) fn detach(&mut self, space: &impl Points, element: u32, exists: impl Fn(u32) -> bool) {
         let top = self.top();
         let mut heir = None;
         for level in (0..=self.level(element)).rev() {
@@ -18,13 +23,12 @@ impl Graph {
         }
         self.upper.remove(&element);
         if self.entry == Some(element) {
-            self.entry = heir.or_else(|| self.highest_but(element));
+            self.entry = heir.or_else(|| self.highest(|other| other != element && exists(other)));
         }
-        self.renumber(element);
     }
 
     /// Links each of these to the nearest other one that it is not linked to.
-    fn join(&mut self, space: &Space, elements: &[u32], level: usize) {
+    fn join(&mut self, space: &impl Points, elements: &[u32], level: usize) {
         for element in elements {
             let is_open = |other: &&u32| {
                 *other != element
@@ -40,10 +44,10 @@ impl Graph {
     }
 
     /// An element on the highest level that any other one is on.
-    fn highest_but(&self, element: u32) -> Option<u32> {
+    fn highest(&self, exists: impl Fn(u32) -> bool) -> Option<u32> {
         // Of several always the same, whatever the order in the table.
         let highest = self.upper.iter().map(|(other, links)| (links.len(), *other)).max();
-        let any = || (0..self.lowest.len() as u32).find(|other| *other != element);
+        let any = || (0..self.lowest.len() as u32).find(|other| exists(*other));
         highest.map(|(_, other)| other).or_else(any)
     }
 

@@ -1,6 +1,7 @@
 //! Finding what is near.
 
-use super::Graph;
+use super::{Graph, Probe};
+use crate::kernel::prefetch;
 use crate::near::Near;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -43,98 +44,143 @@ impl<F: FnMut(u32) -> bool> Judge for Filtered<F> {
     }
 }
 
-/// Elements that a search has seen.
-struct Seen(Vec<u64>);
+/// Bytes of each neighbour's vector that are prefetched at once, and of the vector that is compared next.
+const FIRST_BYTES: usize = 128;
+const NEXT_BYTES: usize = 4096;
 
-impl Seen {
-    fn new(elements: usize) -> Seen {
-        Seen(vec![0; elements.div_ceil(64)])
+/// State of a best-first search on one level of a graph. The graph may change between two steps, if elements keep their numbers.
+#[derive(Debug)]
+pub struct Exploration {
+    /// A bit for each element whose distance was computed.
+    seen: Vec<u64>,
+    /// Elements whose links have yet to be followed.
+    ahead: BinaryHeap<Reverse<Near>>,
+    found: BinaryHeap<Near>,
+    count: usize,
+}
+
+impl Exploration {
+    /// Begins a search for the nearest `count` elements.
+    pub(crate) fn new(graph: &Graph, from: &[Near], count: usize, judge: &mut impl Judge) -> Exploration {
+        let seen = vec![0; graph.lowest.len().div_ceil(64)];
+        let mut search = Exploration { seen, ahead: BinaryHeap::new(), found: BinaryHeap::new(), count };
+        for near in from {
+            search.visit(near.element());
+            search.offer(*near, judge);
+        }
+        search
     }
 
-    /// Adds an element. False if it was there.
+    /// Marks an element as seen. Returns false if it was seen before.
     #[inline]
-    fn insert(&mut self, element: u32) -> bool {
-        let (word, bit) = (&mut self.0[element as usize / 64], 1 << (element % 64));
+    fn visit(&mut self, element: u32) -> bool {
+        let (word, bit) = (&mut self.seen[element as usize / 64], 1 << (element % 64));
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
     }
+
+    #[inline]
+    fn is_too_far(&self, near: Near) -> bool {
+        self.found.len() >= self.count && self.found.peek().is_some_and(|last| near > *last)
+    }
+
+    #[inline]
+    fn offer(&mut self, near: Near, judge: &mut impl Judge) {
+        if self.is_too_far(near) {
+            return;
+        }
+        self.ahead.push(Reverse(near));
+        if judge.accepts(near.element()) {
+            self.found.push(near);
+            if self.found.len() > self.count {
+                self.found.pop();
+            }
+        }
+    }
+
+    /// Follows links until about `budget` distances are computed. Returns true once the search is complete.
+    pub(crate) fn step(
+        &mut self,
+        (graph, level): (&Graph, usize),
+        probe: &impl Probe,
+        judge: &mut impl Judge,
+        mut budget: usize,
+    ) -> bool {
+        self.seen.resize(graph.lowest.len().div_ceil(64), 0);
+        let mut buffer = vec![0; graph.links_most(level)];
+        while budget > 0 {
+            let Some(Reverse(near)) = self.ahead.pop() else { return true };
+            if self.is_too_far(near) || judge.is_spent() {
+                return true;
+            }
+            // Without a branch: nobody can predict which are new.
+            let mut count = 0;
+            for other in graph.linked(near.element(), level) {
+                buffer[count] = *other;
+                count += usize::from(self.visit(*other));
+            }
+            if let Some(Reverse(next)) = self.ahead.peek() {
+                prefetch(graph.slots(next.element(), level), FIRST_BYTES);
+            }
+            let unseen = &buffer[..count];
+            unseen.iter().for_each(|other| probe.prefetch(*other, FIRST_BYTES));
+            for (at, other) in unseen.iter().enumerate() {
+                if let Some(next) = unseen.get(at + 1) {
+                    probe.prefetch(*next, NEXT_BYTES);
+                }
+                self.offer(Near::new(probe.distance(*other), *other), judge);
+            }
+            budget = budget.saturating_sub(1 + unseen.len());
+        }
+        false
+    }
+
+    /// Returns the elements that were found, nearest first.
+    pub fn finish(self) -> Vec<Near> {
+        self.found.into_sorted_vec()
+    }
 }
 
 impl Graph {
-    /// The element on this level that is nearest as far as a walk to ever nearer ones leads, from `near` on level `from`.
-    pub(crate) fn descend(
-        &self,
-        distance: impl Fn(u32) -> f32,
-        mut near: Near,
-        from: usize,
-        to: usize,
-    ) -> Near {
-        for level in (to..=from).rev() {
+    /// Walks from the entry to ever nearer elements, down to the level `to`. Returns the last one, unless the graph is empty.
+    pub(crate) fn descend(&self, probe: &impl Probe, to: usize) -> Option<Near> {
+        let measure = |element: &u32| Near::new(probe.distance(*element), *element);
+        let mut near = measure(&self.entry?);
+        for level in (to..=self.top()).rev() {
             loop {
                 let linked = self.linked(near.element(), level);
-                let nearest = linked.iter().map(|other| Near::new(distance(*other), *other)).min();
-                match nearest {
+                linked.iter().for_each(|other| probe.prefetch(*other, FIRST_BYTES));
+                match linked.iter().map(measure).min() {
                     Some(nearer) if nearer < near => near = nearer,
                     _ => break,
                 }
             }
         }
-        near
+        Some(near)
     }
 
-    /// The nearest `count` elements on a level, nearest first, as far as they are found by way of elements that are near: the more are
-    /// asked for, the surer each is.
+    /// Returns about the nearest `count` elements on a level, nearest first. The more are asked for, the better the recall.
     pub(crate) fn explore(
         &self,
-        distance: impl Fn(u32) -> f32,
+        probe: &impl Probe,
         from: &[Near],
         (level, count): (usize, usize),
         judge: &mut impl Judge,
     ) -> Vec<Near> {
-        let mut seen = Seen::new(self.lowest.len());
-        let (mut ahead, mut found) = (BinaryHeap::new(), BinaryHeap::<Near>::new());
-        for near in from {
-            seen.insert(near.element());
-            ahead.push(Reverse(*near));
-            if judge.accepts(near.element()) {
-                found.push(*near);
-            }
-        }
-        while let Some(Reverse(near)) = ahead.pop() {
-            let is_complete = found.len() >= count && found.peek().is_some_and(|last| near > *last);
-            if is_complete || judge.is_spent() {
-                break;
-            }
-            for other in self.linked(near.element(), level) {
-                if !seen.insert(*other) {
-                    continue;
-                }
-                let near = Near::new(distance(*other), *other);
-                if found.len() >= count && found.peek().is_some_and(|last| near > *last) {
-                    continue;
-                }
-                ahead.push(Reverse(near));
-                if judge.accepts(*other) {
-                    found.push(near);
-                    if found.len() > count {
-                        found.pop();
-                    }
-                }
-            }
-        }
-        found.into_sorted_vec()
+        let mut search = Exploration::new(self, from, count, judge);
+        search.step((self, level), probe, judge, usize::MAX);
+        search.finish()
     }
 
-    /// The nearest elements of all, as `explore` finds them.
-    pub(crate) fn nearest(
-        &self,
-        distance: impl Fn(u32) -> f32,
-        count: usize,
-        judge: &mut impl Judge,
-    ) -> Vec<Near> {
-        let Some(entry) = self.entry else { return Vec::new() };
-        let from = self.descend(&distance, Near::new(distance(entry), entry), self.top(), 1);
-        self.explore(distance, &[from], (0, count), judge)
+    /// Returns about the nearest `count` of all elements, nearest first.
+    pub(crate) fn nearest(&self, probe: &impl Probe, count: usize, judge: &mut impl Judge) -> Vec<Near> {
+        self.explore(probe, self.descend(probe, 1).as_slice(), (0, count), judge)
+    }
+
+    /// Returns a graph that shares the lowest level with this one, and finds the same for this query vector.
+    pub(crate) fn snapshot(&self, probe: &impl Probe) -> Graph {
+        let entry = self.descend(probe, 1).map(Near::element);
+        Graph { lowest: self.lowest.clone(), entry, ..Graph::new(self.links) }
     }
 }

@@ -80,7 +80,7 @@ impl Records {
         let number = self.set.push(&element.name, &element.vector);
         self.set.set_attributes(number, &element.attributes);
         self.set.added = self.set.added.max(element.id);
-        self.set.graph.load(number, &levels)
+        self.set.elements.graph.load(number, &levels)
     }
 
     /// The set. `None` if links lead to nowhere, or one way only.
@@ -90,6 +90,6 @@ impl Records {
             let old = std::mem::replace(&mut numbers[*place as usize], number as u32);
             (old == u32::MAX).then_some(())?;
         }
-        self.set.graph.renumber_links(&numbers).then_some(self.set)
+        self.set.elements.graph.renumber_links(&numbers).then_some(self.set)
     }
 }

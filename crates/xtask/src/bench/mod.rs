@@ -24,6 +24,7 @@ mod push;
 mod replication;
 mod report;
 mod resharding;
+mod search;
 mod server;
 mod sketches;
 mod speed;
@@ -108,7 +109,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     if options.json {
         json::memory(&options, &contenders)?;
     }
-    let by_request = options.sketches || options.json || options.vectors;
+    let by_request = options.sketches || options.json || options.vectors || options.search;
     if options.push || options.blocked || options.latency || by_request {
         run_from_here(&options, &contenders)?;
     }
@@ -127,6 +128,9 @@ fn run_from_here(options: &Options, contenders: &[Contender]) -> Result<()> {
     }
     if options.sketches {
         sketches::run(options, contenders)?;
+    }
+    if options.search {
+        search::run(options, contenders)?;
     }
     if options.vectors {
         vectors::run(options, contenders)?;
@@ -159,8 +163,11 @@ fn contenders(options: &Options) -> Result<Vec<Contender>> {
     ];
     let with_modules = ("redis8-modules", Some(folder.join("redis8-modules/redis-server")));
     // Only that one has sketches, documents and vector sets, and nobody needs it for anything else.
-    let peers =
-        if options.sketches || options.json || options.vectors { vec![with_modules] } else { peers.into() };
+    let peers = if options.sketches || options.json || options.vectors || options.search {
+        vec![with_modules]
+    } else {
+        peers.into()
+    };
     for (name, program) in peers {
         if options
             .peers

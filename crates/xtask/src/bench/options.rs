@@ -20,6 +20,7 @@ pub(crate) const USAGE: &str = "\
       --eviction-only, --growth-only (or --growth), --cluster-only
       --json                    JSON documents beside a Redis with modules, which is not part of the other runs
       --sketches                Bloom filters and their kin beside a Redis with modules, which is not part of the other runs
+      --search                  search indexes beside a Redis 8, which is not part of the other runs
       --vectors                 vector sets beside a Redis 8, which is not part of the other runs
       --failover-only           what failover costs clients, which is not part of the other runs
       --rounds 20               faults of a kind in it
@@ -70,6 +71,7 @@ pub(super) struct Options {
     pub(super) sketches: bool,
     /// Vector sets.
     pub(super) vectors: bool,
+    pub(super) search: bool,
     /// What failover costs.
     pub(super) failover: bool,
     /// How many faults of a kind.
@@ -106,6 +108,7 @@ impl Options {
             json: false,
             sketches: false,
             vectors: false,
+            search: false,
             failover: false,
             rounds: 20,
         };
@@ -117,7 +120,7 @@ impl Options {
                 "--speed-only" | "--memory-only" | "--latency-only" | "--stall-only" | "--push-only"
                 | "--blocked-only" | "--persistence-only" | "--forward-only" | "--replication-only"
                 | "--resharding-only" | "--workers-only" | "--failover-only" | "--eviction-only"
-                | "--growth-only" | "--cluster-only" | "--json" | "--sketches" | "--vectors" => {
+                | "--growth-only" | "--cluster-only" | "--json" | "--sketches" | "--vectors" | "--search" => {
                     options.choose(name)
                 }
                 name => {
@@ -139,6 +142,7 @@ impl Options {
         self.failover = name == "--failover-only";
         self.json = name == "--json";
         self.sketches = name == "--sketches";
+        self.search = name == "--search";
         self.vectors = name == "--vectors";
         self.push = name == "--push-only";
         self.blocked = name == "--blocked-only";

@@ -12,17 +12,22 @@ const ELEMENTS_MAX: u64 = 100_000;
 const TOPICS: usize = 200;
 /// Searches that are timed, and how many of them are compared with what is really near.
 const SEARCHES: usize = 1000;
-const COMPARED: usize = 100;
-const NEAREST: usize = 10;
+pub(super) const COMPARED: usize = 100;
+pub(super) const NEAREST: usize = 10;
 
 /// Vectors made by a seed.
-struct Data {
-    elements: Vec<Vec<f32>>,
-    sought: Vec<Vec<f32>>,
+pub(super) struct Data {
+    pub(super) elements: Vec<Vec<f32>>,
+    lengths: Vec<f32>,
+    pub(super) sought: Vec<Vec<f32>>,
+}
+
+fn dot(a: &[f32], b: &[f32]) -> f32 {
+    a.iter().zip(b).map(|(a, b)| a * b).sum()
 }
 
 impl Data {
-    fn new(count: u64, dimensions: usize) -> Data {
+    pub(super) fn new(count: u64, dimensions: usize) -> Data {
         let rng = &mut fastrand::Rng::with_seed(dimensions as u64);
         let noise =
             |rng: &mut fastrand::Rng| -> Vec<f32> { (0..dimensions).map(|_| rng.f32() - 0.5).collect() };
@@ -31,15 +36,16 @@ impl Data {
             let topic = &topics[rng.usize(..TOPICS)];
             topic.iter().zip(noise(rng)).map(|(topic, noise)| topic + 0.8 * noise).collect()
         };
-        let elements = (0..count).map(|_| vector(rng)).collect();
-        Data { elements, sought: (0..SEARCHES).map(|_| vector(rng)).collect() }
+        let elements: Vec<Vec<f32>> = (0..count).map(|_| vector(rng)).collect();
+        let lengths = elements.iter().map(|element| dot(element, element).sqrt()).collect();
+        Data { elements, lengths, sought: (0..SEARCHES).map(|_| vector(rng)).collect() }
     }
 
     /// Numbers of the elements that are nearest to this vector.
-    fn nearest(&self, sought: &[f32]) -> Vec<usize> {
-        let dot = |a: &[f32], b: &[f32]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f32>();
-        let near = |element: &Vec<f32>| dot(element, sought) / dot(element, element).sqrt();
-        let mut elements: Vec<(f32, usize)> = self.elements.iter().map(near).zip(0..).collect();
+    pub(super) fn nearest(&self, sought: &[f32]) -> Vec<usize> {
+        let near = |(element, length): (&Vec<f32>, &f32)| dot(element, sought) / length;
+        let mut elements: Vec<(f32, usize)> =
+            self.elements.iter().zip(&self.lengths).map(near).zip(0..).collect();
         elements.sort_unstable_by(|a, b| b.0.total_cmp(&a.0));
         elements.iter().take(NEAREST).map(|(_, number)| *number).collect()
     }
@@ -52,7 +58,7 @@ struct Figures {
     recall: f64,
 }
 
-fn blob(vector: &[f32]) -> Vec<u8> {
+pub(super) fn blob(vector: &[f32]) -> Vec<u8> {
     vector.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 

@@ -11,7 +11,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("redoubt-json", &[]),
     ("redoubt-sketches", &[]),
     ("redoubt-vectors", &["redoubt-json"]),
-    ("redoubt-store", &["redoubt-json", "redoubt-sketches", "redoubt-vectors"]),
+    ("redoubt-search", &["redoubt-json", "redoubt-resp", "redoubt-vectors"]),
+    ("redoubt-store", &["redoubt-json", "redoubt-search", "redoubt-sketches", "redoubt-vectors"]),
     ("redoubt-ha", &[]),
     ("redoubt-persistence", &["redoubt-store"]),
     ("redoubt-replication", &["redoubt-resp"]),
@@ -47,6 +48,7 @@ const SERVER_FLOORS: &[&str] =
 
 /// Packages a crate must not use, because it holds no clock, no IO and no async code.
 const PURE: &[&str] = &[
+    "redoubt-search",
     "redoubt-resp",
     "redoubt-store",
     "redoubt-ha",

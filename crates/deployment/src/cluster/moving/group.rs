@@ -64,6 +64,7 @@ impl Group<'_> {
     fn attempt(&self, link: &mut Link) -> Result<bool, String> {
         self.begin(link)?;
         let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
+        self.add_indexes(link);
         let mut rounds = 0;
         loop {
             self.check()?;
@@ -89,6 +90,23 @@ impl Group<'_> {
             }
         }
         self.hand_over(&mut copy, link)
+    }
+
+    /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
+    fn add_indexes(&self, link: &mut Link) {
+        let catalog = self.shared.keyspace.indexes().catalog();
+        if catalog.iter().len() == 0
+            || self.ha.view().topology.slots.iter().any(|range| range.shard == self.way.to.0)
+        {
+            return;
+        }
+        link.add(0, &[b"MULTI"]);
+        catalog.iter().for_each(|(name, _)| link.add(0, &[b"FT._DROPINDEXIFX", name.as_bytes()]));
+        catalog
+            .definitions()
+            .iter()
+            .for_each(|call| link.add(0, &call.iter().map(Vec::as_slice).collect::<Vec<_>>()));
+        link.add(0, &[b"EXEC"]);
     }
 
     fn begin(&self, link: &mut Link) -> Result<(), String> {

@@ -21,7 +21,7 @@ const BLOCK: usize = 64 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
 
-pub(super) struct Link {
+pub(crate) struct Link {
     stream: PeerSocket,
     /// Bytes that are sent next.
     out: Vec<u8>,
@@ -37,7 +37,7 @@ pub(super) struct Link {
 
 impl Link {
     /// Connects, and logs in as a node does.
-    pub(super) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<Link> {
+    pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<Link> {
         let logins = shared.replication.nodes().all(&shared.values().replication);
         // A refused login ends its connection: without one, even PING is an error.
         let tries = if logins.is_empty() { vec![None] } else { logins.into_iter().map(Some).collect() };
@@ -68,7 +68,7 @@ impl Link {
     }
 
     /// Adds a command for this database to what is sent next. Its answer only matters if it is an error.
-    pub(super) fn add(&mut self, db: usize, words: &[&[u8]]) {
+    pub(crate) fn add(&mut self, db: usize, words: &[&[u8]]) {
         self.select(db);
         frame(&mut self.out, words);
     }
@@ -88,7 +88,7 @@ impl Link {
     }
 
     /// Sends what was added, which may end within a command.
-    pub(super) fn send(&mut self) -> io::Result<()> {
+    pub(crate) fn send(&mut self) -> io::Result<()> {
         self.unpinged += self.out.len();
         self.stream.write_all(&self.out)?;
         self.out.clear();
@@ -122,6 +122,21 @@ impl Link {
     pub(super) fn call(&mut self, words: &[&[u8]]) -> io::Result<()> {
         frame(&mut self.out, words);
         self.settle()
+    }
+
+    /// Reads the reply to the only command that was sent. Asks `goes_on` ten times a second while nothing comes.
+    pub(crate) fn receive(&mut self, goes_on: impl Fn() -> bool) -> io::Result<Vec<u8>> {
+        let (mut buffer, mut reply, mut scanner) = ([0; 16 * 1024], Vec::new(), ReplyScanner::default());
+        self.stream.socket().set_read_timeout(Some(Duration::from_millis(100)))?;
+        while scanner.next(&reply).map_err(|_| io::ErrorKind::InvalidData)?.is_none() {
+            match self.stream.read(&mut buffer) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(bytes) => reply.extend_from_slice(&buffer[..bytes]),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && goes_on() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(reply)
     }
 
     fn ping(&mut self) -> io::Result<()> {

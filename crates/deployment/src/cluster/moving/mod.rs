@@ -28,6 +28,7 @@ mod task;
 
 pub use imports::{VOID, clean, empty};
 pub(crate) use jobs::Jobs;
+pub(super) use link::Link;
 pub use rebalance::rebalance;
 pub(crate) use spares::Spares;
 pub use spares::use_spares;

@@ -147,6 +147,15 @@ impl Hash {
         }
     }
 
+    /// Returns the value of `field` without a copy, if it is long and has an allocation of its own.
+    pub(crate) fn share(&self, field: &[u8]) -> Option<bytes::Bytes> {
+        match &self.repr {
+            Repr::Table(table) => table.get(field)?.share(),
+            Repr::Timed(timed) => timed.pair(field)?.share(),
+            Repr::Packed(_) => None,
+        }
+    }
+
     /// Whether `field` is there and not due by `now_ms`.
     pub fn contains(&self, field: &[u8], now_ms: i64) -> bool {
         match &self.repr {

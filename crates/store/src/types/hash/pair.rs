@@ -70,6 +70,11 @@ impl Pair {
         &self.0[self.bounds().1..]
     }
 
+    /// Returns a long value without a copy.
+    pub(super) fn share(&self) -> Option<bytes::Bytes> {
+        Some(bytes::Bytes::from_owner(self.0.share()?).slice(self.bounds().1..))
+    }
+
     /// Changes the value; the ticket stays.
     pub(super) fn set_value(&mut self, value: &[u8]) {
         let (_, end) = self.bounds();

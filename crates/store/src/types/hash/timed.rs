@@ -300,6 +300,14 @@ impl Timed {
         }
     }
 
+    /// Returns the pair of a field, unless the hash is packed.
+    pub(super) fn pair(&self, field: &[u8]) -> Option<&Pair> {
+        match &self.fields {
+            Fields::Packed(_) => None,
+            Fields::Table(table) => table.pairs.get(field),
+        }
+    }
+
     pub(super) fn encoding(&self) -> &'static str {
         match &self.fields {
             Fields::Packed(_) => "listpackex",

@@ -1,0 +1,7 @@
+//! Commands on search indexes. <https://redis.io/docs/latest/develop/ai/search-and-query/>
+//!
+//! In a cluster the node that a client asks sends FT._SHARDREAD or FT._SHARDWRITE to the primaries of all shards, its own among them.
+
+mod access;
+pub mod change;
+pub mod read;

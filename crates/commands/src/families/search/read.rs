@@ -1,0 +1,262 @@
+//! FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.EXPLAIN, FT.INFO and FT._LIST.
+
+use super::access::{AskedSlots, permit, services, shards};
+use crate::args::Args;
+use crate::context::Context;
+use crate::error::CommandError;
+use crate::long_call::{ShardCaller, WORKER_BUDGET_NS};
+use redoubt_resp::Reply;
+use redoubt_store::Txn;
+use redoubt_store::search::codec::{decode, encode};
+use redoubt_store::search::{
+    DocumentReader, DocumentRef, Hits, IndexStatistics, OwnedCall, Schema, SearchError, SearchIndex,
+    SearchKind, SearchRequest, SearchScope, reply_info, reply_name,
+};
+use std::sync::Arc;
+
+const SHARD_READ: &str = "FT._SHARDREAD";
+/// The queries by their names in FT._SHARDREAD.
+const QUERIES: [(&str, SearchKind); 3] =
+    [("SEARCH", SearchKind::Search), ("AGGREGATE", SearchKind::Aggregate), ("HYBRID", SearchKind::Hybrid)];
+/// Runs of a search that transactions of others may disturb. The next one holds all partitions.
+const UNLOCKED_ATTEMPTS: usize = 4;
+/// Most keys that a transaction or a script scans for an index that is not complete.
+const SCANNED_IN_TRANSACTION_MAX: usize = 10_000;
+
+/// The answer of a shard about an index: its definition, the hits of a query, and its statistics. `None` without such an index.
+type ShardAnswer = Option<(OwnedCall, Vec<Hits>, IndexStatistics)>;
+
+/// Loads the documents of a search from the keyspace.
+struct KeyspaceReader<'r, 't>(&'r mut Txn<'t>);
+
+impl DocumentReader for KeyspaceReader<'_, '_> {
+    fn read(&mut self, key: &[u8], visit: &mut dyn FnMut(DocumentRef<'_>)) {
+        self.0.read_document(key, visit);
+    }
+}
+
+fn no_index(name: &[u8]) -> CommandError {
+    CommandError::owned(format!("{}: no such index", String::from_utf8_lossy(name)))
+}
+
+/// Returns the index with this name or alias, if there is one and the client may read it.
+fn find(ctx: &mut Context<'_>, name: &[u8]) -> Result<Option<Arc<SearchIndex>>, CommandError> {
+    ctx.txn.search_generation();
+    let index = ctx.txn.keyspace().indexes().catalog().get(name).filter(|_| ctx.txn.db() == 0).cloned();
+    Ok(index.map(|index| permit(ctx, false)(&index.schema()).map(|()| index)).transpose()?)
+}
+
+/// Runs a request on the documents of this server, or on those in some slots.
+fn run(
+    ctx: &mut Context<'_>,
+    index: &Arc<SearchIndex>,
+    request: &SearchRequest<'_>,
+    slots: Option<&AskedSlots>,
+) -> Result<Vec<Hits>, SearchError> {
+    let (services, may_move, space) = (services(ctx), ctx.may_move(), ctx.txn.keyspace());
+    if index.scan().is_some() {
+        if may_move {
+            return Err(SearchError::OverBudget);
+        }
+        if !ctx.txn.held().is_empty() && ctx.txn.len(0) > SCANNED_IN_TRANSACTION_MAX {
+            return Err(SearchError::Refused(
+                "TRYAGAIN The index is being built, and a transaction or a script cannot wait for that"
+                    .into(),
+            ));
+        }
+    }
+    let scope = SearchScope {
+        now_ms: ctx.judged_ms(),
+        is_hidden: &|slot| slots.is_some_and(|slots| !slots.has(slot)),
+        elapsed_ms: &|| services.as_ref().map_or(0.0, |services| services.elapsed_ms()),
+        budget_ns: if may_move { WORKER_BUDGET_NS } else { u64::MAX },
+        threads: services.as_ref().map_or(1, |services| services.threads()),
+    };
+    // An answer from half an index would be wrong, so the search helps to complete it.
+    while ctx.txn.scan_for_index(index) {
+        request.check_timeout(&scope)?;
+        if !space.indexes().catalog().contains(index) {
+            return Err(SearchError::Refused("The index was dropped while it was being built".into()));
+        }
+    }
+    request.run(index, &scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some())
+}
+
+/// Outcome of a query on this server.
+enum LocalQuery<'a> {
+    NoIndex,
+    /// The call runs again on its own thread.
+    Moved,
+    Found(Arc<Schema>, Box<SearchRequest<'a>>, Vec<Hits>),
+}
+
+/// Parses and runs a query, whose arguments begin with the name of the index.
+fn query_here<'a>(
+    ctx: &mut Context<'_>,
+    kind: SearchKind,
+    arguments: &'a [&'a [u8]],
+    slots: Option<&AskedSlots>,
+) -> Result<LocalQuery<'a>, CommandError> {
+    let mut attempts = 0;
+    loop {
+        let generation = ctx.txn.search_generation();
+        let Some(index) = find(ctx, arguments[0])? else { return Ok(LocalQuery::NoIndex) };
+        let schema = index.schema();
+        let request = Box::new(SearchRequest::parse(kind, &schema, &arguments[1..])?);
+        let hits = match run(ctx, &index, &request, slots) {
+            Err(SearchError::OverBudget) if ctx.move_to_own_thread() => return Ok(LocalQuery::Moved),
+            hits => hits?,
+        };
+        if ctx.txn.search_generation() == generation
+            && ctx.txn.keyspace().indexes().catalog().contains(&index)
+        {
+            return Ok(LocalQuery::Found(schema, request, hits));
+        }
+        attempts += 1;
+        if attempts == UNLOCKED_ATTEMPTS {
+            ctx.txn.acquire(ctx.txn.keyspace().all_partitions());
+        }
+    }
+}
+
+/// The answers of all shards about an index.
+pub(super) struct ClusterAnswer {
+    schema: Schema,
+    hits: Vec<Vec<Hits>>,
+    statistics: IndexStatistics,
+}
+
+/// Asks all shards about an index, and checks the rights of the client to it. Returns `None` unless each of them has the index.
+pub(super) fn ask_shards(
+    ctx: &Context<'_>,
+    shards: &dyn ShardCaller,
+    arguments: &[&[u8]],
+    writes: bool,
+) -> Result<Option<ClusterAnswer>, CommandError> {
+    let answers = shards.call_all(SHARD_READ, arguments, false)?;
+    let (mut schemas, mut all_hits, mut sum) = (Vec::new(), Vec::new(), IndexStatistics::default());
+    for answer in &answers {
+        let Some((definition, hits, statistics)) = decode::<ShardAnswer>(answer)? else { continue };
+        let schema = Schema::parse(&definition.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+        permit(ctx, writes)(&schema)?;
+        schemas.push(schema);
+        all_hits.push(hits);
+        sum.add(statistics);
+    }
+    // During FT.ALTER some shards have more fields than others.
+    let schema = schemas
+        .into_iter()
+        .min_by_key(|schema| schema.arguments().len())
+        .filter(|_| all_hits.len() == answers.len());
+    Ok(schema.map(|schema| ClusterAnswer { schema, hits: all_hits, statistics: sum }))
+}
+
+/// FT.SEARCH, FT.AGGREGATE or FT.HYBRID.
+pub fn query(
+    kind: SearchKind,
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), CommandError> {
+    let (request, hits) = if let Some(shards) = shards(ctx)? {
+        let (name, _) = QUERIES.iter().find(|(_, known)| *known == kind).expect("each query has a name");
+        let answer = ask_shards(ctx, &*shards, &[&[name.as_bytes()], args.rest(1)].concat(), false)?
+            .ok_or_else(|| no_index(args.get(1)))?;
+        let request = SearchRequest::parse(kind, &answer.schema, args.rest(2))?;
+        let hits = request.merge(answer.hits);
+        (request, hits)
+    } else {
+        match query_here(ctx, kind, args.rest(1), None)? {
+            LocalQuery::NoIndex => return Err(no_index(args.get(1))),
+            LocalQuery::Moved => return Ok(()),
+            LocalQuery::Found(..) if !ctx.txn.keyspace().hidden().is_empty() => {
+                return Err(CommandError::text(
+                    "TRYAGAIN Slots have moved to another shard during the search",
+                ));
+            }
+            LocalQuery::Found(_, request, hits) => (*request, hits),
+        }
+    };
+    Ok(request.reply(hits, services(ctx).map_or(0.0, |services| services.elapsed_ms()), reply)?)
+}
+
+/// Returns the definition and the statistics of an index, of all shards together.
+fn describe(
+    ctx: &mut Context<'_>,
+    name: &[u8],
+) -> Result<Option<(Arc<Schema>, IndexStatistics)>, CommandError> {
+    Ok(match shards(ctx)? {
+        Some(shards) => ask_shards(ctx, &*shards, &[b"INFO", name], false)?
+            .map(|answer| (answer.schema.into(), answer.statistics)),
+        None => find(ctx, name)?.map(|index| (index.schema(), index.statistics())),
+    })
+}
+
+/// FT.EXPLAIN index query \[options\]. <https://redis.io/docs/latest/commands/ft.explain/>
+pub fn explain(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let (schema, _) = describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
+    reply.bulk(SearchRequest::parse(SearchKind::Search, &schema, args.rest(2))?.explain(&schema).as_bytes());
+    Ok(())
+}
+
+/// FT.INFO index. <https://redis.io/docs/latest/commands/ft.info/>
+pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let (schema, statistics) = describe(ctx, args.get(1))?.ok_or(CommandError::text("Unknown index name"))?;
+    reply_info(&schema, &statistics, reply);
+    Ok(())
+}
+
+/// Returns the sorted names of the indexes of this server.
+fn names(ctx: &mut Context<'_>) -> Vec<String> {
+    ctx.txn.search_generation();
+    ctx.txn
+        .keyspace()
+        .indexes()
+        .catalog()
+        .iter()
+        .filter(|_| ctx.txn.db() == 0)
+        .map(|(name, _)| name.clone())
+        .collect()
+}
+
+/// FT._LIST: the indexes that every shard has. <https://redis.io/docs/latest/commands/ft._list/>
+pub fn list(ctx: &mut Context<'_>, _: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let mut lists: Vec<Vec<String>> = match shards(ctx)? {
+        Some(shards) => shards
+            .call_all(SHARD_READ, &[b"LIST"], false)?
+            .iter()
+            .map(|list| decode(list))
+            .collect::<Result<_, _>>()?,
+        None => vec![names(ctx)],
+    };
+    let mut common = lists.pop().unwrap_or_default();
+    common.retain(|name| lists.iter().all(|list| list.binary_search(name).is_ok()));
+    reply.set(common.len());
+    common.iter().for_each(|name| reply_name(name.as_bytes(), reply));
+    Ok(())
+}
+
+/// FT._SHARDREAD slots LIST, or INFO, SEARCH, AGGREGATE or HYBRID with their arguments: the part of one shard in a call to another node.
+pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    let slots = AskedSlots::read(ctx, args.get(1))?;
+    let answer: ShardAnswer = match (QUERIES.iter().find(|(name, _)| args.is(2, name)), args.rest(3)) {
+        (None, []) if args.is(2, "LIST") => {
+            reply.bulk(&encode(&names(ctx)));
+            return Ok(());
+        }
+        (None, [name]) if args.is(2, "INFO") => {
+            find(ctx, name)?.map(|index| (index.schema().arguments().clone(), Vec::new(), index.statistics()))
+        }
+        (Some((_, kind)), arguments @ [_, ..]) => match query_here(ctx, *kind, arguments, Some(&slots))? {
+            LocalQuery::NoIndex => None,
+            LocalQuery::Moved => return Ok(()),
+            LocalQuery::Found(schema, _, hits) => {
+                Some((schema.arguments().clone(), hits, IndexStatistics::default()))
+            }
+        },
+        _ => return Err(CommandError::Syntax),
+    };
+    slots.check(ctx)?;
+    reply.bulk(&encode(&answer));
+    Ok(())
+}

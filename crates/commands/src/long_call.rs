@@ -1,0 +1,54 @@
+//! The interface between the engine and handlers whose calls may take long or concern other shards: the searches.
+
+use crate::error::CommandError;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// Estimated work, in nanoseconds, that a search may do on a worker thread.
+pub const WORKER_BUDGET_NS: u64 = 1_500_000;
+
+/// Services of the server for such a handler.
+pub trait CallServices: Send + Sync {
+    /// Returns the milliseconds since the call began.
+    fn elapsed_ms(&self) -> f64;
+
+    /// Returns the number of threads that may share the work.
+    fn threads(&self) -> usize;
+
+    /// True if the client may read, or with `writes` also change, every key with this prefix.
+    fn may_access(&self, prefix: &[u8], writes: bool) -> bool;
+
+    /// True if this server answers for all of these hash slots now.
+    fn serves(&self, slots: RangeInclusive<u16>) -> bool;
+}
+
+/// Connections to the primaries of all shards of a cluster that have slots.
+pub trait ShardCaller: Send + Sync {
+    /// Sends `command <slots> <arguments>` to each, where `<slots>` are the ranges that it is known to have, such as `0-99,200-299`.
+    /// Returns their bulk replies. It begins again while one of them answers TRYAGAIN or fails over.
+    ///
+    /// With `in_turn` the shards are called in a fixed order up to the first error, and the replies of all attempts are returned.
+    ///
+    /// # Errors
+    /// The error of a shard, or the reason why one does not answer.
+    fn call_all(
+        &self,
+        command: &str,
+        arguments: &[&[u8]],
+        in_turn: bool,
+    ) -> Result<Vec<Vec<u8>>, CommandError>;
+}
+
+/// The conditions of a call whose row has the flag `SEARCHES`.
+pub struct LongCall {
+    /// Services of the server.
+    pub services: Arc<dyn CallServices>,
+    /// Set if the call has to ask all shards. It then runs on its own thread and holds no partition.
+    pub shards: Option<Arc<dyn ShardCaller>>,
+    /// True if the handler may unlock its keys before it ends.
+    pub may_unlock: bool,
+    /// True if the call runs on a worker thread and could run on its own.
+    pub may_move: bool,
+    /// Set by a handler that has replied nothing and is to run again on its own thread.
+    pub moves: bool,
+}

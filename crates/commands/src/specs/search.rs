@@ -1,0 +1,109 @@
+//! Rows of the commands on search indexes.
+
+use super::row::data;
+use crate::families::search::{change, read};
+use crate::spec::{Arg, Categories, CommandSpec, Flags, Propagate, internal};
+use redoubt_store::search::ChangeKind::{AliasAdd, AliasDel, AliasUpdate, Alter, Create, DropIndex};
+use redoubt_store::search::SearchKind::{Aggregate, Hybrid, Search};
+
+const ON_INDEX: CommandSpec =
+    CommandSpec::EMPTY.categories(Categories::SEARCH).with(internal::ALL_PARTITIONS).with(internal::SEARCHES);
+const READ_HERE: CommandSpec = ON_INDEX.with(Flags::READONLY).with(internal::WALKS);
+const WRITE_HERE: CommandSpec = ON_INDEX.with(Flags::WRITE).propagate(Propagate::Effects);
+const READ: CommandSpec = READ_HERE.with(internal::ALL_SHARDS);
+const WRITE: CommandSpec = WRITE_HERE.with(internal::ALL_SHARDS);
+
+const INDEX: Arg = Arg::string("index");
+const ALIAS: Arg = Arg::string("alias");
+const OPTIONS: Arg = Arg::string("option").optional().multiple();
+const QUERY: &[Arg] = &[INDEX, Arg::string("query"), OPTIONS];
+const CREATE: &[Arg] = &[INDEX, OPTIONS, Arg::string("field").token("SCHEMA").multiple()];
+const ALTER: &[Arg] =
+    &[INDEX, Arg::pure_token("schema", "SCHEMA"), Arg::string("field").token("ADD").multiple()];
+const DROP: &[Arg] = &[INDEX, Arg::pure_token("dd", "DD").optional()];
+const SHARD: &[Arg] = &[Arg::string("slots"), Arg::string("call").multiple()];
+const BY_MATCHES: &str = "O(N), N = documents that may match";
+
+/// A handler that calls a function with the kind of its command.
+macro_rules! of_kind {
+    ($handler:path, $kind:expr) => {
+        |ctx, args, reply| $handler($kind, ctx, args, reply)
+    };
+}
+
+/// Commands on search indexes, by name.
+pub const SEARCH: &[CommandSpec] = &[
+    data("ft._aliasaddifnx", 3, of_kind!(change::repeatable, AliasAdd), WRITE_HERE)
+        .doc("8.0.0", "Adds an alias on this server, unless it exists.")
+        .args(&[ALIAS, INDEX])
+        .system(),
+    data("ft._aliasdelifx", 2, of_kind!(change::repeatable, AliasDel), WRITE_HERE)
+        .doc("8.0.0", "Removes an alias on this server, if it exists.")
+        .args(&[ALIAS])
+        .system(),
+    data("ft._alterifnx", -5, of_kind!(change::repeatable, Alter), WRITE_HERE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Adds fields to an index on this server, unless they exist.")
+        .args(ALTER)
+        .system(),
+    data("ft._createifnx", -5, of_kind!(change::repeatable, Create), WRITE_HERE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Creates an index on this server, unless it exists.")
+        .args(CREATE)
+        .system(),
+    data("ft._dropindexifx", -2, of_kind!(change::repeatable, DropIndex), WRITE_HERE)
+        .doc("8.0.0", "Drops an index on this server, if it exists.")
+        .args(DROP)
+        .system(),
+    data("ft._list", 1, read::list, READ)
+        .doc("8.0.0", "Lists the search indexes.")
+        .complexity("O(N), N = indexes"),
+    data("ft._shardread", -3, read::shard_read, READ_HERE)
+        .doc("8.0.0", "Runs the part of one shard in a search of a cluster.")
+        .complexity(BY_MATCHES)
+        .args(SHARD)
+        .system(),
+    data("ft._shardwrite", -4, change::shard_write, WRITE_HERE)
+        .doc("8.0.0", "Changes the indexes of one shard of a cluster.")
+        .args(SHARD)
+        .system(),
+    data("ft.aggregate", -3, of_kind!(read::query, Aggregate), READ)
+        .doc("8.0.0", "Groups, computes and sorts the fields of documents that match a query.")
+        .complexity(BY_MATCHES)
+        .args(QUERY),
+    data("ft.aliasadd", 3, of_kind!(change::change, AliasAdd), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Gives an index another name.")
+        .args(&[ALIAS, INDEX]),
+    data("ft.aliasdel", 2, of_kind!(change::change, AliasDel), WRITE)
+        .doc("8.0.0", "Removes an alias of an index.")
+        .args(&[ALIAS]),
+    data("ft.aliasupdate", 3, of_kind!(change::change, AliasUpdate), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Makes an alias stand for this index.")
+        .args(&[ALIAS, INDEX]),
+    data("ft.alter", -5, of_kind!(change::change, Alter), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Adds fields to an index.")
+        .args(ALTER),
+    data("ft.create", -5, of_kind!(change::change, Create), WRITE.with(Flags::DENYOOM))
+        .doc("8.0.0", "Creates a search index over hashes or JSON documents.")
+        .args(CREATE),
+    data("ft.dropindex", -2, of_kind!(change::change, DropIndex), WRITE)
+        .doc("8.0.0", "Drops an index, and with DD its documents.")
+        .complexity("O(1), or with DD O(N), N = documents")
+        .args(DROP),
+    data("ft.explain", -3, read::explain, READ).doc("8.0.0", "Shows how a query is understood.").args(QUERY),
+    data("ft.hybrid", -7, of_kind!(read::query, Hybrid), READ)
+        .doc("8.4.0", "Fuses the rankings of a text search and a vector search.")
+        .complexity(BY_MATCHES)
+        .args(&[
+            INDEX,
+            Arg::string("query").token("SEARCH"),
+            Arg::string("field").token("VSIM"),
+            Arg::string("vector"),
+            OPTIONS,
+        ]),
+    data("ft.info", 2, read::info, READ)
+        .doc("8.0.0", "Shows the definition and the size of an index.")
+        .args(&[INDEX]),
+    data("ft.search", -3, of_kind!(read::query, Search), READ)
+        .doc("8.0.0", "Finds documents by words, tags, numbers, places and vectors.")
+        .complexity(BY_MATCHES)
+        .args(QUERY),
+];

@@ -1,0 +1,133 @@
+//! Calls to the primaries of all shards, for commands that answer for the whole cluster. They block the thread of their caller.
+
+use super::moving::Link;
+use crate::Shared;
+use crate::ha::{Endpoint, View};
+use parking_lot::Mutex;
+use redoubt_commands::CommandError;
+use redoubt_commands::long_call::ShardCaller;
+use redoubt_ha::ShardId;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Time for which a call begins again, after its first failure, and the pause before each attempt.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// Most connections that are kept for later calls.
+const IDLE_MAX: usize = 64;
+/// Errors of a node that is not, or not yet, the serving primary of the slots.
+const TRANSIENT: [&str; 6] = ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "NOAUTH"];
+
+/// Idle connections to primaries, oldest first.
+#[derive(Default)]
+pub(crate) struct ShardLinks(Mutex<Vec<(Endpoint, Link)>>);
+
+/// The way from a command to all shards.
+pub struct AllShards(pub Arc<Shared>);
+
+/// Reason why an attempt has failed.
+enum ShardFailure {
+    /// Another attempt may succeed.
+    Transient(String),
+    /// The error for the client.
+    Final(String),
+}
+
+impl From<io::Error> for ShardFailure {
+    fn from(error: io::Error) -> ShardFailure {
+        ShardFailure::Transient(error.to_string())
+    }
+}
+
+/// Returns the primary of a shard, unless it is down.
+fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
+    let node = view.topology.shards.get(&shard)?.primary.node;
+    view.endpoint(node).filter(|_| !view.is_down(node, redoubt_consensus::now()))
+}
+
+impl AllShards {
+    fn send(&self, to: &Endpoint, words: &[&[u8]]) -> io::Result<Link> {
+        let idle = self.0.shard_links.0.lock().extract_if(.., |(known, _)| known == to).next();
+        let mut link = idle.map_or_else(|| Link::connect(&self.0, to), |(_, link)| Ok(link))?;
+        link.add(0, words);
+        link.send().map(|()| link)
+    }
+
+    /// Waits for the reply of a shard, for as long as its primary is the same and alive.
+    fn receive(&self, (shard, to, mut link): (ShardId, Endpoint, Link)) -> Result<Vec<u8>, ShardFailure> {
+        let is_primary =
+            || self.0.ha.as_ref().and_then(|ha| primary_of(&ha.view(), shard)).as_ref() == Some(&to);
+        let reply = link.receive(|| is_primary() && !*self.0.stop.borrow())?;
+        let head = reply.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+        let text = String::from_utf8_lossy(&head[1..]).trim_end().to_owned();
+        if TRANSIENT.iter().any(|code| text.starts_with(code)) {
+            return Err(ShardFailure::Transient(text));
+        }
+        let body = reply[head.len()..].strip_suffix(b"\r\n").filter(|_| head[0] == b'$').map(<[u8]>::to_vec);
+        let mut idle = self.0.shard_links.0.lock();
+        if idle.len() == IDLE_MAX {
+            idle.remove(0);
+        }
+        idle.push((to, link));
+        body.ok_or(ShardFailure::Final(text))
+    }
+
+    fn attempt(
+        &self,
+        view: &View,
+        (command, arguments): (&str, &[&[u8]]),
+        in_turn: bool,
+        replies: &mut Vec<Vec<u8>>,
+    ) -> Result<(), ShardFailure> {
+        let (mut ranges, mut shards) =
+            (view.topology.slots.to_vec(), BTreeMap::<ShardId, Vec<String>>::new());
+        ranges.sort_by_key(|range| range.first);
+        ranges.iter().for_each(|range| {
+            shards.entry(range.shard).or_default().push(format!("{}-{}", range.first, range.last))
+        });
+        let is_lost = |shard| {
+            view.topology.shards.get(shard).is_none_or(|shard| view.is_lost(shard, redoubt_consensus::now()))
+        };
+        if shards.keys().any(is_lost) {
+            return Err(ShardFailure::Final("CLUSTERDOWN Hash slot not served".into()));
+        }
+        let mut waiting = Vec::new();
+        for (shard, slots) in shards {
+            let to = primary_of(view, shard).ok_or_else(|| io::Error::other("it has no primary"))?;
+            let link =
+                self.send(&to, &[&[command.as_bytes(), slots.join(",").as_bytes()], arguments].concat())?;
+            if in_turn {
+                replies.push(self.receive((shard, to, link))?)
+            } else {
+                waiting.push((shard, to, link))
+            }
+        }
+        replies.extend(waiting.into_iter().map(|call| self.receive(call)).collect::<Result<Vec<_>, _>>()?);
+        Ok(())
+    }
+}
+
+impl ShardCaller for AllShards {
+    fn call_all(
+        &self,
+        command: &str,
+        arguments: &[&[u8]],
+        in_turn: bool,
+    ) -> Result<Vec<Vec<u8>>, CommandError> {
+        let (ha, mut replies, mut first_failure) =
+            (self.0.ha.as_ref().ok_or(CommandError::NO_CLUSTER)?, Vec::new(), None);
+        loop {
+            let why = match self.attempt(&ha.view(), (command, arguments), in_turn, &mut replies) {
+                Ok(()) => return Ok(replies),
+                Err(ShardFailure::Final(text)) => return Err(CommandError::owned(text)),
+                Err(ShardFailure::Transient(why)) => why,
+            };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_FOR || *self.0.stop.borrow() {
+                return Err(CommandError::owned(format!("CLUSTERDOWN A shard does not answer: {why}")));
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+}

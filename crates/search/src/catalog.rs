@@ -1,0 +1,241 @@
+//! All indexes of a server by name, alias and key prefix, and the commands that change them.
+
+use crate::codec::decode;
+use crate::error::{Result, SearchError, refusal, unsupported};
+use crate::index::{ImagePiece, SearchIndex};
+use crate::schema::Schema;
+use crate::words::{ArgumentReader, OwnedCall, by_name, lossy, name_of};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Kind of a change of the catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the commands of these names")]
+pub enum ChangeKind {
+    Create,
+    Alter,
+    DropIndex,
+    AliasAdd,
+    AliasUpdate,
+    AliasDel,
+}
+
+/// The commands by which Redis tells replicas and the append-only file of each kind. Repeating one is no error.
+const LOGGED: &[(&str, ChangeKind)] = &[
+    ("FT._CREATEIFNX", ChangeKind::Create),
+    ("FT._ALTERIFNX", ChangeKind::Alter),
+    ("FT._DROPINDEXIFX", ChangeKind::DropIndex),
+    ("FT._ALIASADDIFNX", ChangeKind::AliasAdd),
+    ("FT.ALIASUPDATE", ChangeKind::AliasUpdate),
+    ("FT._ALIASDELIFX", ChangeKind::AliasDel),
+];
+
+/// A command that changes the catalog.
+#[derive(Clone, Copy, Debug)]
+pub struct CatalogChange<'a> {
+    /// The command.
+    pub kind: ChangeKind,
+    /// Arguments after the name of the command.
+    pub arguments: &'a [&'a [u8]],
+}
+
+impl<'a> CatalogChange<'a> {
+    /// Returns the call that stands for the change in the replication log.
+    pub fn to_call(self) -> Vec<&'a [u8]> {
+        [&[name_of(LOGGED, &self.kind).as_bytes()], self.arguments].concat()
+    }
+
+    /// Parses such a call.
+    pub fn from_call(call: &'a [&'a [u8]]) -> Option<CatalogChange<'a>> {
+        let (name, arguments) = call.split_first()?;
+        Some(CatalogChange { kind: by_name(LOGGED, &lossy(name))?, arguments })
+    }
+}
+
+/// Returns a call of a snapshot as a user would type it.
+pub fn shown_call(call: &OwnedCall) -> String {
+    let shown = |word: &Vec<u8>| match word.escape_ascii().to_string() {
+        text if text.is_empty() || text.contains([' ', '\\']) => format!("\"{text}\""),
+        text if by_name(LOGGED, &text).is_some() => text.replace('_', "").replace("IFNX", ""),
+        text => text,
+    };
+    call.iter().map(shown).collect::<Vec<_>>().join(" ")
+}
+
+/// All indexes of a server.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    indexes: BTreeMap<String, Arc<SearchIndex>>,
+    /// Names of indexes by alias.
+    aliases: BTreeMap<String, String>,
+    by_prefix: BTreeMap<Vec<u8>, Vec<Arc<SearchIndex>>>,
+}
+
+/// Returns an error that is `Redundant` if the catalog is as the command wants it.
+fn conflict(is_same: bool, text: &str) -> SearchError {
+    if is_same { SearchError::Redundant(text.into()) } else { SearchError::Taken(text.into()) }
+}
+
+impl Catalog {
+    /// Returns all indexes with their names.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&String, &Arc<SearchIndex>)> {
+        self.indexes.iter()
+    }
+
+    /// Returns the index with this name or alias.
+    pub fn get(&self, name: &[u8]) -> Option<&Arc<SearchIndex>> {
+        let name = str::from_utf8(name).ok()?;
+        self.indexes.get(name).or_else(|| self.indexes.get(self.aliases.get(name)?))
+    }
+
+    /// True unless the index was dropped.
+    pub fn contains(&self, index: &Arc<SearchIndex>) -> bool {
+        self.indexes.get(&index.schema().name).is_some_and(|known| Arc::ptr_eq(known, index))
+    }
+
+    /// Returns the indexes that have a prefix of this key, each once.
+    pub fn covering<'c>(&'c self, key: &'c [u8]) -> impl Iterator<Item = &'c Arc<SearchIndex>> {
+        let mut rest = Some(key);
+        // The last prefix that is not behind the key either fits, or tells how long one that fits can be.
+        let longest_first = std::iter::from_fn(move || {
+            loop {
+                let (prefix, indexes) = self
+                    .by_prefix
+                    .range::<[u8], _>((Bound::Unbounded, Bound::Included(rest?)))
+                    .next_back()?;
+                let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
+                if common == prefix.len() {
+                    rest = common.checked_sub(1).map(|shorter| &key[..shorter]);
+                    return Some(indexes);
+                }
+                rest = Some(&key[..common]);
+            }
+        });
+        longest_first.flatten()
+    }
+
+    /// Carries out a change, and returns the index that it concerns. `permit` may refuse it by the definition of that index.
+    ///
+    /// # Errors
+    /// The reply of the command. Nothing has changed then.
+    pub fn apply(
+        &mut self,
+        change: CatalogChange<'_>,
+        permit: &dyn Fn(&Schema) -> Result<()>,
+    ) -> Result<Arc<SearchIndex>> {
+        let mut reader = ArgumentReader(change.arguments);
+        let name = reader.text("the name")?;
+        let aliased = self.aliases.get(name).and_then(|name| self.indexes.get(name));
+        let index = match change.kind {
+            ChangeKind::Create => return self.create(Schema::parse(change.arguments)?, permit),
+            ChangeKind::Alter => self.get(name.as_bytes()).ok_or_else(|| refusal!("Unknown index name")),
+            ChangeKind::DropIndex => {
+                self.get(name.as_bytes()).ok_or_else(|| conflict(true, "Unknown Index name"))
+            }
+            ChangeKind::AliasDel => aliased.ok_or_else(|| conflict(true, "Alias does not exist")),
+            ChangeKind::AliasAdd | ChangeKind::AliasUpdate => {
+                aliased.map(|before| permit(&before.schema())).transpose()?;
+                self.indexes
+                    .get(reader.text("the index name")?)
+                    .ok_or_else(|| refusal!("Unknown index name (or name is an alias itself)"))
+            }
+        };
+        let index = Arc::clone(index?);
+        let schema = index.schema();
+        permit(&schema)?;
+        match (change.kind, aliased) {
+            (ChangeKind::Alter, _) => index.extend(altered(&schema, reader)?),
+            (ChangeKind::DropIndex, _) => self.remove(&index),
+            (ChangeKind::AliasDel, _) => _ = self.aliases.remove(name),
+            (ChangeKind::AliasAdd, Some(before)) => {
+                return Err(conflict(Arc::ptr_eq(before, &index), "Alias already exists"));
+            }
+            _ => _ = self.aliases.insert(name.to_owned(), schema.name.clone()),
+        }
+        Ok(index)
+    }
+
+    fn create(&mut self, schema: Schema, permit: &dyn Fn(&Schema) -> Result<()>) -> Result<Arc<SearchIndex>> {
+        permit(&schema)?;
+        match self.indexes.get(&schema.name) {
+            Some(index) => Err(conflict(*index.schema() == schema, "Index already exists")),
+            None => Ok(self.insert(&Arc::new(schema))),
+        }
+    }
+
+    fn insert(&mut self, schema: &Arc<Schema>) -> Arc<SearchIndex> {
+        let index = Arc::new(SearchIndex::new(Arc::clone(schema)));
+        let mut prefixes = schema.prefixes.clone();
+        prefixes.sort();
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
+        prefixes
+            .into_iter()
+            .for_each(|prefix| self.by_prefix.entry(prefix).or_default().push(Arc::clone(&index)));
+        self.indexes.insert(schema.name.clone(), Arc::clone(&index));
+        index
+    }
+
+    fn remove(&mut self, index: &Arc<SearchIndex>) {
+        let schema = index.schema();
+        self.indexes.remove(&schema.name);
+        self.aliases.retain(|_, name| *name != schema.name);
+        for prefix in &schema.prefixes {
+            let Some(indexes) = self.by_prefix.get_mut(prefix) else { continue };
+            indexes.retain(|other| !Arc::ptr_eq(other, index));
+            if indexes.is_empty() {
+                self.by_prefix.remove(prefix);
+            }
+        }
+    }
+
+    /// Returns a catalog with the same definitions and aliases, whose indexes are empty.
+    #[must_use]
+    pub fn emptied(&self) -> Catalog {
+        let mut catalog = Catalog { aliases: self.aliases.clone(), ..Catalog::default() };
+        self.indexes.values().for_each(|index| drop(catalog.insert(&index.schema())));
+        catalog
+    }
+
+    /// Returns the calls that create all indexes and aliases.
+    pub fn definitions(&self) -> Vec<OwnedCall> {
+        let command = |kind| name_of(LOGGED, &kind).as_bytes().to_vec();
+        let indexes = self
+            .indexes
+            .values()
+            .map(|index| [&[command(ChangeKind::Create)], &index.schema().arguments()[..]].concat());
+        let aliases = self.aliases.iter().map(|(alias, name)| {
+            vec![command(ChangeKind::AliasAdd), alias.clone().into(), name.clone().into()]
+        });
+        indexes.chain(aliases).collect()
+    }
+
+    /// Hands a piece of `SearchIndex::image` to its index.
+    ///
+    /// # Errors
+    /// If the piece is damaged.
+    pub fn restore(&self, piece: &[u8]) -> Result<()> {
+        let (name, documents): ImagePiece = decode(piece)?;
+        if let Some(index) = self.indexes.get(&name) {
+            index.restore(documents);
+        }
+        Ok(())
+    }
+}
+
+/// Returns a schema with the fields that the arguments of FT.ALTER add.
+fn altered(schema: &Schema, mut reader: ArgumentReader<'_>) -> Result<Schema> {
+    if reader.accept("SKIPINITIALSCAN") {
+        return Err(unsupported("SKIPINITIALSCAN"));
+    }
+    if !reader.accept("SCHEMA") {
+        return Err(refusal!("ALTER must be followed by SCHEMA"));
+    }
+    if !reader.accept("ADD") {
+        return Err(refusal!("Unknown action passed to ALTER SCHEMA"));
+    }
+    let (mut schema, fields) = (schema.clone(), schema.read_fields(reader)?);
+    let has_all = fields.iter().all(|(field, _)| schema.fields.contains(field));
+    schema.add(fields).map_err(|error| conflict(has_all, &error.to_string()))?;
+    Ok(schema)
+}

@@ -1,0 +1,187 @@
+//! Extraction of the terms, numbers and vectors of a document. It needs no lock of the index.
+
+use super::terms::{Occurrence, POSITIONS};
+use crate::document::{DocumentRef, HashFields, find};
+use crate::geo::GeoPoint;
+use crate::schema::{FieldKind, Schema};
+use crate::text::{STEMMED_FROM, TermKind, lower_case, stem, words};
+use crate::words::{lossy, parse};
+use bytes::Bytes;
+use redoubt_json::{Node, View};
+use redoubt_vectors::{Neighbours, RawVector, VectorFormat};
+
+/// Positions between two texts of a JSON array, so that no phrase spans them.
+const ARRAY_GAP: u32 = 100;
+
+/// The part of a field's value that is kept by document number.
+pub(super) enum ColumnValue {
+    None,
+    Numbers(Vec<f64>),
+    SortText(Box<[u8]>),
+    Vector(RawVector, Neighbours),
+}
+
+/// Everything that an index keeps of one document.
+pub(super) struct Extraction<'s> {
+    schema: &'s Schema,
+    /// Dictionary keys with their fields and positions, sorted.
+    pub(super) terms: Vec<(Vec<u8>, Occurrence)>,
+    /// One value for each field.
+    pub(super) values: Vec<ColumnValue>,
+    /// Weighted number of words.
+    pub(super) length: u64,
+    position: u32,
+}
+
+impl<'s> Extraction<'s> {
+    /// Extracts all fields. The error is the reason why the document cannot be indexed.
+    pub(super) fn of(schema: &'s Schema, document: DocumentRef<'_>) -> Result<Extraction<'s>, String> {
+        let values = schema.fields.iter().map(|_| ColumnValue::None).collect();
+        let mut extraction = Extraction { schema, terms: Vec::new(), values, length: 0, position: 0 };
+        for (number, field) in schema.fields.iter().enumerate() {
+            let is_there = match document {
+                DocumentRef::Hash(hash) => extraction.hash_field(number, hash),
+                DocumentRef::Json(root) => extraction.json_field(number, &find(root, &field.path)),
+            };
+            if !is_there.map_err(|why| format!("{why} in field `{}`", field.name))? && field.indexes_missing {
+                extraction.term(number, TermKind::Missing(number), b"")?;
+            }
+        }
+        extraction.terms.sort_unstable();
+        extraction.terms.dedup();
+        Ok(extraction)
+    }
+
+    /// Returns the weighted frequency of the most frequent word or stem. Redis adds 1 for each vector.
+    pub(super) fn greatest_frequency(&self) -> u64 {
+        let runs = self.terms.chunk_by(|a, b| a.0 == b.0).filter(|run| TermKind::is_text(&run[0].0));
+        let frequency = |(key, at): &(Vec<u8>, Occurrence)| {
+            self.schema.fields[at.field()].frequency(TermKind::is_stem(key))
+        };
+        let vectors = self.values.iter().filter(|value| matches!(value, ColumnValue::Vector(..))).count();
+        runs.map(|run| run.iter().map(frequency).sum()).max().unwrap_or(0) + vectors as u64
+    }
+
+    /// Extracts a field of a hash. Returns false if it is missing.
+    fn hash_field(&mut self, number: usize, hash: &dyn HashFields) -> Result<bool, String> {
+        let field = &self.schema.fields[number];
+        let done = match field.kind {
+            FieldKind::Vector(options) => {
+                hash.share(field.path.as_bytes()).map(|bytes| self.vector(number, options.format, bytes))
+            }
+            _ => hash.get(field.path.as_bytes()).map(|text| self.string(number, &text)),
+        };
+        Ok(done.transpose()?.is_some())
+    }
+
+    /// Extracts the values that the path of a field has matched. Returns false if there are none.
+    fn json_field(&mut self, number: usize, found: &[Node<'_>]) -> Result<bool, String> {
+        let kind = self.schema.fields[number].kind;
+        let nodes: Vec<Node<'_>> = match found {
+            [] => return Ok(false),
+            [one] if matches!(one.view(), View::Null) => return Ok(true),
+            [one] => one.array().map_or_else(|| vec![*one], |array| array.iter().collect()),
+            _ => found.to_vec(),
+        };
+        if let FieldKind::Vector(options) = kind {
+            let mut bytes = Vec::with_capacity(options.format.bytes());
+            for node in nodes {
+                options
+                    .format
+                    .push(&mut bytes, node.number().ok_or("Expected one array of numbers")?.as_f64());
+            }
+            return self.vector(number, options.format, bytes.into()).map(|()| true);
+        }
+        for (at, node) in nodes.iter().enumerate() {
+            if at > 0 && matches!(kind, FieldKind::Text { .. }) {
+                self.position = self.position.saturating_add(ARRAY_GAP - 1);
+            }
+            match (node.view(), kind) {
+                (View::Null, _) => {}
+                (View::Number(value), FieldKind::Numeric) => self.number(number, value.as_f64()),
+                (View::Bool(_), FieldKind::Tag { .. }) => self.string(number, &node.to_text())?,
+                (View::String(text), _) if kind != FieldKind::Numeric => self.string(number, text)?,
+                _ => return Err(format!("Invalid JSON type: {}", node.kind().name())),
+            }
+        }
+        Ok(true)
+    }
+
+    fn string(&mut self, number: usize, text: &[u8]) -> Result<(), String> {
+        let field = &self.schema.fields[number];
+        let invalid = |kind| format!("Invalid {kind} value: '{}'", lossy(&text[..text.len().min(64)]));
+        match field.kind {
+            FieldKind::Numeric => self.number(number, parse(text).ok_or_else(|| invalid("numeric"))?),
+            FieldKind::Geo => {
+                self.number(number, GeoPoint::parse(text).ok_or_else(|| invalid("geo"))?.encode())
+            }
+            FieldKind::Text { stems, .. } if field.is_indexed => self.text(number, text, stems)?,
+            FieldKind::Tag { separator, keeps_case } if field.is_indexed => {
+                let tags = text
+                    .split(|byte| Some(*byte) == separator)
+                    .map(|tag| if separator.is_some() { tag.trim_ascii() } else { tag });
+                for tag in tags.filter(|tag| field.indexes_empty || !tag.is_empty()) {
+                    self.term(
+                        number,
+                        TermKind::Tag(number),
+                        &if keeps_case { tag.to_vec() } else { lower_case(tag) },
+                    )?;
+                }
+            }
+            _ => {}
+        }
+        if field.is_sortable && matches!(self.values[number], ColumnValue::None) {
+            self.values[number] = ColumnValue::SortText(if field.is_normalized {
+                lower_case(text).into()
+            } else {
+                text.into()
+            });
+        }
+        Ok(())
+    }
+
+    fn text(&mut self, number: usize, text: &[u8], stems: bool) -> Result<(), String> {
+        let (schema, field) = (self.schema, &self.schema.fields[number]);
+        let empty = (text.is_empty() && field.indexes_empty).then(Vec::new);
+        for word in words(text).filter(|word| !schema.is_stop_word(word)).chain(empty) {
+            self.position = self.position.saturating_add(1);
+            self.length += field.frequency(false);
+            self.term(number, TermKind::Word, &word)?;
+            if stems
+                && word.len() >= STEMMED_FROM
+                && let Some(stem) = stem(schema.language, &word)
+            {
+                self.term(number, TermKind::Stem, &stem)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn term(&mut self, field: usize, kind: TermKind, text: &[u8]) -> Result<(), String> {
+        if self.position >= POSITIONS || self.terms.len() >= POSITIONS as usize {
+            return Err(format!("More than {POSITIONS} words and tags"));
+        }
+        self.terms.push((kind.key(text), Occurrence::new(field, self.position)));
+        Ok(())
+    }
+
+    fn number(&mut self, field: usize, value: f64) {
+        match &mut self.values[field] {
+            ColumnValue::Numbers(numbers) => numbers.push(value),
+            other => *other = ColumnValue::Numbers(vec![value]),
+        }
+    }
+
+    fn vector(&mut self, field: usize, format: VectorFormat, bytes: Bytes) -> Result<(), String> {
+        if bytes.len() != format.bytes() {
+            return Err(format!(
+                "Could not add vector with blob size {} (expected size {})",
+                bytes.len(),
+                format.bytes()
+            ));
+        }
+        let vector = format.read(bytes).ok_or("Could not add vector whose length is not finite")?;
+        self.values[field] = ColumnValue::Vector(vector, Neighbours::new());
+        Ok(())
+    }
+}

@@ -1,0 +1,124 @@
+//! GROUPBY and its reducers.
+
+use crate::datum::Datum;
+use crate::error::{Result, refusal, unsupported};
+use crate::select::ResultSize;
+use crate::words::{ArgumentReader, lossy};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A function of all rows of a group. Each number is that of a column.
+#[derive(Debug)]
+pub(super) enum Reducer {
+    Count,
+    CountDistinct(usize),
+    ToList(usize),
+    /// The sum by the number of all rows, also of those without a value, as in Redis.
+    Average(usize),
+    /// A function of the numbers in a column, of which there is at least one.
+    Numbers(usize, fn(&[f64]) -> f64),
+    /// The value of the first row, by another column and a direction if they are given.
+    FirstValue(usize, Option<(usize, bool)>),
+}
+
+fn deviation(numbers: &[f64]) -> f64 {
+    let mean = numbers.iter().sum::<f64>() / numbers.len() as f64;
+    (numbers.iter().map(|number| (number - mean).powi(2)).sum::<f64>() / (numbers.len() - 1).max(1) as f64)
+        .sqrt()
+}
+
+impl Reducer {
+    /// Parses the arguments behind REDUCE, and returns the reducer with the name of its column.
+    pub(super) fn read(
+        reader: &mut ArgumentReader<'_>,
+        mut column: impl FnMut(&str) -> Result<usize>,
+    ) -> Result<(Reducer, String)> {
+        let name = &*reader.text("REDUCE")?.to_ascii_uppercase();
+        let mut arguments = reader.counted(name)?;
+        let generated =
+            format!("__generated_alias{name}{}", lossy(&arguments.0.join(&b',')).replace('@', ""))
+                .to_lowercase();
+        let mut next = || column(arguments.property(name)?);
+        let mut reducer = match name {
+            "COUNT" => Reducer::Count,
+            "COUNT_DISTINCT" | "COUNT_DISTINCTISH" => Reducer::CountDistinct(next()?),
+            "TOLIST" => Reducer::ToList(next()?),
+            "SUM" => Reducer::Numbers(next()?, |numbers| numbers.iter().sum()),
+            "MIN" => {
+                Reducer::Numbers(next()?, |numbers| numbers.iter().copied().fold(f64::INFINITY, f64::min))
+            }
+            "MAX" => {
+                Reducer::Numbers(next()?, |numbers| numbers.iter().copied().fold(f64::NEG_INFINITY, f64::max))
+            }
+            "AVG" => Reducer::Average(next()?),
+            "STDDEV" => Reducer::Numbers(next()?, deviation),
+            "FIRST_VALUE" => Reducer::FirstValue(next()?, None),
+            "QUANTILE" | "RANDOM_SAMPLE" | "HLL" | "HLL_SUM" => return Err(unsupported(name)),
+            _ => return Err(refusal!("No such reducer: {name}")),
+        };
+        if let Reducer::FirstValue(_, order) = &mut reducer
+            && arguments.accept("BY")
+        {
+            *order = Some((column(arguments.property("BY")?)?, arguments.descends()));
+        }
+        if let Some(more) = arguments.keyword() {
+            return Err(refusal!("Unknown argument `{more}` for {name}"));
+        }
+        Ok((reducer, reader.alias()?.map_or(generated, str::to_owned)))
+    }
+
+    fn reduce(&self, rows: &[&[Datum]]) -> Datum {
+        let values = |column: usize| rows.iter().map(move |row| &row[column]).filter(|value| value.exists());
+        match *self {
+            Reducer::Count => Datum::Number(rows.len() as f64),
+            Reducer::CountDistinct(column) => {
+                Datum::Number(values(column).collect::<BTreeSet<_>>().len() as f64)
+            }
+            Reducer::Average(column) => {
+                Datum::Number(values(column).filter_map(Datum::number).sum::<f64>() / rows.len() as f64)
+            }
+            Reducer::ToList(column) => {
+                let distinct: BTreeSet<Datum> = values(column).flat_map(Datum::elements).collect();
+                Datum::List(distinct.iter().filter_map(|value| Some(value.text()?.into())).collect())
+            }
+            Reducer::Numbers(column, compute) => {
+                let numbers: Vec<f64> = values(column).filter_map(Datum::number).collect();
+                Datum::Number(if numbers.is_empty() { 0.0 } else { compute(&numbers) })
+            }
+            Reducer::FirstValue(column, order) => {
+                let first = order.map_or(rows.first(), |(by, descends)| {
+                    rows.iter().min_by(|a, b| a[by].sort_order(&b[by], descends))
+                });
+                first.map(|row| row[column].clone()).filter(Datum::exists).unwrap_or(Datum::Null)
+            }
+        }
+    }
+}
+
+/// Returns a row for each group: the values of `keys`, then those of the reducers. A row with a list is in the group of each element.
+pub(super) fn group<'r>(
+    rows: impl Iterator<Item = &'r [Datum]>,
+    keys: &[usize],
+    reducers: &[Reducer],
+    size: &mut ResultSize,
+) -> Result<Vec<Vec<Datum>>> {
+    let mut groups: BTreeMap<Vec<Datum>, Vec<&[Datum]>> = BTreeMap::new();
+    for row in rows {
+        let mut names = vec![Vec::new()];
+        for elements in keys.iter().map(|key| row[*key].elements()) {
+            let longer = names
+                .iter()
+                .flat_map(|name| elements.iter().map(move |element| name.iter().chain([element])));
+            names = longer
+                .map(|name| name.map(|value| size.count(value.clone())).collect())
+                .collect::<Result<_>>()?;
+        }
+        names.into_iter().for_each(|name| groups.entry(name).or_default().push(row));
+    }
+    let reduced = groups.into_iter().map(|(name, rows)| {
+        name.into_iter()
+            .map(Ok)
+            .chain(reducers.iter().map(|reducer| size.count(reducer.reduce(&rows))))
+            .collect()
+    });
+    reduced.collect()
+}

@@ -1,0 +1,339 @@
+//! A query with the numbers of its terms: it names candidates, and tests one document at a time.
+
+use super::scope::{SLICE_NS, SearchRun};
+use crate::error::Result;
+use crate::geo::GeoPoint;
+use crate::index::{IndexContents, Occurrence};
+use crate::query::{Clause, Proximity, SearchQuery, TermGroup, TermPattern, VectorClause};
+use crate::text::TermKind;
+use roaring::RoaringBitmap;
+use std::ops::Bound;
+
+/// Most terms that one pattern stands for.
+const EXPANSIONS_MAX: usize = 5000;
+/// Most documents that are taken from the sorted numbers of a field. For more, a scan of the column is as quick.
+const RANGE_MAX: usize = 16_384;
+
+/// Returns the dictionary keys that the patterns of a group stand for.
+pub(super) fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
+    let mut found = Vec::new();
+    for pattern in &group.patterns {
+        let each_ns =
+            if let TermPattern::Fuzzy(_, edits) = pattern { 50 * 3u64.pow(*edits as u32) } else { 100 };
+        let (prefix, most) = (group.kind.key(pattern.prefix()), found.len() + EXPANSIONS_MAX);
+        let mut next = Some(prefix.clone());
+        while let Some(from) = next.filter(|_| found.len() < most) {
+            let contents = run.index.read();
+            let mut keys = contents
+                .dictionary
+                .keys_from(Bound::Included(&from))
+                .take_while(|key| key.starts_with(&prefix));
+            let slice: Vec<&[u8]> = keys.by_ref().take((SLICE_NS / each_ns) as usize).collect();
+            run.spend(each_ns * (1 + slice.len() as u64))?;
+            found.extend(
+                slice.into_iter().filter(|key| pattern.matches(TermKind::text_of(key))).map(<[u8]>::to_vec),
+            );
+            next = keys.next().map(<[u8]>::to_vec);
+        }
+        found.truncate(most);
+    }
+    Ok(found)
+}
+
+/// A term of a query, with its inverse document frequencies.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlannedTerm {
+    pub(super) term: u32,
+    pub(super) is_stem: bool,
+    pub(super) documents: u64,
+    pub(super) idf: f64,
+    pub(super) bm25_idf: f64,
+}
+
+/// A query as it applies to an index at one moment. It is valid for all documents that have not changed since.
+pub(super) struct QueryPlan<'q> {
+    pub(super) query: &'q SearchQuery,
+    /// The terms of each group that the dictionary has, sorted by number.
+    pub(super) terms: Vec<Vec<PlannedTerm>>,
+    /// Number of the last change of the index at that moment.
+    pub(super) sequence: u64,
+    pub(super) average_length: f64,
+}
+
+impl<'q> QueryPlan<'q> {
+    /// Looks up the terms of a query, its `expansions`, and the terms of `changed` documents that fit its patterns.
+    pub(super) fn new(
+        contents: &IndexContents,
+        query: &'q SearchQuery,
+        expansions: &[Vec<Vec<u8>>],
+        changed: &[u32],
+    ) -> QueryPlan<'q> {
+        let (dictionary, all) = (&contents.dictionary, contents.live.len() as f64);
+        let planned = |term| {
+            let documents = dictionary.count(term);
+            let some = documents as f64;
+            PlannedTerm {
+                term,
+                documents,
+                is_stem: TermKind::is_stem(dictionary.key(term)),
+                idf: (1.0 + (all + 1.0) / some).log2().floor(),
+                bm25_idf: f64::from(1.0 + (all - some + 0.5) as f32 / (some + 0.5) as f32).ln(),
+            }
+        };
+        let of_group = |(group, expansions): (&TermGroup, &Vec<Vec<u8>>)| {
+            let mut terms: Vec<u32> =
+                group.keys.iter().chain(expansions).filter_map(|key| dictionary.find(key)).collect();
+            for pattern in &group.patterns {
+                let kind = group.kind.key(b"");
+                let own = changed
+                    .iter()
+                    .flat_map(|document| &contents.record(*document).occurrences)
+                    .map(|at| at.term);
+                terms.extend(own.filter(|term| {
+                    dictionary.key(*term).strip_prefix(&*kind).is_some_and(|text| pattern.matches(text))
+                }));
+            }
+            terms.sort_unstable();
+            terms.dedup();
+            terms.into_iter().map(planned).collect()
+        };
+        let terms = query.groups.iter().zip(expansions).map(of_group).collect();
+        QueryPlan {
+            query,
+            terms,
+            sequence: contents.sequence,
+            average_length: contents.length as f64 / all.max(1.0),
+        }
+    }
+
+    /// Returns documents among which are all that match; `None` stands for all documents. `near` has those that a graph has found
+    /// for each vector.
+    pub(super) fn candidates(
+        &self,
+        contents: &IndexContents,
+        clause: &Clause,
+        near: &[Option<RoaringBitmap>],
+    ) -> Option<RoaringBitmap> {
+        match clause {
+            Clause::Nothing => Some(RoaringBitmap::new()),
+            Clause::Everything | Clause::Not(_) | Clause::Optional(_) => None,
+            Clause::Terms(group) => {
+                let mut documents = RoaringBitmap::new();
+                self.terms[*group]
+                    .iter()
+                    .for_each(|planned| contents.dictionary.collect(planned.term, &mut documents));
+                Some(documents)
+            }
+            Clause::Range { .. } | Clause::Circle { .. } => by_number(contents, clause, RANGE_MAX),
+            Clause::Within { vector, .. } => near[*vector].clone(),
+            Clause::Weighted(_, clause) => self.candidates(contents, clause, near),
+            Clause::Or(clauses) => clauses.iter().try_fold(RoaringBitmap::new(), |sum, clause| {
+                Some(sum | self.candidates(contents, clause, near)?)
+            }),
+            Clause::And(clauses, _) => {
+                let others = clauses.iter().filter(|clause| !is_numeric(clause));
+                let mut common =
+                    others.filter_map(|clause| self.candidates(contents, clause, near)).reduce(|a, b| a & b);
+                for clause in clauses.iter().filter(|clause| is_numeric(clause)) {
+                    let most =
+                        common.as_ref().map_or(RANGE_MAX, |common| RANGE_MAX.min(common.len() as usize / 16));
+                    common = common.into_iter().chain(by_number(contents, clause, most)).reduce(|a, b| a & b);
+                }
+                common
+            }
+        }
+    }
+
+    /// Splits some of the candidates into those that match, and those that have changed since the plan was made.
+    pub(super) fn test(&self, contents: &IndexContents, candidates: &[u32]) -> (Vec<u32>, Vec<u32>) {
+        let (mut matching, changed) = match contents.sequence == self.sequence {
+            true => (candidates.to_vec(), Vec::new()),
+            false => {
+                candidates.iter().partition(|document| contents.record(**document).sequence <= self.sequence)
+            }
+        };
+        self.retain(contents, &self.query.root, &mut matching);
+        (matching, changed)
+    }
+
+    /// Keeps those candidates of a clause that match it.
+    fn retain(&self, contents: &IndexContents, clause: &Clause, documents: &mut Vec<u32>) {
+        match clause {
+            Clause::Everything => {}
+            Clause::Terms(group) if self.query.groups[*group].fields.is_none() => {}
+            Clause::Range { field, range, .. } => {
+                contents.columns[*field].numbers().retain_within(documents, range)
+            }
+            Clause::And(clauses, proximity) if *proximity == Proximity::default() => {
+                let (cheap, others): (Vec<_>, Vec<_>) = clauses.iter().partition(|clause| is_numeric(clause));
+                cheap.into_iter().chain(others).for_each(|clause| self.retain(contents, clause, documents));
+            }
+            _ => documents.retain(|document| {
+                DocumentMatcher { plan: self, contents, document: *document }.matches(clause)
+            }),
+        }
+    }
+
+    /// True if all documents that match a clause do so by the same tags, and by no word.
+    pub(super) fn is_uniform(&self, clause: &Clause) -> bool {
+        match clause {
+            Clause::Terms(group) => {
+                self.terms[*group].len() == 1 && self.query.groups[*group].kind != TermKind::Word
+            }
+            Clause::And(clauses, _) => clauses.iter().all(|clause| self.is_uniform(clause)),
+            Clause::Or(_) | Clause::Optional(_) | Clause::Weighted(..) => false,
+            _ => true,
+        }
+    }
+
+    /// Returns the estimated time for testing and scoring one document, nanoseconds.
+    pub(super) fn cost_ns(&self, clause: &Clause) -> u64 {
+        match clause {
+            Clause::Nothing | Clause::Everything | Clause::Range { .. } => 10,
+            Clause::Circle { .. } => 60,
+            Clause::Terms(group) => {
+                (if self.query.groups[*group].kind == TermKind::Word { 150 } else { 20 })
+                    + 20 * self.terms[*group].len().min(100) as u64
+            }
+            Clause::Within { vector, .. } => self.query.vectors[*vector].cost_ns(),
+            Clause::Not(clause) | Clause::Optional(clause) | Clause::Weighted(_, clause) => {
+                self.cost_ns(clause)
+            }
+            Clause::And(clauses, _) | Clause::Or(clauses) => {
+                clauses.iter().map(|clause| self.cost_ns(clause)).sum()
+            }
+        }
+    }
+}
+
+fn is_numeric(clause: &Clause) -> bool {
+    matches!(clause, Clause::Range { .. } | Clause::Circle { .. })
+}
+
+fn by_number(contents: &IndexContents, clause: &Clause, most: usize) -> Option<RoaringBitmap> {
+    match clause {
+        Clause::Range { field, range, .. } => contents.columns[*field].numbers().within(range, most),
+        Clause::Circle { field, center, radius, unit } => {
+            contents.columns[*field].numbers().within(&center.band(radius * unit), most)
+        }
+        _ => None,
+    }
+}
+
+/// One document, to be tested against a plan.
+#[derive(Clone, Copy)]
+pub(super) struct DocumentMatcher<'m> {
+    pub(super) plan: &'m QueryPlan<'m>,
+    pub(super) contents: &'m IndexContents,
+    pub(super) document: u32,
+}
+
+impl DocumentMatcher<'_> {
+    /// True if the document has changed since the plan was made, so that the plan cannot judge it.
+    #[inline]
+    pub(super) fn is_newer(&self) -> bool {
+        self.contents.sequence != self.plan.sequence
+            && self.contents.record(self.document).sequence > self.plan.sequence
+    }
+
+    /// Visits each term of a group that the document has in one of the group's fields, with its occurrences in all fields.
+    #[inline]
+    pub(super) fn each_term(&self, group: usize, mut visit: impl FnMut(&PlannedTerm, &[Occurrence])) {
+        let (mut terms, mut own) =
+            (&*self.plan.terms[group], &*self.contents.record(self.document).occurrences);
+        // Each list skips ahead to the other's next term.
+        while let Some(wanted) = terms.first() {
+            own = &own[own.partition_point(|at| at.term < wanted.term)..];
+            let Some(next) = own.first() else { return };
+            if next.term == wanted.term {
+                let run = &own[..own.partition_point(|at| at.term == wanted.term)];
+                if run.iter().any(|at| self.counts(group, *at)) {
+                    visit(wanted, run);
+                }
+            }
+            terms = &terms[terms.partition_point(|planned| planned.term < next.term).max(1)..];
+        }
+    }
+
+    fn counts(&self, group: usize, at: Occurrence) -> bool {
+        self.plan.query.groups[group].fields.as_ref().is_none_or(|fields| fields.contains(&at.field()))
+    }
+
+    /// Returns the distance from a vector of the query, if the document has that field.
+    pub(super) fn distance(&self, vector: usize) -> Option<f32> {
+        let clause = &self.plan.query.vectors[vector];
+        self.contents.columns[clause.field].vectors().distance(&clause.vector, self.document)
+    }
+
+    pub(super) fn matches(&self, clause: &Clause) -> bool {
+        let numbers = |field: &usize| self.contents.columns[*field].numbers();
+        match clause {
+            Clause::Nothing => false,
+            Clause::Everything | Clause::Optional(_) => true,
+            Clause::Terms(group) => {
+                let mut found = false;
+                self.each_term(*group, |_, _| found = true);
+                found
+            }
+            Clause::Range { field, range, .. } => {
+                numbers(field).any(self.document, |number| range.contains(&number))
+            }
+            Clause::Circle { field, center, radius, unit } => numbers(field)
+                .any(self.document, |cell| center.distance(GeoPoint::decode(cell)) <= radius * unit),
+            Clause::Within { vector, radius } => {
+                let VectorClause { field, vector, .. } = &self.plan.query.vectors[*vector];
+                self.contents.columns[*field].vectors().within(vector, self.document, *radius).is_some()
+            }
+            Clause::Not(clause) => !self.matches(clause),
+            Clause::Weighted(_, clause) => self.matches(clause),
+            Clause::Or(clauses) => clauses.iter().any(|clause| self.matches(clause)),
+            Clause::And(clauses, proximity) => {
+                clauses.iter().all(|clause| self.matches(clause))
+                    && (*proximity == Proximity::default()
+                        || are_close(&self.positions(clauses.iter()), *proximity))
+            }
+        }
+    }
+
+    /// Returns the sorted positions of the words by which each clause matches, for those clauses that have some.
+    pub(super) fn positions<'c>(&self, clauses: impl Iterator<Item = &'c Clause>) -> Vec<Vec<u32>> {
+        let of_clause = |clause| {
+            let mut positions = Vec::new();
+            self.add_positions(clause, &mut positions);
+            positions.sort_unstable();
+            (!positions.is_empty()).then_some(positions)
+        };
+        clauses.filter_map(of_clause).collect()
+    }
+
+    fn add_positions(&self, clause: &Clause, positions: &mut Vec<u32>) {
+        match clause {
+            Clause::Terms(group) if self.plan.query.groups[*group].kind == TermKind::Word => {
+                self.each_term(*group, |_, run| {
+                    positions
+                        .extend(run.iter().filter(|at| self.counts(*group, **at)).map(|at| at.position()))
+                });
+            }
+            Clause::And(clauses, _) | Clause::Or(clauses) => {
+                clauses.iter().for_each(|clause| self.add_positions(clause, positions))
+            }
+            Clause::Optional(clause) | Clause::Weighted(_, clause) => self.add_positions(clause, positions),
+            _ => {}
+        }
+    }
+}
+
+/// True if one position can be chosen from each list so that they meet the condition.
+fn are_close(lists: &[Vec<u32>], proximity: Proximity) -> bool {
+    let [first, _, ..] = lists else { return true };
+    let span = proximity.slop.unwrap_or(u32::MAX).saturating_add(lists.len() as u32 - 1);
+    let next =
+        |list: &Vec<u32>, from: u32| list.get(list.partition_point(|position| *position < from)).copied();
+    if proximity.in_order {
+        let last = |start: u32| lists[1..].iter().try_fold(start, |before, list| next(list, before + 1));
+        return first.iter().any(|start| last(*start).is_some_and(|last| last - start <= span));
+    }
+    lists.iter().flatten().any(|start| {
+        lists.iter().all(|list| next(list, *start).is_some_and(|position| position - start <= span))
+    })
+}

@@ -1,0 +1,102 @@
+//! The surroundings of a search: visible documents, limits on its work, and its threads.
+
+use crate::document::DocumentRef;
+use crate::error::{Result, SearchError, refusal};
+use crate::index::{DocumentRecord, IndexContents, SearchIndex};
+use roaring::RoaringBitmap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Estimated work for which an index stays locked, nanoseconds.
+pub(super) const SLICE_NS: u64 = 200_000;
+/// Estimated work that is worth a thread, nanoseconds.
+const THREAD_NS: u64 = 2_000_000;
+
+/// Access to the keyspace for loading documents.
+pub trait DocumentReader {
+    /// Calls `visit` with the document at a key, if there is one, while the key's partition is locked.
+    fn read(&mut self, key: &[u8], visit: &mut dyn FnMut(DocumentRef<'_>));
+}
+
+/// The conditions under which a search runs.
+#[derive(Clone, Copy)]
+pub struct SearchScope<'a> {
+    /// Unix ms. Documents that have expired by then are not found.
+    pub now_ms: i64,
+    /// Tells if a hash slot belongs to another server. Documents in such slots are not found.
+    pub is_hidden: &'a (dyn Fn(u16) -> bool + Sync),
+    /// Returns the milliseconds since the command began.
+    pub elapsed_ms: &'a (dyn Fn() -> f64 + Sync),
+    /// Estimated work, in nanoseconds, beyond which the search ends with `SearchError::OverBudget`.
+    pub budget_ns: u64,
+    /// Threads that may share a long scan.
+    pub threads: usize,
+}
+
+impl SearchScope<'_> {
+    pub(crate) fn check_timeout(&self, timeout_ms: u64) -> Result<()> {
+        if timeout_ms > 0 && (self.elapsed_ms)() > timeout_ms as f64 {
+            Err(refusal!("Timeout limit was reached"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// One run of a search on an index.
+pub(super) struct SearchRun<'a> {
+    pub(super) index: &'a SearchIndex,
+    pub(super) scope: &'a SearchScope<'a>,
+    /// TIMEOUT; 0 for none.
+    pub(super) timeout_ms: u64,
+    pub(super) spent_ns: AtomicU64,
+}
+
+impl SearchRun<'_> {
+    #[inline]
+    pub(super) fn shows(&self, record: &DocumentRecord) -> bool {
+        record.sequence != 0 && record.expire_ms > self.scope.now_ms && !(self.scope.is_hidden)(record.slot)
+    }
+
+    /// Accounts for work that is about to be done, and checks the limits.
+    pub(super) fn spend(&self, nanoseconds: u64) -> Result<()> {
+        if self.spent_ns.fetch_add(nanoseconds, Relaxed).saturating_add(nanoseconds) > self.scope.budget_ns {
+            return Err(SearchError::OverBudget);
+        }
+        self.scope.check_timeout(self.timeout_ms)
+    }
+
+    /// Visits documents in slices, between which writers get the index. Each costs about `each_ns`. Returns one state for each thread that
+    /// took part.
+    pub(super) fn scan<S: Default + Send>(
+        &self,
+        documents: &RoaringBitmap,
+        each_ns: u64,
+        visit: impl Fn(&mut S, &IndexContents, &[u32]) + Sync,
+    ) -> Result<Vec<S>> {
+        let total_ns = documents.len().saturating_mul(each_ns);
+        self.spend(total_ns)?;
+        let remaining = parking_lot::Mutex::new(documents.iter());
+        let work = || {
+            let (mut state, mut slice) = (S::default(), Vec::new());
+            loop {
+                slice.extend(remaining.lock().by_ref().take(SLICE_NS.div_ceil(each_ns) as usize));
+                if slice.is_empty() {
+                    return Ok(state);
+                }
+                self.spend(0)?;
+                visit(&mut state, &self.index.read(), &slice);
+                slice.clear();
+            }
+        };
+        std::thread::scope(|scope| {
+            // If the system has no thread to give, the others do its share.
+            let spawn = |_| std::thread::Builder::new().name("search".into()).spawn_scoped(scope, work).ok();
+            let helpers: Vec<_> =
+                (1..self.scope.threads.min((total_ns / THREAD_NS) as usize)).filter_map(spawn).collect();
+            let others = helpers
+                .into_iter()
+                .map(|helper| helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+            std::iter::once(work()).chain(others).collect()
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Search indexes: CPU per write and per query, bytes per document, recall, and the time from a start to the first answer.
+
+use super::SERVER_CORE;
+use super::link::{Link, encode_bytes};
+use super::options::Options;
+use super::report::{Table, row};
+use super::server::{Contender, Running};
+use super::vectors::{COMPARED, Data, NEAREST, blob};
+use anyhow::{Result, ensure};
+use std::time::{Duration, Instant};
+
+const DIMENSIONS: usize = 384;
+/// Most documents, unless Redoubt is measured alone.
+const DOCUMENTS_MAX: u64 = 100_000;
+
+/// Names and values of the figures of one server.
+type NamedFigures = Vec<(String, f64)>;
+
+fn fill(link: &mut Link, data: &Data) -> Result<()> {
+    let (mut rng, mut numbers) = (fastrand::Rng::with_seed(1), 0..);
+    for vectors in data.elements.chunks(16) {
+        let mut calls = Vec::new();
+        for (vector, number) in vectors.iter().zip(&mut numbers) {
+            let [key, tag, price] =
+                [format!("doc:{number}"), format!("g{}", rng.u32(..10)), rng.u32(..1000).to_string()];
+            encode_bytes(
+                &mut calls,
+                &[b"HSET", key.as_bytes(), b"t", tag.as_bytes(), b"n", price.as_bytes(), b"v", &blob(vector)],
+            );
+        }
+        link.send(&calls)?;
+        vectors.iter().try_for_each(|_| link.reply(&mut Vec::new()))?;
+    }
+    Ok(())
+}
+
+/// Runs a query with each of these vectors. Returns the CPU time of one, and the share of the true neighbours that were found.
+fn search(server: &Running, query: &str, vectors: &[Vec<f32>], truth: &[Vec<usize>]) -> Result<(f64, f64)> {
+    let (mut link, before, mut found) = (Link::open(server.port)?, server.cpu_us()?, 0);
+    for (at, vector) in vectors.iter().map(|vector| blob(vector)).enumerate() {
+        let (mut call, mut keys) = (Vec::new(), Vec::new());
+        let options = "NOCONTENT TIMEOUT 0 DIALECT 2 PARAMS 2 v".split(' ');
+        let words: Vec<&[u8]> = ["FT.SEARCH", "i", query]
+            .into_iter()
+            .chain(options)
+            .map(str::as_bytes)
+            .chain([&*vector])
+            .collect();
+        encode_bytes(&mut call, &words);
+        link.send(&call)?;
+        link.reply(&mut keys)?;
+        found += truth
+            .get(at)
+            .into_iter()
+            .flatten()
+            .filter(|number| keys.contains(&format!("doc:{number}")))
+            .count();
+    }
+    Ok(((server.cpu_us()? - before) / vectors.len() as f64, found as f64 / (truth.len() * NEAREST) as f64))
+}
+
+fn measure(
+    contender: &Contender,
+    algorithm: &str,
+    data: &Data,
+    truth: &[Vec<usize>],
+    folder: &str,
+) -> Result<NamedFigures> {
+    let settings = ["--dir", folder, "--rdbcompression", "no"];
+    let server = contender.start_on(SERVER_CORE, &settings)?;
+    let (mut link, count) = (Link::open(server.port)?, data.elements.len() as f64);
+    let create = format!(
+        "FT.CREATE i SCHEMA t TAG n NUMERIC v VECTOR {algorithm} 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE"
+    );
+    let (bytes, cpu) = (server.used_bytes()?, server.cpu_us()?);
+    link.call(&create.split(' ').collect::<Vec<_>>())?;
+    fill(&mut link, data)?;
+    let mut figures = vec![
+        ("`HSET`".into(), (server.cpu_us()? - cpu) / count),
+        ("bytes per document".into(), (server.used_bytes()? - bytes) / count),
+    ];
+    let (efforts, vectors) = match algorithm {
+        "FLAT" => (&[""][..], &data.sought[..COMPARED]),
+        _ => (&[" EF_RUNTIME 10", " EF_RUNTIME 40", " EF_RUNTIME 100"][..], &data.sought[..]),
+    };
+    for effort in efforts {
+        let (cpu, recall) = search(&server, &format!("*=>[KNN {NEAREST} @v $v{effort}]"), vectors, truth)?;
+        figures.extend([
+            (format!("`KNN {NEAREST}{effort}`"), cpu),
+            ("its recall, percent".into(), 100.0 * recall),
+        ]);
+    }
+    for query in
+        ["@t:{g1}", "@n:[100 200]", "@t:{g1} @n:[100 200]"].into_iter().filter(|_| algorithm == "FLAT")
+    {
+        figures.push((format!("`{query}`"), search(&server, query, &data.sought, truth)?.0));
+    }
+    link.call(&["SAVE"])?;
+    drop(server);
+    let (began, server) = (Instant::now(), contender.begin(SERVER_CORE, &settings)?);
+    while search(&server, "*=>[KNN 1 @v $v]", &data.sought[..1], truth).is_err() {
+        ensure!(
+            began.elapsed() < Duration::from_secs(3600),
+            "{} does not answer after its start",
+            contender.name
+        );
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    figures.push(("CPU seconds from a start to the first answer".into(), server.cpu_us()? / 1e6));
+    Ok(figures)
+}
+
+/// Measures and prints the table.
+pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+    let data = Data::new(
+        if contenders.len() > 1 { options.keys.min(DOCUMENTS_MAX) } else { options.keys },
+        DIMENSIONS,
+    );
+    let truth: Vec<Vec<usize>> = data.sought[..COMPARED].iter().map(|sought| data.nearest(sought)).collect();
+    println!(
+        "{} hashes with {DIMENSIONS} floats, a tag and a number, CPU time in microseconds:\n",
+        data.elements.len()
+    );
+    let mut table = Table::new(
+        &["index", "figure"],
+        &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
+    );
+    let folder = std::env::temp_dir().join(format!("redoubt-bench-search-{}", std::process::id()));
+    for algorithm in ["FLAT", "HNSW"] {
+        let mut all = Vec::new();
+        for contender in contenders {
+            eprintln!("{algorithm}: {}", contender.name);
+            std::fs::create_dir(&folder)?;
+            let figures = measure(contender, algorithm, &data, &truth, &folder.to_string_lossy());
+            std::fs::remove_dir_all(&folder)?;
+            all.push(figures?);
+        }
+        for (at, (name, _)) in all[0].iter().enumerate() {
+            table.row(
+                &[algorithm.into(), name.clone()],
+                &row(&all, |figures| figures[at].1, |figures| format!("{:.1}", figures[at].1)),
+            );
+        }
+    }
+    println!("{table}");
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! Indexes in snapshots, append-only files, full syncs, backups and migrations.
+
+use super::corpus::{compare, count, create, fill, info, run};
+use fastrand::Rng;
+use redoubt_tests::data::Folder;
+use redoubt_tests::deployment::Deployment;
+use redoubt_tests::moving::{migrate, text, url};
+use redoubt_tests::replication::{follow, settle};
+use redoubt_tests::wait::{number, until};
+use redoubt_tests::{Client, Kind, Server};
+use std::process::Command;
+
+/// Saved by Redis 8.2 with RediSearch 2.10. `k` has every option that Redoubt supports, `l` has others, and `m` has synonyms.
+const OF_REDIS: &[u8] = include_bytes!("../../data/redis-indexes.rdb");
+
+fn prepare(client: &mut Client, algorithm: &str) {
+    create(client, algorithm);
+    for line in [
+        "FT.ALTER h SCHEMA ADD more TAG",
+        "FT.ALIASADD alias h",
+        "FT.CREATE gone SCHEMA x TAG",
+        "FT.DROPINDEX gone",
+    ] {
+        run(client, line);
+    }
+    fill(client, 0..600);
+}
+
+#[track_caller]
+fn check(original: &Server, copy: &Server) {
+    let (mut original, mut copy) = (original.client(), copy.client());
+    assert_eq!(copy.line("FT._LIST").list().len(), 2);
+    assert_eq!(info(&mut copy, "h", "attributes"), info(&mut original, "h", "attributes"));
+    compare(&mut original, &mut copy, &mut Rng::with_seed(2), 60);
+}
+
+#[test]
+fn a_restart_and_a_full_sync_read_the_graph() {
+    let primary = Server::ours(&[("repl-diskless-sync-delay", "0")]);
+    prepare(&mut primary.client(), "HNSW");
+    run(&mut primary.client(), "SAVE");
+    let folder = Folder::with("dump.rdb", &std::fs::read(primary.dir.join("dump.rdb")).unwrap());
+    let (restarted, replica) = (Server::ours(&[("dir", folder.path())]), Server::ours(&[]));
+    run(&mut replica.client(), "FT.CREATE own SCHEMA x TAG");
+    follow(&replica, primary.port);
+    for copy in [&restarted, &replica] {
+        until("the graph is read", || {
+            copy.log().contains("Search index j is loaded: 600 documents, 0 vectors linked anew")
+        });
+        until("the server answers", || !copy.client().line("DBSIZE").is_error());
+        check(&primary, copy);
+        let in_order = "FT.SEARCH alias * NOCONTENT LIMIT 0 600";
+        assert_eq!(run(&mut copy.client(), in_order), primary.client().line(in_order));
+    }
+    fill(&mut primary.client(), 550..700);
+    settle(&primary, &replica);
+    check(&primary, &replica);
+}
+
+#[test]
+fn other_servers_pass_over_indexes() {
+    let ours = Server::ours(&[("rdb-version", "10")]);
+    for line in
+        ["FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2", "HSET k v 1234", "SAVE"]
+    {
+        run(&mut ours.client(), line);
+    }
+    for kind in [Kind::Redis7, Kind::Valkey9, Kind::Redis8Modules] {
+        let Some(other) = Server::start(kind, &[("dir", ours.dir.to_str().unwrap())]) else { continue };
+        assert_eq!(other.client().line("HGET k v").text(), "1234");
+    }
+}
+
+#[test]
+fn the_append_only_file_has_indexes_before_and_after_a_rewrite() {
+    let model = Server::ours(&[]);
+    prepare(&mut model.client(), "FLAT");
+    let folder = Folder::with("unused", b"");
+    let start = || Server::ours(&[("dir", folder.path()), ("appendonly", "yes")]);
+    prepare(&mut start().client(), "FLAT");
+    for preamble in ["no", "yes", "no"] {
+        let server = start();
+        until("the file is loaded", || number(&server, "persistence", "loading") == 0);
+        check(&model, &server);
+        assert_eq!(count(&mut server.client(), "alias"), 600);
+        run(&mut server.client(), &format!("CONFIG SET aof-use-rdb-preamble {preamble}"));
+        run(&mut server.client(), "BGREWRITEAOF");
+        until("the file is rewritten", || number(&server, "persistence", "aof_rewrite_in_progress") == 0);
+    }
+}
+
+fn tool(words: &[&str]) -> String {
+    let output = Command::new(Kind::Ours.program().unwrap()).args(words).output().unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output)
+}
+
+#[test]
+fn definitions_of_redis_are_read_or_named() {
+    let folder = Folder::with("dump.rdb", OF_REDIS);
+    let (started, restored) = (Server::ours(&[("dir", folder.path())]), Server::ours(&[]));
+    let said = tool(&["restore", "--to", &url(&restored), &format!("{}/dump.rdb", folder.path())]);
+    for (server, said) in [(&started, started.log()), (&restored, said)] {
+        assert!(
+            said.contains("FILTER is not supported")
+                && said.contains("FT.CREATE l ON HASH PREFIX 1 \"\" FILTER @a>1"),
+            "{said}"
+        );
+        assert!(said.contains("FT.SYNUPDATE m g aa"), "{said}");
+        let client = &mut server.client();
+        run(
+            client,
+            "FT.CREATE same ON JSON PREFIX 2 p q LANGUAGE german SCORE 0.5 STOPWORDS 2 xx yy SCHEMA \
+             $.a AS a TEXT WEIGHT 3 NOSTEM INDEXEMPTY $.b TAG SEPARATOR ; CASESENSITIVE INDEXMISSING $.c AS c NUMERIC SORTABLE NOINDEX \
+             $.e AS e VECTOR HNSW 10 TYPE FLOAT16 DIM 7 DISTANCE_METRIC IP M 9 EF_CONSTRUCTION 77 \
+             $.f AS f VECTOR FLAT 6 TYPE FLOAT32 DIM 5 DISTANCE_METRIC COSINE $.g AS g GEO",
+        );
+        for part in ["index_definition", "attributes", "stopwords_list"] {
+            assert_eq!(info(client, "kal", part), info(client, "same", part));
+        }
+    }
+    // The same data under a later version number do not fit its layout.
+    let mut later = OF_REDIS.to_vec();
+    later[OF_REDIS.windows(3).position(|id| id == [0xB1, 0xD0, 23]).unwrap() + 2] = 99;
+    let folder = Folder::with("dump.rdb", &later);
+    let log = Server::ours(&[("dir", folder.path()), ("rdbchecksum", "no")]).log();
+    assert!(log.contains("ft_index0, version 99") && log.contains("kal"), "{log}");
+}
+
+#[test]
+fn migrations_bring_indexes_along() {
+    for kind in [Kind::Ours, Kind::Redis8Modules] {
+        let Some(old) = Server::start(kind, &[("repl-diskless-sync-delay", "0")]) else { continue };
+        // One hears of the indexes from the stream, the others from FT.INFO and from a snapshot.
+        let (replica, copy, deployment) = (Server::ours(&[]), Server::ours(&[]), Deployment::start(&[]));
+        follow(&replica, old.port);
+        prepare(&mut old.client(), "FLAT");
+        settle(&old, &replica);
+        check(&old, &replica);
+        run(&mut replica.client(), "REPLICAOF NO ONE");
+        for (new, more) in [(&copy, &["--copy"][..]), (deployment.other(), &[])] {
+            let output = migrate(
+                &[&["--from", &url(&old), "--to", &url(new), "--cutover", "auto", "--replace"], more]
+                    .concat(),
+            );
+            assert!(output.status.success(), "{}", text(&output));
+            check(&replica, new);
+        }
+        let mut reader = deployment.other().client();
+        run(&mut reader, "READONLY");
+        until("the other nodes have the index too", || count(&mut reader, "alias") == 600);
+    }
+}

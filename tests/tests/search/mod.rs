@@ -1,0 +1,9 @@
+//! Search indexes: beside Redis, through restarts, failovers and slot moves, and under the frameworks that use them.
+#![allow(clippy::unwrap_used, reason = "a test may")]
+
+mod beside_redis;
+mod corpus;
+mod deployments;
+mod files;
+mod frameworks;
+mod keyspace;
