@@ -3,8 +3,8 @@
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use redis_protocol::resp2::decode::{decode_bytes, decode_range};
 use redis_protocol::resp2::types::{BytesFrame as Frame, RangeFrame};
-use redoubt_benches::{Bed, key, set_pipeline};
-use redoubt_resp::{Limits, Reply, RequestParser, Status};
+use redoubt_benches::{BenchKeyspace, key, set_pipeline};
+use redoubt_resp::{ParseStatus, Reply, RequestLimits, RequestParser};
 use redoubt_store::{Keyspace, Txn};
 use std::hint::black_box;
 
@@ -15,7 +15,7 @@ const KEYS: usize = 1_000_000;
 
 fn parse(criterion: &mut Criterion) {
     let input = set_pipeline(PIPELINE);
-    let limits = Limits::default();
+    let limits = RequestLimits::default();
     let mut group = criterion.benchmark_group("parse");
     group.throughput(Throughput::Elements(PIPELINE as u64));
     group.bench_function("pipeline of 16 SET", |bencher| {
@@ -25,7 +25,7 @@ fn parse(criterion: &mut Criterion) {
             |buffer| {
                 let mut parser = RequestParser::new();
                 spans.clear();
-                while let Ok(Status::Complete { .. }) = parser.parse(buffer, &mut spans, &limits) {}
+                while let Ok(ParseStatus::Complete { .. }) = parser.parse(buffer, &mut spans, &limits) {}
                 assert_eq!(spans.len(), 3 * PIPELINE);
             },
             BatchSize::SmallInput,
@@ -56,7 +56,8 @@ fn parse(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What every further partition costs a command that needs all of them: docs/decisions/0003-partitions.md.
+/// Measures the cost of each additional partition for a command that locks all of them:
+/// docs/decisions/0003-partitions.md.
 fn partitions(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("hold all partitions");
     for partitions in [16, 64, 256] {
@@ -84,7 +85,7 @@ fn lookup(criterion: &mut Criterion) {
 }
 
 fn execute(criterion: &mut Criterion) {
-    let bed = Bed::new(KEYS);
+    let bed = BenchKeyspace::new(KEYS);
     let keys: Vec<String> = (0..KEYS).map(key).collect();
     let mut rng = fastrand::Rng::with_seed(3);
     let mut out = Vec::new();

@@ -1,4 +1,4 @@
-//! What the benches share: requests as clients send them, and a keyspace to run them on.
+//! Fixtures of the benchmarks: encoded requests, and a keyspace to run them on.
 
 use redoubt_commands::spec::Run;
 use redoubt_commands::{Args, Context, Settings, lookup};
@@ -26,16 +26,17 @@ pub fn key(number: usize) -> String {
     format!("key:{number:012}")
 }
 
-/// A keyspace and what calls need beside it.
-pub struct Bed {
+/// A keyspace with the settings that handlers need.
+pub struct BenchKeyspace {
     space: Keyspace,
     settings: Settings,
 }
 
-impl Bed {
+impl BenchKeyspace {
     /// A keyspace with `keys` strings of 16 bytes under `key(0)` and on.
-    pub fn new(keys: usize) -> Bed {
-        let bed = Bed { space: Keyspace::new(DATABASES, PARTITIONS, 7), settings: Settings::default() };
+    pub fn new(keys: usize) -> BenchKeyspace {
+        let bed =
+            BenchKeyspace { space: Keyspace::new(DATABASES, PARTITIONS, 7), settings: Settings::default() };
         let mut out = Vec::new();
         for number in 0..keys {
             out.clear();

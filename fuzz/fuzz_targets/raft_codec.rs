@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Every shape that entries, messages and snapshots are made of.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-enum Value {
+enum FuzzValue {
     Unit,
     Number(u64),
     Text { text: String, flag: bool },
@@ -21,9 +21,9 @@ enum Value {
 }
 
 fn check(kind: RecordKind, bytes: &[u8]) {
-    if let Ok(value) = codec::decode::<Value>(kind, bytes) {
+    if let Ok(value) = codec::decode::<FuzzValue>(kind, bytes) {
         let again = codec::encode(kind, &value).expect("what was read is within the limit");
-        assert_eq!(codec::decode::<Value>(kind, &again), Ok(value));
+        assert_eq!(codec::decode::<FuzzValue>(kind, &again), Ok(value));
     }
 }
 

@@ -81,7 +81,7 @@ fn split(file: &[u8]) -> (usize, Result<(), Error>) {
     (count, Ok(()))
 }
 
-/// What is handed out is a beginning of the file, and where it may be cut lies within it.
+/// Checks that the commands read are a prefix of the file, and that the truncation point lies within it.
 fn commands(file: &[u8]) {
     let mut reader = CommandReader::new(file, 0, file.len() as u64);
     let mut given = 0;

@@ -7,11 +7,11 @@
 
 use libfuzzer_sys::fuzz_target;
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
-use redoubt_resp::{Limits, RequestParser, Status};
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
 
-type Requests = (Vec<Vec<Vec<u8>>>, Option<String>);
+type ParsedInput = (Vec<Vec<Vec<u8>>>, Option<String>);
 
-fn read(input: &[u8], cuts: &[usize]) -> Requests {
+fn read(input: &[u8], cuts: &[usize]) -> ParsedInput {
     let (mut parser, mut buf, mut spans) = (RequestParser::new(), Vec::new(), Vec::new());
     let (mut requests, mut fed) = (Vec::new(), 0);
     for cut in cuts.iter().copied().chain([input.len()]) {
@@ -19,9 +19,9 @@ fn read(input: &[u8], cuts: &[usize]) -> Requests {
         fed = cut.max(fed);
         loop {
             spans.clear();
-            match parser.parse(&mut buf, &mut spans, &Limits::default()) {
-                Ok(Status::Incomplete) => break,
-                Ok(Status::Complete { .. }) => {
+            match parser.parse(&mut buf, &mut spans, &RequestLimits::default()) {
+                Ok(ParseStatus::Incomplete) => break,
+                Ok(ParseStatus::Complete { .. }) => {
                     requests.push(spans.iter().map(|span| span.of(&buf).to_vec()).collect());
                 }
                 Err(error) => return (requests, Some(error.to_string())),

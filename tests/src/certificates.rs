@@ -1,22 +1,22 @@
 //! Certificates for tests, made by `openssl`, and `redis-cli` with them.
 
-use crate::Kind;
-use crate::data::Folder;
+use crate::ServerKind;
+use crate::data::TestDir;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
 /// A folder with an authority, and certificates that it has signed: `ca`, `server` and `client`, each `.crt` and `.key`.
 #[derive(Debug)]
-pub struct Certificates(pub Folder);
+pub struct TestCertificates(pub TestDir);
 
-impl Certificates {
-    /// Makes all of them.
+impl TestCertificates {
+    /// Creates the authority and the server and client certificates.
     ///
     /// # Panics
     /// When `openssl` cannot.
     #[expect(clippy::new_without_default, reason = "it starts programs")]
-    pub fn new() -> Certificates {
-        let all = Certificates(Folder::with("names", b"subjectAltName=DNS:localhost,IP:127.0.0.1"));
+    pub fn new() -> TestCertificates {
+        let all = TestCertificates(TestDir::with("names", b"subjectAltName=DNS:localhost,IP:127.0.0.1"));
         all.openssl(
             "req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=authority -keyout ca.key -out ca.crt",
         );
@@ -49,7 +49,7 @@ impl Certificates {
         self.0.0.join(name)
     }
 
-    /// The same for a command line.
+    /// Returns the path of a file as a command-line argument.
     pub fn text(&self, name: &str) -> String {
         self.path(name).display().to_string()
     }
@@ -59,8 +59,8 @@ impl Certificates {
 ///
 /// # Panics
 /// Without the program, which comes with redis-server.
-pub fn cli(files: &Certificates, port: u16, options: &[&str], call: &[&str]) -> Output {
-    let server = Kind::Redis7.program().expect("redis-cli comes with it");
+pub fn cli(files: &TestCertificates, port: u16, options: &[&str], call: &[&str]) -> Output {
+    let server = ServerKind::Redis7.program().expect("redis-cli comes with it");
     let mut command = Command::new(server.with_file_name("redis-cli"));
     command.args(["--tls", "-h", "127.0.0.1", "-p", &port.to_string(), "--cacert"]).arg(files.path("ca.crt"));
     command.args(options).args(call).output().expect("redis-cli runs")

@@ -1,19 +1,19 @@
 //! A blocking client: sends words, decodes replies with the `redis-protocol` crate.
 
-use crate::reply::Reply;
+use crate::reply::TestReply;
 use anyhow::{Context, Result, bail};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How long a reply may take before a test fails.
+/// Reply timeout after which a test fails.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What reading from a connection gave.
+/// The result of reading from a connection: a reply, a close or nothing.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Received {
+pub enum ReadResult {
     /// A whole reply.
-    Reply(Reply),
+    Reply(TestReply),
     /// The server closed the connection.
     Closed,
     /// Nothing complete came in time.
@@ -21,22 +21,22 @@ pub enum Received {
 }
 
 /// One connection. Switches its decoder when the server accepts HELLO or RESET.
-pub struct Client {
+pub struct TestClient {
     stream: TcpStream,
     buffer: Vec<u8>,
     resp3: bool,
     switching: bool,
 }
 
-impl Client {
+impl TestClient {
     /// Connects, in RESP2.
     ///
     /// # Errors
     /// When the server does not accept the connection.
-    pub fn connect(address: SocketAddr) -> Result<Client> {
+    pub fn connect(address: SocketAddr) -> Result<TestClient> {
         let stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        Ok(Client { stream, buffer: Vec::new(), resp3: false, switching: false })
+        Ok(TestClient { stream, buffer: Vec::new(), resp3: false, switching: false })
     }
 
     /// Sends a call without waiting for its reply.
@@ -61,16 +61,16 @@ impl Client {
     ///
     /// # Errors
     /// When what came is not RESP.
-    pub fn receive(&mut self, timeout: Duration) -> Result<Received> {
+    pub fn receive(&mut self, timeout: Duration) -> Result<ReadResult> {
         let deadline = Instant::now() + timeout;
         loop {
             if let Some(reply) = self.take_buffered()? {
-                return Ok(Received::Reply(reply));
+                return Ok(ReadResult::Reply(reply));
             }
             match self.fill(deadline)? {
-                Some(0) => return Ok(Received::Closed),
+                Some(0) => return Ok(ReadResult::Closed),
                 Some(_) => {}
-                None => return Ok(Received::Nothing),
+                None => return Ok(ReadResult::Nothing),
             }
         }
     }
@@ -79,11 +79,11 @@ impl Client {
     ///
     /// # Errors
     /// When none comes within `REPLY_TIMEOUT` or the connection is closed.
-    pub fn read(&mut self) -> Result<Reply> {
+    pub fn read(&mut self) -> Result<TestReply> {
         match self.receive(REPLY_TIMEOUT)? {
-            Received::Reply(reply) => Ok(reply),
-            Received::Closed => bail!("the server closed the connection"),
-            Received::Nothing => bail!("no reply within {REPLY_TIMEOUT:?}"),
+            ReadResult::Reply(reply) => Ok(reply),
+            ReadResult::Closed => bail!("the server closed the connection"),
+            ReadResult::Nothing => bail!("no reply within {REPLY_TIMEOUT:?}"),
         }
     }
 
@@ -91,7 +91,7 @@ impl Client {
     ///
     /// # Errors
     /// As `send` and `read`.
-    pub fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Reply> {
+    pub fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<TestReply> {
         self.send(words)?;
         self.read()
     }
@@ -101,7 +101,7 @@ impl Client {
     /// # Panics
     /// When there is none.
     #[track_caller]
-    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Reply {
+    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> TestReply {
         match self.try_call(words) {
             Ok(reply) => reply,
             Err(error) => panic!("{}: {error:#}", String::from_utf8_lossy(words[0].as_ref())),
@@ -113,7 +113,7 @@ impl Client {
     /// # Panics
     /// When the line has an open quote or there is no reply.
     #[track_caller]
-    pub fn line(&mut self, line: &str) -> Reply {
+    pub fn line(&mut self, line: &str) -> TestReply {
         self.call(&crate::words::split(line).expect("quotes in a test's line are closed"))
     }
 
@@ -127,7 +127,7 @@ impl Client {
         assert!(self.resp3, "HELLO 3 was answered with {reply}");
     }
 
-    /// Whether the connection speaks RESP3.
+    /// True if the connection uses RESP3.
     pub fn is_resp3(&self) -> bool {
         self.resp3
     }
@@ -146,7 +146,7 @@ impl Client {
         }
     }
 
-    /// Whether anything unread has come, waiting up to `timeout` for it. The end of the connection counts.
+    /// Returns true if unread data arrives, or the connection ends, within `timeout`.
     ///
     /// # Errors
     /// When reading fails.
@@ -168,11 +168,11 @@ impl Client {
         &self.stream
     }
 
-    fn take_buffered(&mut self) -> Result<Option<Reply>> {
+    fn take_buffered(&mut self) -> Result<Option<TestReply>> {
         let Some(&first) = self.buffer.first() else { return Ok(None) };
         // The reply to HELLO is already in the protocol it asked for: a map in RESP3, an array in RESP2.
         let resp3 = self.resp3 || (self.switching && first == b'%');
-        let Some((reply, used)) = Reply::decode(&self.buffer, resp3)
+        let Some((reply, used)) = TestReply::decode(&self.buffer, resp3)
             .with_context(|| format!("decoding {:?}", String::from_utf8_lossy(&self.buffer)))?
         else {
             return Ok(None);
@@ -180,9 +180,9 @@ impl Client {
         self.buffer.drain(..used);
         if std::mem::take(&mut self.switching) {
             match &reply {
-                Reply::Map(_) => self.resp3 = true,
-                Reply::Array(_) => self.resp3 = false,
-                Reply::Status(text) if text == b"RESET" => self.resp3 = false,
+                TestReply::Map(_) => self.resp3 = true,
+                TestReply::Array(_) => self.resp3 = false,
+                TestReply::Status(text) if text == b"RESET" => self.resp3 = false,
                 _ => {}
             }
         }

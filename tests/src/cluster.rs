@@ -1,9 +1,9 @@
 //! Clusters: what a deployment of several shards tells of itself, a Redis Cluster beside it, clients that count.
 
-use crate::Client;
-use crate::loopback::{Deployment, Node};
-use crate::reply::Reply;
-use crate::server::{Kind, Server};
+use crate::TestClient;
+use crate::loopback::{LoopbackDeployment, LoopbackNode};
+use crate::reply::TestReply;
+use crate::server::{ServerKind, TestServer};
 use crate::wait::{PATIENCE, until};
 use redis::Commands;
 use redis::cluster::{ClusterClient, ClusterConnection};
@@ -17,16 +17,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-impl Deployment {
+impl LoopbackDeployment {
     /// Starts a cluster with so many shards, each with so many replicas, and waits until it serves.
     ///
     /// # Panics
     /// When it does not come to that.
-    pub fn start_cluster(shards: u8, replicas: u8, options: &[(&str, &str)]) -> Deployment {
-        Deployment::start_part_of_cluster((shards, replicas), 0, options)
+    pub fn start_cluster(shards: u8, replicas: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
+        LoopbackDeployment::start_part_of_cluster((shards, replicas), 0, options)
     }
 
-    /// The same with so many `more` nodes that do not run yet.
+    /// Like `start_cluster`, with `more` extra nodes that do not run yet.
     ///
     /// # Panics
     /// When it does not come to that.
@@ -34,7 +34,7 @@ impl Deployment {
         (shards, replicas): (u8, u8),
         more: u8,
         options: &[(&str, &str)],
-    ) -> Deployment {
+    ) -> LoopbackDeployment {
         let founders = shards * (1 + replicas);
         let (shards, replicas, expect) = (shards.to_string(), replicas.to_string(), founders.to_string());
         let own = [
@@ -43,12 +43,13 @@ impl Deployment {
             ("cluster-replicas-per-shard", &replicas),
             ("ha-bootstrap-expect", &expect),
         ];
-        let mut deployment = Deployment::new(founders + more, &[&own, options].concat());
-        let later: Vec<String> = deployment.nodes.iter().skip(founders.into()).map(Node::name).collect();
+        let mut deployment = LoopbackDeployment::new(founders + more, &[&own, options].concat());
+        let later: Vec<String> =
+            deployment.nodes.iter().skip(founders.into()).map(LoopbackNode::name).collect();
         for node in &mut deployment.nodes {
             node.set("ha-joining", &later.join(","));
         }
-        deployment.nodes.iter_mut().take(founders.into()).for_each(Node::start);
+        deployment.nodes.iter_mut().take(founders.into()).for_each(LoopbackNode::start);
         deployment.wait_cluster();
         deployment
     }
@@ -57,11 +58,13 @@ impl Deployment {
     ///
     /// # Panics
     /// When one does not serve.
-    pub fn start_apart(count: u8, options: &[(&str, &str)]) -> Deployment {
-        let mut deployment =
-            Deployment::new(count, &[&[("cluster-enabled", "yes"), ("ha-peers", "")], options].concat());
-        deployment.nodes.iter_mut().for_each(Node::start);
-        let answers = |node: &Node| node.ask("PING").is_some();
+    pub fn start_apart(count: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
+        let mut deployment = LoopbackDeployment::new(
+            count,
+            &[&[("cluster-enabled", "yes"), ("ha-peers", "")], options].concat(),
+        );
+        deployment.nodes.iter_mut().for_each(LoopbackNode::start);
+        let answers = |node: &LoopbackNode| node.ask("PING").is_some();
         until("each node answers", || deployment.nodes.iter().all(answers));
         deployment
     }
@@ -84,9 +87,9 @@ impl Deployment {
     /// When it does not come to that.
     #[track_caller]
     pub fn wait_cluster(&self) {
-        let is_ready = |node: &Node| {
+        let is_ready = |node: &LoopbackNode| {
             let info = node.ask("CLUSTER INFO").map(|info| info.text()).unwrap_or_default();
-            let copies: Vec<&Node> =
+            let copies: Vec<&LoopbackNode> =
                 self.nodes.iter().filter(|other| other.is_up() && self.are_alike(node, other)).collect();
             // Only who serves knows who is in sync: others may not have heard yet that a node was killed.
             let primary = copies.iter().find(|copy| copy.field("ha", "ha_serving") == "1");
@@ -98,30 +101,31 @@ impl Deployment {
         });
     }
 
-    /// Whether two nodes hold copies of the same shard.
-    fn are_alike(&self, one: &Node, other: &Node) -> bool {
-        let shard =
-            |node: &Node| node.ask("CLUSTER MYSHARDID").map(|id| id.text()).filter(|id| !id.is_empty());
+    /// True if two nodes hold copies of the same shard.
+    fn are_alike(&self, one: &LoopbackNode, other: &LoopbackNode) -> bool {
+        let shard = |node: &LoopbackNode| {
+            node.ask("CLUSTER MYSHARDID").map(|id| id.text()).filter(|id| !id.is_empty())
+        };
         one.ip == other.ip || shard(one).is_some_and(|id| Some(id) == shard(other))
     }
 
     /// First slot and nodes of each range, the primary first.
     fn ranges(&self) -> Vec<(i64, i64, Vec<usize>)> {
         let asked = self.nodes.iter().filter(|node| node.is_up()).find_map(|node| node.ask("CLUSTER SLOTS"));
-        let number = |entry: &Reply| {
-            let ip = entry.list().first().map(Reply::text)?;
+        let number = |entry: &TestReply| {
+            let ip = entry.list().first().map(TestReply::text)?;
             self.nodes.iter().position(|node| node.ip.to_string() == ip)
         };
-        let range = |range: &Reply| {
+        let range = |range: &TestReply| {
             let parts = range.list();
             (parts[0].int(), parts[1].int(), parts[2..].iter().filter_map(number).collect())
         };
-        let mut ranges: Vec<_> = asked.iter().flat_map(Reply::list).map(|one| range(&one)).collect();
+        let mut ranges: Vec<_> = asked.iter().flat_map(TestReply::list).map(|one| range(&one)).collect();
         ranges.sort();
         ranges
     }
 
-    /// Who leads the shard of a slot, if it takes writes.
+    /// Returns the primary of a slot's shard, if it accepts writes.
     pub fn try_primary_of(&self, slot: i64) -> Option<usize> {
         let ranges = self.ranges();
         let (_, _, nodes) = ranges.iter().find(|(first, last, _)| (*first..=*last).contains(&slot))?;
@@ -130,7 +134,7 @@ impl Deployment {
         (node.field("replication", "role") == "master").then_some(leader)
     }
 
-    /// Who leads the shard of a slot.
+    /// Waits for a slot's shard to have a primary, and returns it.
     ///
     /// # Panics
     /// When nobody does for long.
@@ -154,7 +158,7 @@ impl Deployment {
         found.map(|(first, last, _)| (*first, *last)).expect("the slot has an owner")
     }
 
-    /// How many slots each primary has that has any.
+    /// Returns the number of slots of each primary that has any.
     pub fn slot_counts(&self) -> Vec<i64> {
         let mut counts: BTreeMap<usize, i64> = BTreeMap::new();
         for (first, last, nodes) in self.ranges() {
@@ -183,12 +187,12 @@ impl Deployment {
     ///
     /// # Panics
     /// When one of them cannot be reached.
-    pub fn primaries_by_slot(&self) -> Vec<Client> {
+    pub fn primaries_by_slot(&self) -> Vec<TestClient> {
         self.ranges().iter().map(|(_, _, nodes)| self.nodes[nodes[0]].client()).collect()
     }
 }
 
-/// What `redis-cli` prints, errors too; nothing if it is not there.
+/// Runs `redis-cli` and returns its stdout and stderr; `None` if it is not installed.
 pub fn redis_cli(words: &[&str]) -> Option<String> {
     let output = Command::new("redis-cli").args(words).stdin(Stdio::null()).output().ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
@@ -216,20 +220,20 @@ pub fn redis_cli_yes(words: &[&str]) -> String {
 }
 
 /// A Redis Cluster of primaries only.
-pub struct Reference(Vec<Server>);
+pub struct ReferenceCluster(Vec<TestServer>);
 
-impl Reference {
+impl ReferenceCluster {
     /// Starts one whose nodes share the slots as `redis-cli` would have it. None if there is no redis-server.
     ///
     /// # Panics
     /// When it does not come up.
-    pub fn start(shards: u16) -> Option<Reference> {
+    pub fn start(shards: u16) -> Option<ReferenceCluster> {
         let start = |_| {
             let bus = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
             let bus = bus.expect("a free port").port().to_string();
-            Server::start(Kind::Redis7, &[("cluster-enabled", "yes"), ("cluster-port", &bus)])
+            TestServer::start(ServerKind::Redis7, &[("cluster-enabled", "yes"), ("cluster-port", &bus)])
         };
-        let servers: Option<Vec<Server>> = (0..shards).map(start).collect();
+        let servers: Option<Vec<TestServer>> = (0..shards).map(start).collect();
         let servers = servers?;
         let begin = |number: usize| (number * 16384 + usize::from(shards) / 2) / usize::from(shards);
         for (number, server) in servers.iter().enumerate() {
@@ -249,17 +253,17 @@ impl Reference {
                 info.contains("cluster_state:ok") && info.contains(&format!("cluster_known_nodes:{shards}\r"))
             })
         });
-        Some(Reference(servers))
+        Some(ReferenceCluster(servers))
     }
 
     /// Clients of its nodes, in the order of their slots.
-    pub fn clients(&self) -> Vec<Client> {
-        self.0.iter().map(Server::client).collect()
+    pub fn clients(&self) -> Vec<TestClient> {
+        self.0.iter().map(TestServer::client).collect()
     }
 }
 
 /// Client libraries that count up in a cluster, and look for lost increments at the end.
-pub struct Counters {
+pub struct CountingClients {
     others: Vec<(Child, &'static str)>,
     rust: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
 }
@@ -294,12 +298,12 @@ fn count(client: &ClusterClient, mut connection: ClusterConnection, stops: &Atom
     }
 }
 
-impl Counters {
+impl CountingClients {
     /// Starts those that are on this machine.
     ///
     /// # Panics
     /// When one does not begin.
-    pub fn start(cluster: &Deployment) -> Counters {
+    pub fn start(cluster: &LoopbackDeployment) -> CountingClients {
         let address = cluster.nodes[0].address().to_string();
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
         let python = std::env::var_os("REDOUBT_PYTHON").map(|python| (python, "python/cluster.py", None));
@@ -332,10 +336,10 @@ impl Counters {
         let stops = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stops);
         let thread = std::thread::spawn(move || count(&client, connection, &stopped));
-        Counters { others, rust: Some((stops, thread)) }
+        CountingClients { others, rust: Some((stops, thread)) }
     }
 
-    /// Ends them. They fail if an increment is missing that was answered.
+    /// Stops the clients, which fail if an acknowledged increment is missing.
     ///
     /// # Panics
     /// When one has failed.
@@ -352,7 +356,7 @@ impl Counters {
     }
 }
 
-impl Drop for Counters {
+impl Drop for CountingClients {
     fn drop(&mut self) {
         if let Some((stops, _)) = &self.rust {
             stops.store(true, Relaxed);

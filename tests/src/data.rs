@@ -1,6 +1,6 @@
 //! Data of every type, and folders for the files that hold it.
 
-use crate::client::Client;
+use crate::client::TestClient;
 use std::fs;
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 ///
 /// # Panics
 /// When the server does not answer, or refuses.
-pub fn fill(client: &mut Client, newer: bool) {
+pub fn fill(client: &mut TestClient, newer: bool) {
     let mut rng = fastrand::Rng::with_seed(11);
     for db in ["0", "7"] {
         client.call(&["SELECT", db]);
@@ -26,7 +26,7 @@ pub fn fill(client: &mut Client, newer: bool) {
         client.call(&["SET", "4711", "a key that is a number"]);
         for size in [1, 7, 127, 128, 129, 512, 513, 2000] {
             let words = |text: fn(usize) -> String| (0..size).map(text).collect::<Vec<_>>();
-            let put = |client: &mut Client, head: [&str; 2], words: Vec<String>| {
+            let put = |client: &mut TestClient, head: [&str; 2], words: Vec<String>| {
                 let key = format!("{}:{size}", head[1]);
                 let call: Vec<&str> =
                     [head[0], &key].into_iter().chain(words.iter().map(String::as_str)).collect();
@@ -79,14 +79,14 @@ pub fn fill(client: &mut Client, newer: bool) {
 
 /// A folder of a test's own, removed when dropped.
 #[derive(Debug)]
-pub struct Folder(pub PathBuf);
+pub struct TestDir(pub PathBuf);
 
-impl Folder {
-    /// With a file in it.
+impl TestDir {
+    /// Creates a folder with one file in it.
     ///
     /// # Panics
     /// When it cannot be made.
-    pub fn with(name: &str, bytes: &[u8]) -> Folder {
+    pub fn with(name: &str, bytes: &[u8]) -> TestDir {
         let path = std::env::temp_dir().join(format!(
             "redoubt-load-{}-{:08x}",
             std::process::id(),
@@ -94,7 +94,7 @@ impl Folder {
         ));
         fs::create_dir_all(&path).expect("a folder can be made");
         fs::write(path.join(name), bytes).expect("a file can be written");
-        Folder(path)
+        TestDir(path)
     }
 
     /// Its path, as an option of a command line.
@@ -106,7 +106,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

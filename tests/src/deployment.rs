@@ -1,6 +1,6 @@
 //! Three nodes that fail over: started together, each on ports of its own.
 
-use crate::server::{Kind, Server};
+use crate::server::{ServerKind, TestServer};
 use crate::wait::{field, until};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
@@ -12,17 +12,17 @@ const PEER_PORT_OFFSET: u16 = 10_000;
 const PORTS: std::ops::Range<u16> = 20_100..22_700;
 
 /// A running deployment. Nodes that were killed are gone from it.
-pub struct Deployment {
+pub struct TestDeployment {
     /// The nodes that are left.
-    pub nodes: Vec<Server>,
+    pub nodes: Vec<TestServer>,
 }
 
-impl Deployment {
+impl TestDeployment {
     /// Starts three nodes with these settings beside those of failover; waits until one serves and all are in sync.
     ///
     /// # Panics
     /// When they do not come up.
-    pub fn start(options: &[(&str, &str)]) -> Deployment {
+    pub fn start(options: &[(&str, &str)]) -> TestDeployment {
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let peers = peers.join(",");
@@ -34,8 +34,9 @@ impl Deployment {
             ("ha-node-timeout", "2000"),
         ];
         let options: Vec<_> = own.iter().chain(options).copied().collect();
-        let nodes = ports.iter().map(|port| Server::start_at(Kind::Ours, *port, &options)).collect();
-        let deployment = Deployment { nodes };
+        let nodes =
+            ports.iter().map(|port| TestServer::start_at(ServerKind::Ours, *port, &options)).collect();
+        let deployment = TestDeployment { nodes };
         deployment.settle();
         deployment
     }
@@ -60,12 +61,12 @@ impl Deployment {
     }
 
     /// A node that does not serve.
-    pub fn other(&self) -> &Server {
+    pub fn other(&self) -> &TestServer {
         self.others()[0]
     }
 
     /// The nodes that do not serve.
-    pub fn others(&self) -> Vec<&Server> {
+    pub fn others(&self) -> Vec<&TestServer> {
         let primary = self.primary();
         self.nodes.iter().enumerate().filter(|(at, _)| *at != primary).map(|(_, node)| node).collect()
     }

@@ -1,4 +1,4 @@
-//! One request, one answer.
+//! A minimal HTTP client: one request, one response.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -25,6 +25,6 @@ pub mod server;
 pub mod wait;
 pub mod words;
 
-pub use client::Client;
-pub use reply::Reply;
-pub use server::{Kind, Server};
+pub use client::TestClient;
+pub use reply::TestReply;
+pub use server::{ServerKind, TestServer};

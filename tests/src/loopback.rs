@@ -1,8 +1,8 @@
 //! Deployments of ours on addresses of their own, with the ports that everybody expects.
 
-use crate::client::Client;
-use crate::reply::Reply;
-use crate::server::Kind;
+use crate::client::TestClient;
+use crate::reply::TestReply;
+use crate::server::ServerKind;
 use crate::wait::until;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -15,7 +15,7 @@ pub const PORT: u16 = 6379;
 pub const SENTINEL_PORT: u16 = 26379;
 
 /// A node; killed when dropped.
-pub struct Node {
+pub struct LoopbackNode {
     child: Option<Child>,
     /// Its address on the loopback.
     pub ip: Ipv4Addr,
@@ -24,13 +24,13 @@ pub struct Node {
     arguments: Vec<String>,
 }
 
-impl Node {
+impl LoopbackNode {
     /// Starts it, for the first time or again.
     ///
     /// # Panics
     /// When the program cannot be run.
     pub fn start(&mut self) {
-        let program = Kind::Ours.program().expect("our own program exists or program() has panicked");
+        let program = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
         let log = File::options().create(true).append(true).open(self.dir.join("log")).expect("a log");
         let child = Command::new(program)
             .args(&self.arguments)
@@ -81,17 +81,17 @@ impl Node {
         status.is_none_or(|status| !matches!(status, Ok(None)))
     }
 
-    /// Whether it runs, as far as we have to do with it.
+    /// True if the test has started the node and not stopped it.
     pub fn is_up(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Where clients reach it.
+    /// Returns the client address.
     pub fn address(&self) -> SocketAddr {
         SocketAddr::from((self.ip, PORT))
     }
 
-    /// Where its Sentinel API is.
+    /// Returns the address of the Sentinel API.
     pub fn sentinel_address(&self) -> SocketAddr {
         SocketAddr::from((self.ip, SENTINEL_PORT))
     }
@@ -101,8 +101,8 @@ impl Node {
     /// # Panics
     /// When the node does not accept it.
     #[track_caller]
-    pub fn client(&self) -> Client {
-        Client::connect(self.address())
+    pub fn client(&self) -> TestClient {
+        TestClient::connect(self.address())
             .unwrap_or_else(|error| panic!("{}: {error:#}\n{}", self.ip, self.log()))
     }
 
@@ -111,15 +111,15 @@ impl Node {
     /// # Panics
     /// When the node does not accept it.
     #[track_caller]
-    pub fn sentinel(&self) -> Client {
-        let client = Client::connect(self.sentinel_address());
+    pub fn sentinel(&self) -> TestClient {
+        let client = TestClient::connect(self.sentinel_address());
         client.unwrap_or_else(|error| panic!("{}: {error:#}\n{}", self.ip, self.log()))
     }
 
-    /// What it answers to one call on the data port, if it answers.
-    pub fn ask(&self, line: &str) -> Option<Reply> {
+    /// Sends one call to the data port and returns the reply, if any.
+    pub fn ask(&self, line: &str) -> Option<TestReply> {
         let words: Vec<&str> = line.split(' ').collect();
-        Client::connect(self.address()).ok()?.try_call(&words).ok()
+        TestClient::connect(self.address()).ok()?.try_call(&words).ok()
     }
 
     /// A field of INFO; empty if it is not there.
@@ -130,36 +130,36 @@ impl Node {
         value.unwrap_or_default().trim().to_owned()
     }
 
-    /// What it wrote so far.
+    /// Returns the node's output so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 }
 
 /// Nodes with one set of peers.
-pub struct Deployment {
+pub struct LoopbackDeployment {
     /// By number.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<LoopbackNode>,
     dir: PathBuf,
 }
 
-impl Deployment {
+impl LoopbackDeployment {
     /// Starts so many nodes, and waits until all are in sync and writes are acknowledged.
     ///
     /// # Panics
     /// When it does not come to that.
-    pub fn start(count: u8, options: &[(&str, &str)]) -> Deployment {
-        let mut deployment = Deployment::new(count, options);
-        deployment.nodes.iter_mut().for_each(Node::start);
+    pub fn start(count: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
+        let mut deployment = LoopbackDeployment::new(count, options);
+        deployment.nodes.iter_mut().for_each(LoopbackNode::start);
         deployment.wait_ready();
         deployment
     }
 
-    /// The same, not started.
+    /// Prepares a deployment without starting its nodes.
     ///
     /// # Panics
     /// When there is no room for their folders.
-    pub fn new(count: u8, options: &[(&str, &str)]) -> Deployment {
+    pub fn new(count: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
         let network = free_network(count);
         let [_, a, b, _] = network.octets();
         let dir = std::env::temp_dir().join(format!("redoubt-deployment-{}-{a}-{b}", std::process::id()));
@@ -183,9 +183,9 @@ impl Deployment {
             let further = options.iter().map(|(name, value)| (*name, (*value).to_owned()));
             let arguments =
                 settings.into_iter().chain(further).flat_map(|(name, value)| [format!("--{name}"), value]);
-            Node { child: None, ip: *ip, dir: own, arguments: arguments.collect() }
+            LoopbackNode { child: None, ip: *ip, dir: own, arguments: arguments.collect() }
         });
-        Deployment { nodes: nodes.collect(), dir }
+        LoopbackDeployment { nodes: nodes.collect(), dir }
     }
 
     /// Has all nodes, none of which runs, be at other addresses from now on.
@@ -222,7 +222,7 @@ impl Deployment {
     /// When none does.
     #[track_caller]
     pub fn wait_serving(&self) -> usize {
-        let serves = |node: &Node| {
+        let serves = |node: &LoopbackNode| {
             node.is_up() && node.field("ha", "ha_role") == "primary" && node.field("ha", "ha_serving") == "1"
         };
         let mut found = None;
@@ -251,7 +251,7 @@ impl Deployment {
 /// Lines of a node's log that a test shows when it fails.
 const LOG_LINES: usize = 60;
 
-impl Drop for Deployment {
+impl Drop for LoopbackDeployment {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for node in self.nodes.iter().filter(|node| node.is_up()) {
@@ -262,7 +262,7 @@ impl Drop for Deployment {
                 eprintln!("{}:\n{info}\n{}\n", node.ip, last.join("\n"));
             }
         }
-        self.nodes.iter_mut().for_each(Node::kill);
+        self.nodes.iter_mut().for_each(LoopbackNode::kill);
         let _ = fs::remove_dir_all(&self.dir);
     }
 }

@@ -1,6 +1,6 @@
 //! `redoubt-server migrate`, and somebody who writes meanwhile.
 
-use crate::{Client, Kind, Reply, Server};
+use crate::{ServerKind, TestClient, TestReply, TestServer};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// # Panics
 /// When our program is missing.
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(Kind::Ours.program().expect("ours is here"));
+    let mut command = Command::new(ServerKind::Ours.program().expect("ours is here"));
     command.arg("migrate").args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
     command
 }
@@ -22,13 +22,13 @@ pub fn migrate(arguments: &[&str]) -> Output {
     command(arguments).stdout(Stdio::piped()).output().expect("it starts")
 }
 
-/// What it printed.
+/// Returns a command's stdout and stderr.
 pub fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 /// The address of a server.
-pub fn url(server: &Server) -> String {
+pub fn url(server: &TestServer) -> String {
     format!("redis://127.0.0.1:{}", server.port)
 }
 
@@ -37,12 +37,12 @@ pub fn url(server: &Server) -> String {
 ///
 /// # Panics
 /// At an unexpected answer.
-pub fn write(mut client: Client) -> (i64, Duration) {
+pub fn write(mut client: TestClient) -> (i64, Duration) {
     let (mut last, mut longest) = (0, Duration::ZERO);
     loop {
         let asked = Instant::now();
         match client.try_call(&["INCR", "counter"]) {
-            Ok(Reply::Int(count)) => last = count,
+            Ok(TestReply::Int(count)) => last = count,
             // A move is in its last step.
             Ok(reply) if reply.text().starts_with("NOREPLICAS") => {}
             Ok(reply) => {

@@ -1,6 +1,6 @@
 //! Expected replies as conversation files write them: parsing and matching.
 
-use crate::reply::Reply;
+use crate::reply::TestReply;
 use crate::words;
 use anyhow::{Context, Result, bail};
 
@@ -150,61 +150,67 @@ fn parse_scalar(text: &str) -> Result<Expected> {
     })
 }
 
-/// Whether `reply` is as expected. `folded`: the expectation was written for RESP2 and the reply came in RESP3, so
-/// maps and pairs count as flat arrays, sets as arrays, doubles and verbatim strings as strings, booleans as 0 and 1.
-pub fn matches(expected: &Expected, reply: &Reply, folded: bool) -> bool {
+/// True if `reply` matches the expectation. With `folded`, a RESP3 reply is matched against a RESP2 expectation: maps
+/// and pairs count as flat arrays, sets as arrays, doubles and verbatim strings as strings, booleans as 0 and 1.
+pub fn matches(expected: &Expected, reply: &TestReply, folded: bool) -> bool {
     match (expected, reply) {
         (Expected::Any, _) => true,
-        (Expected::AnyError, Reply::Error(_)) => true,
-        (Expected::Status(a), Reply::Status(b)) => a.as_bytes() == b.as_slice(),
-        (Expected::Error(a), Reply::Error(b)) => a == b,
-        (Expected::Int(a), Reply::Int(b)) => a == b,
-        (Expected::Int(a), Reply::Bool(b)) => folded && *a == i64::from(*b),
-        (Expected::Bulk(a), Reply::Bulk(b)) => a == b,
-        (Expected::Bulk(a), Reply::Verbatim(b) | Reply::Big(b)) => folded && a == b,
-        (Expected::Bulk(a), Reply::Double(b)) => folded && is_number(a, *b),
-        (Expected::Nil, Reply::Nil | Reply::NilArray) => true,
-        (Expected::Double(a), Reply::Double(b)) => a == b || (a.is_nan() && b.is_nan()),
-        (Expected::Bool(a), Reply::Bool(b)) => a == b,
-        (Expected::Big(a), Reply::Big(b)) => a.as_bytes() == b.as_slice(),
-        (Expected::Verbatim(a), Reply::Verbatim(b)) => a == b,
-        (Expected::Array(a), Reply::Array(b)) => {
+        (Expected::AnyError, TestReply::Error(_)) => true,
+        (Expected::Status(a), TestReply::Status(b)) => a.as_bytes() == b.as_slice(),
+        (Expected::Error(a), TestReply::Error(b)) => a == b,
+        (Expected::Int(a), TestReply::Int(b)) => a == b,
+        (Expected::Int(a), TestReply::Bool(b)) => folded && *a == i64::from(*b),
+        (Expected::Bulk(a), TestReply::Bulk(b)) => a == b,
+        (Expected::Bulk(a), TestReply::Verbatim(b) | TestReply::Big(b)) => folded && a == b,
+        (Expected::Bulk(a), TestReply::Double(b)) => folded && is_number(a, *b),
+        (Expected::Nil, TestReply::Nil | TestReply::NilArray) => true,
+        (Expected::Double(a), TestReply::Double(b)) => a == b || (a.is_nan() && b.is_nan()),
+        (Expected::Bool(a), TestReply::Bool(b)) => a == b,
+        (Expected::Big(a), TestReply::Big(b)) => a.as_bytes() == b.as_slice(),
+        (Expected::Verbatim(a), TestReply::Verbatim(b)) => a == b,
+        (Expected::Array(a), TestReply::Array(b)) => {
             all(a, b, folded) || (folded && all(a, &unpaired(b), folded))
         }
-        (Expected::Array(a), Reply::Set(b)) => folded && all(a, b, folded),
-        (Expected::Array(a), Reply::Map(_)) => folded && all(a, &reply.list(), folded),
-        (Expected::Map(a), Reply::Map(_)) => all(a, &reply.list(), folded),
-        (Expected::Set(a), Reply::Set(b)) => all(a, b, folded),
-        (Expected::Push(a), Reply::Push(b)) => all(a, b, folded),
-        (Expected::Array(a), Reply::Push(b)) => folded && all(a, b, folded),
-        (Expected::Unordered(a), Reply::Array(b)) => {
+        (Expected::Array(a), TestReply::Set(b)) => folded && all(a, b, folded),
+        (Expected::Array(a), TestReply::Map(_)) => folded && all(a, &reply.list(), folded),
+        (Expected::Map(a), TestReply::Map(_)) => all(a, &reply.list(), folded),
+        (Expected::Set(a), TestReply::Set(b)) => all(a, b, folded),
+        (Expected::Push(a), TestReply::Push(b)) => all(a, b, folded),
+        (Expected::Array(a), TestReply::Push(b)) => folded && all(a, b, folded),
+        (Expected::Unordered(a), TestReply::Array(b)) => {
             in_any_order(a, b, 1, folded) || (folded && in_any_order(a, &unpaired(b), 1, folded))
         }
-        (Expected::Unordered(a), Reply::Set(_) | Reply::Map(_)) => in_any_order(a, &reply.list(), 1, folded),
-        (Expected::UnorderedPairs(a), Reply::Map(_)) => in_any_order(a, &reply.list(), 2, folded),
-        (Expected::UnorderedPairs(a), Reply::Array(b)) => {
+        (Expected::Unordered(a), TestReply::Set(_) | TestReply::Map(_)) => {
+            in_any_order(a, &reply.list(), 1, folded)
+        }
+        (Expected::UnorderedPairs(a), TestReply::Map(_)) => in_any_order(a, &reply.list(), 2, folded),
+        (Expected::UnorderedPairs(a), TestReply::Array(b)) => {
             in_any_order(a, b, 2, folded) || in_any_order(a, &unpaired(b), 2, folded)
         }
         _ => false,
     }
 }
 
-fn all(expected: &[Expected], replies: &[Reply], folded: bool) -> bool {
+fn all(expected: &[Expected], replies: &[TestReply], folded: bool) -> bool {
     expected.len() == replies.len() && expected.iter().zip(replies).all(|(e, r)| matches(e, r, folded))
 }
 
 /// The elements of the members when each member is a pair, as RESP3 writes scores and values; else the members.
-fn unpaired(replies: &[Reply]) -> Vec<Reply> {
-    let pair = |reply: &Reply| matches!(reply, Reply::Array(list) if list.len() == 2);
-    if replies.iter().all(pair) { replies.iter().flat_map(Reply::list).collect() } else { replies.to_vec() }
+fn unpaired(replies: &[TestReply]) -> Vec<TestReply> {
+    let pair = |reply: &TestReply| matches!(reply, TestReply::Array(list) if list.len() == 2);
+    if replies.iter().all(pair) {
+        replies.iter().flat_map(TestReply::list).collect()
+    } else {
+        replies.to_vec()
+    }
 }
 
 /// Matches groups of `size` values in any order. Greedy: groups with wildcards pick last.
-fn in_any_order(expected: &[Expected], replies: &[Reply], size: usize, folded: bool) -> bool {
+fn in_any_order(expected: &[Expected], replies: &[TestReply], size: usize, folded: bool) -> bool {
     if expected.len() != replies.len() || !replies.len().is_multiple_of(size) {
         return false;
     }
-    let mut left: Vec<&[Reply]> = replies.chunks(size).collect();
+    let mut left: Vec<&[TestReply]> = replies.chunks(size).collect();
     let mut groups: Vec<&[Expected]> = expected.chunks(size).collect();
     groups.sort_by_key(|group| group.contains(&Expected::Any));
     groups.into_iter().all(|group| match left.iter().position(|replies| all(group, replies, folded)) {
@@ -231,14 +237,14 @@ mod tests {
         parse(&text.lines().map(str::to_string).collect::<Vec<_>>()).unwrap()
     }
 
-    fn bulk(text: &str) -> Reply {
-        Reply::Bulk(text.into())
+    fn bulk(text: &str) -> TestReply {
+        TestReply::Bulk(text.into())
     }
 
     #[test]
     fn nested_values_and_bad_indentation() {
         let lines = "*2\n  \"a\"\n  *1\n    (integer) -1";
-        let reply = Reply::Array(vec![bulk("a"), Reply::Array(vec![Reply::Int(-1)])]);
+        let reply = TestReply::Array(vec![bulk("a"), TestReply::Array(vec![TestReply::Int(-1)])]);
         assert!(matches(&expected(lines), &reply, false));
         assert_eq!(reply.to_string(), lines);
         assert!(parse(&["*1".into(), "\"a\"".into()]).is_err());
@@ -247,7 +253,7 @@ mod tests {
 
     #[test]
     fn any_order_and_pairs() {
-        let reply = Reply::Array(vec![bulk("b"), bulk("2"), bulk("a"), bulk("1")]);
+        let reply = TestReply::Array(vec![bulk("b"), bulk("2"), bulk("a"), bulk("1")]);
         assert!(matches(&expected("~~ 4\n  ?\n  \"2\"\n  \"b\"\n  \"a\""), &reply, false));
         assert!(matches(&expected("%% 2\n  \"a\"\n  \"1\"\n  \"b\"\n  \"2\""), &reply, false));
         assert!(!matches(&expected("%% 2\n  \"a\"\n  \"2\"\n  \"b\"\n  \"1\""), &reply, false));
@@ -255,9 +261,9 @@ mod tests {
 
     #[test]
     fn resp3_folds_to_what_was_written_for_resp2() {
-        let scores = Reply::Array(vec![
-            Reply::Array(vec![bulk("a"), Reply::Double(1.5)]),
-            Reply::Array(vec![bulk("b"), Reply::Double(f64::INFINITY)]),
+        let scores = TestReply::Array(vec![
+            TestReply::Array(vec![bulk("a"), TestReply::Double(1.5)]),
+            TestReply::Array(vec![bulk("b"), TestReply::Double(f64::INFINITY)]),
         ]);
         let text = "*4\n  \"a\"\n  \"1.5\"\n  \"b\"\n  \"inf\"";
         assert!(matches(&expected(text), &scores, true));

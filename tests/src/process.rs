@@ -1,33 +1,33 @@
 //! Servers that a test starts by a command of its own: from a package, in another root, under an emulator.
 
-use crate::client::Client;
+use crate::client::TestClient;
 use crate::deployment::free_port;
 use crate::wait::until;
 use std::process::{Child, Command, Stdio};
 
-/// A process that ends with this value, as `kill -9` does it.
-pub struct Running(Child);
+/// A child process that is killed with SIGKILL on drop.
+pub struct ChildGuard(Child);
 
-impl Running {
+impl ChildGuard {
     /// Starts it. Nobody reads what it writes to stdout; errors go where the test's go.
     ///
     /// # Panics
     /// When there is no such program.
-    pub fn start(command: &mut Command) -> Running {
+    pub fn start(command: &mut Command) -> ChildGuard {
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
-        Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}")))
+        ChildGuard(child.unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 
     /// A client of a server, once it takes writes.
     ///
     /// # Panics
     /// When the process ends, or after a minute.
-    pub fn client(&mut self, port: u16) -> Client {
+    pub fn client(&mut self, port: u16) -> TestClient {
         let mut found = None;
         until("it takes a write", || {
             let ended = self.0.try_wait().expect("the process is ours");
             assert!(ended.is_none(), "it has ended: {ended:?}");
-            found = Client::connect(([127, 0, 0, 1], port).into()).ok();
+            found = TestClient::connect(([127, 0, 0, 1], port).into()).ok();
             found.as_mut().is_some_and(|client| {
                 client.try_call(&["SET", "ready", "yes"]).is_ok_and(|reply| !reply.is_error())
             })
@@ -36,7 +36,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         // Failures here mean that the process is already gone, which is the aim.
         let _ = self.0.kill();
@@ -53,7 +53,7 @@ pub fn keeps_data(command: impl Fn() -> Command, folder: &str) {
     let start = || {
         let mut server = command();
         server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir", folder]);
-        Running::start(server.args(["--appendonly", "yes", "--appendfsync", "always"]))
+        ChildGuard::start(server.args(["--appendonly", "yes", "--appendfsync", "always"]))
     };
     let mut server = start();
     let mut client = server.client(port);

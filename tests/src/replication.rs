@@ -1,9 +1,9 @@
 //! Tools of the replication tests: following, waiting, random writes, and a proxy whose links break.
 
-use crate::client::{Client, encode};
+use crate::client::{TestClient, encode};
 use crate::random::families::{FAMILIES, NEWER};
 use crate::random::{state, template};
-use crate::server::Server;
+use crate::server::TestServer;
 use crate::wait::{PATIENCE, field, number};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Makes a server follow the one on a port, and waits for the link.
 #[track_caller]
-pub fn follow(replica: &Server, port: u16) {
+pub fn follow(replica: &TestServer, port: u16) {
     let reply = replica.client().call(&["REPLICAOF", "127.0.0.1", &port.to_string()]);
     assert!(!reply.is_error(), "{reply}");
     wait_link(replica);
@@ -23,7 +23,7 @@ pub fn follow(replica: &Server, port: u16) {
 
 /// Waits until a replica has a link to its primary.
 #[track_caller]
-pub fn wait_link(replica: &Server) {
+pub fn wait_link(replica: &TestServer) {
     let deadline = Instant::now() + PATIENCE;
     while field(replica, "replication", "master_link_status") != "up" {
         assert!(Instant::now() < deadline, "no link:\n{}", replica.log());
@@ -33,10 +33,10 @@ pub fn wait_link(replica: &Server) {
 
 /// Waits until the replica has everything the primary has, and compares the data.
 #[track_caller]
-pub fn settle(primary: &Server, replica: &Server) {
+pub fn settle(primary: &TestServer, replica: &TestServer) {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let offset = |server: &Server| number(server, "replication", "master_repl_offset");
+        let offset = |server: &TestServer| number(server, "replication", "master_repl_offset");
         // While a snapshot comes, the offset is the primary's already.
         let difference = if field(replica, "replication", "master_link_status") == "down" {
             Some("there is no link".to_owned())
@@ -58,7 +58,7 @@ pub fn settle(primary: &Server, replica: &Server) {
 }
 
 /// Writes keys of all types.
-pub fn fill(client: &mut Client, count: usize) {
+pub fn fill(client: &mut TestClient, count: usize) {
     let mut pipeline = Vec::new();
     for number in 0..count {
         let key = format!("{}{}", ["s", "l", "h", "z", "x"][number % 5], fastrand::usize(..count));
@@ -80,7 +80,7 @@ pub fn fill(client: &mut Client, count: usize) {
 }
 
 /// Random calls of every family, those of newer versions too if asked for; none that waits or listens.
-pub fn random_calls(newer: bool, count: usize) -> Vec<template::Call> {
+pub fn random_calls(newer: bool, count: usize) -> Vec<template::CallWords> {
     let families = FAMILIES.iter().filter(|(name, _)| *name != "pubsub");
     let newer = NEWER.iter().filter(|_| newer);
     let templates: Vec<&str> = families
@@ -98,7 +98,7 @@ pub fn random_calls(newer: bool, count: usize) -> Vec<template::Call> {
 }
 
 /// Returns random calls of these templates, the same each time.
-pub fn calls_of(templates: &[&str], count: usize) -> Vec<template::Call> {
+pub fn calls_of(templates: &[&str], count: usize) -> Vec<template::CallWords> {
     let strategy = template::calls(templates);
     let mut runner = TestRunner::deterministic();
     let mut calls = Vec::new();
@@ -109,7 +109,7 @@ pub fn calls_of(templates: &[&str], count: usize) -> Vec<template::Call> {
 }
 
 /// Runs calls, whatever they answer.
-pub fn run(client: &mut Client, calls: &[template::Call]) {
+pub fn run(client: &mut TestClient, calls: &[template::CallWords]) {
     for call in calls {
         client.try_call(call).expect("an answer");
     }
@@ -117,14 +117,14 @@ pub fn run(client: &mut Client, calls: &[template::Call]) {
     client.line("SELECT 0");
 }
 
-/// Stands between a replica and its primary.
-pub struct Proxy {
-    /// Where the replica finds it.
+/// A proxy between a replica and its primary that can break the link.
+pub struct FlakyProxy {
+    /// The port to which the replica connects.
     pub port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<FlakyState>,
 }
 
-struct Shared {
+struct FlakyState {
     /// Bytes from the primary that still pass before the link is cut; below 0: all.
     left: AtomicI64,
     cuts: AtomicU64,
@@ -132,12 +132,12 @@ struct Shared {
     ended: AtomicBool,
 }
 
-impl Proxy {
-    /// One that lets everything pass.
-    pub fn start(to: u16) -> Proxy {
+impl FlakyProxy {
+    /// Starts a proxy that passes all traffic.
+    pub fn start(to: u16) -> FlakyProxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("bound").port();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(FlakyState {
             left: AtomicI64::new(-1),
             cuts: AtomicU64::new(0),
             refuses: AtomicBool::new(false),
@@ -160,7 +160,7 @@ impl Proxy {
                 std::thread::spawn(move || pass(onwards, stream, Some(&own)));
             }
         });
-        Proxy { port, shared }
+        FlakyProxy { port, shared }
     }
 
     /// Breaks the link once so many more bytes of the primary have passed.
@@ -186,7 +186,7 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
+impl Drop for FlakyProxy {
     fn drop(&mut self) {
         self.shared.ended.store(true, SeqCst);
         // Wakes the accepting thread.
@@ -195,7 +195,7 @@ impl Drop for Proxy {
 }
 
 /// Copies until one end closes, or the budget is used up.
-fn pass(mut from: TcpStream, mut to: TcpStream, budget: Option<&Shared>) {
+fn pass(mut from: TcpStream, mut to: TcpStream, budget: Option<&FlakyState>) {
     let mut buffer = [0; 8192];
     let _ = from.set_read_timeout(Some(Duration::from_millis(20)));
     loop {

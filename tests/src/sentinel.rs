@@ -1,22 +1,22 @@
 //! A real Sentinel.
 
-use crate::Client;
+use crate::TestClient;
 use crate::wait::until;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 /// A running Sentinel; killed when dropped.
-pub struct Sentinel {
+pub struct RealSentinel {
     child: Child,
-    /// Where it listens.
+    /// The listening address.
     pub address: SocketAddr,
     dir: PathBuf,
 }
 
-impl Sentinel {
+impl RealSentinel {
     /// One that watches this primary. None if the program is not on this machine.
-    pub fn start(primary: u16) -> Option<Sentinel> {
+    pub fn start(primary: u16) -> Option<RealSentinel> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port();
         let dir = std::env::temp_dir().join(format!("redoubt-sentinel-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("a folder");
@@ -37,14 +37,14 @@ impl Sentinel {
             eprintln!("skipped: redis-server is not on this machine");
             return None;
         };
-        let sentinel = Sentinel { child, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), dir };
-        until("the Sentinel answers", || Client::connect(sentinel.address).is_ok());
+        let sentinel = RealSentinel { child, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), dir };
+        until("the Sentinel answers", || TestClient::connect(sentinel.address).is_ok());
         Some(sentinel)
     }
 
     /// A new connection.
-    pub fn client(&self) -> Client {
-        Client::connect(self.address).expect("it runs")
+    pub fn client(&self) -> TestClient {
+        TestClient::connect(self.address).expect("it runs")
     }
 
     /// Port of the primary it names.
@@ -53,18 +53,18 @@ impl Sentinel {
         address[1].text().parse().expect("a port")
     }
 
-    /// How many replicas it has found.
+    /// Number of replicas that the Sentinel has discovered.
     pub fn replicas(&self) -> usize {
         self.client().line("SENTINEL REPLICAS mymaster").list().len()
     }
 
-    /// What it logged.
+    /// Returns the Sentinel's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.join("log")).unwrap_or_default()
     }
 }
 
-impl Drop for Sentinel {
+impl Drop for RealSentinel {
     fn drop(&mut self) {
         // Failures here mean the process is already gone, which is the aim.
         let _ = self.child.kill();

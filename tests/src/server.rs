@@ -1,6 +1,6 @@
 //! Server processes: ours and the reference ones, each on a free port in a folder of its own.
 
-use crate::client::Client;
+use crate::client::TestClient;
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 /// Attempts at finding a port nobody takes between our asking for it and the server's binding it.
 const PORT_ATTEMPTS: u32 = 8;
-/// How long a server may take until it answers PING.
+/// Timeout for a starting server to answer PING.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Which server to start.
+/// The server to start: ours or a reference version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum ServerKind {
     /// The server under test: `REDOUBT_SERVER`, or `redoubt-server` of the same cargo profile.
     Ours,
     /// `redis-server` 7.0 from `PATH`.
@@ -35,17 +35,17 @@ pub enum Kind {
     Valkey9,
 }
 
-impl Kind {
-    /// How messages call it.
+impl ServerKind {
+    /// Returns the name used in messages.
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Ours => "redoubt-server",
-            Kind::Redis7 => "redis-server 7.0",
-            Kind::Redis6 => "redis-server 6.0",
-            Kind::Redis8 => "redis-server 8.0",
-            Kind::Redis8Modules => "redis-server 8.2 with modules",
-            Kind::Redis88 => "redis-server 8.8",
-            Kind::Valkey9 => "valkey-server 9",
+            ServerKind::Ours => "redoubt-server",
+            ServerKind::Redis7 => "redis-server 7.0",
+            ServerKind::Redis6 => "redis-server 6.0",
+            ServerKind::Redis8 => "redis-server 8.0",
+            ServerKind::Redis8Modules => "redis-server 8.2 with modules",
+            ServerKind::Redis88 => "redis-server 8.8",
+            ServerKind::Valkey9 => "valkey-server 9",
         }
     }
 
@@ -55,8 +55,8 @@ impl Kind {
     /// When ours is missing (nothing can be tested), or when `CI` is set and the reference of `PATH` is missing.
     pub fn program(self) -> Option<PathBuf> {
         match self {
-            Kind::Ours => Some(our_program()),
-            Kind::Redis7 => {
+            ServerKind::Ours => Some(our_program()),
+            ServerKind::Redis7 => {
                 let program = in_path("redis-server");
                 let required = std::env::var_os("CI").is_some();
                 assert!(
@@ -65,33 +65,33 @@ impl Kind {
                 );
                 program
             }
-            Kind::Redis6 => peer("redis6/redis-server"),
-            Kind::Redis8 => peer("redis8/redis-server"),
-            Kind::Redis8Modules => peer("redis8-modules/redis-server"),
-            Kind::Redis88 => peer("redis8.8/bin/redis-server"),
-            Kind::Valkey9 => peer("valkey9/valkey-server"),
+            ServerKind::Redis6 => peer("redis6/redis-server"),
+            ServerKind::Redis8 => peer("redis8/redis-server"),
+            ServerKind::Redis8Modules => peer("redis8-modules/redis-server"),
+            ServerKind::Redis88 => peer("redis8.8/bin/redis-server"),
+            ServerKind::Valkey9 => peer("valkey9/valkey-server"),
         }
     }
 }
 
 /// A running server; killed when dropped.
-pub struct Server {
+pub struct TestServer {
     child: Child,
-    /// Which server it is.
-    pub kind: Kind,
+    /// The kind of server.
+    pub kind: ServerKind,
     /// Its TCP port on 127.0.0.1.
     pub port: u16,
     /// Its working folder, removed when dropped.
     pub dir: PathBuf,
 }
 
-impl Server {
+impl TestServer {
     /// Starts a server and waits until it answers PING. `options` follow as `--name value...`, each value split at
     /// blanks. None if that server is not on this machine; a line on stderr says so.
     ///
     /// # Panics
     /// When it does not come up; the message holds its log.
-    pub fn start(kind: Kind, options: &[(&str, &str)]) -> Option<Server> {
+    pub fn start(kind: ServerKind, options: &[(&str, &str)]) -> Option<TestServer> {
         let Some(program) = kind.program() else {
             eprintln!("skipped: {} is not on this machine", kind.name());
             return None;
@@ -106,15 +106,16 @@ impl Server {
     ///
     /// # Panics
     /// When it does not come up.
-    pub fn ours(options: &[(&str, &str)]) -> Server {
-        Server::start(Kind::Ours, options).expect("our own program exists or program() has panicked")
+    pub fn ours(options: &[(&str, &str)]) -> TestServer {
+        TestServer::start(ServerKind::Ours, options)
+            .expect("our own program exists or program() has panicked")
     }
 
     /// Starts a server on this port.
     ///
     /// # Panics
     /// When it does not come up.
-    pub fn start_at(kind: Kind, port: u16, options: &[(&str, &str)]) -> Server {
+    pub fn start_at(kind: ServerKind, port: u16, options: &[(&str, &str)]) -> TestServer {
         let program = kind.program().expect("the caller knows that it is here");
         let mut server = match spawn(kind, &program, port, options) {
             Ok(server) => server,
@@ -126,7 +127,7 @@ impl Server {
         }
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
@@ -136,8 +137,8 @@ impl Server {
     /// # Panics
     /// When the server does not accept it.
     #[track_caller]
-    pub fn client(&self) -> Client {
-        match Client::connect(self.address()) {
+    pub fn client(&self) -> TestClient {
+        match TestClient::connect(self.address()) {
             Ok(client) => client,
             Err(error) => panic!("connecting to {}: {error:#}\n{}", self.kind.name(), self.log()),
         }
@@ -156,7 +157,7 @@ impl Server {
         signal(self.pid(), name);
     }
 
-    /// What it wrote to stdout and stderr so far.
+    /// Returns the server's stdout and stderr so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.join("server.log")).unwrap_or_default()
     }
@@ -189,20 +190,20 @@ pub(crate) fn signal(pid: u32, name: &str) {
 }
 
 /// Runs a test on Redoubt, and then on the `reference` server if that is installed.
-pub fn on_ours_and(reference: Kind, options: &[(&str, &str)], test: impl Fn(&Server)) {
-    for kind in [Kind::Ours, reference] {
-        if let Some(server) = Server::start(kind, options) {
+pub fn on_ours_and(reference: ServerKind, options: &[(&str, &str)], test: impl Fn(&TestServer)) {
+    for kind in [ServerKind::Ours, reference] {
+        if let Some(server) = TestServer::start(kind, options) {
             test(&server);
         }
     }
 }
 
 /// Runs a test on Redoubt and on Redis 7.
-pub fn on_both(options: &[(&str, &str)], test: impl Fn(&Server)) {
-    on_ours_and(Kind::Redis7, options, test);
+pub fn on_both(options: &[(&str, &str)], test: impl Fn(&TestServer)) {
+    on_ours_and(ServerKind::Redis7, options, test);
 }
 
-impl Drop for Server {
+impl Drop for TestServer {
     fn drop(&mut self) {
         // Failures here mean the process is already gone, which is the aim.
         let _ = self.child.kill();
@@ -211,7 +212,7 @@ impl Drop for Server {
     }
 }
 
-fn start_somewhere(kind: Kind, program: &Path, options: &[(&str, &str)]) -> Result<Server> {
+fn start_somewhere(kind: ServerKind, program: &Path, options: &[(&str, &str)]) -> Result<TestServer> {
     for _ in 0..PORT_ATTEMPTS {
         let port = free_port()?;
         let mut server = spawn(kind, program, port, options)?;
@@ -227,7 +228,7 @@ fn start_somewhere(kind: Kind, program: &Path, options: &[(&str, &str)]) -> Resu
     bail!("no free port after {PORT_ATTEMPTS} attempts")
 }
 
-fn spawn(kind: Kind, program: &Path, port: u16, options: &[(&str, &str)]) -> Result<Server> {
+fn spawn(kind: ServerKind, program: &Path, port: u16, options: &[(&str, &str)]) -> Result<TestServer> {
     let dir = fresh_dir()?;
     let log = fs::File::create(dir.join("server.log"))?;
     let mut command = Command::new(program);
@@ -246,11 +247,11 @@ fn spawn(kind: Kind, program: &Path, port: u16, options: &[(&str, &str)]) -> Res
         .stderr(log)
         .spawn()
         .with_context(|| format!("running {}", program.display()))?;
-    Ok(Server { child, kind, port, dir })
+    Ok(TestServer { child, kind, port, dir })
 }
 
 /// False when the process ended before it answered, or somebody else has its port.
-fn wait_ready(server: &mut Server) -> Result<bool> {
+fn wait_ready(server: &mut TestServer) -> Result<bool> {
     let deadline = Instant::now() + START_TIMEOUT;
     while Instant::now() < deadline {
         if server.child.try_wait()?.is_some() {
@@ -268,8 +269,8 @@ fn wait_ready(server: &mut Server) -> Result<bool> {
 }
 
 /// The process id of whoever answers on the server's port, once its data is loaded. One that asks for a password is taken to be ours.
-fn answering_process(server: &Server) -> Option<u32> {
-    let mut client = Client::connect(server.address()).ok()?;
+fn answering_process(server: &TestServer) -> Option<u32> {
+    let mut client = TestClient::connect(server.address()).ok()?;
     client.send(&["INFO", "server", "persistence"]).ok()?;
     let info = client.read().ok()?;
     if info.is_error() {
@@ -335,7 +336,7 @@ fn in_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|path| path.is_file())
 }
 
-/// Whether every thread of the process stands still, or there is no such process.
+/// True if every thread of the process is stopped, or the process does not exist.
 fn is_stopped(pid: u32) -> bool {
     let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return true };
     threads.flatten().all(|thread| {

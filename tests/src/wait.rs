@@ -1,10 +1,10 @@
 //! Waiting for a condition, and fields of INFO to wait for.
 
-use crate::client::Client;
-use crate::server::Server;
+use crate::client::TestClient;
+use crate::server::TestServer;
 use std::time::{Duration, Instant};
 
-/// How long anything may take.
+/// The default timeout of all waits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits for a condition.
@@ -18,7 +18,7 @@ pub fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 /// A field of INFO; empty if it is not there.
-pub fn field(server: &Server, section: &str, name: &str) -> String {
+pub fn field(server: &TestServer, section: &str, name: &str) -> String {
     // Whoever changes a node's role may close its clients.
     let asked = (0..5).find_map(|_| server.client().try_call(&["INFO", section]).ok());
     let info = asked.expect("INFO is answered").text();
@@ -27,12 +27,12 @@ pub fn field(server: &Server, section: &str, name: &str) -> String {
 }
 
 /// A field of INFO that is a number.
-pub fn number(server: &Server, section: &str, name: &str) -> i64 {
+pub fn number(server: &TestServer, section: &str, name: &str) -> i64 {
     field(server, section, name).parse().unwrap_or(-1)
 }
 
 /// Reads a field of INFO on an open connection. Panics if the field is missing.
-pub fn info_field(client: &mut Client, section: &str, name: &str) -> String {
+pub fn info_field(client: &mut TestClient, section: &str, name: &str) -> String {
     let info = client.call(&["INFO", section]).text();
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.unwrap_or_else(|| panic!("no {name} in\n{info}")).trim().to_owned()

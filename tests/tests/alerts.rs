@@ -1,9 +1,9 @@
 //! The alert rules, in a real Prometheus that scrapes a real cluster: silent while it is healthy, and not when a shard is lost.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::http::get;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::manual::root;
 use redoubt_tests::wait::until;
 use std::collections::BTreeSet;
@@ -11,13 +11,13 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Where nodes tell of themselves.
+/// The nodes' HTTP port for metrics.
 const HTTP: u16 = 9121;
 
 struct Prometheus {
     process: Child,
     port: u16,
-    _folder: Folder,
+    _folder: TestDir,
 }
 
 impl Drop for Prometheus {
@@ -30,14 +30,14 @@ impl Drop for Prometheus {
 
 impl Prometheus {
     /// Scrapes the nodes all the time, and waits a second where the rules wait minutes.
-    fn start(programs: &Path, cluster: &Deployment) -> Prometheus {
+    fn start(programs: &Path, cluster: &LoopbackDeployment) -> Prometheus {
         let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/helm/redoubt/files/rules.yaml");
         let rules = std::fs::read_to_string(rules).unwrap();
         let hasty = |line: &str| match line.trim_start().starts_with("for: ") {
             true => "        for: 1s\n".to_owned(),
             false => format!("{line}\n"),
         };
-        let folder = Folder::with("rules.yaml", rules.lines().map(hasty).collect::<String>().as_bytes());
+        let folder = TestDir::with("rules.yaml", rules.lines().map(hasty).collect::<String>().as_bytes());
         let targets: Vec<String> = cluster.nodes.iter().map(|node| format!("'{}:{HTTP}'", node.ip)).collect();
         let config = format!(
             "global: {{scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}}\n\
@@ -85,7 +85,7 @@ fn they_are_silent_for_a_healthy_cluster_and_tell_of_a_lost_shard() {
     let Some(programs) = std::env::var_os("REDOUBT_MONITORING").map(PathBuf::from) else { return };
     let port = HTTP.to_string();
     let options = [("http-port", &*port), ("cluster-require-full-coverage", "no")];
-    let mut cluster = Deployment::start_cluster(3, 1, &options);
+    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &options);
     check_manual(&get((cluster.nodes[0].ip, HTTP).into(), "/metrics").unwrap().1);
     let prometheus = Prometheus::start(&programs, &cluster);
     // All nodes were looked at many times.

@@ -1,9 +1,9 @@
 //! Folders of the append-only file go from one server to the other: what ours writes the reference loads, and the other
 //! way round.
 
-use redoubt_tests::random::state::{self, State};
+use redoubt_tests::random::state::{self, KeyspaceDump};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,31 +11,31 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A folder that outlives the servers that use it.
-struct Folder(PathBuf);
+struct SharedAofDir(PathBuf);
 
-impl Folder {
-    fn new(name: &str) -> Folder {
+impl SharedAofDir {
+    fn new(name: &str) -> SharedAofDir {
         let path = std::env::temp_dir().join(format!("redoubt-aof-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("a folder for the test");
-        Folder(path)
+        SharedAofDir(path)
     }
 
-    fn start(&self, kind: Kind, settings: &[(&str, &str)]) -> Option<Server> {
+    fn start(&self, kind: ServerKind, settings: &[(&str, &str)]) -> Option<TestServer> {
         let path = self.0.display().to_string();
         let own = [("dir", path.as_str()), ("appendonly", "yes"), ("aof-timestamp-enabled", "yes")];
-        Server::start(kind, &[&own[..], settings].concat())
+        TestServer::start(kind, &[&own[..], settings].concat())
     }
 }
 
-impl Drop for Folder {
+impl Drop for SharedAofDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 /// Every type, several databases, transactions, expiries, removals.
-fn fill(client: &mut Client, tag: &str) {
+fn fill(client: &mut TestClient, tag: &str) {
     for line in [
         "SELECT 0",
         "SET s1 text",
@@ -81,7 +81,7 @@ fn fill(client: &mut Client, tag: &str) {
         "DEL bits",
     ] {
         let reply = client.line(line);
-        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply}");
+        assert!(!matches!(reply, TestReply::Error(_)), "{line}: {reply}");
     }
     client.call(&["SET", &format!("tag:{tag}"), "binary\0\r\n"]);
     for number in 0..200 {
@@ -89,29 +89,29 @@ fn fill(client: &mut Client, tag: &str) {
     }
 }
 
-fn state_of(server: &Server) -> State {
+fn state_of(server: &TestServer) -> KeyspaceDump {
     let mut client = server.client();
     until("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
     state::read(&mut client).expect("a keyspace")
 }
 
-/// What a server holds once its short-lived key is gone, after it has ended in an orderly way.
-fn end(mut server: Server) -> State {
-    until("the short-lived key is gone", || server.client().call(&["EXISTS", "gone"]) == Reply::Int(0));
+/// Waits for the short-lived key to expire, shuts the server down cleanly, and returns its data.
+fn end(mut server: TestServer) -> KeyspaceDump {
+    until("the short-lived key is gone", || server.client().call(&["EXISTS", "gone"]) == TestReply::Int(0));
     let state = state_of(&server);
     server.client().send(&["SHUTDOWN"]).expect("an open connection");
     server.wait_exit(PATIENCE).expect("it ends");
     state
 }
 
-fn rewrite(server: &Server) {
+fn rewrite(server: &TestServer) {
     let mut client = server.client();
     let reply = client.call(&["BGREWRITEAOF"]);
-    assert!(!matches!(reply, Reply::Error(_)), "{reply}");
+    assert!(!matches!(reply, TestReply::Error(_)), "{reply}");
     wait_for_rewrite(&mut client);
 }
 
-fn wait_for_rewrite(client: &mut Client) {
+fn wait_for_rewrite(client: &mut TestClient) {
     until("it is rewritten", || {
         let info = client.call(&["INFO", "persistence"]).text();
         info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
@@ -119,14 +119,14 @@ fn wait_for_rewrite(client: &mut Client) {
 }
 
 #[track_caller]
-fn same(what: &str, before: &State, after: &State) {
+fn same(what: &str, before: &KeyspaceDump, after: &KeyspaceDump) {
     let difference = state::difference(after, before);
     assert!(difference.is_none(), "{what}: {}", difference.unwrap_or_default());
 }
 
 /// `from` writes, `to` reads and writes on, `from` reads that.
-fn exchange(name: &str, from: Kind, to: Kind, settings: &[(&str, &str)]) {
-    let folder = Folder::new(name);
+fn exchange(name: &str, from: ServerKind, to: ServerKind, settings: &[(&str, &str)]) {
+    let folder = SharedAofDir::new(name);
     let Some(first) = folder.start(from, &settings_of(from, settings)) else { return };
     fill(&mut first.client(), "first");
     end(first);
@@ -144,50 +144,50 @@ fn exchange(name: &str, from: Kind, to: Kind, settings: &[(&str, &str)]) {
 }
 
 /// Ours writes snapshots that Redis 7.0 can read.
-fn settings_of<'a>(kind: Kind, settings: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+fn settings_of<'a>(kind: ServerKind, settings: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
     let own = [("rdb-version", "10")];
-    settings.iter().chain(own.iter().filter(|_| kind == Kind::Ours)).copied().collect()
+    settings.iter().chain(own.iter().filter(|_| kind == ServerKind::Ours)).copied().collect()
 }
 
 #[test]
 fn with_redis_7() {
-    exchange("ours-7", Kind::Ours, Kind::Redis7, &[]);
-    exchange("7-ours", Kind::Redis7, Kind::Ours, &[("aof-use-rdb-preamble", "no")]);
-    exchange("ours-7-commands", Kind::Ours, Kind::Redis7, &[("aof-use-rdb-preamble", "no")]);
+    exchange("ours-7", ServerKind::Ours, ServerKind::Redis7, &[]);
+    exchange("7-ours", ServerKind::Redis7, ServerKind::Ours, &[("aof-use-rdb-preamble", "no")]);
+    exchange("ours-7-commands", ServerKind::Ours, ServerKind::Redis7, &[("aof-use-rdb-preamble", "no")]);
 }
 
-/// Whoever lowers `rdb-version` to go back to Redis 7.0 need not know that the append-only folder has a snapshot in it.
+/// A user who lowers `rdb-version` to go back to Redis 7.0 need not know that the AOF directory contains a snapshot.
 #[test]
 fn redis_7_reads_the_folder_once_the_version_is_lowered() {
-    let folder = Folder::new("lowered");
-    let Some(ours) = folder.start(Kind::Ours, &[]) else { return };
+    let folder = SharedAofDir::new("lowered");
+    let Some(ours) = folder.start(ServerKind::Ours, &[]) else { return };
     let mut client = ours.client();
     client.line("SET key value");
     rewrite(&ours);
     assert_eq!(client.line("CONFIG SET rdb-version 10").text(), "OK");
     wait_for_rewrite(&mut client);
     let before = end(ours);
-    let Some(redis) = folder.start(Kind::Redis7, &[]) else { return };
+    let Some(redis) = folder.start(ServerKind::Redis7, &[]) else { return };
     same("redis 7.0 loads it", &before, &state_of(&redis));
 }
 
 #[test]
 fn with_redis_8() {
-    exchange("ours-8", Kind::Ours, Kind::Redis8, &[("appendfsync", "always")]);
-    exchange("8-ours", Kind::Redis8, Kind::Ours, &[]);
+    exchange("ours-8", ServerKind::Ours, ServerKind::Redis8, &[("appendfsync", "always")]);
+    exchange("8-ours", ServerKind::Redis8, ServerKind::Ours, &[]);
 }
 
 #[test]
 fn with_valkey_9() {
-    exchange("ours-valkey", Kind::Ours, Kind::Valkey9, &[]);
-    exchange("valkey-ours", Kind::Valkey9, Kind::Ours, &[]);
+    exchange("ours-valkey", ServerKind::Ours, ServerKind::Valkey9, &[]);
+    exchange("valkey-ours", ServerKind::Valkey9, ServerKind::Ours, &[]);
 }
 
-/// What 7.4 and later lack is logged as what they have.
+/// Commands that Redis 7.4 and later lack are logged as equivalents that they have.
 #[test]
 fn newer_commands_are_logged_as_older_ones() {
-    let folder = Folder::new("newer");
-    let Some(first) = folder.start(Kind::Ours, &[]) else { return };
+    let folder = SharedAofDir::new("newer");
+    let Some(first) = folder.start(ServerKind::Ours, &[]) else { return };
     let mut client = first.client();
     for line in [
         "HSETEX h PX 5000000 FIELDS 2 f v g w",
@@ -209,7 +209,7 @@ fn newer_commands_are_logged_as_older_ones() {
     }
     let expiries = client.line("HPEXPIRETIME h FIELDS 3 f g new");
     let before = end(first);
-    let Some(second) = folder.start(Kind::Redis8, &[]) else { return };
+    let Some(second) = folder.start(ServerKind::Redis8, &[]) else { return };
     same("redis 8 loads them", &before, &state_of(&second));
     assert_eq!(second.client().line("HPEXPIRETIME h FIELDS 3 f g new"), expiries);
 }
@@ -218,26 +218,28 @@ fn newer_commands_are_logged_as_older_ones() {
 #[test]
 fn functions_pass_through() {
     for preamble in ["yes", "no"] {
-        let folder = Folder::new("functions");
+        let folder = SharedAofDir::new("functions");
         let settings = [("aof-use-rdb-preamble", preamble)];
-        let Some(first) = folder.start(Kind::Redis7, &settings) else { return };
+        let Some(first) = folder.start(ServerKind::Redis7, &settings) else { return };
         let library = |name: &str| {
             format!("#!lua name={name}\nredis.register_function('{name}', function() return '{name}' end)")
         };
         for name in ["kept", "gone", "restored"] {
             assert_eq!(first.client().call(&["FUNCTION", "LOAD", &library(name)]).text(), name);
         }
-        let Reply::Bulk(payload) = first.client().line("FUNCTION DUMP") else { panic!("no payload") };
+        let TestReply::Bulk(payload) = first.client().line("FUNCTION DUMP") else { panic!("no payload") };
         first.client().line("FUNCTION FLUSH");
         first.client().call(&[b"FUNCTION", &b"RESTORE"[..], &payload]);
         first.client().line("FUNCTION DELETE gone");
         end(first);
-        let Some(second) = folder.start(Kind::Ours, &settings_of(Kind::Ours, &settings)) else { return };
+        let Some(second) = folder.start(ServerKind::Ours, &settings_of(ServerKind::Ours, &settings)) else {
+            return;
+        };
         assert_eq!(second.client().line("FCALL restored 0").text(), "restored");
         assert!(second.client().line("FCALL gone 0").is_error());
         rewrite(&second);
         end(second);
-        let Some(third) = folder.start(Kind::Redis7, &settings) else { return };
+        let Some(third) = folder.start(ServerKind::Redis7, &settings) else { return };
         let mut client = third.client();
         assert_eq!(client.line("FUNCTION LIST").list().len(), 2);
         assert_eq!(client.line("FCALL kept 0").text(), "kept");
@@ -248,34 +250,34 @@ fn functions_pass_through() {
 /// A name that is quoted in the manifest.
 #[test]
 fn a_name_that_needs_quotes() {
-    let folder = Folder::new("names");
+    let folder = SharedAofDir::new("names");
     let settings = [("appendfilename", "my'file.aof")];
-    let Some(first) = folder.start(Kind::Ours, &settings) else { return };
+    let Some(first) = folder.start(ServerKind::Ours, &settings) else { return };
     first.client().line("SET k v");
     rewrite(&first);
     let before = end(first);
     assert!(folder.0.join("appendonlydir/my'file.aof.manifest").exists());
-    let Some(second) = folder.start(Kind::Redis8, &settings) else { return };
+    let Some(second) = folder.start(ServerKind::Redis8, &settings) else { return };
     same("a quoted name", &before, &state_of(&second));
 }
 
 /// The single file of versions before 7.
 #[test]
 fn an_old_file() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let folder = Folder::new("old");
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let folder = SharedAofDir::new("old");
         let old = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
         fs::write(folder.0.join("appendonly.aof"), old).expect("a file");
         let Some(server) = folder.start(kind, &[]) else { return };
-        until("it is loaded", || server.client().call(&["GET", "k"]) == Reply::Bulk(b"v".to_vec()));
+        until("it is loaded", || server.client().call(&["GET", "k"]) == TestReply::Bulk(b"v".to_vec()));
         server.client().line("SET k2 v2");
         end(server);
         assert!(
             !folder.0.join("appendonly.aof").exists()
                 && folder.0.join("appendonlydir/appendonly.aof").exists()
         );
-        let Some(server) = folder.start(Kind::Ours, &[]) else { return };
-        until("it is loaded", || server.client().call(&["DBSIZE"]) == Reply::Int(2));
+        let Some(server) = folder.start(ServerKind::Ours, &[]) else { return };
+        until("it is loaded", || server.client().call(&["DBSIZE"]) == TestReply::Int(2));
         rewrite(&server);
         assert!(!folder.0.join("appendonlydir/appendonly.aof").exists());
     }
@@ -285,13 +287,13 @@ fn an_old_file() {
 /// is: the system has what the process has written.
 #[test]
 fn killed_servers_have_what_they_acknowledged() {
-    let folder = Folder::new("killed");
+    let folder = SharedAofDir::new("killed");
     let mut acknowledged = [0i64; 3];
     for round in 0..12usize {
         let policy = ["always", "everysec", "no"][round % 3];
         let preamble = if round % 2 == 0 { "yes" } else { "no" };
         let settings = [("appendfsync", policy), ("aof-use-rdb-preamble", preamble)];
-        let Some(server) = folder.start(Kind::Ours, &settings) else { return };
+        let Some(server) = folder.start(ServerKind::Ours, &settings) else { return };
         let mut client = server.client();
         until("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
         for (number, last) in acknowledged.iter_mut().enumerate() {
@@ -309,15 +311,16 @@ fn killed_servers_have_what_they_acknowledged() {
 }
 
 /// Appends to three lists and rewrites, until the server is killed in the middle of it. The lengths acknowledged.
-fn write_and_kill(server: Server, before: [i64; 3]) -> [i64; 3] {
+fn write_and_kill(server: TestServer, before: [i64; 3]) -> [i64; 3] {
     let address = server.address();
     std::thread::scope(|scope| {
         let writers = [0, 1, 2].map(|number| {
             scope.spawn(move || {
                 let mut last = before[number];
-                let Ok(mut client) = Client::connect(address) else { return last };
+                let Ok(mut client) = TestClient::connect(address) else { return last };
                 let key = format!("list{number}");
-                while let Ok(Reply::Int(length)) = client.try_call(&["RPUSH", &key, &(last + 1).to_string()])
+                while let Ok(TestReply::Int(length)) =
+                    client.try_call(&["RPUSH", &key, &(last + 1).to_string()])
                 {
                     last = length;
                 }

@@ -1,26 +1,26 @@
 //! Backups: from a running server or deployment to a file and back, and snapshots that are kept.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
-use redoubt_tests::deployment::Deployment;
-use redoubt_tests::loopback::Deployment as Nodes;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::loopback::LoopbackDeployment as Nodes;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::{Command, Output};
 
 fn run(words: &[&str]) -> Output {
-    Command::new(Kind::Ours.program().unwrap()).args(words).output().unwrap()
+    Command::new(ServerKind::Ours.program().unwrap()).args(words).output().unwrap()
 }
 
 fn said(output: &Output) -> String {
     [&output.stdout[..], &output.stderr].concat().escape_ascii().to_string()
 }
 
-fn url(server: &Server) -> String {
+fn url(server: &TestServer) -> String {
     format!("redis://127.0.0.1:{}", server.port)
 }
 
-fn fill(server: &Server) {
+fn fill(server: &TestServer) {
     let mut client = server.client();
     for key in 0..3000 {
         client.call(&["SET", &format!("key:{key}"), &"x".repeat(key % 300)]);
@@ -43,28 +43,28 @@ fn fill(server: &Server) {
     ]);
 }
 
-fn check(server: &Server) {
+fn check(server: &TestServer) {
     let mut client = server.client();
-    assert_eq!(client.line("DBSIZE"), Reply::Int(3004));
+    assert_eq!(client.line("DBSIZE"), TestReply::Int(3004));
     assert_eq!(client.line("GET key:299").text().len(), 299);
     assert_eq!(client.line("HGET hash b").text(), "2");
-    assert!(matches!(client.line("TTL later"), Reply::Int(900..=1000)));
-    assert_eq!(client.line("FCALL one 0"), Reply::Int(1));
+    assert!(matches!(client.line("TTL later"), TestReply::Int(900..=1000)));
+    assert_eq!(client.line("FCALL one 0"), TestReply::Int(1));
     client.line("SELECT 3");
-    assert_eq!(client.line("SCARD set"), Reply::Int(3));
+    assert_eq!(client.line("SCARD set"), TestReply::Int(3));
 }
 
 #[test]
 fn a_deployment_is_saved_and_restored() {
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let file = folder.0.join("backup.rdb").display().to_string();
-    let all = Deployment::start(&[]);
+    let all = TestDeployment::start(&[]);
     fill(&all.nodes[all.primary()]);
     // Any node will do.
     let saved = run(&["backup", "--from", &url(&all.nodes[0]), &file]);
     assert!(saved.status.success(), "{}", said(&saved));
     assert!(run(&["--check-rdb", &file]).status.success());
-    let other = Deployment::start(&[]);
+    let other = TestDeployment::start(&[]);
     let restored = run(&["restore", "--to", &url(other.other()), &file]);
     assert!(restored.status.success(), "{}", said(&restored));
     check(&other.nodes[other.primary()]);
@@ -76,9 +76,9 @@ fn a_deployment_is_saved_and_restored() {
 /// Somebody has deleted all keys, and the application goes on.
 #[test]
 fn keys_come_back_beside_those_that_are_written() {
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let file = folder.0.join("backup.rdb").display().to_string();
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     fill(&server);
     let mut client = server.client();
     // Too large for one call.
@@ -96,24 +96,24 @@ fn keys_come_back_beside_those_that_are_written() {
         assert!(restored.status.success(), "{}", said(&restored));
         assert_eq!(client.line("GET later").text(), counter, "{option}");
         assert_eq!(client.line("GET new").text(), "1");
-        assert_eq!(client.line("DBSIZE"), Reply::Int(3007), "nothing else is left");
+        assert_eq!(client.line("DBSIZE"), TestReply::Int(3007), "nothing else is left");
         assert_eq!(client.line("GET large}").text(), text);
-        assert!(matches!(client.line("TTL large}"), Reply::Int(900..=1000)));
-        assert_eq!(client.line("LLEN {tag}list"), Reply::Int(12));
+        assert!(matches!(client.line("TTL large}"), TestReply::Int(900..=1000)));
+        assert_eq!(client.line("LLEN {tag}list"), TestReply::Int(12));
     }
 }
 
 #[test]
 fn files_of_redis_come_in_by_a_pipe() {
-    let Some(redis) = Server::start(Kind::Redis7, &[]) else { return };
+    let Some(redis) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     fill(&redis);
     let saved = run(&["backup", "--from", &url(&redis), "-"]);
     assert!(saved.status.success(), "{}", said(&saved));
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let file = folder.0.join("half.rdb");
     // Half a file says so, and how far it came.
     std::fs::write(&file, &saved.stdout[..saved.stdout.len() / 2]).unwrap();
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let half = run(&["restore", "--to", &url(&server), &file.display().to_string()]);
     assert!(!half.status.success() && said(&half).contains("keys restored before"), "{}", said(&half));
     server.client().line("FLUSHALL");
@@ -127,7 +127,7 @@ fn files_of_redis_come_in_by_a_pipe() {
 
 #[test]
 fn snapshots_are_kept_from_time_to_time() {
-    let server = Server::ours(&[("snapshot-every", "1"), ("snapshot-keep", "2")]);
+    let server = TestServer::ours(&[("snapshot-every", "1"), ("snapshot-keep", "2")]);
     let folder = server.client().line("CONFIG GET dir").list()[1].text();
     let kept = || {
         let entries = std::fs::read_dir(format!("{folder}/snapshots")).into_iter().flatten().flatten();
@@ -143,7 +143,7 @@ fn snapshots_are_kept_from_time_to_time() {
 /// Each shard of a cluster is a file, and all of them together are its data, also for a cluster with other shards.
 #[test]
 fn a_cluster_is_saved_and_restored() {
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let file = folder.0.join("backup.rdb").display().to_string();
     let address = |cluster: &Nodes| format!("redis://{}", cluster.nodes[0].address());
     let keys = |cluster: &Nodes| -> i64 {
@@ -164,7 +164,7 @@ fn a_cluster_is_saved_and_restored() {
     assert!(restored.status.success(), "{}", said(&restored));
     assert_eq!(keys(&new), 300);
     // No command takes a cluster for a deployment whose data could be replaced.
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let moved = run(&["migrate", "--cutover", "auto", "--from", &url(&server), "--to", &address(&new)]);
     assert!(!moved.status.success() && said(&moved).contains("--copy"), "{}", said(&moved));
     let follows = new.nodes[0].client().call(&["CONFIG", "SET", "ha-follow", &url(&server)]);

@@ -1,16 +1,17 @@
-//! What a client can make a server keep before it has said the password. Against Redoubt and against the reference.
+//! Limits on the data that an unauthenticated client can make a server keep. Runs against Redoubt and against the
+//! reference.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-fn on_both(test: impl Fn(&Server)) {
-    on_ours_and(Kind::Redis7, &[("requirepass", "secret")], test);
+fn on_both(test: impl Fn(&TestServer)) {
+    on_ours_and(ServerKind::Redis7, &[("requirepass", "secret")], test);
 }
 
 #[test]
@@ -69,7 +70,7 @@ fn requests_are_short() {
     ];
     on_both(|server| {
         for (what, request, answer) in &cases {
-            let mut client: Client = server.client();
+            let mut client: TestClient = server.client();
             client.send_raw(request).unwrap();
             assert_eq!(client.read().unwrap().to_string(), *answer, "{what}, {}", server.kind.name());
             if answer.contains("Protocol") {

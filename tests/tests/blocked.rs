@@ -3,14 +3,14 @@
 
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 
 /// Runs the test against Redoubt and the newer reference, which counts them when they end.
-fn on_both(test: impl Fn(&Server)) {
-    on_ours_and(Kind::Redis8, &[("slowlog-log-slower-than", "0")], test);
+fn on_both(test: impl Fn(&TestServer)) {
+    on_ours_and(ServerKind::Redis8, &[("slowlog-log-slower-than", "0")], test);
 }
 
-fn calls_of(server: &Server, command: &str) -> String {
+fn calls_of(server: &TestServer, command: &str) -> String {
     let info = server.client().line("INFO commandstats").text();
     let line = info.lines().find_map(|line| line.strip_prefix(&format!("cmdstat_{command}:")));
     let counts = |line: &str| {
@@ -20,13 +20,13 @@ fn calls_of(server: &Server, command: &str) -> String {
     line.map_or_else(String::new, counts)
 }
 
-fn logged(server: &Server, command: &str) -> usize {
+fn logged(server: &TestServer, command: &str) -> usize {
     let entries = server.client().line("SLOWLOG GET -1").list();
-    let name = |entry: &redoubt_tests::Reply| entry.list()[3].list()[0].text();
+    let name = |entry: &redoubt_tests::TestReply| entry.list()[3].list()[0].text();
     entries.iter().filter(|entry| name(entry) == command).count()
 }
 
-fn wait_blocked(server: &Server, count: i64) {
+fn wait_blocked(server: &TestServer, count: i64) {
     until("the call waits", || number(server, "clients", "blocked_clients") == count);
 }
 

@@ -2,16 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use crate::tls::start;
-use redoubt_tests::certificates::{Certificates, cli, said};
+use redoubt_tests::certificates::{TestCertificates, cli, said};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 
 fn has_cli() -> bool {
-    Kind::Redis7.program().is_some()
+    ServerKind::Redis7.program().is_some()
 }
 
 /// Has redis-cli ask with the certificate `name`.
-fn ping(files: &Certificates, port: u16, name: &str) -> String {
+fn ping(files: &TestCertificates, port: u16, name: &str) -> String {
     let own = [files.text(&format!("{name}.crt")), files.text(&format!("{name}.key"))];
     said(&cli(files, port, &["--cert", &own[0], "--key", &own[1]], &["PING"]))
 }
@@ -23,7 +23,7 @@ const RSA_8192: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/rsa-8192.key")
 
 /// Makes a certificate that the authority has signed, for a new key of this kind or the one in this file. Without extensions it is of
 /// version 1.
-fn make(files: &Certificates, name: &str, key: &str, extensions: &str) {
+fn make(files: &TestCertificates, name: &str, key: &str, extensions: &str) {
     if key.starts_with('/') {
         std::fs::copy(key, files.path(&format!("{name}.key"))).unwrap();
     } else {
@@ -40,7 +40,7 @@ fn certificates_of_all_kinds_are_taken_from_clients_and_shown_to_them() {
     if !has_cli() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     std::fs::write(files.path("authority"), "basicConstraints=critical,CA:TRUE").unwrap();
     for (name, key, extensions) in [
         ("old", RSA, ""),
@@ -59,7 +59,7 @@ fn certificates_of_all_kinds_are_taken_from_clients_and_shown_to_them() {
         }
     }
     // Those of others are not.
-    let strangers = Certificates::new();
+    let strangers = TestCertificates::new();
     std::fs::copy(files.path("authority"), strangers.path("authority")).unwrap();
     make(&strangers, "old", RSA, "");
     make(&strangers, "signer", RSA, " -extfile authority");
@@ -77,7 +77,7 @@ fn one_certificate_may_be_for_everything() {
     if !has_cli() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let own = [files.text("ca.crt"), files.text("ca.key")];
     let (server, port) = start(&files, &[("tls-cert-file", &own[0]), ("tls-key-file", &own[1])]);
     assert_eq!(ping(&files, port, "ca"), "PONG", "{}", server.log());
@@ -92,7 +92,7 @@ fn one_certificate_may_be_for_everything() {
         ("tls-replication", "yes"),
         ("replicaof", &of),
     ];
-    let replica = Server::ours(&options);
+    let replica = TestServer::ours(&options);
     until("it follows", || {
         number(&replica, "replication", "master_sync_in_progress") == 0 && {
             let info = replica.client().line("INFO replication").text();
@@ -103,7 +103,7 @@ fn one_certificate_may_be_for_everything() {
 
 #[test]
 fn keys_may_be_encrypted_in_every_form() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     make(&files, "e", "EC -pkeyopt ec_paramgen_curve:P-256", "");
     let server = ("server.crt", "rsa -traditional -in server.key");
     for (certificate, command) in [
@@ -130,7 +130,7 @@ fn the_folder_of_authorities_may_have_other_files() {
     if !has_cli() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     // It has keys, requests, and the file with the names.
     let folder = files.0.path().to_owned();
     let (server, port) = start(&files, &[("tls-ca-cert-file", ""), ("tls-ca-cert-dir", &folder)]);
@@ -140,7 +140,7 @@ fn the_folder_of_authorities_may_have_other_files() {
 /// A certificate that is renewed too late does no harm before it has to, and those for other servers are read again as well.
 #[test]
 fn an_expired_certificate_does_not_replace_a_good_one() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let own = ["client.crt", "client.key"].map(|name| files.text(name));
     let (server, _) = start(&files, &[("tls-client-cert-file", &own[0]), ("tls-client-key-file", &own[1])]);
     let expires = || number(&server, "server", "tls_server_cert_expires_in_seconds");
@@ -167,7 +167,7 @@ fn ciphers_are_those_of_the_settings() {
     if !has_cli() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let (server, port) = start(&files, &[("tls-auth-clients", "no"), ("tls-protocols", "TLSv1.2")]);
     let set = |name: &str, value: &str| server.client().call(&["CONFIG", "SET", name, value]).text();
     let with = |ciphers: &str| said(&cli(&files, port, &["--tls-ciphers", ciphers], &["PING"]));

@@ -1,9 +1,9 @@
 //! The Helm chart: installed by Helm itself into a stand-in for Kubernetes, and its settings read by the server.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Kind;
-use redoubt_tests::certificates::Certificates;
-use redoubt_tests::data::Folder;
+use redoubt_tests::ServerKind;
+use redoubt_tests::certificates::TestCertificates;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::manual::{blocks, pages};
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +18,7 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
     let is_ours = |text: &str| !text.starts_with("# ");
     let shown = pages().into_iter().flat_map(|page| blocks(&page));
     let shown = shown.filter(|block| block.language == "yaml" && is_ours(&block.text));
-    let (files, certificates) = (Folder::with("note", b""), Certificates::new());
+    let (files, certificates) = (TestDir::with("note", b""), TestCertificates::new());
     let mut expected = 4;
     for (number, block) in shown.enumerate() {
         let path = files.0.join(format!("{number}.yaml"));
@@ -32,12 +32,12 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
     for line in String::from_utf8(output.stdout).unwrap().lines() {
         let (arguments, settings) = line.split_once('\t').unwrap();
         let settings = settings.replace("\\n", "\n").replace("include /users/users.conf\n", "");
-        let folder = Folder::with("redis.conf", b"");
+        let folder = TestDir::with("redis.conf", b"");
         let settings = settings.replace("dir /data", &format!("dir {}", folder.path()));
         let settings = settings.replace("/tls/tls.", &certificates.text("server."));
         let settings = settings.replace("/tls/ca.crt", &certificates.text("ca.crt"));
         std::fs::write(folder.0.join("redis.conf"), settings).unwrap();
-        let mut check = Command::new(Kind::Ours.program().unwrap());
+        let mut check = Command::new(ServerKind::Ours.program().unwrap());
         check.arg("--check-config").arg(folder.0.join("redis.conf"));
         let arguments = arguments.replace("$(POD_NAME)", "redoubt-0");
         let output = check.args(arguments.split(' ').skip(1)).output().unwrap();

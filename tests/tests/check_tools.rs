@@ -1,7 +1,7 @@
 //! redoubt-check-rdb and redoubt-check-aof judge files as redis-check-rdb and redis-check-aof do.
 
-use redoubt_tests::data::{Folder, fill};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use std::process::{Command, Stdio};
 struct Tools {
     ours: PathBuf,
     reference: Option<PathBuf>,
-    _links: Folder,
+    _links: TestDir,
 }
 
 impl Tools {
     fn new(name: &str) -> Tools {
-        let links = Folder::with("none", b"");
+        let links = TestDir::with("none", b"");
         let ours = links.0.join(format!("redoubt-{name}"));
-        std::os::unix::fs::symlink(Kind::Ours.program().expect("our own"), &ours)
+        std::os::unix::fs::symlink(ServerKind::Ours.program().expect("our own"), &ours)
             .expect("a link can be made");
-        let server = Kind::Redis7.program();
+        let server = ServerKind::Redis7.program();
         let reference =
             server.map(|server| server.with_file_name(format!("redis-{name}"))).filter(|path| path.exists());
         if reference.is_none() {
@@ -29,7 +29,7 @@ impl Tools {
         Tools { ours, reference, _links: links }
     }
 
-    /// What ours says; both must be of one mind whether all is well.
+    /// Returns our tool's verdict and output, and asserts that the reference's verdict is the same.
     fn judge(&self, args: &[&str], what: &str) -> (bool, String) {
         let (good, text) = run(&self.ours, args, "");
         if let Some(reference) = &self.reference {
@@ -40,7 +40,7 @@ impl Tools {
     }
 }
 
-/// Whether a tool ended well, and what it wrote.
+/// Runs a tool. Returns true on success, and its output.
 fn run(tool: &Path, args: &[&str], input: &str) -> (bool, String) {
     let mut child = Command::new(tool)
         .args(args)
@@ -60,12 +60,12 @@ fn run(tool: &Path, args: &[&str], input: &str) -> (bool, String) {
 #[test]
 fn rdb_files_are_judged_as_by_the_reference() {
     let tools = Tools::new("check-rdb");
-    let Some(server) = Server::start(Kind::Redis7, &[]) else { return };
+    let Some(server) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     let mut client = server.client();
     fill(&mut client, false);
     client.call(&["SAVE"]);
     let file = fs::read(server.dir.join("dump.rdb")).expect("SAVE writes it");
-    let folder = Folder::with("dump.rdb", &file);
+    let folder = TestDir::with("dump.rdb", &file);
     let path = folder.0.join("dump.rdb");
     let path = path.to_str().expect("a path in ASCII");
     let (good, text) = tools.judge(&[path], "whole");
@@ -89,22 +89,23 @@ fn rdb_files_are_judged_as_by_the_reference() {
     tools.judge(&["/does/not/exist"], "missing");
     tools.judge(&[], "no file");
     tools.judge(&["a", "b"], "two files");
-    let (good, text) = run(&Kind::Ours.program().expect("our own"), &["--check-rdb", "/does/not/exist"], "");
+    let (good, text) =
+        run(&ServerKind::Ours.program().expect("our own"), &["--check-rdb", "/does/not/exist"], "");
     assert!(!good && text.contains("Cannot open file /does/not/exist"), "{text}");
 }
 
 /// A folder as a server with an append-only file leaves it.
-struct Appended {
-    folder: Folder,
+struct AofFixture {
+    folder: TestDir,
     manifest: String,
     increment: String,
     whole: Vec<u8>,
 }
 
-impl Appended {
-    fn new() -> Option<Appended> {
-        let server = Server::start(
-            Kind::Redis7,
+impl AofFixture {
+    fn new() -> Option<AofFixture> {
+        let server = TestServer::start(
+            ServerKind::Redis7,
             &[("appendonly", "yes"), ("appendfsync", "always"), ("aof-timestamp-enabled", "yes")],
         )?;
         let mut client = server.client();
@@ -114,7 +115,7 @@ impl Appended {
         for line in ["MULTI", "INCR a", "INCR b", "EXEC"] {
             client.line(line);
         }
-        let folder = Folder::with("none", b"");
+        let folder = TestDir::with("none", b"");
         for entry in fs::read_dir(server.dir.join("appendonlydir")).expect("it exists") {
             let entry = entry.expect("an entry");
             fs::copy(entry.path(), folder.0.join(entry.file_name())).expect("a file can be copied");
@@ -122,7 +123,7 @@ impl Appended {
         let path = |name: &str| folder.0.join(name).to_str().expect("a path in ASCII").to_owned();
         let (manifest, increment) = (path("appendonly.aof.manifest"), path("appendonly.aof.1.incr.aof"));
         let whole = fs::read(&increment).expect("it exists");
-        Some(Appended { manifest, increment, whole, folder })
+        Some(AofFixture { manifest, increment, whole, folder })
     }
 
     fn write(&self, bytes: &[u8]) {
@@ -137,7 +138,7 @@ impl Appended {
 #[test]
 fn append_only_files_are_judged_as_by_the_reference() {
     let tools = Tools::new("check-aof");
-    let Some(appended) = Appended::new() else { return };
+    let Some(appended) = AofFixture::new() else { return };
     let (manifest, increment) = (appended.manifest.as_str(), appended.increment.as_str());
     let base = appended.folder.0.join("appendonly.aof.1.base.rdb");
     for file in [manifest, increment, base.to_str().expect("a path in ASCII")] {
@@ -172,7 +173,7 @@ fn append_only_files_are_judged_as_by_the_reference() {
 #[test]
 fn an_end_is_cut_off_where_the_reference_would() {
     let tools = Tools::new("check-aof");
-    let Some(appended) = Appended::new() else { return };
+    let Some(appended) = AofFixture::new() else { return };
     let (manifest, whole) = (appended.manifest.as_str(), appended.whole.clone());
     for len in [whole.len() - 5, whole.len() - 40, whole.len() / 2, whole.len() - 14] {
         appended.write(&whole[..len]);
@@ -198,7 +199,7 @@ fn an_end_is_cut_off_where_the_reference_would() {
 #[test]
 fn files_are_cut_to_a_time() {
     let tools = Tools::new("check-aof");
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("none", b"");
     let path = folder.0.join("appendonly.aof");
     let path = path.to_str().expect("a path in ASCII");
     let set = |key: &str| format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n$1\r\n1\r\n");
@@ -217,11 +218,11 @@ fn files_are_cut_to_a_time() {
     }
 }
 
-/// What the tool does not know it leaves alone.
+/// The tool leaves files of unknown formats unchanged.
 #[test]
 fn files_of_others_are_not_repaired() {
     let tools = Tools::new("check-aof");
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("none", b"");
     let path = folder.0.join("appendonly.aof.1.base.rdb");
     let name = path.to_str().expect("a path in ASCII");
     for bytes in [&b"VALKEY099 something of a later version"[..], b"SOMETHING else", b"REDIS0099 later"] {
@@ -230,7 +231,7 @@ fn files_of_others_are_not_repaired() {
         assert!(!good, "{text}");
         assert_eq!(fs::read(&path).expect("it exists"), bytes, "{text}");
     }
-    let Some(server) = Server::start(Kind::Valkey9, &[("appendonly", "yes")]) else { return };
+    let Some(server) = TestServer::start(ServerKind::Valkey9, &[("appendonly", "yes")]) else { return };
     let mut client = server.client();
     fill(&mut client, true);
     client.call(&["SAVE"]);

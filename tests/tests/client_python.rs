@@ -1,7 +1,7 @@
 //! The redis-py client, in both protocol versions. `cargo xtask test` provides the interpreter in `REDOUBT_PYTHON`.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Server;
+use redoubt_tests::TestServer;
 use std::path::Path;
 use std::process::Command;
 
@@ -10,7 +10,7 @@ fn use_it(protocol: &str) {
         eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
         return;
     };
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/client.py");
     let output =
         Command::new(python).arg(script).args([&server.port.to_string(), protocol]).output().unwrap();

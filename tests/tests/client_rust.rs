@@ -4,16 +4,16 @@
 use redis::caching::CacheConfig;
 use redis::{AsyncCommands, AsyncConnectionConfig};
 use redis::{Commands, Connection};
-use redoubt_tests::Server;
+use redoubt_tests::TestServer;
 use std::collections::HashMap;
 
-fn connect(server: &Server, protocol: &str) -> Connection {
+fn connect(server: &TestServer, protocol: &str) -> Connection {
     let url = format!("redis://127.0.0.1:{}/?protocol={protocol}", server.port);
     redis::Client::open(url).unwrap().get_connection().unwrap()
 }
 
 fn use_it(protocol: &str) {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut connection = connect(&server, protocol);
     let _: () = connection.set("string", "value").unwrap();
     assert_eq!(connection.get::<_, String>("string").unwrap(), "value");
@@ -67,7 +67,7 @@ fn redis_rs_in_resp3() {
 /// Messages to a RESP2 connection in subscriber mode.
 #[test]
 fn redis_rs_subscribes() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut publisher = connect(&server, "resp2");
     let mut connection = connect(&server, "resp2");
     let mut listener = connection.as_pubsub();
@@ -86,7 +86,7 @@ fn redis_rs_subscribes() {
 /// Messages to a RESP3 connection that goes on to work.
 #[test]
 fn redis_rs_hears_pushes() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut publisher = connect(&server, "resp3");
     let mut connection = connect(&server, "resp3");
     let (sender, receiver) = std::sync::mpsc::channel();
@@ -103,7 +103,7 @@ fn redis_rs_hears_pushes() {
 /// Its copies of values are dropped as soon as somebody changes a key.
 #[test]
 fn the_cache_of_redis_rs_follows_changes() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut writer = server.client();
     writer.call(&["SET", "k", "1"]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

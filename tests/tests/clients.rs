@@ -1,32 +1,32 @@
-//! What one connection does to another, and to the data meanwhile: CLIENT REPLY, PAUSE, UNBLOCK, KILL, NO-TOUCH. Each
-//! test runs against Redoubt and against the reference.
+//! Effects of one connection on another and on the data: CLIENT REPLY, PAUSE, UNBLOCK, KILL, NO-TOUCH. Each test runs
+//! against Redoubt and against the reference.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::client::Received;
+use redoubt_tests::client::ReadResult;
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::info_field;
-use redoubt_tests::{Client, Kind};
+use redoubt_tests::{ServerKind, TestClient};
 use std::time::{Duration, Instant};
 
 /// Long enough for a reply, short enough to wait for none.
 const SILENCE: Duration = Duration::from_millis(150);
-/// How long something that happens by itself may take.
+/// Timeout for an event in the background.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Sends a call that must not be answered before something else happens.
 #[track_caller]
-fn send_held(client: &mut Client, line: &str) {
+fn send_held(client: &mut TestClient, line: &str) {
     client.send(&redoubt_tests::words::split(line).unwrap()).unwrap();
-    assert_eq!(client.receive(SILENCE).unwrap(), Received::Nothing, "{line} was answered");
+    assert_eq!(client.receive(SILENCE).unwrap(), ReadResult::Nothing, "{line} was answered");
 }
 
 #[track_caller]
-fn closed(client: &mut Client) {
-    assert_eq!(client.receive(PATIENCE).unwrap(), Received::Closed);
+fn closed(client: &mut TestClient) {
+    assert_eq!(client.receive(PATIENCE).unwrap(), ReadResult::Closed);
 }
 
 /// The number behind `name:` in a section of INFO.
-fn info(client: &mut Client, section: &str, name: &str) -> i64 {
+fn info(client: &mut TestClient, section: &str, name: &str) -> i64 {
     info_field(client, section, name).parse().expect(name)
 }
 
@@ -44,7 +44,7 @@ fn becomes(what: &str, expected: i64, mut ask: impl FnMut() -> i64) {
 
 #[test]
 fn replies_are_off_or_skipped_for_the_one_that_asked() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let (mut quiet, mut other) = (server.client(), server.client());
         quiet.send(&["CLIENT", "REPLY", "OFF"]).unwrap();
         send_held(&mut quiet, "SET k 1");
@@ -63,7 +63,7 @@ fn replies_are_off_or_skipped_for_the_one_that_asked() {
 
 #[test]
 fn a_pause_of_writes_holds_back_what_writes() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let (mut pausing, mut other) = (server.client(), server.client());
         let (mut writer, mut counter, mut queueing) = (server.client(), server.client(), server.client());
         other.line("SET k v");
@@ -93,7 +93,7 @@ fn a_pause_of_writes_holds_back_what_writes() {
 
 #[test]
 fn a_pause_of_everything_ends_by_itself() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let (mut pausing, mut other, mut third) = (server.client(), server.client(), server.client());
         let started = Instant::now();
         pausing.line("CLIENT PAUSE 400 ALL");
@@ -108,7 +108,7 @@ fn a_pause_of_everything_ends_by_itself() {
 
 #[test]
 fn nothing_is_evicted_while_clients_are_paused() {
-    on_ours_and(Kind::Redis7, &[("maxmemory-policy", "allkeys-random")], |server| {
+    on_ours_and(ServerKind::Redis7, &[("maxmemory-policy", "allkeys-random")], |server| {
         let mut client = server.client();
         (0..50).for_each(|number| drop(client.call(&["SET", &format!("k{number}"), "v"])));
         client.line("CLIENT PAUSE 60000 WRITE");
@@ -126,7 +126,7 @@ fn nothing_is_evicted_while_clients_are_paused() {
 
 #[test]
 fn a_parked_call_is_unblocked_by_another_client() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let (mut parked, mut other) = (server.client(), server.client());
         let id = parked.line("CLIENT ID").int().to_string();
         assert_eq!(other.call(&["CLIENT", "UNBLOCK", &id]).int(), 0);
@@ -150,7 +150,7 @@ fn a_parked_call_is_unblocked_by_another_client() {
 
 #[test]
 fn calls_whose_time_is_over_answer_a_null_array_and_in_multi_their_own_null() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let mut client = server.client();
         let calls = [
             ("BLPOP l 0.01", "*-1\r\n"),
@@ -176,7 +176,7 @@ fn calls_whose_time_is_over_answer_a_null_array_and_in_multi_their_own_null() {
 
 #[test]
 fn others_are_killed_by_id_address_and_type() {
-    on_ours_and(Kind::Redis7, &[], |server| {
+    on_ours_and(ServerKind::Redis7, &[], |server| {
         let mut killer = server.client();
         let mut victim = server.client();
         let id = victim.line("CLIENT ID").int().to_string();
@@ -212,7 +212,7 @@ fn others_are_killed_by_id_address_and_type() {
 #[test]
 fn no_touch_leaves_the_access_clock_alone() {
     let options = [("maxmemory-policy", "allkeys-lfu"), ("lfu-log-factor", "0")];
-    on_ours_and(Kind::Redis8, &options, |server| {
+    on_ours_and(ServerKind::Redis8, &options, |server| {
         let (mut quiet, mut other) = (server.client(), server.client());
         other.line("SET k v");
         let fresh = other.line("OBJECT FREQ k").int();

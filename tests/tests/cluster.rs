@@ -1,14 +1,14 @@
 //! A cluster that forms by itself: what it answers beside a Redis Cluster, and what its clients see while nodes come and go.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::cluster::{Counters, Reference};
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::cluster::{CountingClients, ReferenceCluster};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// What nodes are called in answers that are compared: ids and addresses are each cluster's own.
-fn names(clients: &mut [Client]) -> Vec<(String, String)> {
+/// Returns placeholders for node ids and addresses, which differ between the compared clusters.
+fn names(clients: &mut [TestClient]) -> Vec<(String, String)> {
     let mut names = Vec::new();
     for (number, client) in clients.iter_mut().enumerate() {
         names.push((client.stream().peer_addr().unwrap().to_string(), format!("<address{number}>")));
@@ -17,7 +17,7 @@ fn names(clients: &mut [Client]) -> Vec<(String, String)> {
     names
 }
 
-fn told(reply: &Reply, names: &[(String, String)]) -> String {
+fn told(reply: &TestReply, names: &[(String, String)]) -> String {
     names.iter().fold(reply.to_string(), |text, (own, common)| text.replace(own, common))
 }
 
@@ -79,8 +79,8 @@ const LINES: &[&str] = &[
 
 #[test]
 fn it_answers_as_a_redis_cluster_does() {
-    let Some(reference) = Reference::start(3) else { return };
-    let cluster = Deployment::start_cluster(3, 0, &[]);
+    let Some(reference) = ReferenceCluster::start(3) else { return };
+    let cluster = LoopbackDeployment::start_cluster(3, 0, &[]);
     let mut ours = cluster.primaries_by_slot();
     let mut theirs = reference.clients();
     let (our_names, their_names) = (names(&mut ours), names(&mut theirs));
@@ -89,9 +89,9 @@ fn it_answers_as_a_redis_cluster_does() {
         assert_eq!(told(&our, &our_names), told(&their, &their_names), "{line}");
     }
     // What is told of the whole, where the numbers of epochs and connections are left out.
-    let slots = |client: &mut Client, names: &[(String, String)]| {
+    let slots = |client: &mut TestClient, names: &[(String, String)]| {
         let mut ranges: Vec<String> =
-            client.line("CLUSTER SLOTS").list().iter().map(Reply::to_string).collect();
+            client.line("CLUSTER SLOTS").list().iter().map(TestReply::to_string).collect();
         ranges.sort();
         ranges
             .iter()
@@ -102,7 +102,7 @@ fn it_answers_as_a_redis_cluster_does() {
         assert_eq!(our.lines().count(), their.lines().count(), "{our}\n{their}");
         assert!(their.contains("<id") && our.contains("<id"), "{our}\n{their}");
     }
-    let fields = |client: &mut Client| {
+    let fields = |client: &mut TestClient| {
         let info = client.line("CLUSTER INFO").text();
         info.lines()
             .filter(|line| !line.contains("epoch") && !line.contains("messages") && !line.contains("links"))
@@ -110,7 +110,7 @@ fn it_answers_as_a_redis_cluster_does() {
             .collect::<Vec<_>>()
     };
     assert_eq!(fields(&mut ours[0]), fields(&mut theirs[0]));
-    let lines = |client: &mut Client, names: &[(String, String)]| {
+    let lines = |client: &mut TestClient, names: &[(String, String)]| {
         let mut nodes: Vec<String> = client
             .line("CLUSTER NODES")
             .text()
@@ -135,9 +135,9 @@ fn it_answers_as_a_redis_cluster_does() {
     };
     assert_eq!(lines(&mut ours[0], &our_names), lines(&mut theirs[0], &their_names));
     // Numbers are times and bytes.
-    let links = |client: &mut Client, names: &[(String, String)]| {
+    let links = |client: &mut TestClient, names: &[(String, String)]| {
         let links = client.line("CLUSTER LINKS");
-        let link = |link: &Reply| {
+        let link = |link: &TestReply| {
             let words = link.list().iter().map(|word| told(word, names)).collect::<Vec<_>>();
             let is_told = |at: &usize| at.is_multiple_of(2) || *at < 4;
             (0..words.len()).filter(is_told).map(|at| words[at].clone()).collect::<Vec<_>>()
@@ -152,8 +152,8 @@ fn it_answers_as_a_redis_cluster_does() {
 }
 
 /// Counters of messages have names that Redis has too, and grow.
-fn messages_are_counted(ours: &mut Client, theirs: &mut Client) {
-    let messages = |client: &mut Client| -> Vec<(String, u64)> {
+fn messages_are_counted(ours: &mut TestClient, theirs: &mut TestClient) {
+    let messages = |client: &mut TestClient| -> Vec<(String, u64)> {
         let info = client.line("CLUSTER INFO").text();
         let fields = info.lines().filter_map(|line| line.split_once(':'));
         let told = fields.filter(|(name, _)| name.starts_with("cluster_stats_messages"));
@@ -173,8 +173,8 @@ fn messages_are_counted(ours: &mut Client, theirs: &mut Client) {
 fn keys_in_slots_are_counted_as_in_valkey() {
     let bus = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
     let options = [("cluster-enabled", "yes"), ("cluster-port", bus.as_str())];
-    let Some(reference) = Server::start(Kind::Valkey9, &options) else { return };
-    let cluster = Deployment::start_apart(1, &[]);
+    let Some(reference) = TestServer::start(ServerKind::Valkey9, &options) else { return };
+    let cluster = LoopbackDeployment::start_apart(1, &[]);
     let (mut ours, mut theirs) = (cluster.nodes[0].client(), reference.client());
     for client in [&mut ours, &mut theirs] {
         assert_eq!(client.line("CLUSTER ADDSLOTSRANGE 0 16000").text(), "OK");
@@ -210,11 +210,11 @@ fn keys_in_slots_are_counted_as_in_valkey() {
 
 #[test]
 fn subscribers_are_told_wherever_they_are() {
-    let cluster = Deployment::start_cluster(2, 1, &[]);
-    let mut listening: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
+    let cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
+    let mut listening: Vec<TestClient> = cluster.nodes.iter().map(|node| node.client()).collect();
     listening.iter_mut().for_each(|client| drop(client.line("SUBSCRIBE news")));
     for (number, node) in cluster.nodes.iter().enumerate() {
-        assert_eq!(node.client().call(&["PUBLISH", "news", &number.to_string()]), Reply::Int(1));
+        assert_eq!(node.client().call(&["PUBLISH", "news", &number.to_string()]), TestReply::Int(1));
         for client in &mut listening {
             assert_eq!(client.read().unwrap().list()[2].text(), number.to_string(), "once, and in order");
         }
@@ -222,20 +222,22 @@ fn subscribers_are_told_wherever_they_are() {
 }
 
 /// The number of the node that decides for all.
-fn decider(cluster: &Deployment) -> Option<usize> {
+fn decider(cluster: &LoopbackDeployment) -> Option<usize> {
     let told = cluster.nodes.iter().find(|node| node.is_up())?.field("ha", "ha_raft_leader");
-    let is_it = |node: &Node| node.is_up() && !told.is_empty() && node.field("ha", "ha_node_id") == told;
+    let is_it =
+        |node: &LoopbackNode| node.is_up() && !told.is_empty() && node.field("ha", "ha_node_id") == told;
     cluster.nodes.iter().position(is_it)
 }
 
-/// Who decides for all shards leads none, and dies: clients of the shards wait for a moment, and no connection ends.
-fn check_that_the_decider_is_not_missed(cluster: &mut Deployment) {
+/// Kills the controller's node while it leads no shard. Clients wait briefly, and no connection ends.
+fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
     until("who decides leads no shard", || {
         let Some(decider) = decider(cluster) else { return false };
         let leads = cluster.nodes[decider].field("replication", "role") == "master";
         let id = cluster.nodes[decider].field("ha", "ha_node_id");
-        let follows =
-            |node: &&Node| node.field("ha", "ha_primary") == id && node.field("ha", "ha_node_id") != id;
+        let follows = |node: &&LoopbackNode| {
+            node.field("ha", "ha_primary") == id && node.field("ha", "ha_node_id") != id
+        };
         if leads && let Some(replica) = cluster.nodes.iter().find(follows) {
             replica.client().line("CLUSTER FAILOVER");
         }
@@ -272,9 +274,9 @@ fn check_that_the_decider_is_not_missed(cluster: &mut Deployment) {
 
 #[test]
 fn clients_lose_nothing_while_nodes_die() {
-    let mut cluster = Deployment::start_cluster(3, 1, &[]);
+    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &[]);
     check_that_the_decider_is_not_missed(&mut cluster);
-    let counters = Counters::start(&cluster);
+    let counters = CountingClients::start(&cluster);
     let dead = cluster.primary_of(0);
     cluster.nodes[dead].kill();
     until("another leads", || cluster.try_primary_of(0).is_some_and(|leader| leader != dead));
@@ -283,7 +285,7 @@ fn clients_lose_nothing_while_nodes_die() {
     // Planned, at its replica.
     let leader = cluster.primary_of(16383);
     let replica = cluster.replica_of(16383);
-    assert_eq!(cluster.nodes[replica].client().line("CLUSTER FAILOVER"), Reply::Status("OK".into()));
+    assert_eq!(cluster.nodes[replica].client().line("CLUSTER FAILOVER"), TestReply::Status("OK".into()));
     until("the replica leads", || cluster.try_primary_of(16383) == Some(replica));
     // Two of three primaries at once.
     let both = [cluster.primary_of(0), cluster.primary_of(8000)];
@@ -300,7 +302,7 @@ fn clients_lose_nothing_while_nodes_die() {
 }
 
 /// Of each range the node that leads it, without what is each cluster's own.
-fn hosts(client: &mut Client, names: &[(String, String)], ip: &str, port: &str) -> Vec<String> {
+fn hosts(client: &mut TestClient, names: &[(String, String)], ip: &str, port: &str) -> Vec<String> {
     let plain = |text: String| {
         let text = names.iter().fold(text, |text, (own, common)| text.replace(own, common));
         text.replace(ip, "<ip>").replace(port, "<port>")
@@ -312,7 +314,7 @@ fn hosts(client: &mut Client, names: &[(String, String)], ip: &str, port: &str) 
     found.push(plain(moved.to_string()));
     let shard = client.line("CLUSTER SHARDS").list()[0].list();
     let fields = shard[3].list()[0].list();
-    found.extend(fields.iter().step_by(2).map(Reply::text));
+    found.extend(fields.iter().step_by(2).map(TestReply::text));
     let nodes = client.line("CLUSTER NODES").text();
     let mut called: Vec<&str> = nodes
         .lines()
@@ -326,8 +328,8 @@ fn hosts(client: &mut Client, names: &[(String, String)], ip: &str, port: &str) 
 
 #[test]
 fn it_tells_host_names_as_a_redis_cluster_does() {
-    let Some(reference) = Reference::start(3) else { return };
-    let cluster = Deployment::start_cluster(3, 0, &[]);
+    let Some(reference) = ReferenceCluster::start(3) else { return };
+    let cluster = LoopbackDeployment::start_cluster(3, 0, &[]);
     let (mut ours, mut theirs) = (cluster.primaries_by_slot(), reference.clients());
     let (our_names, their_names) = (names(&mut ours), names(&mut theirs));
     for clients in [&mut ours, &mut theirs] {
@@ -342,7 +344,7 @@ fn it_tells_host_names_as_a_redis_cluster_does() {
     let refused = "CONFIG SET cluster-announce-hostname a_b";
     assert_eq!(ours[0].line(refused), theirs[0].line(refused));
     // The one that is asked about lives elsewhere.
-    let at = |client: &Client| client.stream().peer_addr().unwrap();
+    let at = |client: &TestClient| client.stream().peer_addr().unwrap();
     let (our_ips, their_port) = (at(&ours[2]), at(&theirs[2]).port().to_string());
     for kind in ["ip", "hostname", "unknown-endpoint"] {
         let line = format!("CONFIG SET cluster-preferred-endpoint-type {kind}");

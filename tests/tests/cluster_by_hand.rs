@@ -1,19 +1,19 @@
 //! Clusters that people make with `redis-cli --cluster`, of nodes that know nothing but `cluster-enabled yes`.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use redoubt_tests::cluster::redis_cli;
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::until;
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 /// Keys that are in all three shards.
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-fn check_keys(cluster: &Deployment) {
+fn check_keys(cluster: &LoopbackDeployment) {
     for key in KEYS {
         let slot = cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", key]).int();
         let primary = cluster.primary_of(slot);
@@ -26,7 +26,7 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
     if redis_cli(&["--version"]).is_none() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
-    let mut nodes = Deployment::start_apart(4, &[("appendonly", "yes"), ("appendfsync", "always")]);
+    let mut nodes = LoopbackDeployment::start_apart(4, &[("appendonly", "yes"), ("appendfsync", "always")]);
     let cluster = |words: &[&str]| {
         let output = redis_cli(&[&["--cluster"], words].concat()).unwrap();
         assert!(!output.contains("ERR"), "{words:?}: {output}");
@@ -43,8 +43,8 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
     nodes.wait_cluster();
     assert!(cluster(&["check", &at[3]]).contains("1 additional replica(s)"));
     // All at once, and back in another order.
-    nodes.nodes.iter_mut().for_each(Node::kill);
-    nodes.nodes.iter_mut().rev().for_each(Node::start);
+    nodes.nodes.iter_mut().for_each(LoopbackNode::kill);
+    nodes.nodes.iter_mut().rev().for_each(LoopbackNode::start);
     nodes.wait_cluster();
     check_keys(&nodes);
     // Whichever of the two follows now.
@@ -54,7 +54,11 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
     cluster(&["del-node", other, &id]);
     let left = nodes.nodes[extra].client().line("CLUSTER NODES").text();
     assert_eq!((left.lines().count(), left.contains("myself,master")), (1, true), "{left}");
-    assert_eq!(nodes.nodes[extra].client().line("DBSIZE"), Reply::Int(0), "it had a copy of what is others'");
+    assert_eq!(
+        nodes.nodes[extra].client().line("DBSIZE"),
+        TestReply::Int(0),
+        "it had a copy of what is others'"
+    );
     assert!(cluster(&["check", other]).contains("in 3 masters"));
     // As somebody new.
     cluster(&["add-node", &at[extra], other]);
@@ -79,7 +83,7 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
 
 #[test]
 fn nodes_do_not_meet_where_something_would_be_lost() {
-    let nodes = Deployment::start_apart(4, &[]);
+    let nodes = LoopbackDeployment::start_apart(4, &[]);
     let line = |node: usize, line: &str| nodes.nodes[node].client().line(line);
     let meet =
         |node: usize, other: usize| line(node, &format!("CLUSTER MEET {} 6379", nodes.nodes[other].ip));
@@ -93,7 +97,7 @@ fn nodes_do_not_meet_where_something_would_be_lost() {
     assert_eq!(meet(2, 3), ok());
     assert!(meet(0, 2).text().contains("two clusters do not become one"));
     assert_eq!(line(0, "GET a").text(), "1");
-    assert_eq!(line(1, "CLUSTER KEYSLOT a"), Reply::Int(15495));
+    assert_eq!(line(1, "CLUSTER KEYSLOT a"), TestReply::Int(15495));
     let id = line(0, "CLUSTER MYID").text();
     assert!(line(1, "GET a").text().starts_with("MOVED 15495 "));
     assert_eq!(line(1, &format!("CLUSTER REPLICATE {id}")), ok());
@@ -106,7 +110,7 @@ fn nodes_do_not_meet_where_something_would_be_lost() {
 /// `redis-cli --cluster del-node` tells every node, and does not wait for one before it tells the next.
 #[test]
 fn nodes_that_are_told_together_to_forget_another_agree() {
-    let nodes = Deployment::start_apart(3, &[]);
+    let nodes = LoopbackDeployment::start_apart(3, &[]);
     for other in [1, 2] {
         let call = format!("CLUSTER MEET {} 6379", nodes.nodes[0].ip);
         assert_eq!(nodes.nodes[other].client().line(&call), ok());
@@ -124,7 +128,7 @@ fn nodes_that_are_told_together_to_forget_another_agree() {
 #[test]
 fn a_node_that_answers_knows_itself() {
     for _ in 0..3 {
-        let nodes = Deployment::start_apart(2, &[]);
+        let nodes = LoopbackDeployment::start_apart(2, &[]);
         for node in &nodes.nodes {
             let mut client = node.client();
             let (info, known) = (client.line("CLUSTER INFO").text(), client.line("CLUSTER NODES").text());

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 const FORWARDS: (&str, &str) = ("ha-route", "forward");
@@ -80,8 +80,8 @@ ECHO hi
 
 #[test]
 fn any_node_answers_as_one_server_would() {
-    let cluster = Deployment::start_cluster(3, 1, &[FORWARDS]);
-    let alone = Server::ours(&[]);
+    let cluster = LoopbackDeployment::start_cluster(3, 1, &[FORWARDS]);
+    let alone = TestServer::ours(&[]);
     for (number, node) in cluster.nodes.iter().enumerate() {
         let (mut through, mut direct) = (node.client(), alone.client());
         if number % 2 == 1 {
@@ -105,7 +105,7 @@ fn any_node_answers_as_one_server_would() {
 
 #[test]
 fn what_needs_one_shard_says_so() {
-    let cluster = Deployment::start_cluster(2, 0, &[FORWARDS]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[FORWARDS]);
     // Slots: a 15495, b 3300.
     for node in &cluster.nodes {
         let mut client = node.client();
@@ -126,14 +126,14 @@ fn what_needs_one_shard_says_so() {
             let end = client.line("EXEC");
             assert!(end.is_nil() || end.text().starts_with("CROSSSLOT"), "{end}");
         }
-        assert_eq!(client.line("MGET a b").list(), [Reply::Nil, Reply::Nil]);
+        assert_eq!(client.line("MGET a b").list(), [TestReply::Nil, TestReply::Nil]);
         assert!(client.line("SSUBSCRIBE a b").text().starts_with("CROSSSLOT"));
     }
 }
 
 #[test]
 fn a_pipeline_over_all_shards_keeps_its_order() {
-    let cluster = Deployment::start_cluster(3, 0, &[FORWARDS]);
+    let cluster = LoopbackDeployment::start_cluster(3, 0, &[FORWARDS]);
     let mut client = cluster.nodes[0].client();
     let calls: Vec<u8> = (0..3000)
         .flat_map(|number| match number % 5 {
@@ -151,23 +151,26 @@ fn a_pipeline_over_all_shards_keeps_its_order() {
             1 => assert_eq!(reply.text(), "OK"),
             2 => {
                 let last = (number - 1).to_string();
-                assert_eq!(reply.list().iter().map(Reply::text).collect::<Vec<_>>(), [last.clone(), last]);
+                assert_eq!(
+                    reply.list().iter().map(TestReply::text).collect::<Vec<_>>(),
+                    [last.clone(), last]
+                );
             }
-            _ => assert_eq!(reply, Reply::Int(number / 50 + 1)),
+            _ => assert_eq!(reply, TestReply::Int(number / 50 + 1)),
         }
     }
 }
 
 /// Counts up until told to stop: how many increments were answered, and of how many nobody knows the outcome.
-fn count(mut client: Client, key: &str, (stops, done): (&AtomicBool, &AtomicU64)) -> (i64, i64) {
+fn count(mut client: TestClient, key: &str, (stops, done): (&AtomicBool, &AtomicU64)) -> (i64, i64) {
     let (mut answered, mut unknown) = (0, 0);
     while !stops.load(Relaxed) {
         match client.call(&["INCR", key]) {
-            Reply::Int(_) => {
+            TestReply::Int(_) => {
                 answered += 1;
                 done.fetch_add(1, Relaxed);
             }
-            Reply::Error(text) if text.contains("outcome of this command is unknown") => unknown += 1,
+            TestReply::Error(text) if text.contains("outcome of this command is unknown") => unknown += 1,
             other => panic!("{key}: {other}"),
         }
     }
@@ -176,11 +179,11 @@ fn count(mut client: Client, key: &str, (stops, done): (&AtomicBool, &AtomicU64)
 
 #[test]
 fn plain_clients_see_neither_failover_nor_moves() {
-    let mut cluster = Deployment::start_cluster(2, 1, &[FORWARDS, ("cluster-auto-rebalance", "no")]);
+    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS, ("cluster-auto-rebalance", "no")]);
     // Slots: a 15495, b 3300, c 7365.
     let (near, far) = (cluster.primary_of(3300), cluster.primary_of(15495));
     let (stops, done) = (AtomicBool::new(false), AtomicU64::new(0));
-    let clients: Vec<(Client, &str)> = ["a", "b", "c"]
+    let clients: Vec<(TestClient, &str)> = ["a", "b", "c"]
         .into_iter()
         .flat_map(|key| [near, cluster.replica_of(3300)].map(|node| (cluster.nodes[node].client(), key)))
         .collect();
@@ -199,7 +202,7 @@ fn plain_clients_see_neither_failover_nor_moves() {
         assert_eq!(cluster.nodes[near].client().line(&moves).text(), "OK");
         until("they have moved", || cluster.try_primary_of(3300) == Some(far));
         until("all of them", || cluster.try_primary_of(7999) == Some(far));
-        assert_eq!(cluster.nodes[near].client().line("RPUSH {b}list 1"), Reply::Int(1));
+        assert_eq!(cluster.nodes[near].client().line("RPUSH {b}list 1"), TestReply::Int(1));
         assert_eq!(waiting.read().unwrap().list()[1].text(), "1");
         cluster.nodes[far].kill();
         until("another leads", || cluster.try_primary_of(15495).is_some_and(|leader| leader != far));
@@ -217,10 +220,10 @@ fn plain_clients_see_neither_failover_nor_moves() {
     }
 }
 
-/// Whoever has read another shard's keys since comes back to a connection that may be gone, and the watch with it.
+/// A client that has since read another shard's keys returns to a connection that may be gone, along with its WATCH.
 #[test]
 fn a_watch_is_lost_with_the_primary_that_kept_it() {
-    let mut cluster = Deployment::start_cluster(2, 1, &[FORWARDS]);
+    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS]);
     // Slots: a 15495, b 3300.
     let (near, far) = (cluster.primary_of(3300), cluster.primary_of(15495));
     let mut client = cluster.nodes[cluster.replica_of(3300)].client();
@@ -248,8 +251,8 @@ fn a_watch_is_lost_with_the_primary_that_kept_it() {
 
 #[test]
 fn subscribers_of_every_node_get_each_message_once() {
-    let cluster = Deployment::start_cluster(2, 1, &[FORWARDS]);
-    let mut subscribers: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
+    let cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS]);
+    let mut subscribers: Vec<TestClient> = cluster.nodes.iter().map(|node| node.client()).collect();
     subscribers.iter_mut().for_each(|client| drop(client.line("SUBSCRIBE news")));
     for (number, node) in cluster.nodes.iter().cycle().take(8).enumerate() {
         assert!(!node.client().line(&format!("PUBLISH news {number}")).is_error());

@@ -1,17 +1,17 @@
 //! Clusters that come back: after all addresses have changed, after shards, files and majorities are lost for good.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use redoubt_tests::cluster::{redis_cli, redis_cli_yes};
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::until;
 use std::collections::BTreeSet;
 
 /// The other tests of this machine do not keep a node from its lease so long, and nobody waits for long.
 const TIMEOUT: (&str, &str) = ("ha-node-timeout", "700");
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 fn cluster_manager(words: &[&str]) -> String {
@@ -19,7 +19,7 @@ fn cluster_manager(words: &[&str]) -> String {
 }
 
 /// Sets keys k0 to k99 through any node, each at the primary of its slot.
-fn fill(cluster: &Deployment) {
+fn fill(cluster: &LoopbackDeployment) {
     for number in 0..100 {
         let key = format!("k{number}");
         let primary = cluster.primary_of(cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", &key]).int());
@@ -28,7 +28,7 @@ fn fill(cluster: &Deployment) {
 }
 
 /// Has the first node meet all others.
-fn meet(cluster: &Deployment) {
+fn meet(cluster: &LoopbackDeployment) {
     for other in &cluster.nodes[1..] {
         let call = format!("CLUSTER MEET {} 6379", other.ip);
         until("they meet", || cluster.nodes[0].ask(&call) == Some(ok()));
@@ -36,22 +36,22 @@ fn meet(cluster: &Deployment) {
 }
 
 /// The slots of an entry of CLUSTER SLOTS.
-fn slots_of(entry: &Reply) -> std::ops::RangeInclusive<i64> {
+fn slots_of(entry: &TestReply) -> std::ops::RangeInclusive<i64> {
     entry.list()[0].int()..=entry.list()[1].int()
 }
 
-/// How many keys the primaries have that answer.
-fn count(cluster: &Deployment) -> i64 {
+/// Number of keys on the primaries that answer.
+fn count(cluster: &LoopbackDeployment) -> i64 {
     let keys = |node: usize| cluster.nodes[node].ask("DBSIZE").filter(|keys| !keys.is_error());
     cluster.leaders().into_iter().filter_map(keys).map(|keys| keys.int()).sum()
 }
 
 #[track_caller]
-fn check_keys(cluster: &Deployment) {
+fn check_keys(cluster: &LoopbackDeployment) {
     until("all keys are there", || count(cluster) == 100);
 }
 
-fn is_up(node: &Node) -> bool {
+fn is_up(node: &LoopbackNode) -> bool {
     node.ask("CLUSTER INFO").is_some_and(|info| info.text().contains("cluster_state:ok"))
 }
 
@@ -61,7 +61,7 @@ fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
     let options = [TIMEOUT, ("cluster-require-full-coverage", "no"), ("save", "3600 1")];
-    let mut cluster = Deployment::start_apart(4, &options);
+    let mut cluster = LoopbackDeployment::start_apart(4, &options);
     // `redis-cli` asks for each slot that it mends.
     for (node, slots) in ["0 8000", "8001 16000", "16001 16300", "16301 16383"].into_iter().enumerate() {
         assert_eq!(cluster.nodes[node].client().line(&format!("CLUSTER ADDSLOTSRANGE {slots}")), ok());
@@ -75,7 +75,7 @@ fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
         node.kill();
     }
     cluster.move_elsewhere();
-    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.nodes.iter_mut().for_each(LoopbackNode::start);
     until("all answer", || cluster.nodes.iter().all(|node| node.ask("PING").is_some()));
     meet(&cluster);
     cluster.wait_cluster();
@@ -123,20 +123,21 @@ fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
 #[test]
 fn nodes_without_their_records_answer_for_the_slots_of_their_keys() {
     let mut cluster =
-        Deployment::start_apart(3, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
+        LoopbackDeployment::start_apart(3, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
     for (node, slots) in ["0 5000", "5001 10000", "10001 16383"].into_iter().enumerate() {
         assert_eq!(cluster.nodes[node].client().line(&format!("CLUSTER ADDSLOTSRANGE {slots}")), ok());
     }
     meet(&cluster);
     cluster.wait_cluster();
     fill(&cluster);
-    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
     for node in &mut cluster.nodes {
         std::fs::remove_file(node.dir.join("raft.redb")).unwrap();
         node.start();
     }
-    let keys =
-        |node: &Node| node.ask("DBSIZE").map_or(0, |keys| if keys.is_error() { 0 } else { keys.int() });
+    let keys = |node: &LoopbackNode| {
+        node.ask("DBSIZE").map_or(0, |keys| if keys.is_error() { 0 } else { keys.int() })
+    };
     until("all have their keys", || cluster.nodes.iter().map(keys).sum::<i64>() == 100);
     meet(&cluster);
     // Slots without keys are anybody's.
@@ -151,9 +152,9 @@ fn nodes_without_their_records_answer_for_the_slots_of_their_keys() {
 }
 
 /// The nodes that vote, as one of them tells.
-fn voters(cluster: &Deployment) -> Vec<usize> {
+fn voters(cluster: &LoopbackDeployment) -> Vec<usize> {
     let info = cluster.nodes[0].client().line("INFO ha").text();
-    let votes = |node: &Node| {
+    let votes = |node: &LoopbackNode| {
         let at = format!("address={}:6379,", node.ip);
         info.lines().any(|line| line.contains(&at) && line.contains("voter=1"))
     };
@@ -163,7 +164,7 @@ fn voters(cluster: &Deployment) -> Vec<usize> {
 #[test]
 fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     // In a deployment of three.
-    let mut three = Deployment::start(3, &[TIMEOUT]);
+    let mut three = LoopbackDeployment::start(3, &[TIMEOUT]);
     let primary = three.wait_ready();
     assert_eq!(three.nodes[primary].client().line("SET a 1"), ok());
     let last = (primary + 1) % 3;
@@ -185,7 +186,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     drop(three);
 
     // In a cluster: two of three voters, one of each shard.
-    let mut cluster = Deployment::start_cluster(2, 1, &[TIMEOUT]);
+    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[TIMEOUT]);
     fill(&cluster);
     until("three vote", || voters(&cluster).len() == 3);
     let voters = voters(&cluster);
@@ -209,7 +210,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
 /// A Raft leader without a majority goes on sending heartbeats to the nodes that are left.
 #[test]
 fn a_follower_of_a_leader_without_a_majority_knows_it() {
-    let mut cluster = Deployment::start_cluster(3, 1, &[TIMEOUT]);
+    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &[TIMEOUT]);
     until("five vote", || voters(&cluster).len() == 5);
     let leader = || cluster.nodes.iter().position(|node| node.field("ha", "ha_raft_role") == "leader");
     let mut found = None;
@@ -228,8 +229,8 @@ fn a_follower_of_a_leader_without_a_majority_knows_it() {
 }
 
 /// Returns the `health` of a node in the CLUSTER SHARDS of another.
-fn health(asked: &Node, node: &Node) -> String {
-    let field = |map: &Reply, name: &str| {
+fn health(asked: &LoopbackNode, node: &LoopbackNode) -> String {
+    let field = |map: &TestReply, name: &str| {
         map.list().chunks(2).find(|pair| pair[0].text() == name).unwrap()[1].clone()
     };
     let shards = asked.client().line("CLUSTER SHARDS").list();
@@ -240,7 +241,7 @@ fn health(asked: &Node, node: &Node) -> String {
 #[test]
 fn a_replica_that_is_behind_leads_only_by_force() {
     let mut cluster =
-        Deployment::start_cluster(3, 1, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
+        LoopbackDeployment::start_cluster(3, 1, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
     until("five vote", || voters(&cluster).len() == 5);
     // The slot of the key `b`.
     let slot = 3300;

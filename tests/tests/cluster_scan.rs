@@ -1,23 +1,23 @@
 //! CLUSTERSCAN, which finds the keys of all nodes, and CLUSTER FLUSHSLOT, which empties a slot.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::loopback::Deployment;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 
 /// The node that clients send a key to, or a cursor.
-fn home(cluster: &Deployment, word: &str) -> Client {
+fn home(cluster: &LoopbackDeployment, word: &str) -> TestClient {
     let slot = cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", word]).int();
     cluster.nodes[cluster.primary_of(slot)].client()
 }
 
 /// Walks over the cluster with these options; the keys found, sorted, and the number of calls.
-fn scan(cluster: &Deployment, options: &[&str]) -> (Vec<String>, usize) {
+fn scan(cluster: &LoopbackDeployment, options: &[&str]) -> (Vec<String>, usize) {
     let (mut cursor, mut found, mut calls) = ("0".to_owned(), BTreeSet::new(), 0);
     loop {
         let call = [&["CLUSTERSCAN", &cursor], options].concat();
         let reply = home(cluster, &cursor).call(&call).list();
-        found.extend(reply[1].list().iter().map(Reply::text));
+        found.extend(reply[1].list().iter().map(TestReply::text));
         cursor = reply[0].text();
         calls += 1;
         if cursor == "0" {
@@ -28,12 +28,12 @@ fn scan(cluster: &Deployment, options: &[&str]) -> (Vec<String>, usize) {
 
 #[test]
 fn a_scan_finds_the_keys_of_all_shards_and_a_slot_can_be_emptied() {
-    let cluster = Deployment::start_cluster(2, 1, &[]);
+    let cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
     let mut names: Vec<String> = (0..300).map(|number| format!("k{number}")).collect();
     names.extend((0..300).map(|number| format!("{{one}}{number}")));
     names.sort();
     for name in &names {
-        assert_eq!(home(&cluster, name).call(&["SET", name, "v"]), Reply::Status("OK".into()));
+        assert_eq!(home(&cluster, name).call(&["SET", name, "v"]), TestReply::Status("OK".into()));
     }
     home(&cluster, "set").call(&["SADD", "set", "a"]);
     let (found, calls) = scan(&cluster, &["COUNT", "40", "TYPE", "string"]);
@@ -47,7 +47,7 @@ fn a_scan_finds_the_keys_of_all_shards_and_a_slot_can_be_emptied() {
     let text = slot.to_string();
     let in_slot = primary.call(&["CLUSTERSCAN", "0", "SLOT", &text, "COUNT", "10000"]).list();
     assert_eq!((in_slot[0].text(), in_slot[1].list().len()), ("0".to_owned(), 300));
-    assert_eq!(primary.call(&["CLUSTER", "FLUSHSLOT", &text, "SYNC"]), Reply::Status("OK".into()));
+    assert_eq!(primary.call(&["CLUSTER", "FLUSHSLOT", &text, "SYNC"]), TestReply::Status("OK".into()));
     assert_eq!(primary.call(&["CLUSTER", "COUNTKEYSINSLOT", &text]).int(), 0);
     assert_eq!(scan(&cluster, &["COUNT", "1000", "TYPE", "string"]).0.len(), 300);
 }

@@ -1,22 +1,22 @@
 //! Slots that move to other shards: by one command, and key by key as tools do it, while clients write and nodes die.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::cluster::{Counters, redis_cli};
-use redoubt_tests::filling::Filling;
-use redoubt_tests::loopback::{Deployment, Node};
-use redoubt_tests::random::{state, template::Call};
+use redoubt_tests::cluster::{CountingClients, redis_cli};
+use redoubt_tests::filling::SpreadKeys;
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::random::{state, template::CallWords};
 use redoubt_tests::replication::random_calls;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 /// Asks for slots to move to another shard, and how that ended.
-pub(crate) fn migrate(cluster: &Deployment, (first, last): (i64, i64), to: usize) -> Option<String> {
+pub(crate) fn migrate(cluster: &LoopbackDeployment, (first, last): (i64, i64), to: usize) -> Option<String> {
     let source = &cluster.nodes[cluster.try_primary_of(first)?];
     let id = cluster.nodes[to].ask("CLUSTER MYID")?.text();
     let begun = source.ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {id}"))?;
@@ -26,7 +26,8 @@ pub(crate) fn migrate(cluster: &Deployment, (first, last): (i64, i64), to: usize
     let end = Instant::now() + Duration::from_secs(30);
     while Instant::now() < end {
         let newest = source.ask("CLUSTER GETSLOTMIGRATIONS")?.list().first()?.list();
-        let field = |name: &str| newest.iter().skip_while(|word| word.text() != name).nth(1).map(Reply::text);
+        let field =
+            |name: &str| newest.iter().skip_while(|word| word.text() != name).nth(1).map(TestReply::text);
         let state = field("state")?;
         if !["waiting", "moving"].contains(&state.as_str()) {
             return Some(state);
@@ -38,9 +39,9 @@ pub(crate) fn migrate(cluster: &Deployment, (first, last): (i64, i64), to: usize
 
 #[test]
 fn slots_move_while_clients_write_and_nodes_die() {
-    let mut cluster = Deployment::start_cluster(2, 1, &[]);
-    let filling = Filling::write(&cluster);
-    let counters = Counters::start(&cluster);
+    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
+    let filling = SpreadKeys::write(&cluster);
+    let counters = CountingClients::start(&cluster);
     let mut rng = fastrand::Rng::with_seed(25);
     let mut ends = Vec::new();
     for round in 0..6 {
@@ -77,7 +78,7 @@ fn redis_cli_reshards_and_rebalances() {
     if redis_cli(&["--version"]).is_none() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
-    let cluster = Deployment::start_apart(4, &[]);
+    let cluster = LoopbackDeployment::start_apart(4, &[]);
     let run = |words: &[&str]| {
         let output = redis_cli(&[&["--cluster"], words].concat()).unwrap();
         assert!(!output.contains("ERR"), "{words:?}: {output}");
@@ -87,8 +88,8 @@ fn redis_cli_reshards_and_rebalances() {
     let ids: Vec<String> =
         cluster.nodes.iter().map(|node| node.client().line("CLUSTER MYID").text()).collect();
     run(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
-    let filling = Filling::write(&cluster);
-    let counters = Counters::start(&cluster);
+    let filling = SpreadKeys::write(&cluster);
+    let counters = CountingClients::start(&cluster);
     let slots =
         ["--cluster-from", &ids[0], "--cluster-to", &ids[2], "--cluster-slots", "100", "--cluster-yes"];
     run(&[&["reshard", &at[1]], &slots[..]].concat());
@@ -104,9 +105,9 @@ fn redis_cli_reshards_and_rebalances() {
 
 #[test]
 fn a_new_shard_gets_its_share_by_itself() {
-    let cluster = Deployment::start_apart(3, &[("cluster-auto-rebalance", "yes")]);
+    let cluster = LoopbackDeployment::start_apart(3, &[("cluster-auto-rebalance", "yes")]);
     assert_eq!(cluster.nodes[0].client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
-    let filling = Filling::write(&cluster);
+    let filling = SpreadKeys::write(&cluster);
     for (node, share) in [(1, 8192), (2, 5461)] {
         let first = cluster.nodes[0].ip;
         assert_eq!(cluster.nodes[node].client().line(&format!("CLUSTER MEET {first} 6379")), ok());
@@ -120,7 +121,7 @@ fn a_new_shard_gets_its_share_by_itself() {
 
 #[test]
 fn whoever_waits_for_a_slot_hears_that_it_has_gone() {
-    let cluster = Deployment::start_cluster(2, 0, &[]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[]);
     // Slot 3300.
     let (source, target) = (cluster.primary_of(3300), cluster.primary_of(12000));
     let mut waiting = cluster.nodes[source].client();
@@ -134,24 +135,24 @@ fn whoever_waits_for_a_slot_hears_that_it_has_gone() {
     let address = cluster.nodes[target].address();
     assert_eq!(waiting.read().unwrap().text(), format!("MOVED 3300 {address}"));
     assert_eq!(cluster.nodes[source].client().line("GET b").text(), format!("MOVED 3300 {address}"));
-    assert_eq!(cluster.nodes[target].client().line("RPUSH b 1"), Reply::Int(1));
+    assert_eq!(cluster.nodes[target].client().line("RPUSH b 1"), TestReply::Int(1));
     // Slot 7365 has stayed.
     let mut left = [(); 2].map(|()| listening.read().unwrap().list()[1].text());
     left.sort();
     assert_eq!(left, ["b", "{b}2"]);
-    assert_eq!(cluster.nodes[source].client().line("SPUBLISH c x"), Reply::Int(1));
+    assert_eq!(cluster.nodes[source].client().line("SPUBLISH c x"), TestReply::Int(1));
     assert_eq!(listening.read().unwrap().list()[0].text(), "smessage");
 }
 
 /// Keys are removed that are left of moves. Those of a slot that has come are not, whatever becomes of the cluster meanwhile.
 #[test]
 fn slots_move_while_the_cluster_is_down() {
-    let cluster = Deployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
+    let cluster = LoopbackDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
     let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     assert_eq!(one.client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     assert_eq!(other.client().line(&format!("CLUSTER MEET {} 6379", one.ip)), ok());
-    let filling = Filling::write(&cluster);
-    let kept = |node: &Node| node.client().line("DBSIZE").int();
+    let filling = SpreadKeys::write(&cluster);
+    let kept = |node: &LoopbackNode| node.client().line("DBSIZE").int();
     let all = kept(one);
     assert_eq!(one.client().line("CLUSTER DELSLOTS 16383"), ok());
     until("it is down", || other.client().line("CLUSTER INFO").text().contains("cluster_state:fail"));
@@ -164,11 +165,11 @@ fn slots_move_while_the_cluster_is_down() {
 
 #[test]
 fn a_move_ends_whose_slots_are_taken_away() {
-    let cluster = Deployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
+    let cluster = LoopbackDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
     let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     assert_eq!(one.client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     assert_eq!(other.client().line(&format!("CLUSTER MEET {} 6379", one.ip)), ok());
-    let filling = Filling::write(&cluster);
+    let filling = SpreadKeys::write(&cluster);
     let end = std::thread::scope(|scope| {
         let moving = scope.spawn(|| migrate(&cluster, (0, 16383), 1));
         until("some have moved", || cluster.slot_counts().len() == 2);
@@ -186,9 +187,9 @@ fn a_move_ends_whose_slots_are_taken_away() {
 /// The second move of the same slots finds them gone, and their keys are those of the new owner.
 #[test]
 fn slots_that_are_asked_for_twice_move_once() {
-    let cluster = Deployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (cluster.primary_of(0), cluster.primary_of(16383));
-    let filling = Filling::write(&cluster);
+    let filling = SpreadKeys::write(&cluster);
     let id = cluster.nodes[target].client().line("CLUSTER MYID").text();
     let mut client = cluster.nodes[source].client();
     let call = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {id}");
@@ -199,31 +200,33 @@ fn slots_that_are_asked_for_twice_move_once() {
     assert_eq!(answers, [ok(), ok(), ok()]);
     until("all moves are over", || {
         let moves = client.line("CLUSTER GETSLOTMIGRATIONS").list();
-        let has = |one: &Reply, state: &str| one.list().iter().any(|word| *word == Reply::Bulk(state.into()));
+        let has = |one: &TestReply, state: &str| {
+            one.list().iter().any(|word| *word == TestReply::Bulk(state.into()))
+        };
         let count = |state: &str| moves.iter().filter(|one| has(one, state)).count();
         (count("success"), count("failed")) == (1, 2)
     });
     filling.check(&cluster);
 }
 
-/// What a primary had sent and given up may still be read after it has begun anew: it is older.
+/// Data from a primary's aborted migration may arrive after it has started a new one, and is stale.
 #[test]
 fn only_the_last_connection_fills_a_slot() {
-    let cluster = Deployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     // Slot 3300.
     let (source, target) = (cluster.primary_of(3300), cluster.primary_of(12000));
     let id = cluster.nodes[target].field("ha", "ha_cluster_id");
     let value = {
         let mut client = cluster.nodes[source].client();
         assert_eq!(client.line("SET b old"), ok());
-        let Reply::Bulk(value) = client.line("DUMP b") else { panic!("no value") };
+        let TestReply::Bulk(value) = client.line("DUMP b") else { panic!("no value") };
         value
     };
-    let begin = |client: &mut Client| {
+    let begin = |client: &mut TestClient| {
         let ask = |shard: u8| format!("REPLCONF redoubt-slots {id} {shard} 1 3300 3300 {} 1", 1 - shard);
         (0..2).any(|shard| client.line(&ask(shard)) == ok())
     };
-    let restore = |client: &mut Client| client.call(&[&b"RESTORE"[..], b"b", b"0", &value, b"REPLACE"]);
+    let restore = |client: &mut TestClient| client.call(&[&b"RESTORE"[..], b"b", b"0", &value, b"REPLACE"]);
     let [mut first, mut second] = [cluster.nodes[target].client(), cluster.nodes[target].client()];
     assert!(begin(&mut first));
     assert_eq!(restore(&mut first), ok());
@@ -238,11 +241,11 @@ fn only_the_last_connection_fills_a_slot() {
     assert_eq!(cluster.nodes[target].client().line("GET b").text(), "new");
 }
 
-/// What clients were told of a key in a slot that moves to and fro is so afterwards, whatever it was: consumer groups are part of
-/// a stream, and a script changes both of its keys.
+/// Every acknowledged change survives while its slot moves back and forth, including consumer groups and scripts that
+/// change two keys.
 #[test]
 fn nothing_that_was_acknowledged_is_lost_on_the_way() {
-    let cluster = Deployment::start_cluster(2, 0, &[("ha-route", "forward")]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
     let mut client = cluster.nodes[0].client();
     let slot = client.line("CLUSTER KEYSLOT {b}").int();
     client.line("XADD {b}s * f v");
@@ -287,7 +290,7 @@ fn nothing_that_was_acknowledged_is_lost_on_the_way() {
 }
 
 /// Moves a slot to and fro while this runs. Returns how often it has moved.
-fn while_moving(cluster: &Deployment, slot: i64, work: impl FnOnce()) -> usize {
+fn while_moving(cluster: &LoopbackDeployment, slot: i64, work: impl FnOnce()) -> usize {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let moves = scope.spawn(|| {
@@ -308,7 +311,7 @@ fn while_moving(cluster: &Deployment, slot: i64, work: impl FnOnce()) -> usize {
 }
 
 /// Calls on keys of one slot that mean the same at any time, and some on long values.
-fn calls_on_a_slot(count: usize) -> Vec<Call> {
+fn calls_on_a_slot(count: usize) -> Vec<CallWords> {
     let apart = ["MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH", "MOVE"];
     let on_long = [
         "LMOVE {b}l {b}m LEFT RIGHT",
@@ -341,12 +344,12 @@ fn calls_on_a_slot(count: usize) -> Vec<Call> {
     calls
 }
 
-/// Whatever clients do to keys of a slot that moves, it ends as on a server that stays.
+/// Commands on a migrating slot leave the same data as on a standalone server.
 #[test]
 fn changes_follow_a_slot_that_moves() {
     let cluster =
-        Deployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
-    let alone = Server::ours(&[("databases", "1")]);
+        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+    let alone = TestServer::ours(&[("databases", "1")]);
     let (mut ours, mut other) = (cluster.nodes[0].client(), alone.client());
     let slot = ours.line("CLUSTER KEYSLOT {b}").int();
     let fill = "for i = 1, ARGV[1] do redis.call('RPUSH', KEYS[1], i, i, i, i, i, i, i, i, i, i) end";
@@ -388,15 +391,15 @@ fn changes_follow_a_slot_that_moves() {
     assert_eq!(ours.line("LLEN {b}long").int(), 0);
 }
 
-/// Who was told that a key stays finds it, however near its end was.
-fn keys_that_persist(cluster: &Deployment, slot: i64) {
+/// Checks that a key made persistent survives, however close its expiry was.
+fn keys_that_persist(cluster: &LoopbackDeployment, slot: i64) {
     let (mut client, mut kept) = (cluster.nodes[0].client(), Vec::new());
     while_moving(cluster, slot, || {
         for number in 0..400 {
             let key = format!("{{b}}t{number}");
             client.call(&["SET", &key, "v", "PX", "20"]);
             std::thread::sleep(Duration::from_millis(10 + number % 10));
-            if client.call(&["PERSIST", &key]) == Reply::Int(1) {
+            if client.call(&["PERSIST", &key]) == TestReply::Int(1) {
                 kept.push(key);
             }
         }
@@ -406,7 +409,7 @@ fn keys_that_persist(cluster: &Deployment, slot: i64) {
 }
 
 /// A long list moves while clients write it all the time.
-fn long_list(cluster: &Deployment, slot: i64) {
+fn long_list(cluster: &LoopbackDeployment, slot: i64) {
     let mut client = cluster.nodes[0].client();
     let fill = "for i = 1, 50000 do redis.call('RPUSH', KEYS[1], i, i, i, i, i, i, i, i, i, i) end";
     client.call(&["EVAL", fill, "1", "{b}long"]);
@@ -437,7 +440,7 @@ fn long_list(cluster: &Deployment, slot: i64) {
 /// Without its record nobody knows to which shard a node's data belong. It says so, and deletes nothing.
 #[test]
 fn a_node_without_its_record_keeps_its_keys() {
-    let mut cluster = Deployment::start_cluster(
+    let mut cluster = LoopbackDeployment::start_cluster(
         2,
         0,
         // There are no other copies that could outlive a node.
@@ -447,8 +450,8 @@ fn a_node_without_its_record_keeps_its_keys() {
     for number in 0..200 {
         assert_eq!(client.call(&["SET", &format!("k{number}"), "v"]), ok());
     }
-    let record = |node: &Node| node.dir.join("raft.redb");
-    cluster.nodes.iter_mut().for_each(Node::kill);
+    let record = |node: &LoopbackNode| node.dir.join("raft.redb");
+    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
     let records: Vec<Vec<u8>> =
         cluster.nodes.iter().map(|node| std::fs::read(record(node)).unwrap()).collect();
     for node in &mut cluster.nodes {
@@ -463,7 +466,7 @@ fn a_node_without_its_record_keeps_its_keys() {
         node.start();
     }
     cluster.wait_cluster();
-    let keys = |cluster: &Deployment| -> i64 {
+    let keys = |cluster: &LoopbackDeployment| -> i64 {
         cluster.nodes.iter().map(|node| node.client().line("DBSIZE").int()).sum()
     };
     assert_eq!(keys(&cluster), 200);
@@ -471,8 +474,8 @@ fn a_node_without_its_record_keeps_its_keys() {
     if redis_cli(&["--version"]).is_none() {
         return eprintln!("skipped in part: redis-cli is not on this machine");
     }
-    cluster.nodes.iter_mut().for_each(Node::kill);
-    let set_aside = |node: &mut Node| {
+    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
+    let set_aside = |node: &mut LoopbackNode| {
         let old = format!("{}-old", node.dir.display());
         std::fs::rename(&node.dir, &old).unwrap();
         std::fs::create_dir(&node.dir).unwrap();
@@ -483,7 +486,7 @@ fn a_node_without_its_record_keeps_its_keys() {
     cluster.wait_cluster();
     let to = cluster.nodes[0].address().to_string();
     for folder in &folders {
-        let alone = Server::ours(&[("dir", folder), ("appendonly", "yes")]);
+        let alone = TestServer::ours(&[("dir", folder), ("appendonly", "yes")]);
         let from = alone.address().to_string();
         let words =
             ["--cluster", "import", &to, "--cluster-from", &from, "--cluster-copy", "--cluster-replace"];
@@ -526,8 +529,8 @@ fn module_calls() -> Vec<Vec<String>> {
 #[test]
 fn documents_and_sketches_move_with_their_slot() {
     let cluster =
-        Deployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
-    let alone = Server::ours(&[]);
+        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+    let alone = TestServer::ours(&[]);
     let (mut ours, mut other) = (cluster.nodes[0].client(), alone.client());
     for call in module_calls() {
         assert_eq!(ours.call(&call), other.call(&call), "{:?}", &call[..2]);

@@ -3,15 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::cluster::{redis_cli, redis_cli_yes};
-use redoubt_tests::filling::Filling;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::filling::SpreadKeys;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Kind, Reply};
+use redoubt_tests::{ServerKind, TestReply};
 use std::collections::BTreeMap;
 use std::process::Command;
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 /// Runs `redis-cli --cluster`, which must find nothing wrong.
@@ -23,17 +23,17 @@ fn cluster(words: &[&str]) -> String {
 }
 
 /// The ids of all nodes.
-fn ids(nodes: &Deployment) -> Vec<String> {
+fn ids(nodes: &LoopbackDeployment) -> Vec<String> {
     nodes.nodes.iter().map(|node| node.client().line("CLUSTER MYID").text()).collect()
 }
 
 /// Everything that people do with `redis-cli --cluster`, one after the other, as fast as it goes.
 fn make_and_change_a_cluster() {
-    let nodes = Deployment::start_apart(4, &[]);
+    let nodes = LoopbackDeployment::start_apart(4, &[]);
     let at: Vec<String> = nodes.nodes.iter().map(|node| node.address().to_string()).collect();
     let covered = "[OK] All 16384 slots covered";
     assert!(cluster(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]).contains(covered));
-    let filling = Filling::write(&nodes);
+    let filling = SpreadKeys::write(&nodes);
     cluster(&["add-node", &at[3], &at[0]]);
     let ids = ids(&nodes);
     let whence = ["--cluster-from", &ids[0], "--cluster-to", &ids[3], "--cluster-slots", "200"];
@@ -43,7 +43,7 @@ fn make_and_change_a_cluster() {
         // It waits for slots that are on their way, as a tool finds them.
         nodes.nodes[node].client().line("CLUSTER NODES");
         let slots = nodes.nodes[node].client().line("CLUSTER SLOTS").list();
-        let own = slots.iter().map(Reply::list).filter(|range| range[2].list()[2].text() == ids[node]);
+        let own = slots.iter().map(TestReply::list).filter(|range| range[2].list()[2].text() == ids[node]);
         own.map(|range| range[1].int() - range[0].int() + 1).sum::<i64>()
     };
     assert_eq!(count(3), 200);
@@ -77,17 +77,19 @@ fn redis_cli_works_on_nodes_that_have_just_started() {
 }
 
 /// The fields of each move that a node tells of.
-fn moves(nodes: &Deployment, node: usize, question: &str) -> Vec<BTreeMap<String, String>> {
-    let text = |word: &Reply| if let Reply::Int(value) = word { value.to_string() } else { word.text() };
-    let fields = |one: &Reply| one.list().chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
+fn moves(nodes: &LoopbackDeployment, node: usize, question: &str) -> Vec<BTreeMap<String, String>> {
+    let text =
+        |word: &TestReply| if let TestReply::Int(value) = word { value.to_string() } else { word.text() };
+    let fields =
+        |one: &TestReply| one.list().chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
     nodes.nodes[node].client().line(question).list().iter().map(fields).collect()
 }
 
 #[test]
 fn both_nodes_tell_of_a_move_as_valkey_and_redis_do() {
-    let nodes = Deployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let nodes = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (nodes.primary_of(0), nodes.primary_of(16383));
-    let (ids, filling) = (ids(&nodes), Filling::write(&nodes));
+    let (ids, filling) = (ids(&nodes), SpreadKeys::write(&nodes));
     let call = |node: usize, line: &str| nodes.nodes[node].client().line(line);
     assert_eq!(call(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 99 NODE {}", ids[target])), ok());
     let valkey = "CLUSTER GETSLOTMIGRATIONS";
@@ -116,7 +118,7 @@ fn both_nodes_tell_of_a_move_as_valkey_and_redis_do() {
     assert_eq!((&*told["slots"], &*told["operation"]), ("100-199 300-399", "import"));
     assert_eq!(moves(&nodes, target, "CLUSTER MIGRATION STATUS ALL").len(), 2);
     assert_eq!(nodes.primary_of(350), target);
-    assert_eq!(call(target, "CLUSTER MIGRATION CANCEL ALL"), Reply::Int(0));
+    assert_eq!(call(target, "CLUSTER MIGRATION CANCEL ALL"), TestReply::Int(0));
     for (line, error) in [
         ("IMPORT 150 150", "ERR this node is already the owner of the slot: 150"),
         ("IMPORT 1", "ERR wrong number of arguments for 'cluster|migration' command"),
@@ -130,12 +132,12 @@ fn both_nodes_tell_of_a_move_as_valkey_and_redis_do() {
 
 #[test]
 fn valkey_cli_moves_slots_as_a_whole() {
-    let Some(server) = Kind::Valkey9.program() else {
+    let Some(server) = ServerKind::Valkey9.program() else {
         return eprintln!("skipped: `cargo xtask peers` has not installed valkey 9");
     };
-    let nodes = Deployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let nodes = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (nodes.primary_of(0), nodes.primary_of(16383));
-    let (ids, filling) = (ids(&nodes), Filling::write(&nodes));
+    let (ids, filling) = (ids(&nodes), SpreadKeys::write(&nodes));
     let output = Command::new(server.with_file_name("valkey-cli"))
         .args(["--cluster", "reshard", &nodes.nodes[0].address().to_string(), "--cluster-yes"])
         .args(["--cluster-from", &ids[source], "--cluster-to", &ids[target], "--cluster-slots", "300"])
@@ -150,7 +152,7 @@ fn valkey_cli_moves_slots_as_a_whole() {
 }
 
 /// Joins nodes to the first one, which has all slots.
-fn gather(nodes: &Deployment) {
+fn gather(nodes: &LoopbackDeployment) {
     assert_eq!(nodes.nodes[0].client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     let call = format!("CLUSTER MEET {} 6379", nodes.nodes[0].ip);
     for node in &nodes.nodes[1..] {
@@ -160,7 +162,7 @@ fn gather(nodes: &Deployment) {
 
 #[test]
 fn a_replica_begins_a_shard_of_its_own() {
-    let nodes = Deployment::start_apart(2, &[]);
+    let nodes = LoopbackDeployment::start_apart(2, &[]);
     gather(&nodes);
     let call = |node: usize, line: &str| nodes.nodes[node].client().line(line);
     assert_eq!(call(0, "SET a 1"), ok());
@@ -169,7 +171,9 @@ fn a_replica_begins_a_shard_of_its_own() {
     assert_eq!(call(0, "CLUSTER REPLICATE NO ONE"), ok(), "it has one");
     assert!(call(1, "CLUSTER REPLICATE NO TWO").is_error());
     assert_eq!(call(1, "CLUSTER REPLICATE NO ONE"), ok());
-    until("it leads", || call(1, "ROLE").list()[0].text() == "master" && call(1, "DBSIZE") == Reply::Int(0));
+    until("it leads", || {
+        call(1, "ROLE").list()[0].text() == "master" && call(1, "DBSIZE") == TestReply::Int(0)
+    });
     assert!(call(1, "GET a").text().starts_with("MOVED"));
     assert_eq!(call(0, "GET a").text(), "1");
     assert!(call(0, "CLUSTER NODES").text().lines().all(|line| line.contains("master")));
@@ -177,10 +181,10 @@ fn a_replica_begins_a_shard_of_its_own() {
 
 #[test]
 fn a_replica_goes_to_a_primary_that_has_lost_its_own() {
-    let mut nodes = Deployment::start_apart(5, &[("cluster-node-timeout", "2000")]);
+    let mut nodes = LoopbackDeployment::start_apart(5, &[("cluster-node-timeout", "2000")]);
     gather(&nodes);
     let ids = ids(&nodes);
-    let call = |nodes: &Deployment, node: usize, line: &str| nodes.nodes[node].client().line(line);
+    let call = |nodes: &LoopbackDeployment, node: usize, line: &str| nodes.nodes[node].client().line(line);
     let give = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 8192 16383 NODE {}", ids[1]);
     assert_eq!(call(&nodes, 0, &give), ok());
     until("two primaries have slots", || nodes.slot_counts() == [8192, 8192]);
@@ -193,7 +197,7 @@ fn a_replica_goes_to_a_primary_that_has_lost_its_own() {
     let replicas = format!("CLUSTER REPLICAS {}", ids[1]);
     until("another follows it", || {
         let lines = call(&nodes, 1, &replicas).list();
-        lines.iter().map(Reply::text).any(|line| line.starts_with(&ids[2]) || line.starts_with(&ids[3]))
+        lines.iter().map(TestReply::text).any(|line| line.starts_with(&ids[2]) || line.starts_with(&ids[3]))
     });
     let left = call(&nodes, 0, &format!("CLUSTER REPLICAS {}", ids[0])).list().len();
     assert_eq!(left, 1, "cluster-migration-barrier");

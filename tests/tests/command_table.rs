@@ -1,20 +1,19 @@
-//! What COMMAND says of each command agrees with the reference, but for the differences reviewed in
-//! `command_table.txt`.
+//! The output of COMMAND agrees with the reference, except for the differences reviewed in `command_table.txt`.
 
-use redoubt_tests::{Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reviewed differences: a heading `[reference]`, then lines as `differences` prints them.
 const REVIEWED: &str = include_str!("command_table.txt");
 
 /// Facts of one command by name: arity, flags, keys...
-type Facts = BTreeMap<&'static str, String>;
+type CommandProperties = BTreeMap<&'static str, String>;
 
 #[test]
 fn rows_agree_with_the_reference() {
-    let ours = read(&Server::ours(&[]));
-    for kind in [Kind::Redis7, Kind::Redis8] {
-        let Some(server) = Server::start(kind, &[]) else { continue };
+    let ours = read(&TestServer::ours(&[]));
+    for kind in [ServerKind::Redis7, ServerKind::Redis8] {
+        let Some(server) = TestServer::start(kind, &[]) else { continue };
         let found = differences(&ours, &read(&server));
         let reviewed = reviewed(kind);
         let news: Vec<_> = found.difference(&reviewed).map(String::as_str).collect();
@@ -29,7 +28,7 @@ fn rows_agree_with_the_reference() {
     }
 }
 
-fn read(server: &Server) -> BTreeMap<String, Facts> {
+fn read(server: &TestServer) -> BTreeMap<String, CommandProperties> {
     let mut commands = BTreeMap::new();
     for command in server.client().call(&["COMMAND"]).list() {
         add(&command, &mut commands);
@@ -37,10 +36,10 @@ fn read(server: &Server) -> BTreeMap<String, Facts> {
     commands
 }
 
-fn add(command: &Reply, commands: &mut BTreeMap<String, Facts>) {
+fn add(command: &TestReply, commands: &mut BTreeMap<String, CommandProperties>) {
     let fields = command.list();
     let range: Vec<String> = fields[3..6].iter().map(show).collect();
-    let facts = Facts::from([
+    let facts = CommandProperties::from([
         ("arity", show(&fields[1])),
         ("flags", show_set(&fields[2])),
         ("range", range.join(" ")),
@@ -53,7 +52,7 @@ fn add(command: &Reply, commands: &mut BTreeMap<String, Facts>) {
 }
 
 /// A key spec on one line; its notes are prose and left out.
-fn show_key_spec(spec: &Reply) -> String {
+fn show_key_spec(spec: &TestReply) -> String {
     let fields = spec.list();
     let pairs = fields.chunks(2).filter(|pair| pair[0].text() != "notes");
     let shown = pairs.map(|pair| match pair[0].text().as_str() {
@@ -63,24 +62,27 @@ fn show_key_spec(spec: &Reply) -> String {
     shown.collect::<Vec<_>>().join(" ")
 }
 
-fn show(reply: &Reply) -> String {
+fn show(reply: &TestReply) -> String {
     match reply.elements() {
         Some(elements) => format!("({})", elements.iter().map(show).collect::<Vec<_>>().join(" ")),
         None => match reply {
-            Reply::Int(value) => value.to_string(),
+            TestReply::Int(value) => value.to_string(),
             other => other.text(),
         },
     }
 }
 
-fn show_set(reply: &Reply) -> String {
+fn show_set(reply: &TestReply) -> String {
     let members: BTreeSet<String> = reply.list().iter().map(show).collect();
     members.into_iter().collect::<Vec<_>>().join(" ")
 }
 
 /// Lines "command fact: reference | ours", for commands both know, and "command: only ours". Commands of modules, which have a
 /// dot in their names, are not in the references.
-fn differences(ours: &BTreeMap<String, Facts>, reference: &BTreeMap<String, Facts>) -> BTreeSet<String> {
+fn differences(
+    ours: &BTreeMap<String, CommandProperties>,
+    reference: &BTreeMap<String, CommandProperties>,
+) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     for (name, facts) in ours.iter().filter(|(name, _)| !name.contains('.')) {
         let Some(theirs) = reference.get(name) else {
@@ -94,7 +96,7 @@ fn differences(ours: &BTreeMap<String, Facts>, reference: &BTreeMap<String, Fact
     lines
 }
 
-fn reviewed(kind: Kind) -> BTreeSet<String> {
+fn reviewed(kind: ServerKind) -> BTreeSet<String> {
     let heading = format!("[{}]", kind.name());
     let section = REVIEWED.lines().skip_while(|line| *line != heading).skip(1);
     let lines = section.take_while(|line| !line.starts_with('['));

@@ -3,18 +3,18 @@
 //! Each test also runs against the reference, which shows that it asks for what Redis does.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::server::Server;
+use redoubt_tests::server::TestServer;
 use redoubt_tests::server::on_both;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// Runs `work` on `count` threads, each with a connection of its own.
 fn in_parallel<T: Send>(
-    server: &Server,
+    server: &TestServer,
     count: usize,
-    work: impl Fn(usize, &mut Client) -> T + Sync,
+    work: impl Fn(usize, &mut TestClient) -> T + Sync,
 ) -> Vec<T> {
     thread::scope(|scope| {
         let spawn = |number| {
@@ -27,7 +27,7 @@ fn in_parallel<T: Send>(
 }
 
 /// Waits until the server counts that many blocked clients.
-fn wait_blocked(server: &Server, count: u64) {
+fn wait_blocked(server: &TestServer, count: u64) {
     let mut client = server.client();
     let wanted = format!("blocked_clients:{count}");
     let deadline = Instant::now() + Duration::from_secs(5);
@@ -42,7 +42,7 @@ fn wait_blocked(server: &Server, count: u64) {
 }
 
 /// Clients parked one after the other on the same call.
-fn park(server: &Server, calls: &[&str]) -> Vec<Client> {
+fn park(server: &TestServer, calls: &[&str]) -> Vec<TestClient> {
     let mut parked = Vec::new();
     for call in calls {
         let mut client = server.client();
@@ -53,8 +53,8 @@ fn park(server: &Server, calls: &[&str]) -> Vec<Client> {
     parked
 }
 
-fn strings(words: &[&str]) -> Reply {
-    Reply::Array(words.iter().map(|word| Reply::Bulk(word.as_bytes().to_vec())).collect())
+fn strings(words: &[&str]) -> TestReply {
+    TestReply::Array(words.iter().map(|word| TestReply::Bulk(word.as_bytes().to_vec())).collect())
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn counters_under_watch_lose_no_step() {
                 loop {
                     client.line("WATCH counter");
                     let value = match client.line("GET counter") {
-                        Reply::Bulk(text) => String::from_utf8(text).unwrap().parse::<i64>().unwrap(),
+                        TestReply::Bulk(text) => String::from_utf8(text).unwrap().parse::<i64>().unwrap(),
                         _ => 0,
                     };
                     client.line("MULTI");
@@ -174,11 +174,11 @@ fn blmove_chains_run_through() {
         );
         server.client().line("RPUSH a v");
         for client in &mut parked[..3] {
-            assert_eq!(client.read().unwrap(), Reply::Bulk(b"v".to_vec()), "{}", server.kind.name());
+            assert_eq!(client.read().unwrap(), TestReply::Bulk(b"v".to_vec()), "{}", server.kind.name());
         }
         assert_eq!(
             parked[3].read().unwrap(),
-            Reply::Array(vec![Reply::Bulk(b"d".to_vec()), strings(&["v"])])
+            TestReply::Array(vec![TestReply::Bulk(b"d".to_vec()), strings(&["v"])])
         );
         assert_eq!(server.client().line("DBSIZE").int(), 0);
     });
@@ -244,7 +244,7 @@ fn timeouts_end_the_wait() {
                 1 => client.line("BZPOPMAX z 0.15"),
                 _ => client.line("BLMPOP 0.15 1 k LEFT"),
             };
-            assert_eq!(reply, Reply::NilArray);
+            assert_eq!(reply, TestReply::NilArray);
             began.elapsed()
         });
         let (low, high) = (waited.iter().min().unwrap(), waited.iter().max().unwrap());
@@ -289,7 +289,7 @@ fn a_refused_exec_in_a_pipeline_forgets_its_watched_keys() {
         for call in calls {
             client.send(&call.split(' ').collect::<Vec<_>>()).unwrap();
         }
-        let replies: Vec<Reply> = calls.iter().map(|_| client.read().unwrap()).collect();
+        let replies: Vec<TestReply> = calls.iter().map(|_| client.read().unwrap()).collect();
         let refusal =
             "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command";
         assert_eq!((replies[2].to_string(), replies[5].to_string()), (refusal.into(), refusal.into()));
@@ -316,7 +316,7 @@ fn every_reader_of_a_stream_gets_an_entry_and_of_a_group_only_one() {
         for number in 1..=READERS {
             assert_eq!(client.line(&format!("XADD s {number}-1 f v")).text(), format!("{number}-1"));
         }
-        let id = |reply: Reply| reply.list()[0].list()[1].list()[0].list()[0].text();
+        let id = |reply: TestReply| reply.list()[0].list()[1].list()[0].list()[0].text();
         for reader in &mut plain {
             assert_eq!(id(reader.read().unwrap()), "1-1");
         }
@@ -366,25 +366,25 @@ fn entries_are_delivered_once_to_a_group_of_many_consumers() {
 /// One worker; its clients ask while it sleeps, so they are all ready in its next turn.
 #[test]
 fn a_pipeline_waits_for_one_slow_command_of_others_and_not_for_all() {
-    let server = Server::ours(&[("io-threads", "1"), ("enable-debug-command", "yes")]);
+    let server = TestServer::ours(&[("io-threads", "1"), ("enable-debug-command", "yes")]);
     let sleeps = ["DEBUG", "SLEEP", "0.3"];
     let mut occupant = server.client();
     let mut pipeline = server.client();
-    let mut slow: Vec<Client> = (0..4).map(|_| server.client()).collect();
+    let mut slow: Vec<TestClient> = (0..4).map(|_| server.client()).collect();
     occupant.send(&sleeps).unwrap();
     pipeline.send_raw(b"PING\r\nPING\r\n").unwrap();
     slow.iter_mut().for_each(|client| client.send(&sleeps).unwrap());
-    assert_eq!(pipeline.read().unwrap(), Reply::Status("PONG".into()));
-    assert_eq!(pipeline.read().unwrap(), Reply::Status("PONG".into()));
+    assert_eq!(pipeline.read().unwrap(), TestReply::Status("PONG".into()));
+    assert_eq!(pipeline.read().unwrap(), TestReply::Status("PONG".into()));
     // At most one of them slept in between: the last sleeps a second later.
     assert!(!slow[3].has_data(Duration::from_millis(20)).unwrap(), "all went first");
-    slow.iter_mut().for_each(|client| assert_eq!(client.read().unwrap(), Reply::Status("OK".into())));
+    slow.iter_mut().for_each(|client| assert_eq!(client.read().unwrap(), TestReply::Status("OK".into())));
 }
 
 /// One worker; the command that has much to visit moves to a thread of its own.
 #[test]
 fn others_are_served_while_a_command_visits_much_data() {
-    let server = Server::ours(&[("io-threads", "1")]);
+    let server = TestServer::ours(&[("io-threads", "1")]);
     let (mut occupant, mut other) = (server.client(), server.client());
     occupant.call(&["SETRANGE", "large", "200000000", "x"]);
     occupant.send(&["BITOP", "NOT", "result", "large"]).unwrap();

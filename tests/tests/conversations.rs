@@ -4,7 +4,7 @@
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use redoubt_tests::conversation::{self, Conversation};
-use redoubt_tests::server::Kind;
+use redoubt_tests::server::ServerKind;
 use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
@@ -28,7 +28,7 @@ fn trials(root: &Path, path: &Path, bless: bool) -> Vec<Trial> {
     let mut trials = Vec::new();
     if !bless {
         let ours = file.clone();
-        trials.push(Trial::test(format!("{name}::ours"), move || check(&ours, Kind::Ours)));
+        trials.push(Trial::test(format!("{name}::ours"), move || check(&ours, ServerKind::Ours)));
     }
     if !file.ours_only {
         let kind = file.reference;
@@ -40,7 +40,7 @@ fn trials(root: &Path, path: &Path, bless: bool) -> Vec<Trial> {
     trials
 }
 
-fn check(file: &Conversation, kind: Kind) -> Result<(), Failed> {
+fn check(file: &Conversation, kind: ServerKind) -> Result<(), Failed> {
     let versions: &[bool] = if file.both { &[false, true] } else { &[false] };
     let mut failures = Vec::new();
     for &resp3 in versions {
@@ -52,7 +52,7 @@ fn check(file: &Conversation, kind: Kind) -> Result<(), Failed> {
 }
 
 /// Puts the reference's replies in place of expectations it does not meet, then checks the result.
-fn rewrite(file: &Conversation, kind: Kind) -> Result<(), Failed> {
+fn rewrite(file: &Conversation, kind: ServerKind) -> Result<(), Failed> {
     let error = |error: anyhow::Error| Failed::from(format!("{error:#}"));
     let outcome = conversation::run(file, kind, false).map_err(error)?.unwrap_or_default();
     let text = fs::read_to_string(&file.path)?;

@@ -1,7 +1,7 @@
 //! Every command the server lists has a conversation file.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::{Client, Server, conversation, words};
+use redoubt_tests::{TestClient, TestServer, conversation, words};
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -10,7 +10,7 @@ use std::fs;
 /// names may have a dot themselves.
 #[test]
 fn every_command_has_a_conversation() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let covered = covered();
     let missing: Vec<String> =
         commands(&mut server.client()).into_iter().filter(|name| !covered.contains(name)).collect();
@@ -18,7 +18,7 @@ fn every_command_has_a_conversation() {
 }
 
 /// Names of all commands and subcommands ("client|setname") the server knows.
-fn commands(client: &mut Client) -> Vec<String> {
+fn commands(client: &mut TestClient) -> Vec<String> {
     let names: Vec<String> = client.line("COMMAND LIST").list().iter().map(|name| name.text()).collect();
     let mut all = Vec::new();
     for name in names.iter().filter(|name| !name.contains('|')) {
@@ -33,7 +33,7 @@ fn commands(client: &mut Client) -> Vec<String> {
     all
 }
 
-/// What the files cover, in the same spelling.
+/// Returns the commands that the conversation files cover, spelled as the server lists them.
 fn covered() -> BTreeSet<String> {
     let mut covered = BTreeSet::new();
     for path in conversation::find(&conversation::cases_dir()).unwrap() {

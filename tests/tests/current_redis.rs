@@ -1,12 +1,12 @@
 //! Files, dumps and replication of a real Redis 8.8 (RDB 14), with the values that older servers do not have.
 
-use redoubt_tests::data::{self, Folder};
+use redoubt_tests::data::{self, TestDir};
 use redoubt_tests::moving::{migrate, text, url};
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{calls_of, follow, run, settle};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::Command;
 
 const AT_ONCE: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0")];
@@ -34,15 +34,15 @@ const QUESTIONS: &[&str] = &[
     "XADD new:stream IDMPAUTO producer * other e f d",
 ];
 
-fn answers(server: &Server, lines: &[&str]) -> Vec<Reply> {
+fn answers(server: &TestServer, lines: &[&str]) -> Vec<TestReply> {
     let mut client = server.client();
-    let replies: Vec<Reply> = lines.iter().map(|line| client.line(line)).collect();
-    assert!(!replies.iter().any(Reply::is_error), "{replies:?}");
+    let replies: Vec<TestReply> = lines.iter().map(|line| client.line(line)).collect();
+    assert!(!replies.iter().any(TestReply::is_error), "{replies:?}");
     replies
 }
 
 #[track_caller]
-fn assert_same(ours: &Server, redis: &Server) {
+fn assert_same(ours: &TestServer, redis: &TestServer) {
     let [left, right] = [ours, redis].map(|server| state::read(&mut server.client()).unwrap());
     assert_eq!(state::difference(&left, &right), None);
     assert_eq!(answers(ours, QUESTIONS), answers(redis, QUESTIONS));
@@ -51,24 +51,24 @@ fn assert_same(ours: &Server, redis: &Server) {
 #[test]
 fn snapshots_and_append_only_files_are_read() {
     let options = [("appendonly", "yes"), ("appendfsync", "always"), ("aof-use-rdb-preamble", "no")];
-    let Some(redis) = Server::start(Kind::Redis88, &options) else { return };
+    let Some(redis) = TestServer::start(ServerKind::Redis88, &options) else { return };
     data::fill(&mut redis.client(), true);
     answers(&redis, &[VALUES, &["SAVE", "BGREWRITEAOF"]].concat());
     until("it is rewritten", || number(&redis, "persistence", "aof_rewrite_in_progress") == 0);
     let snapshot = std::fs::read(redis.dir.join("dump.rdb")).unwrap();
     assert!(snapshot.starts_with(b"REDIS0014"));
-    let folder = Folder::with("dump.rdb", &snapshot);
-    assert_same(&Server::ours(&[("dir", folder.path())]), &redis);
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("dump.rdb", &snapshot);
+    assert_same(&TestServer::ours(&[("dir", folder.path())]), &redis);
+    let folder = TestDir::with("none", b"");
     std::fs::rename(redis.dir.join("appendonlydir"), folder.0.join("appendonlydir")).unwrap();
-    assert_same(&Server::ours(&[("dir", folder.path()), ("appendonly", "yes")]), &redis);
+    assert_same(&TestServer::ours(&[("dir", folder.path()), ("appendonly", "yes")]), &redis);
 }
 
 #[test]
 fn new_values_come_by_full_sync_and_by_commands() {
     for (before, after) in [(VALUES, &[][..]), (&[], VALUES)] {
-        let Some(redis) = Server::start(Kind::Redis88, AT_ONCE) else { return };
-        let ours = Server::ours(&[]);
+        let Some(redis) = TestServer::start(ServerKind::Redis88, AT_ONCE) else { return };
+        let ours = TestServer::ours(&[]);
         answers(&redis, before);
         follow(&ours, redis.port);
         answers(&redis, after);
@@ -81,14 +81,16 @@ fn new_values_come_by_full_sync_and_by_commands() {
 
 #[test]
 fn random_calls_reach_the_replica_in_both_directions() {
-    for kinds in [[Kind::Redis88, Kind::Ours], [Kind::Ours, Kind::Redis88]] {
-        let [Some(primary), Some(replica)] = kinds.map(|kind| Server::start(kind, AT_ONCE)) else { return };
+    for kinds in [[ServerKind::Redis88, ServerKind::Ours], [ServerKind::Ours, ServerKind::Redis88]] {
+        let [Some(primary), Some(replica)] = kinds.map(|kind| TestServer::start(kind, AT_ONCE)) else {
+            return;
+        };
         answers(&primary, &VALUES[..3]);
         follow(&replica, primary.port);
         settle(&primary, &replica);
         // Redis shows the entries that we have released as those of a consumer without a name.
         for (_, templates) in
-            CURRENT.iter().filter(|(name, _)| primary.kind != Kind::Ours || *name != "releases")
+            CURRENT.iter().filter(|(name, _)| primary.kind != ServerKind::Ours || *name != "releases")
         {
             // Redis does not log the consumer that a fruitless claim makes.
             let mut templates = templates.concat();
@@ -105,8 +107,8 @@ fn random_calls_reach_the_replica_in_both_directions() {
 
 #[test]
 fn migrate_copies_the_new_values() {
-    let Some(redis) = Server::start(Kind::Redis88, &[]) else { return };
-    let ours = Server::ours(&[]);
+    let Some(redis) = TestServer::start(ServerKind::Redis88, &[]) else { return };
+    let ours = TestServer::ours(&[]);
     answers(&redis, VALUES);
     let output = migrate(&["--copy", "--from", &url(&redis), "--to", &url(&ours)]);
     assert!(output.status.success(), "{}", text(&output));
@@ -115,7 +117,7 @@ fn migrate_copies_the_new_values() {
 
 #[test]
 fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
-    let Some(redis) = Server::start(Kind::Redis8Modules, AT_ONCE) else { return };
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, AT_ONCE) else { return };
     answers(&redis, &["SET text v", "BF.ADD filter item", "TS.ADD temperatures 1 20", "SAVE"]);
     let (file, from) = (redis.dir.join("dump.rdb").display().to_string(), url(&redis));
     assert!(text(&migrate(&["--check", "--from", &from])).contains("do not come along"));
@@ -125,16 +127,19 @@ fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
         ("migrate", format!("--copy --replace --from {from} --to TARGET")),
         ("migrate", format!("--cutover auto --from {from} --to TARGET")),
     ] {
-        let ours = Server::ours(&[]);
+        let ours = TestServer::ours(&[]);
         for skips in [false, true] {
-            let mut command = Command::new(Kind::Ours.program().unwrap());
+            let mut command = Command::new(ServerKind::Ours.program().unwrap());
             command.arg(tool).args(skips.then_some("--skip-unknown"));
             let output = command.args(arguments.replace("TARGET", &url(&ours)).split(' ')).output().unwrap();
             assert_eq!(output.status.success(), skips, "{command:?}: {}", text(&output));
             assert!(text(&output).contains("temperatures"), "{command:?}: {}", text(&output));
         }
         if arguments.contains("TARGET") {
-            assert_eq!(answers(&ours, &["DBSIZE", "BF.EXISTS filter item"]), [Reply::Int(2), Reply::Int(1)]);
+            assert_eq!(
+                answers(&ours, &["DBSIZE", "BF.EXISTS filter item"]),
+                [TestReply::Int(2), TestReply::Int(1)]
+            );
         }
     }
 }

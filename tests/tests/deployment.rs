@@ -1,25 +1,25 @@
-//! What operators do with a deployment of three nodes: settings, planned changes of primary, nodes that are gone.
+//! Operator tasks on a deployment of three nodes: settings, planned failovers, and lost nodes.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{Reply, Server};
+use redoubt_tests::{TestReply, TestServer};
 
-fn call(node: &Server, words: &[&str]) -> Reply {
+fn call(node: &TestServer, words: &[&str]) -> TestReply {
     node.client().call(words)
 }
 
-fn setting(node: &Server, name: &str) -> String {
+fn setting(node: &TestServer, name: &str) -> String {
     call(node, &["CONFIG", "GET", name]).list().get(1).map(|reply| reply.text()).unwrap_or_default()
 }
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 #[test]
 fn config_set_on_any_node_reaches_all_and_is_not_lost_on_failover() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     until("its first settings hold", || setting(deployment.other(), "min-replicas-to-write") == "auto");
     let changes = [("maxmemory", "123456789"), ("ha-acks", "local"), ("hash-max-listpack-entries", "77")];
     for ((name, value), node) in changes.iter().zip(&deployment.nodes) {
@@ -42,7 +42,7 @@ fn config_set_on_any_node_reaches_all_and_is_not_lost_on_failover() {
 
 #[test]
 fn what_belongs_to_a_node_stays_its_own() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     assert_eq!(call(&deployment.nodes[0], &["CONFIG", "SET", "loglevel", "debug", "timeout", "1000"]), ok());
     until("the other setting is everywhere", || {
         deployment.nodes.iter().all(|node| setting(node, "timeout") == "1000")
@@ -53,7 +53,7 @@ fn what_belongs_to_a_node_stays_its_own() {
 
 #[test]
 fn a_planned_change_of_primary_goes_where_it_is_told() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let own = deployment.nodes[0].address().port().to_string();
     let refused = call(deployment.other(), &["REPLICAOF", "127.0.0.1", &own]);
     assert!(refused.text().contains("decides itself who follows whom"), "{refused:?}");
@@ -70,10 +70,10 @@ fn a_planned_change_of_primary_goes_where_it_is_told() {
     assert!(forced.text().starts_with("ERR"), "{forced:?}");
 }
 
-/// What all know of a node's priority.
-fn is_known(deployment: &Deployment, node: &Server, priority: &str) -> bool {
+/// True if all nodes report this priority for `node`.
+fn is_known(deployment: &TestDeployment, node: &TestServer, priority: &str) -> bool {
     let id = field(node, "ha", "ha_node_id");
-    let says = |other: &Server| {
+    let says = |other: &TestServer| {
         let info = call(other, &["INFO", "ha"]).text();
         let line =
             info.lines().find(|line| line.starts_with("ha_node") && line.contains(&format!("id={id},")));
@@ -84,8 +84,8 @@ fn is_known(deployment: &Deployment, node: &Server, priority: &str) -> bool {
 
 #[test]
 fn who_may_lead_next_is_set_while_it_runs() {
-    let mut deployment = Deployment::start(&[]);
-    let set = |deployment: &Deployment, node: &Server, priority: &str| {
+    let mut deployment = TestDeployment::start(&[]);
+    let set = |deployment: &TestDeployment, node: &TestServer, priority: &str| {
         assert_eq!(call(node, &["CONFIG", "SET", "replica-priority", priority]), ok());
         until("all know", || is_known(deployment, node, priority));
     };
@@ -117,8 +117,8 @@ fn who_may_lead_next_is_set_while_it_runs() {
 
 #[test]
 fn a_node_that_is_gone_is_forgotten_and_one_that_lives_is_not() {
-    let mut deployment = Deployment::start(&[]);
-    let id = |node: &Server| call(node, &["CLUSTER", "MYID"]).text();
+    let mut deployment = TestDeployment::start(&[]);
+    let id = |node: &TestServer| call(node, &["CLUSTER", "MYID"]).text();
     let (primary, others) = (deployment.primary(), deployment.others());
     let alive = call(&deployment.nodes[primary], &["CLUSTER", "FORGET", &id(others[0])]);
     assert!(alive.text().contains("alive"), "{alive:?}");
@@ -138,15 +138,15 @@ fn a_node_that_is_gone_is_forgotten_and_one_that_lives_is_not() {
 #[test]
 fn a_node_by_itself_acknowledges() {
     let node =
-        Server::ours(&[("ha-enabled", "yes"), ("ha-bootstrap-expect", "1"), ("ha-sentinel-port", "0")]);
+        TestServer::ours(&[("ha-enabled", "yes"), ("ha-bootstrap-expect", "1"), ("ha-sentinel-port", "0")]);
     until("it serves", || field(&node, "ha", "ha_serving") == "1");
     let mut client = node.client();
     for turn in 1..=500 {
-        assert_eq!(client.call(&["INCR", "n"]), Reply::Int(turn));
+        assert_eq!(client.call(&["INCR", "n"]), TestReply::Int(turn));
     }
     for _ in 0..500 {
         client.send(&["INCR", "n"]).unwrap();
     }
     let last = (0..500).map(|_| client.read().unwrap()).last();
-    assert_eq!(last, Some(Reply::Int(1000)));
+    assert_eq!(last, Some(TestReply::Int(1000)));
 }

@@ -9,13 +9,13 @@ use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::modules::MODULES;
 use redoubt_tests::random::template;
-use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::words;
 use std::cell::RefCell;
 
 /// Sequences per family when `REDOUBT_CASES` does not say.
 const CASES: u32 = 150;
-/// How long a failing sequence may be shrunk, milliseconds: each try waits when a server does not answer.
+/// Time limit for shrinking a failing sequence, in milliseconds. Each attempt waits if a server does not answer.
 const SHRINK_MS_MAX: u32 = 60_000;
 /// Calls per sequence.
 const CALLS_MAX: usize = 40;
@@ -37,14 +37,14 @@ fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-fn start(kind: Kind) -> Option<Server> {
-    let newer: &[(&str, &str)] = if kind == Kind::Redis7 { &[] } else { NEWER_LIMITS };
-    Server::start(kind, &[LIMITS, newer].concat())
+fn start(kind: ServerKind) -> Option<TestServer> {
+    let newer: &[(&str, &str)] = if kind == ServerKind::Redis7 { &[] } else { NEWER_LIMITS };
+    TestServer::start(kind, &[LIMITS, newer].concat())
 }
 
-fn check(name: &str, templates: &[&[&str]], reference: Kind) {
+fn check(name: &str, templates: &[&[&str]], reference: ServerKind) {
     let Some(reference_server) = start(reference) else { return };
-    let our_server = start(Kind::Ours).expect("ours exists or its absence has failed the test");
+    let our_server = start(ServerKind::Ours).expect("ours exists or its absence has failed the test");
     let clients = RefCell::new((our_server.client(), reference_server.client()));
     let sequences = vec(template::calls(&templates.concat()), 1..=CALLS_MAX);
 
@@ -102,11 +102,11 @@ macro_rules! families {
     };
 }
 
-families! { FAMILIES, Kind::Redis7, every_family_has_a_test:
+families! { FAMILIES, ServerKind::Redis7, every_family_has_a_test:
     string bitmap hyperloglog generic list hash set sorted_set lex expiry sort mixed multi geo pubsub dump
 }
-families! { NEWER, Kind::Redis8, every_newer_family_has_a_test: newer hash_fields stream dump_newer }
-families! { MODULES, Kind::Redis8Modules, every_family_of_modules_has_a_test: bloom cuckoo count_min top_k t_digest }
-families! { CURRENT, Kind::Redis88, every_current_family_has_a_test:
+families! { NEWER, ServerKind::Redis8, every_newer_family_has_a_test: newer hash_fields stream dump_newer }
+families! { MODULES, ServerKind::Redis8Modules, every_family_of_modules_has_a_test: bloom cuckoo count_min top_k t_digest }
+families! { CURRENT, ServerKind::Redis88, every_current_family_has_a_test:
     arrays rings conditions bounded_counters combinations releases references
 }

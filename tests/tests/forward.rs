@@ -1,10 +1,10 @@
 //! Any node answers: clients of nodes that are not the primary, in a deployment of three.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::client::{Received, encode};
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::client::{ReadResult, encode};
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -87,8 +87,8 @@ DBSIZE
 
 #[test]
 fn any_node_answers_as_one_server_would() {
-    let deployment = Deployment::start(&[]);
-    let alone = Server::ours(&[]);
+    let deployment = TestDeployment::start(&[]);
+    let alone = TestServer::ours(&[]);
     for resp3 in [false, true] {
         let (mut through, mut direct) = (deployment.other().client(), alone.client());
         if resp3 {
@@ -104,13 +104,13 @@ fn any_node_answers_as_one_server_would() {
 
 #[test]
 fn pipelines_and_large_values_go_through() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let mut client = deployment.other().client();
     let calls: Vec<u8> =
         (0..10_000).flat_map(|n| encode(&["INCRBY", "count", if n % 2 == 0 { "1" } else { "2" }])).collect();
     client.send_raw(&calls).unwrap();
     let last = (0..10_000).map(|_| client.read().unwrap()).last().unwrap();
-    assert_eq!(last, Reply::Int(15_000));
+    assert_eq!(last, TestReply::Int(15_000));
     // A state that changes in the middle keeps the order.
     let words = ["SELECT", "PING", "INCR", "MULTI", "EXEC"];
     let mixed: Vec<u8> = (0..500)
@@ -121,14 +121,14 @@ fn pipelines_and_large_values_go_through() {
         })
         .collect();
     client.send_raw(&mixed).unwrap();
-    let replies: Vec<Reply> = (0..500).map(|_| client.read().unwrap()).collect();
+    let replies: Vec<TestReply> = (0..500).map(|_| client.read().unwrap()).collect();
     assert_eq!((replies[498].text().as_str(), replies[499].list().len()), ("OK", 0));
     assert_eq!(client.line("GET mixed"), deployment.nodes[deployment.primary()].client().line("GET mixed"));
     let value = vec![b'x'; 64 << 20];
     assert_eq!(client.call(&[b"SET", b"big", &value[..]]).text(), "OK");
-    assert_eq!(client.line("STRLEN big"), Reply::Int(64 << 20));
+    assert_eq!(client.line("STRLEN big"), TestReply::Int(64 << 20));
     assert!(client.line("GET big").text().len() == value.len());
-    assert_eq!(client.line("DEL big"), Reply::Int(1));
+    assert_eq!(client.line("DEL big"), TestReply::Int(1));
     // Inline, as somebody with telnet writes it.
     client.send_raw(b"SET inline \"a b\"\r\nGET inline\r\n").unwrap();
     assert_eq!(client.read().unwrap().text(), "OK");
@@ -137,10 +137,10 @@ fn pipelines_and_large_values_go_through() {
 
 #[test]
 fn plain_clients_share_a_connection_until_they_need_their_own() {
-    let deployment = Deployment::start(&[("io-threads", "1")]);
+    let deployment = TestDeployment::start(&[("io-threads", "1")]);
     let primary = &deployment.nodes[deployment.primary()];
     let served = || number(primary, "ha", "ha_relays_served");
-    let mut clients: Vec<Client> = (0..20).map(|_| deployment.other().client()).collect();
+    let mut clients: Vec<TestClient> = (0..20).map(|_| deployment.other().client()).collect();
     for turn in 0..3 {
         // All at once, so that their requests meet on the way.
         for (number, client) in clients.iter_mut().enumerate() {
@@ -161,7 +161,7 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
     // Another database is another connection, which is shared again.
     for client in &mut clients[..5] {
         assert_eq!(client.line("SELECT 1").text(), "OK");
-        assert_eq!(client.line("GET 0:0"), Reply::Nil);
+        assert_eq!(client.line("GET 0:0"), TestReply::Nil);
     }
     assert_eq!(served(), 2);
     assert_eq!(clients[19].line("GET 0:0").text(), "2 of 0, 0");
@@ -187,11 +187,11 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
     }
     // What was written on the shared connection counts for WAIT on the client's own.
     assert_eq!(clients[10].line("SET waited for").text(), "OK");
-    assert_eq!(clients[10].line("WAIT 2 0"), Reply::Int(2));
+    assert_eq!(clients[10].line("WAIT 2 0"), TestReply::Int(2));
     assert_eq!(served(), 3);
     clients[11].send(&["BLPOP", "queue", "0"]).unwrap();
     until("it waits on its own", || served() == 4);
-    assert_eq!(clients[12].line("RPUSH queue v"), Reply::Int(1));
+    assert_eq!(clients[12].line("RPUSH queue v"), TestReply::Int(1));
     assert_eq!(clients[11].read().unwrap().list()[1].text(), "v");
     assert_eq!(clients[13].line("KEYS nothing*").list().len(), 0);
     assert_eq!(operator.call(&["CONFIG", "SET", "client-output-buffer-limit", "normal 0 0 0"]).text(), "OK");
@@ -208,12 +208,12 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
 
 #[test]
 fn blocked_and_subscribed_clients_are_served() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let others = deployment.others();
     let (mut one, mut two) = (others[0].client(), others[1].client());
     one.send(&["BLPOP", "queue", "0"]).unwrap();
     until("it waits", || number(&deployment.nodes[deployment.primary()], "clients", "blocked_clients") == 1);
-    assert_eq!(two.line("RPUSH queue v"), Reply::Int(1));
+    assert_eq!(two.line("RPUSH queue v"), TestReply::Int(1));
     assert_eq!(one.read().unwrap().list()[1].text(), "v");
     // Who waits is closed from its own node, and takes nothing with it.
     one.send(&["BLPOP", "queue", "0"]).unwrap();
@@ -226,8 +226,8 @@ fn blocked_and_subscribed_clients_are_served() {
     until("it is gone", || {
         number(&deployment.nodes[deployment.primary()], "clients", "blocked_clients") == 0
     });
-    assert_eq!(two.line("RPUSH queue v"), Reply::Int(1));
-    assert_eq!(two.line("LLEN queue"), Reply::Int(1));
+    assert_eq!(two.line("RPUSH queue v"), TestReply::Int(1));
+    assert_eq!(two.line("LLEN queue"), TestReply::Int(1));
     let mut subscriber = others[0].client();
     subscriber.line("SUBSCRIBE news");
     two.line("PUBLISH news hello");
@@ -242,7 +242,7 @@ fn blocked_and_subscribed_clients_are_served() {
 
 #[test]
 fn watched_keys_are_watched_on_the_primary() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let others = deployment.others();
     let (mut one, mut two) = (others[0].client(), others[1].client());
     let mut transaction = |change: bool| {
@@ -272,21 +272,21 @@ fn watched_keys_are_watched_on_the_primary() {
 
 #[test]
 fn replies_that_nobody_wants_are_kept_back() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let mut client = deployment.other().client();
     client.send(&["CLIENT", "REPLY", "SKIP"]).unwrap();
     client.send(&["INCR", "n"]).unwrap();
-    assert_eq!(client.line("INCR n"), Reply::Int(2));
+    assert_eq!(client.line("INCR n"), TestReply::Int(2));
     client.send(&["CLIENT", "REPLY", "OFF"]).unwrap();
     client.send(&["INCR", "n"]).unwrap();
     client.send(&["INCR", "n"]).unwrap();
     assert_eq!(client.line("CLIENT REPLY ON").text(), "OK");
-    assert_eq!(client.line("INCR n"), Reply::Int(5));
+    assert_eq!(client.line("INCR n"), TestReply::Int(5));
 }
 
 #[test]
 fn nodes_answer_as_they_are_told_to() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let primary = &deployment.nodes[deployment.primary()];
     let other = deployment.other();
     let mut client = other.client();
@@ -328,14 +328,14 @@ fn nodes_answer_as_they_are_told_to() {
     let mut listener = other.client();
     listener.line("SUBSCRIBE news");
     let offset = number(primary, "replication", "master_repl_offset");
-    assert_eq!(client.line("PUBLISH news one"), Reply::Int(1));
+    assert_eq!(client.line("PUBLISH news one"), TestReply::Int(1));
     for (change, answer) in [("GET k", "w"), ("SET k x", "EXECABORT")] {
         ["MULTI", change, "PUBLISH news two"].iter().for_each(|line| drop(client.line(line)));
         let reply = client.line("EXEC");
         let text = if reply.is_error() { reply.text() } else { reply.list()[0].text() };
         assert!(text.starts_with(answer), "{text}");
     }
-    assert_eq!(primary.client().line("PUBLISH news three"), Reply::Int(0));
+    assert_eq!(primary.client().line("PUBLISH news three"), TestReply::Int(0));
     for text in ["one", "two", "three"] {
         assert_eq!(listener.read().unwrap().list()[2].text(), text);
     }
@@ -351,21 +351,21 @@ fn nodes_answer_as_they_are_told_to() {
 fn blocked_clients_are_reached_through_their_node() {
     let renames =
         ["SELECT choose", "CLIENT cli", "MULTI begin", "EXEC commit"].map(|pair| ("rename-command", pair));
-    let deployment = Deployment::start(&renames);
+    let deployment = TestDeployment::start(&renames);
     let (primary, other) = (&deployment.nodes[deployment.primary()], deployment.other());
     let mut client = other.client();
     for line in ["choose 3", "cli SETNAME somebody", "SET k v", "begin", "APPEND k w"] {
         assert!(!client.line(line).is_error(), "{line}");
     }
-    assert_eq!(client.line("commit").list(), [Reply::Int(2)]);
+    assert_eq!(client.line("commit").list(), [TestReply::Int(2)]);
     assert!(primary.client().line("cli LIST").text().contains("name=somebody"));
     let mut waiting = other.client();
     let id = waiting.line("cli ID").int();
     assert_eq!(waiting.line("choose 3").text(), "OK");
     let mut ask = |line: String| client.line(&line);
-    assert_eq!(ask(format!("cli UNBLOCK {id}")), Reply::Int(0));
+    assert_eq!(ask(format!("cli UNBLOCK {id}")), TestReply::Int(0));
     let mut unblock = |how: &str| {
-        until("it is blocked", || ask(format!("cli UNBLOCK {id} {how}")) == Reply::Int(1));
+        until("it is blocked", || ask(format!("cli UNBLOCK {id} {how}")) == TestReply::Int(1));
     };
     for call in [&["BLPOP", "none", "0"][..], &["XREAD", "BLOCK", "0", "STREAMS", "none", "$"]] {
         waiting.send(call).unwrap();
@@ -378,14 +378,14 @@ fn blocked_clients_are_reached_through_their_node() {
     }
     waiting.send(&["WAIT", "7", "0"]).unwrap();
     unblock("TIMEOUT");
-    assert_eq!(waiting.read().unwrap(), Reply::Int(2));
+    assert_eq!(waiting.read().unwrap(), TestReply::Int(2));
     // Only what waits now is given up, whatever came behind it.
     let calls: [&[&str]; 3] = [&["BLPOP", "none", "0"], &["BLPOP", "some", "0"], &["GET", "k"]];
     let pipeline: Vec<u8> = calls.iter().flat_map(|call| encode(call)).collect();
     waiting.send_raw(&pipeline).unwrap();
     unblock("TIMEOUT");
     assert!(waiting.read().unwrap().is_nil());
-    assert_eq!(ask("RPUSH some x".into()), Reply::Int(1));
+    assert_eq!(ask("RPUSH some x".into()), TestReply::Int(1));
     assert_eq!(waiting.read().unwrap().list()[1].text(), "x");
     assert_eq!(waiting.read().unwrap().text(), "vw");
     waiting.send(&["BLPOP", "none", "0"]).unwrap();
@@ -395,7 +395,7 @@ fn blocked_clients_are_reached_through_their_node() {
             .lines()
             .any(|line| line.starts_with(&format!("id={id} ")) && line.contains("flags=b"))
     });
-    assert_eq!(ask(format!("cli KILL ID {id}")), Reply::Int(1));
+    assert_eq!(ask(format!("cli KILL ID {id}")), TestReply::Int(1));
     assert!(waiting.read().is_err());
     // What is pushed now is not lost to somebody who has gone.
     until("its connection to the primary is gone", || field(primary, "clients", "blocked_clients") == "0");
@@ -403,7 +403,7 @@ fn blocked_clients_are_reached_through_their_node() {
 
 #[test]
 fn the_primary_learns_who_the_client_is() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let mut first = deployment.other().client();
     assert_eq!(first.line("CONFIG SET masterauth secret").text(), "OK");
     assert_eq!(first.line("CONFIG SET requirepass secret").text(), "OK");
@@ -418,7 +418,7 @@ fn the_primary_learns_who_the_client_is() {
         assert_eq!(client.line("SET k v").text(), "OK");
         nodes.push(client);
     }
-    let named = |client: &mut Client| client.line("CLIENT LIST").text().matches("name=somebody").count();
+    let named = |client: &mut TestClient| client.line("CLIENT LIST").text().matches("name=somebody").count();
     // What they sent so far went on connections that others may share.
     let counts: Vec<usize> = nodes.iter_mut().map(named).collect();
     assert_eq!(counts, [1, 1, 1]);
@@ -433,12 +433,12 @@ fn the_primary_learns_who_the_client_is() {
 /// with the next primary.
 #[test]
 fn clients_stay_logged_in_when_users_change() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let primary = deployment.primary();
     let mut admin = deployment.nodes[primary].client();
     assert_eq!(admin.line("ACL SETUSER app on >old ~app:* +@all").text(), "OK");
     assert_eq!(admin.line("SET app:k v").text(), "OK");
-    let mut clients: Vec<(Client, Client)> =
+    let mut clients: Vec<(TestClient, TestClient)> =
         deployment.others().iter().map(|node| (node.client(), node.client())).collect();
     for (open, app) in &mut clients {
         until("the node knows the user", || app.line("AUTH app old").text() == "OK");
@@ -446,7 +446,7 @@ fn clients_stay_logged_in_when_users_change() {
     }
     assert_eq!(admin.line("CONFIG SET masterauth secret requirepass secret").text(), "OK");
     assert_eq!(admin.line("ACL SETUSER app resetpass off").text(), "OK");
-    let knows = |node: &Server| {
+    let knows = |node: &TestServer| {
         let mut client = node.client();
         client.line("AUTH app old").is_error() && client.line("AUTH secret").text() == "OK"
     };
@@ -463,14 +463,18 @@ fn clients_stay_logged_in_when_users_change() {
 }
 
 /// Counts as long as it is told to, through a node; what was acknowledged, and what may have happened.
-struct Writer {
+struct CountingWriter {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     thread: std::thread::JoinHandle<(u64, Vec<String>)>,
 }
 
-impl Writer {
-    fn start(node: &Server, key: &'static str, write: fn(&mut Client, &str) -> Reply) -> Writer {
+impl CountingWriter {
+    fn start(
+        node: &TestServer,
+        key: &'static str,
+        write: fn(&mut TestClient, &str) -> TestReply,
+    ) -> CountingWriter {
         let (stop, acked) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut client = node.client();
         let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&acked));
@@ -487,7 +491,7 @@ impl Writer {
             }
             (unknown, errors)
         });
-        Writer { stop, acked, thread }
+        CountingWriter { stop, acked, thread }
     }
 
     fn acked(&self) -> u64 {
@@ -502,17 +506,17 @@ impl Writer {
     }
 }
 
-fn increment(client: &mut Client, key: &str) -> Reply {
+fn increment(client: &mut TestClient, key: &str) -> TestReply {
     client.call(&["INCR", key])
 }
 
-fn transact(client: &mut Client, key: &str) -> Reply {
+fn transact(client: &mut TestClient, key: &str) -> TestReply {
     client.line("MULTI");
     client.call(&["INCR", key]);
     client.line("EXEC")
 }
 
-fn pop(client: &mut Client, key: &str) -> Reply {
+fn pop(client: &mut TestClient, key: &str) -> TestReply {
     client.call(&["RPUSH", "queue", "x"]);
     client.call(&["BLPOP", "queue", "0"]);
     client.call(&["INCR", key])
@@ -520,12 +524,12 @@ fn pop(client: &mut Client, key: &str) -> Reply {
 
 #[test]
 fn what_was_acknowledged_outlives_the_primary() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let writers: Vec<_> = {
         let others = deployment.others();
         [(0, "one"), (1, "two"), (0, "three"), (1, "four")]
             .into_iter()
-            .map(|(node, key)| (key, Writer::start(others[node], key, increment)))
+            .map(|(node, key)| (key, CountingWriter::start(others[node], key, increment)))
             .collect()
     };
     until("all write", || writers.iter().all(|(_, writer)| writer.acked() > 100));
@@ -544,14 +548,15 @@ fn what_was_acknowledged_outlives_the_primary() {
 
 #[test]
 fn a_primary_that_is_told_to_stop_costs_nothing() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let leads = deployment.primary();
-    let ways = [("inc", increment as fn(&mut Client, &str) -> Reply), ("multi", transact), ("pop", pop)];
+    let ways =
+        [("inc", increment as fn(&mut TestClient, &str) -> TestReply), ("multi", transact), ("pop", pop)];
     let mut writers = Vec::new();
     for node in deployment.others() {
         for (name, way) in ways {
             let key: &'static str = String::leak(format!("{name}{}", node.port));
-            writers.push((key, Writer::start(node, key, way)));
+            writers.push((key, CountingWriter::start(node, key, way)));
         }
     }
     let all_write = |what: &str| {
@@ -574,14 +579,15 @@ fn a_primary_that_is_told_to_stop_costs_nothing() {
 
 #[test]
 fn a_planned_change_of_primary_is_no_error() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let first = deployment.primary();
     let mut writers = Vec::new();
-    let ways = [("inc", increment as fn(&mut Client, &str) -> Reply), ("multi", transact), ("pop", pop)];
+    let ways =
+        [("inc", increment as fn(&mut TestClient, &str) -> TestReply), ("multi", transact), ("pop", pop)];
     for node in &deployment.nodes {
         for (name, way) in ways {
             let key: &'static str = String::leak(format!("{name}{}", node.port));
-            writers.push((key, Writer::start(node, key, way)));
+            writers.push((key, CountingWriter::start(node, key, way)));
         }
     }
     for round in 0..4 {
@@ -607,9 +613,9 @@ fn a_planned_change_of_primary_is_no_error() {
 
 #[test]
 fn a_blocked_client_is_served_by_the_next_primary() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let leads = deployment.primary();
-    let mut waiting: Vec<Client> = deployment.nodes.iter().map(Server::client).collect();
+    let mut waiting: Vec<TestClient> = deployment.nodes.iter().map(TestServer::client).collect();
     for client in &mut waiting {
         client.send(&["BLPOP", "queue", "0"]).unwrap();
     }
@@ -626,7 +632,7 @@ fn a_blocked_client_is_served_by_the_next_primary() {
 
 #[test]
 fn without_a_majority_requests_are_refused() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let mut client = deployment.other().client();
     assert_eq!(client.line("SET k v").text(), "OK");
     let kept = client.stream().peer_addr().unwrap().port();
@@ -638,10 +644,10 @@ fn without_a_majority_requests_are_refused() {
     };
     until(
         "it says so",
-        || matches!(answer(), Received::Reply(reply) if reply.text().starts_with("CLUSTERDOWN")),
+        || matches!(answer(), ReadResult::Reply(reply) if reply.text().starts_with("CLUSTERDOWN")),
     );
     let started = std::time::Instant::now();
-    let Received::Reply(reply) = answer() else { panic!("no answer") };
+    let ReadResult::Reply(reply) = answer() else { panic!("no answer") };
     assert!(reply.text().starts_with("CLUSTERDOWN"), "{reply}");
     assert!(started.elapsed() < Duration::from_millis(500), "it took {:?}", started.elapsed());
     assert_eq!(field(&deployment.nodes[0], "ha", "ha_majority"), "0");
@@ -650,12 +656,12 @@ fn without_a_majority_requests_are_refused() {
 /// As if it were the primary that has to take a whole pipeline before a reply is read.
 #[test]
 fn a_pipeline_is_taken_whole_before_a_reply_is() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let mut client = deployment.other().client();
     let word = |number: usize| format!("{number:01024}");
     let calls: Vec<u8> = (0..40_000).flat_map(|number| encode(&["SET", "k", &word(number), "GET"])).collect();
     client.send_blindly(&calls).expect("it is taken");
-    assert_eq!(client.read().unwrap(), Reply::Nil);
+    assert_eq!(client.read().unwrap(), TestReply::Nil);
     for number in 0..39_999 {
         assert_eq!(client.read().unwrap().text(), word(number));
     }
@@ -664,7 +670,7 @@ fn a_pipeline_is_taken_whole_before_a_reply_is() {
 
 #[test]
 fn what_was_sent_before_the_end_is_carried() {
-    let deployment = Deployment::start(&[("io-threads", "1")]);
+    let deployment = TestDeployment::start(&[("io-threads", "1")]);
     let (mut client, mut brief) = (deployment.other().client(), deployment.other().client());
     client.call(&["SET", "k", &"v".repeat(50_000)]);
     let calls = [encode(&["GET", "k"]).repeat(2_000), encode(&["SET", "done", "1"])].concat();

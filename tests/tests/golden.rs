@@ -1,9 +1,9 @@
 //! Folders that released versions wrote open whole. `golden/` holds them, named by the commit that wrote them.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::net::TcpListener;
 use std::process::Command;
 
@@ -12,14 +12,14 @@ const RDB: &str = "b25707eec161531b838dace2074e3fc386315718";
 const AOF: &str = "260c92d7399beb7b19f7aee4af1f457b8f3d6083";
 const HA: &str = "490de47bd23aaeeac60f23c9d62a3099bbc43de7";
 
-fn unpacked() -> Folder {
-    let folder = Folder::with("archive", include_bytes!("../golden/b6cdf3e.tar.xz"));
+fn unpacked() -> TestDir {
+    let folder = TestDir::with("archive", include_bytes!("../golden/b6cdf3e.tar.xz"));
     let status = Command::new("tar").args(["xJf", "archive"]).current_dir(folder.path()).status();
     assert!(status.unwrap().success(), "tar needs xz");
     folder
 }
 
-fn digest(client: &mut Client) -> String {
+fn digest(client: &mut TestClient) -> String {
     client.line("DEBUG DIGEST").text()
 }
 
@@ -29,7 +29,7 @@ fn a_snapshot_and_an_append_only_folder() {
     for (name, appends, expected) in [("rdb", "no", RDB), ("aof", "yes", AOF)] {
         let dir = format!("{}/{name}", folder.path());
         let options = [("dir", dir.as_str()), ("appendonly", appends), ("enable-debug-command", "yes")];
-        assert_eq!(digest(&mut Server::ours(&options).client()), expected, "{name}");
+        assert_eq!(digest(&mut TestServer::ours(&options).client()), expected, "{name}");
     }
 }
 
@@ -56,9 +56,9 @@ fn three_nodes_with_failover() {
             ("ha-node-timeout", "2000"),
             ("enable-debug-command", "yes"),
         ];
-        Server::start_at(Kind::Ours, port, &options)
+        TestServer::start_at(ServerKind::Ours, port, &options)
     });
-    let ask = |node: &Server, line: &str| {
+    let ask = |node: &TestServer, line: &str| {
         let mut client = node.client();
         client.line("AUTH golden");
         client.line("READONLY");

@@ -1,19 +1,19 @@
 //! Fields of hashes expire by themselves: nobody has to ask for them.
 
-use redoubt_tests::{Client, Server};
+use redoubt_tests::{TestClient, TestServer};
 use std::time::{Duration, Instant};
 
-/// How long active expiry may take to come by: it runs ten times a second.
+/// Timeout for active expiry, which runs ten times a second.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The value of a line of INFO.
-fn info(client: &mut Client, section: &str, name: &str) -> String {
+fn info(client: &mut TestClient, section: &str, name: &str) -> String {
     let text = client.call(&["INFO", section]).text();
     let prefix = format!("{name}:");
     text.lines().find_map(|line| line.strip_prefix(prefix.as_str())).unwrap_or_default().trim().to_owned()
 }
 
-fn wait(client: &mut Client, section: &str, name: &str, value: &str) {
+fn wait(client: &mut TestClient, section: &str, name: &str, value: &str) {
     let started = Instant::now();
     loop {
         let now = info(client, section, name);
@@ -27,7 +27,7 @@ fn wait(client: &mut Client, section: &str, name: &str, value: &str) {
 
 #[test]
 fn due_fields_and_emptied_keys_go_without_access() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     for key in 0..300 {
         client.call(&["HSET", &format!("whole{key}"), "a", "1", "b", "2"]);
@@ -45,7 +45,7 @@ fn due_fields_and_emptied_keys_go_without_access() {
 
 #[test]
 fn a_large_hash_expires_in_slices() {
-    let server = Server::ours(&[("databases", "3")]);
+    let server = TestServer::ours(&[("databases", "3")]);
     let mut client = server.client();
     client.line("SELECT 2");
     let fields: Vec<String> = (0..20_000).map(|number| format!("field:{number}")).collect();
@@ -61,7 +61,7 @@ fn a_large_hash_expires_in_slices() {
 
 #[test]
 fn a_field_set_anew_does_not_expire() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     client.line("HSET h a 1 b 2 c 3");
     client.line("HPEXPIRE h 200 FIELDS 3 a b c");
@@ -74,7 +74,7 @@ fn a_field_set_anew_does_not_expire() {
 
 #[test]
 fn digests_tell_fields_that_expire() {
-    let server = Server::ours(&[("enable-debug-command", "yes")]);
+    let server = TestServer::ours(&[("enable-debug-command", "yes")]);
     let mut client = server.client();
     client.line("HSET a f 1");
     client.line("HSET b f 1");

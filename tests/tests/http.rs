@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::wait::until;
-use redoubt_tests::{Reply, Server};
+use redoubt_tests::{TestReply, TestServer};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,10 +24,10 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-fn start(options: &[(&str, &str)]) -> (Server, u16) {
+fn start(options: &[(&str, &str)]) -> (TestServer, u16) {
     let port = free_port();
     let text = port.to_string();
-    (Server::ours(&[&[("http-port", text.as_str())], options].concat()), port)
+    (TestServer::ours(&[&[("http-port", text.as_str())], options].concat()), port)
 }
 
 /// Status and body.
@@ -45,9 +45,9 @@ fn names(text: &str) -> BTreeSet<String> {
     lines.map(|line| line.split(['{', ' ']).next().unwrap().to_owned()).collect()
 }
 
-struct Running(Child);
+struct HelperProcess(Child);
 
-impl Drop for Running {
+impl Drop for HelperProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -119,7 +119,7 @@ fn metrics_are_those_of_redis_exporter() {
     let (exporter_port, address) = (free_port(), format!("redis://127.0.0.1:{}", server.port));
     let mut exporter = Command::new(programs.join("prometheus-redis-exporter"));
     exporter.args(["-redis.addr", &address, "-web.listen-address", &format!("127.0.0.1:{exporter_port}")]);
-    let _exporter = Running(exporter.stderr(Stdio::null()).spawn().unwrap());
+    let _exporter = HelperProcess(exporter.stderr(Stdio::null()).spawn().unwrap());
     until("the exporter answers", || TcpStream::connect(("127.0.0.1", exporter_port)).is_ok());
     let (_, theirs) = get(exporter_port, "/metrics");
     assert!(theirs.contains("redis_exporter_last_scrape_error{err=\"\"} 0"), "{theirs}");
@@ -193,5 +193,5 @@ fn strange_requests_hurt_nobody() {
         let _ = stream.read_to_end(&mut Vec::new());
     }
     assert_eq!(get(port, "/livez").0, 200);
-    assert_eq!(server.client().line("PING"), Reply::Status("PONG".into()));
+    assert_eq!(server.client().line("PING"), TestReply::Status("PONG".into()));
 }

@@ -1,12 +1,12 @@
 //! The program as images have it: under all its names, and in a root file system of its own that cannot be written.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::certificates::Certificates;
-use redoubt_tests::data::Folder;
+use redoubt_tests::certificates::TestCertificates;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
-use redoubt_tests::process::Running;
+use redoubt_tests::process::ChildGuard;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Reply, Server, manual};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, manual};
 use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -24,8 +24,8 @@ fn said(output: &Output) -> String {
 
 #[test]
 fn it_goes_by_several_names() {
-    let program = Kind::Ours.program().unwrap();
-    let folder = Folder::with("note", b"");
+    let program = ServerKind::Ours.program().unwrap();
+    let folder = TestDir::with("note", b"");
     for name in ["redis-sentinel", "redis-server", "redis-check-rdb"] {
         symlink(&program, folder.0.join(name)).unwrap();
     }
@@ -43,8 +43,8 @@ fn it_goes_by_several_names() {
 
 #[test]
 fn probes_need_no_shell() {
-    let program = Kind::Ours.program().unwrap();
-    let server = Server::ours(&[("requirepass", "pw")]);
+    let program = ServerKind::Ours.program().unwrap();
+    let server = TestServer::ours(&[("requirepass", "pw")]);
     let port = server.port.to_string();
     for question in ["ping", "health"] {
         let good = run(&program, &[question, "-p", &port], "pw");
@@ -52,7 +52,7 @@ fn probes_need_no_shell() {
         assert!(!run(&program, &[question, "-p", &port], "wrong").status.success());
         assert!(!run(&program, &[question, "-p", "1"], "").status.success());
     }
-    let lonely = Server::ours(&[("replicaof", "127.0.0.1 1")]);
+    let lonely = TestServer::ours(&[("replicaof", "127.0.0.1 1")]);
     let port = lonely.port.to_string();
     assert!(run(&program, &["ping", "-p", &port], "").status.success());
     let output = run(&program, &["health", "-p", &port], "");
@@ -60,7 +60,7 @@ fn probes_need_no_shell() {
 }
 
 /// The program in a root that it cannot write, with a folder for its data.
-fn contained(root: &Path, data: &Folder) -> Command {
+fn contained(root: &Path, data: &TestDir) -> Command {
     let script = "mount --make-rprivate / && mount --bind $0 $0 && mount -o remount,bind,ro $0 && mount -t proc proc $0/proc \
         && mount --bind $1 $0/data && root=$0 && shift \
         && exec unshare --root=$root --wd=/data --setuid=999 --setgid=999 /usr/local/bin/redoubt-server \"$@\"";
@@ -93,15 +93,15 @@ fn a_read_only_root_is_enough() {
         eprintln!("skipped: only root can mount");
         return;
     }
-    let root = Folder::with("note", b"");
-    install(&Kind::Ours.program().unwrap(), &root.0);
+    let root = TestDir::with("note", b"");
+    install(&ServerKind::Ours.program().unwrap(), &root.0);
     for folder in ["data", "proc"] {
         std::fs::create_dir(root.0.join(folder)).unwrap();
     }
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let data: Vec<Folder> = ports.iter().map(|_| Folder::with("note", b"")).collect();
-    let _nodes: Vec<Running> = ports
+    let data: Vec<TestDir> = ports.iter().map(|_| TestDir::with("note", b"")).collect();
+    let _nodes: Vec<ChildGuard> = ports
         .iter()
         .zip(&data)
         .map(|(port, data)| {
@@ -110,14 +110,14 @@ fn a_read_only_root_is_enough() {
             command.args(["--port", &port.to_string()]);
             command.args(["--appendonly", "yes", "--ha-enabled", "yes", "--ha-sentinel-port", "0"]);
             command.args(["--ha-node-timeout", "2000", "--ha-peers", &peers.join(",")]);
-            Running::start(command.stderr(Stdio::null()))
+            ChildGuard::start(command.stderr(Stdio::null()))
         })
         .collect();
     until("they are a deployment", || {
-        let client = Client::connect(([127, 0, 0, 1], ports[0]).into());
+        let client = TestClient::connect(([127, 0, 0, 1], ports[0]).into());
         client.is_ok_and(|mut client| {
-            matches!(client.try_call(&["SET", "k", "v"]), Ok(Reply::Status(_)))
-                && client.try_call(&["WAIT", "2", "1000"]).ok() == Some(Reply::Int(2))
+            matches!(client.try_call(&["SET", "k", "v"]), Ok(TestReply::Status(_)))
+                && client.try_call(&["WAIT", "2", "1000"]).ok() == Some(TestReply::Int(2))
         })
     });
     assert!(data.iter().all(|data| data.0.join("appendonlydir").exists()), "it has written there only");
@@ -126,8 +126,8 @@ fn a_read_only_root_is_enough() {
 /// A volume that belongs to root is the first thing that goes wrong with a container.
 #[test]
 fn a_folder_that_cannot_be_written_is_named_with_the_user() {
-    let program = Kind::Ours.program().unwrap();
-    let folder = Folder::with("note", b"");
+    let program = ServerKind::Ours.program().unwrap();
+    let folder = TestDir::with("note", b"");
     let mut command = Command::new("setpriv");
     command.args(["--reuid=999", "--regid=999", "--clear-groups"]).arg(program);
     command.args(["--port", &free_port().to_string(), "--dir", folder.path(), "--appendonly", "yes"]);
@@ -167,7 +167,7 @@ fn built() -> Option<PathBuf> {
         return None;
     }
     let mut build = Command::new(manual::root().join("docker/build-local.sh"));
-    let output = build.arg(Kind::Ours.program().unwrap()).output().unwrap();
+    let output = build.arg(ServerKind::Ours.program().unwrap()).output().unwrap();
     assert!(output.status.success(), "{}", said(&output));
     Some(String::from_utf8(output.stdout).unwrap().trim().into())
 }
@@ -175,7 +175,7 @@ fn built() -> Option<PathBuf> {
 #[test]
 fn the_image_serves_with_a_password_and_with_tls() {
     let Some(root) = built() else { return };
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let run = |words: &[&str], password: &str| {
         let mut command = contained(&root, &files.0);
         command.args(words).env("REDOUBT_PASSWORD", password);
@@ -198,7 +198,7 @@ fn the_image_serves_with_a_password_and_with_tls() {
         chown(file.unwrap().path(), Some(USER), Some(USER)).unwrap();
     }
     chown(&files.0.0, Some(USER), Some(USER)).unwrap();
-    let _server = Running::start(&mut run(&words, "pw"));
+    let _server = ChildGuard::start(&mut run(&words, "pw"));
     let encrypted = "--cacert ca.crt --cert client.crt --key client.key";
     for question in ["ping", "health"] {
         let plain = [question, "-p", &ports[0]];

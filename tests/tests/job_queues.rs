@@ -1,8 +1,8 @@
 //! Job queues, which live by scripts, on the shipped server. `cargo xtask test` provides Python, Node and their packages.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Server;
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::TestServer;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::node::node;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -16,7 +16,7 @@ fn rq_celery_and_locks_of_python() {
         eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
         return;
     };
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/queues.py");
     let output = Command::new(python).arg(script).arg(server.port.to_string()).output().unwrap();
     assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), server.log());
@@ -25,7 +25,7 @@ fn rq_celery_and_locks_of_python() {
 #[test]
 fn bullmq() {
     let Some(mut command) = node("queue.js") else { return };
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let output = command.args([server.port.to_string(), JOBS.to_string()]).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains(&format!("done {JOBS}")), "{said}\n{}", server.log());
@@ -35,7 +35,7 @@ fn bullmq() {
 #[test]
 fn bullmq_over_a_failover() {
     let Some(mut command) = node("queue.js") else { return };
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let primary = deployment.primary();
     let port = deployment.nodes[(primary + 1) % 3].port;
     let mut jobs = command.args([port.to_string(), JOBS.to_string()]).spawn().unwrap();

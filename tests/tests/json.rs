@@ -3,12 +3,12 @@
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::random::json::{calls, canonical};
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Kind, Reply, Server, words};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, words};
 use std::cell::RefCell;
 use std::fs;
 
@@ -19,8 +19,8 @@ const KEYS: [&str; 3] = ["k1", "k2", "k3"];
 
 #[test]
 fn random_documents_and_paths_are_as_in_redis() {
-    let Some(redis) = Server::start(Kind::Redis8Modules, &[]) else { return };
-    let ours = Server::ours(&[]);
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
+    let ours = TestServer::ours(&[]);
     let clients = RefCell::new([ours.client(), redis.client()]);
     let cases = std::env::var("REDOUBT_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(CASES);
     let config = Config { cases, failure_persistence: None, ..Config::default() };
@@ -47,7 +47,7 @@ fn random_documents_and_paths_are_as_in_redis() {
 
 /// Runs calls and compares their replies, all given as text.
 #[track_caller]
-fn run(client: &mut Client, calls: &[(&[&str], &str)]) {
+fn run(client: &mut TestClient, calls: &[(&[&str], &str)]) {
     for (call, expected) in calls {
         assert_eq!(client.call(call).text(), *expected, "{call:?}");
     }
@@ -55,7 +55,7 @@ fn run(client: &mut Client, calls: &[(&[&str], &str)]) {
 
 #[test]
 fn redis_om_saves_gets_and_deletes() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     // It asks whether there is JSON.
     let known = client.line("command info json.set").list();
@@ -77,12 +77,12 @@ fn redis_om_saves_gets_and_deletes() {
             (&["DEL", key], "1"),
         ],
     );
-    assert_eq!(client.call(&["JSON.GET", key, "."]), Reply::Nil);
+    assert_eq!(client.call(&["JSON.GET", key, "."]), TestReply::Nil);
 }
 
 #[test]
 fn langchain_redis_caches_answers() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let key = "redis:83878c91171338902e0fe0fb97a8c47a:2db95e8e1a9267b7a1188556b2013b33";
     let answer = r#"[{"lc":1,"type":"constructor","id":["langchain","schema","output","Generation"],"kwargs":{"text":"x"}}]"#;
@@ -102,7 +102,7 @@ fn langchain_redis_caches_answers() {
 
 #[test]
 fn redisvl_stores_records_and_langgraph_checkpoints() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let record = r#"{"user":"c","job":"doctor","age":7,"loc":"3,4","emb":[0.4,0.2,0.3,0.4]}"#;
     let checkpoint =
@@ -135,7 +135,7 @@ fn redisvl_stores_records_and_langgraph_checkpoints() {
 }
 
 /// Documents of any kind, one of them long.
-fn fill(client: &mut Client) {
+fn fill(client: &mut TestClient) {
     let people: Vec<String> = (0..5000)
         .map(|at| format!("{{\"id\":{at},\"name\":\"person {at}\",\"tags\":[\"a\",null,{at}.5]}}"))
         .collect();
@@ -187,7 +187,7 @@ const CHANGES: &[&str] = &[
 ];
 
 /// Redis 8.2 does not know the types of floats.
-fn change(client: &mut Client, floats: bool) {
+fn change(client: &mut TestClient, floats: bool) {
     for line in CHANGES.iter().filter(|line| floats || !line.contains("FPHA")) {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -195,7 +195,7 @@ fn change(client: &mut Client, floats: bool) {
 }
 
 #[track_caller]
-fn same(one: &mut Client, other: &mut Client) {
+fn same(one: &mut TestClient, other: &mut TestClient) {
     let (left, right) = (state::read(one).expect("a state"), state::read(other).expect("a state"));
     assert!(left.len() >= 5, "{left:?}");
     if let Some(difference) = state::difference(&left, &right) {
@@ -204,65 +204,65 @@ fn same(one: &mut Client, other: &mut Client) {
 }
 
 /// A full sync, and commands after it.
-fn replicate(primary: Kind, replica: Kind) {
+fn replicate(primary: ServerKind, replica: ServerKind) {
     let at_once = [("repl-diskless-sync-delay", "0")];
-    let Some(primary) = Server::start(primary, &at_once) else { return };
-    let Some(replica) = Server::start(replica, &at_once) else { return };
+    let Some(primary) = TestServer::start(primary, &at_once) else { return };
+    let Some(replica) = TestServer::start(replica, &at_once) else { return };
     let mut client = primary.client();
     fill(&mut client);
     follow(&replica, primary.port);
     settle(&primary, &replica);
-    change(&mut client, primary.kind == Kind::Ours);
+    change(&mut client, primary.kind == ServerKind::Ours);
     settle(&primary, &replica);
     assert_eq!(number(&primary, "stats", "sync_full"), 1, "{}\n{}", primary.log(), replica.log());
 }
 
 #[test]
 fn a_redis_primary_and_our_replica() {
-    replicate(Kind::Redis8Modules, Kind::Ours);
+    replicate(ServerKind::Redis8Modules, ServerKind::Ours);
 }
 
 #[test]
 fn our_primary_and_a_redis_replica() {
-    replicate(Kind::Ours, Kind::Redis8Modules);
+    replicate(ServerKind::Ours, ServerKind::Redis8Modules);
 }
 
 #[test]
 fn our_primary_and_our_replica() {
-    replicate(Kind::Ours, Kind::Ours);
+    replicate(ServerKind::Ours, ServerKind::Ours);
 }
 
 /// A snapshot that one server wrote is what the other starts with.
-fn load(from: Kind, to: Kind) {
-    let Some(from) = Server::start(from, &[]) else { return };
+fn load(from: ServerKind, to: ServerKind) {
+    let Some(from) = TestServer::start(from, &[]) else { return };
     let mut client = from.client();
     fill(&mut client);
     assert_eq!(client.line("SAVE").text(), "OK");
-    let folder = Folder::with("dump.rdb", &fs::read(from.dir.join("dump.rdb")).expect("a snapshot"));
-    let Some(to) = Server::start(to, &[("dir", folder.path())]) else { return };
+    let folder = TestDir::with("dump.rdb", &fs::read(from.dir.join("dump.rdb")).expect("a snapshot"));
+    let Some(to) = TestServer::start(to, &[("dir", folder.path())]) else { return };
     same(&mut client, &mut to.client());
 }
 
 #[test]
 fn snapshots_of_redis_are_read() {
-    load(Kind::Redis8Modules, Kind::Ours);
+    load(ServerKind::Redis8Modules, ServerKind::Ours);
 }
 
 #[test]
 fn redis_reads_our_snapshots() {
-    load(Kind::Ours, Kind::Redis8Modules);
+    load(ServerKind::Ours, ServerKind::Redis8Modules);
 }
 
 #[test]
 fn dumps_go_both_ways() {
-    let Some(redis) = Server::start(Kind::Redis8Modules, &[]) else { return };
-    let ours = Server::ours(&[("rdb-version", "12")]);
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
+    let ours = TestServer::ours(&[("rdb-version", "12")]);
     let (mut theirs, mut own) = (redis.client(), ours.client());
     fill(&mut theirs);
     fill(&mut own);
-    for key in theirs.line("KEYS *").list().iter().map(Reply::text) {
+    for key in theirs.line("KEYS *").list().iter().map(TestReply::text) {
         let payloads = [&mut theirs, &mut own].map(|client| client.call(&["DUMP", &key]));
-        let [Reply::Bulk(from_redis), Reply::Bulk(from_ours)] = payloads else {
+        let [TestReply::Bulk(from_redis), TestReply::Bulk(from_ours)] = payloads else {
             panic!("no payloads of {key}")
         };
         for (client, payload) in [(&mut theirs, &from_ours), (&mut own, &from_redis)] {
@@ -278,9 +278,9 @@ fn dumps_go_both_ways() {
 /// An append-only file without a snapshot in it has one command for each document, and then what changes them.
 #[test]
 fn the_append_only_file_keeps_them() {
-    for reader in [Kind::Ours, Kind::Redis8Modules] {
+    for reader in [ServerKind::Ours, ServerKind::Redis8Modules] {
         let settings = [("appendonly", "yes"), ("aof-use-rdb-preamble", "no"), ("appendfsync", "always")];
-        let ours = Server::ours(&settings);
+        let ours = TestServer::ours(&settings);
         let mut client = ours.client();
         fill(&mut client);
         client.line("BGREWRITEAOF");
@@ -289,7 +289,7 @@ fn the_append_only_file_keeps_them() {
                 && number(&ours, "persistence", "aof_rewrite_scheduled") == 0
         });
         change(&mut client, true);
-        let folder = Folder::with("unused", b"");
+        let folder = TestDir::with("unused", b"");
         let copy = std::path::Path::new(folder.path()).join("appendonlydir");
         fs::create_dir(&copy).expect("a folder");
         for file in fs::read_dir(ours.dir.join("appendonlydir")).expect("the folder") {
@@ -298,7 +298,7 @@ fn the_append_only_file_keeps_them() {
         }
         // Its search module insists on the setting, and it reads the file all the same.
         let options = [("dir", folder.path()), ("appendonly", "yes"), ("aof-use-rdb-preamble", "yes")];
-        let Some(second) = Server::start(reader, &options) else { return };
+        let Some(second) = TestServer::start(reader, &options) else { return };
         same(&mut client, &mut second.client());
     }
 }
@@ -307,8 +307,8 @@ fn the_append_only_file_keeps_them() {
 #[test]
 fn events_are_those_of_redis() {
     let options = [("notify-keyspace-events", "KEA")];
-    let Some(redis) = Server::start(Kind::Redis8Modules, &options) else { return };
-    let ours = Server::ours(&options);
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &options) else { return };
+    let ours = TestServer::ours(&options);
     let [left, right] = [&ours, &redis].map(|server| {
         let (mut client, mut listener) = (server.client(), server.client());
         listener.call(&["PSUBSCRIBE", "__key*"]);
@@ -321,7 +321,7 @@ fn events_are_those_of_redis() {
         let mut events = Vec::new();
         loop {
             let message: Vec<String> =
-                listener.read().expect("a message").list().iter().map(Reply::text).collect();
+                listener.read().expect("a message").list().iter().map(TestReply::text).collect();
             match message.as_slice() {
                 [_, _, channel, payload] => events.push(format!("{channel} {payload}")),
                 _ => return events,

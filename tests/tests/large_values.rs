@@ -2,10 +2,10 @@
 
 use redoubt_tests::replication::follow;
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 
 /// Makes the sorted set `large`.
-fn fill(client: &mut Client) {
+fn fill(client: &mut TestClient) {
     let script = "for n = 1, 100000 do redis.call('ZADD', KEYS[1], n, n) end";
     assert!(client.call(&["EVAL", script, "1", "large"]).is_nil());
 }
@@ -13,7 +13,7 @@ fn fill(client: &mut Client) {
 /// With one worker, another client sees the middle of a short pipeline only if the call there has left the worker.
 #[test]
 fn others_are_served_during_a_long_call() {
-    let server = Server::ours(&[("io-threads", "1")]);
+    let server = TestServer::ours(&[("io-threads", "1")]);
     let (mut client, mut other) = (server.client(), server.client());
     fill(&mut client);
     for call in [
@@ -34,17 +34,17 @@ fn others_are_served_during_a_long_call() {
 
 #[test]
 fn wait_covers_the_write_of_a_long_call() {
-    let (primary, replica) = (Server::ours(&[("repl-diskless-sync-delay", "0")]), Server::ours(&[]));
+    let (primary, replica) = (TestServer::ours(&[("repl-diskless-sync-delay", "0")]), TestServer::ours(&[]));
     fill(&mut primary.client());
     follow(&replica, primary.port);
     let slow_script = "for n = 1, 20000000 do end return redis.call('INCR', KEYS[1])";
     for call in [&["ZUNIONSTORE", "copy", "1", "large"], &["EVAL", slow_script, "1", "counter"]] {
         let mut client = primary.client();
         client.line("SET before v");
-        assert_eq!(client.line("WAIT 1 0"), Reply::Int(1));
+        assert_eq!(client.line("WAIT 1 0"), TestReply::Int(1));
         replica.signal("STOP");
         assert!(client.call(call).int() > 0);
-        assert_eq!(client.line("WAIT 1 1"), Reply::Int(0), "{call:?}");
+        assert_eq!(client.line("WAIT 1 1"), TestReply::Int(0), "{call:?}");
         replica.signal("CONT");
     }
 }
@@ -52,7 +52,7 @@ fn wait_covers_the_write_of_a_long_call() {
 #[test]
 fn del_frees_in_the_background_and_makes_room_at_once() {
     for policy in ["noeviction", "allkeys-lru"] {
-        let server = Server::ours(&[("maxmemory-policy", policy)]);
+        let server = TestServer::ours(&[("maxmemory-policy", policy)]);
         let mut client = server.client();
         fill(&mut client);
         let limit = number(&server, "memory", "used_memory") + 1_000_000;
@@ -60,13 +60,13 @@ fn del_frees_in_the_background_and_makes_room_at_once() {
         client.send_raw(b"DEL large\r\nSETRANGE text 2000000 x\r\nSET other v\r\n").unwrap();
         (0..3).for_each(|_| assert!(!client.read().unwrap().is_error(), "{policy}"));
         until("it is freed", || number(&server, "memory", "lazyfreed_objects") == 1);
-        assert_eq!(client.line("DBSIZE"), Reply::Int(2), "{policy}");
+        assert_eq!(client.line("DBSIZE"), TestReply::Int(2), "{policy}");
     }
 }
 
 #[test]
 fn memory_usage_samples_unless_asked_for_all() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     fill(&mut client);
     let [estimate, exact] =
@@ -79,7 +79,7 @@ fn memory_usage_samples_unless_asked_for_all() {
 
 #[test]
 fn append_does_not_double_a_long_string() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     client.call(&["SET", "text", &"x".repeat(20_000_000)]);
     client.line("APPEND text y");

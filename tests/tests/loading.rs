@@ -1,10 +1,10 @@
 //! Files of the reference server, loaded at the start; what is answered meanwhile; what is said of files that are
 //! damaged.
 
-use redoubt_tests::data::{Folder, fill};
+use redoubt_tests::data::{TestDir, fill};
 use redoubt_tests::random::state;
-use redoubt_tests::reply::Reply;
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::reply::TestReply;
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -13,21 +13,21 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The file of a filled server, and what it held.
-fn saved(kind: Kind, options: &[(&str, &str)]) -> Option<(Vec<u8>, state::State)> {
-    let server = Server::start(kind, &[options, &[("enable-debug-command", "yes")]].concat())?;
+fn saved(kind: ServerKind, options: &[(&str, &str)]) -> Option<(Vec<u8>, state::KeyspaceDump)> {
+    let server = TestServer::start(kind, &[options, &[("enable-debug-command", "yes")]].concat())?;
     let mut client = server.client();
-    fill(&mut client, kind == Kind::Redis8);
+    fill(&mut client, kind == ServerKind::Redis8);
     // Saved although it has expired.
     assert!(!client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]).is_error());
     client.call(&["SET", "late", "x", "PX", "1"]);
-    let micros = |client: &mut Client| {
+    let micros = |client: &mut TestClient| {
         let time: Vec<i64> =
             client.call(&["TIME"]).list().iter().map(|part| part.text().parse().expect("a number")).collect();
         time[0] * 1_000_000 + time[1]
     };
     let set = micros(&mut client);
     while micros(&mut client) < set + 3000 {}
-    assert_eq!(client.call(&["SAVE"]), Reply::Status(b"OK".to_vec()));
+    assert_eq!(client.call(&["SAVE"]), TestReply::Status(b"OK".to_vec()));
     let file = fs::read(server.dir.join("dump.rdb")).expect("SAVE writes it");
     Some((file, state::read(&mut client).expect("the server answers")))
 }
@@ -40,18 +40,21 @@ fn files_of_the_reference_are_loaded() {
         ("zset-max-listpack-entries", "3"),
         ("hash-max-listpack-entries", "3"),
     ];
-    for (kind, options) in
-        [(Kind::Redis7, &[][..]), (Kind::Redis7, old), (Kind::Redis8, &[]), (Kind::Redis8, small)]
-    {
+    for (kind, options) in [
+        (ServerKind::Redis7, &[][..]),
+        (ServerKind::Redis7, old),
+        (ServerKind::Redis8, &[]),
+        (ServerKind::Redis8, small),
+    ] {
         let Some((file, expected)) = saved(kind, options) else { continue };
-        let folder = Folder::with("dump.rdb", &file);
+        let folder = TestDir::with("dump.rdb", &file);
         for threads in ["1", "4"] {
-            let server = Server::ours(&[("dir", folder.path()), ("io-threads", threads)]);
+            let server = TestServer::ours(&[("dir", folder.path()), ("io-threads", threads)]);
             let mut client = server.client();
             let found = state::read(&mut client).expect("the server answers");
             let difference = state::difference(&found, &expected);
             assert!(difference.is_none(), "{}: {}", kind.name(), difference.unwrap_or_default());
-            if kind == Kind::Redis8 {
+            if kind == ServerKind::Redis8 {
                 assert!(client.call(&["HTTL", "hash:7", "FIELDS", "1", "f1"]).list()[0].int() > 0);
             }
             let info = client.call(&["INFO", "persistence"]).text();
@@ -69,12 +72,12 @@ fn files_of_the_reference_are_loaded() {
 
 #[test]
 fn no_file_is_an_empty_server() {
-    let server = Server::ours(&[("dbfilename", "none.rdb")]);
+    let server = TestServer::ours(&[("dbfilename", "none.rdb")]);
     assert_eq!(server.client().call(&["DBSIZE"]).int(), 0);
 }
 
 /// Starts a server that takes its time to load, and waits until it listens.
-fn loading(kind: Kind, folder: &Folder) -> Option<(std::process::Child, std::net::SocketAddr)> {
+fn loading(kind: ServerKind, folder: &TestDir) -> Option<(std::process::Child, std::net::SocketAddr)> {
     let port =
         std::net::TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("a free port").port();
     let mut command = Command::new(kind.program()?);
@@ -85,10 +88,10 @@ fn loading(kind: Kind, folder: &Folder) -> Option<(std::process::Child, std::net
     Some((child, ([127, 0, 0, 1], port).into()))
 }
 
-fn connect(address: std::net::SocketAddr) -> Client {
+fn connect(address: std::net::SocketAddr) -> TestClient {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match Client::connect(address) {
+        match TestClient::connect(address) {
             Ok(client) => return client,
             Err(error) => assert!(Instant::now() < deadline, "{error:#}"),
         }
@@ -96,7 +99,7 @@ fn connect(address: std::net::SocketAddr) -> Client {
     }
 }
 
-/// What each call is answered while the server loads; INFO's fields instead of its text.
+/// Returns the replies to a list of calls while the server loads; for INFO, its fields instead of its text.
 fn answers(address: std::net::SocketAddr) -> Vec<String> {
     let mut client = connect(address);
     let calls = [
@@ -141,10 +144,10 @@ fn answers(address: std::net::SocketAddr) -> Vec<String> {
 
 #[test]
 fn while_it_loads_it_answers_as_the_reference() {
-    let Some((file, _)) = saved(Kind::Redis7, &[]) else { return };
-    let folder = Folder::with("dump.rdb", &file);
+    let Some((file, _)) = saved(ServerKind::Redis7, &[]) else { return };
+    let folder = TestDir::with("dump.rdb", &file);
     let mut found = Vec::new();
-    for kind in [Kind::Redis7, Kind::Ours] {
+    for kind in [ServerKind::Redis7, ServerKind::Ours] {
         let Some((mut child, address)) = loading(kind, &folder) else { continue };
         found.push(answers(address));
         let mut client = connect(address);
@@ -166,7 +169,7 @@ fn while_it_loads_it_answers_as_the_reference() {
 
 /// Exit code and output of a server that cannot start.
 fn refused(folder: &Path, options: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(Kind::Ours.program().expect("our own"));
+    let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
     command.args(["--port", "0", "--save", ""]).arg("--dir").arg(folder).args(options);
     let output = command.output().expect("it can be run");
     let text = [output.stdout, output.stderr].concat();
@@ -175,7 +178,7 @@ fn refused(folder: &Path, options: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn a_file_that_cannot_be_read_is_refused_with_its_place() {
-    let Some((file, _)) = saved(Kind::Redis7, &[]) else { return };
+    let Some((file, _)) = saved(ServerKind::Redis7, &[]) else { return };
     let mut changed = file.clone();
     let middle = changed.len() / 2;
     changed[middle] ^= 0x10;
@@ -187,13 +190,13 @@ fn a_file_that_cannot_be_read_is_refused_with_its_place() {
         (&file, &["--databases", "5"], "it has keys in database 7, but there are 5 databases"),
     ];
     for (bytes, options, expected) in cases {
-        let folder = Folder::with("dump.rdb", bytes);
+        let folder = TestDir::with("dump.rdb", bytes);
         let (code, text) = refused(&folder.0, options);
         assert_eq!(code, Some(1), "{text}");
         assert!(text.contains(expected) && text.contains("dump.rdb"), "{text}");
         assert!(!text.contains("Ready to accept"), "{text}");
     }
-    let folder = Folder::with("other", b"");
+    let folder = TestDir::with("other", b"");
     fs::create_dir(folder.0.join("dump.rdb")).expect("a folder can be made");
     let (code, text) = refused(&folder.0, &[]);
     assert!(code == Some(1) && text.contains("dump.rdb"), "{text}");

@@ -1,10 +1,10 @@
 //! Append-only files of the reference server, loaded at the start: every form of them, and what is said of files that are
 //! damaged.
 
-use redoubt_tests::data::{Folder, fill};
+use redoubt_tests::data::{TestDir, fill};
 use redoubt_tests::random::state;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -21,11 +21,15 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// A folder with what a filled server of the reference has appended, and what it held.
-fn appended(kind: Kind, options: &[(&str, &str)], rewrite: bool) -> Option<(Folder, state::State)> {
+fn appended(
+    kind: ServerKind,
+    options: &[(&str, &str)],
+    rewrite: bool,
+) -> Option<(TestDir, state::KeyspaceDump)> {
     let always = [("appendonly", "yes"), ("appendfsync", "always")];
-    let server = Server::start(kind, &[&always, options].concat())?;
+    let server = TestServer::start(kind, &[&always, options].concat())?;
     let mut client = server.client();
-    fill(&mut client, kind == Kind::Redis8);
+    fill(&mut client, kind == ServerKind::Redis8);
     if rewrite {
         assert!(!client.call(&["BGREWRITEAOF"]).is_error());
         until("the rewrite ends", || {
@@ -50,16 +54,16 @@ fn appended(kind: Kind, options: &[(&str, &str)], rewrite: bool) -> Option<(Fold
     until("it expires", || client.call(&["EXISTS", "gone"]).int() == 0);
     client.call(&["SELECT", "0"]);
     let state = state::read(&mut client).expect("the server answers");
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("none", b"");
     copy(&server.dir.join("appendonlydir"), &folder.0.join("appendonlydir"));
     Some((folder, state))
 }
 
-fn ours(folder: &Folder, options: &[(&str, &str)]) -> Server {
-    Server::ours(&[&[("appendonly", "yes"), ("dir", folder.path())], options].concat())
+fn ours(folder: &TestDir, options: &[(&str, &str)]) -> TestServer {
+    TestServer::ours(&[&[("appendonly", "yes"), ("dir", folder.path())], options].concat())
 }
 
-fn assert_holds(server: &Server, expected: &state::State) {
+fn assert_holds(server: &TestServer, expected: &state::KeyspaceDump) {
     let found = state::read(&mut server.client()).expect("the server answers");
     let difference = state::difference(&found, expected);
     assert!(difference.is_none(), "{}", difference.unwrap_or_default());
@@ -70,11 +74,11 @@ fn what_the_reference_appended_is_loaded() {
     let timed: &[(&str, &str)] = &[("aof-timestamp-enabled", "yes")];
     let commands: &[(&str, &str)] = &[("aof-use-rdb-preamble", "no")];
     for (kind, options, rewrite) in [
-        (Kind::Redis7, timed, false),
-        (Kind::Redis7, &[], true),
-        (Kind::Redis7, commands, true),
-        (Kind::Redis8, &[], true),
-        (Kind::Redis8, commands, true),
+        (ServerKind::Redis7, timed, false),
+        (ServerKind::Redis7, &[], true),
+        (ServerKind::Redis7, commands, true),
+        (ServerKind::Redis8, &[], true),
+        (ServerKind::Redis8, commands, true),
     ] {
         let Some((folder, expected)) = appended(kind, options, rewrite) else { continue };
         let mut server = ours(&folder, &[]);
@@ -114,14 +118,14 @@ fn a_file_of_before_version_7_is_taken_over() {
         "PEXPIREAT a 99999999999999",
     ];
     let mut bytes = commands(&lines);
-    if let Some(server) = Server::start(Kind::Redis7, &[]) {
+    if let Some(server) = TestServer::start(ServerKind::Redis7, &[]) {
         // With an RDB file before the commands.
         let mut client = server.client();
         client.call(&["SET", "old", "1"]);
         client.call(&["SAVE"]);
         bytes = [fs::read(server.dir.join("dump.rdb")).expect("SAVE writes it"), bytes].concat();
     }
-    let folder = Folder::with("appendonly.aof", &bytes);
+    let folder = TestDir::with("appendonly.aof", &bytes);
     for _ in 0..2 {
         let server = ours(&folder, &[]);
         let mut client = server.client();
@@ -136,8 +140,8 @@ fn a_file_of_before_version_7_is_taken_over() {
 }
 
 /// A folder whose only increment is this.
-fn incremental(bytes: &[u8]) -> Folder {
-    let folder = Folder::with("none", b"");
+fn incremental(bytes: &[u8]) -> TestDir {
+    let folder = TestDir::with("none", b"");
     let dir = folder.0.join("appendonlydir");
     fs::create_dir(&dir).expect("a folder can be made");
     fs::write(dir.join("appendonly.aof.1.incr.aof"), bytes).expect("a file can be written");
@@ -146,13 +150,13 @@ fn incremental(bytes: &[u8]) -> Folder {
     folder
 }
 
-fn increment(folder: &Folder) -> std::path::PathBuf {
+fn increment(folder: &TestDir) -> std::path::PathBuf {
     folder.0.join("appendonlydir/appendonly.aof.1.incr.aof")
 }
 
 /// Exit code and output of a server that cannot start.
-fn refused(folder: &Folder, options: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(Kind::Ours.program().expect("our own"));
+fn refused(folder: &TestDir, options: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
     command.args(["--port", "0", "--appendonly", "yes", "--dir", folder.path()]).args(options);
     let output = command.output().expect("it can be run");
     let text = [output.stdout, output.stderr].concat();

@@ -1,22 +1,22 @@
 //! Logins that change while a deployment runs: whatever users and passwords come to be, its nodes know each other.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 /// A client that nothing below locks out.
-fn admin(node: &Node) -> Option<Client> {
-    let mut client = Client::connect(node.address()).ok()?;
+fn admin(node: &LoopbackNode) -> Option<TestClient> {
+    let mut client = TestClient::connect(node.address()).ok()?;
     let reply = client.try_call(&["AUTH", "admin", "x"]).ok()?;
     (reply == ok()).then_some(client)
 }
 
-fn field(node: &Node, name: &str) -> Option<String> {
+fn field(node: &LoopbackNode, name: &str) -> Option<String> {
     let info = admin(node)?.try_call(&["INFO", "ha"]).ok()?.text();
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     Some(value.trim().to_owned())
@@ -24,8 +24,8 @@ fn field(node: &Node, name: &str) -> Option<String> {
 
 /// Waits until all nodes are in sync, and writes are acknowledged through each of them.
 #[track_caller]
-fn settle(all: &Deployment, after: &str) {
-    let writes = |node: &Node| admin(node)?.try_call(&["SET", "k", after]).ok();
+fn settle(all: &LoopbackDeployment, after: &str) {
+    let writes = |node: &LoopbackNode| admin(node)?.try_call(&["SET", "k", after]).ok();
     until(&format!("all go on after: {after}"), || {
         all.nodes
             .iter()
@@ -33,8 +33,8 @@ fn settle(all: &Deployment, after: &str) {
     });
 }
 
-fn primary(all: &Deployment) -> usize {
-    let serves = |node: &Node| field(node, "ha_serving").as_deref() == Some("1");
+fn primary(all: &LoopbackDeployment) -> usize {
+    let serves = |node: &LoopbackNode| field(node, "ha_serving").as_deref() == Some("1");
     let mut found = None;
     until("one serves", || {
         found = all.nodes.iter().position(serves);
@@ -45,21 +45,21 @@ fn primary(all: &Deployment) -> usize {
 
 #[test]
 fn no_change_of_logins_keeps_nodes_apart() {
-    let mut all = Deployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
-    all.nodes.iter_mut().for_each(Node::start);
-    let begin = |node: &Node| {
-        let mut client = Client::connect(node.address()).ok()?;
+    let mut all = LoopbackDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
+    all.nodes.iter_mut().for_each(LoopbackNode::start);
+    let begin = |node: &LoopbackNode| {
+        let mut client = TestClient::connect(node.address()).ok()?;
         client.try_call(&["AUTH", "s"]).ok()?;
         client.try_call(&["ACL", "SETUSER", "admin", "on", ">x", "~*", "&*", "+@all"]).ok()
     };
     until("users can be set", || begin(&all.nodes[0]) == Some(ok()));
     settle(&all, "the start");
-    let log_in = |node: &Node| {
+    let log_in = |node: &LoopbackNode| {
         let mut client = node.client();
         assert_eq!(client.line("AUTH s"), ok());
         client
     };
-    let mut old: Vec<Client> = all.nodes.iter().map(log_in).collect();
+    let mut old: Vec<TestClient> = all.nodes.iter().map(log_in).collect();
     let changes: [(&str, &[&[&str]]); 6] = [
         ("one node's password", &[&["CONFIG", "SET", "requirepass", "t", "masterauth", "t"]]),
         (
@@ -96,19 +96,19 @@ fn no_change_of_logins_keeps_nodes_apart() {
     all.nodes[before].set("masterauth", "another");
     all.nodes[before].start();
     settle(&all, "a crash");
-    all.nodes.iter_mut().for_each(Node::kill);
+    all.nodes.iter_mut().for_each(LoopbackNode::kill);
     all.nodes[(before + 1) % 3].set("requirepass", "a third");
-    all.nodes.iter_mut().for_each(Node::start);
+    all.nodes.iter_mut().for_each(LoopbackNode::start);
     settle(&all, "a restart of all");
 }
 
 /// The steps of docs/operations.md.
 #[test]
 fn the_password_of_all_nodes_changes() {
-    let mut all = Deployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
-    all.nodes.iter_mut().for_each(Node::start);
-    let first = |node: &Node| {
-        let mut client = Client::connect(node.address()).ok()?;
+    let mut all = LoopbackDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
+    all.nodes.iter_mut().for_each(LoopbackNode::start);
+    let first = |node: &LoopbackNode| {
+        let mut client = TestClient::connect(node.address()).ok()?;
         client.try_call(&["AUTH", "s"]).ok()?;
         client.try_call(&["CONFIG", "SET", "requirepass", "t"]).ok()
     };

@@ -1,7 +1,7 @@
 //! The manual is right: what its code blocks say is done, page by page.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::manual::{Reader, blocks, pages, root};
+use redoubt_tests::manual::{PageRunner, blocks, pages, root};
 use std::fs;
 use std::path::Path;
 
@@ -48,7 +48,7 @@ pages! {
 }
 
 fn follow(page: &str) {
-    let Some(mut reader) = Reader::new() else { return };
+    let Some(mut reader) = PageRunner::new() else { return };
     let mut wrong = Vec::new();
     for block in blocks(page) {
         if let Err(why) = reader.follow(&block) {

@@ -1,17 +1,17 @@
-//! What `maxmemory` counts, and what it does not: buffers that empty themselves cost no keys. Most tests run against Redoubt
-//! and against the reference.
+//! The memory that `maxmemory` counts: buffers that drain by themselves cause no evictions. Most tests run against
+//! Redoubt and against the reference.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::server::on_both;
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 
 const KEYS: usize = 20_000;
 
 /// Sets this many keys to values of 1 KB that do not compress; how many of the calls were refused.
-fn fill(client: &mut Client, keys: usize) -> usize {
+fn fill(client: &mut TestClient, keys: usize) -> usize {
     let mut refused = 0;
     for from in (0..keys).step_by(500) {
         let calls = (from..keys.min(from + 500)).flat_map(|number| {
@@ -20,7 +20,7 @@ fn fill(client: &mut Client, keys: usize) -> usize {
         });
         client.send_raw(&calls.collect::<Vec<u8>>()).unwrap();
         let calls = from..keys.min(from + 500);
-        let replies: Vec<Reply> = calls.map(|_| client.read().unwrap()).collect();
+        let replies: Vec<TestReply> = calls.map(|_| client.read().unwrap()).collect();
         // Shown where the test fails.
         replies.iter().find(|reply| reply.is_error()).inspect(|error| eprintln!("{error}"));
         refused += replies.iter().filter(|reply| reply.is_error()).count();
@@ -47,7 +47,7 @@ fn a_replica_that_reads_nothing_costs_no_keys() {
     }
 }
 
-/// What a connection wrote before there was a limit counts once.
+/// Data written before a limit was set is counted once.
 #[test]
 fn a_limit_that_is_set_later_costs_no_keys() {
     for policy in ["allkeys-lru", "noeviction"] {
@@ -81,9 +81,9 @@ fn what_a_snapshot_has_yet_to_write_costs_no_keys() {
 }
 
 /// Replies of 30 MB for each of 5 clients, who take none of them: more than the system's buffers hold.
-fn greedy(server: &Server) -> Vec<Client> {
+fn greedy(server: &TestServer) -> Vec<TestClient> {
     let calls = encode(&["GET", "large"]).repeat(3000);
-    let mut clients: Vec<Client> = (0..5).map(|_| server.client()).collect();
+    let mut clients: Vec<TestClient> = (0..5).map(|_| server.client()).collect();
     clients.iter_mut().for_each(|client| client.send_raw(&calls).unwrap());
     clients
 }
@@ -130,7 +130,7 @@ fn a_small_limit_leaves_room_for_keys() {
 
 #[test]
 fn a_node_with_failover_takes_little_and_leaves_room_for_keys() {
-    let deployment = Deployment::start(&[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
+    let deployment = TestDeployment::start(&[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
     let primary = &deployment.nodes[deployment.primary()];
     until("what the first copies took is free again", || number(primary, "memory", "used_memory") < 6 << 20);
     let mut client = primary.client();
@@ -147,7 +147,7 @@ fn a_node_with_failover_takes_little_and_leaves_room_for_keys() {
 fn the_append_only_file_leaves_room_for_large_values() {
     // A rewrite would keep the values that it has yet to save.
     let options = [("maxmemory", "120mb"), ("appendonly", "yes"), ("auto-aof-rewrite-percentage", "0")];
-    let server = Server::ours(&options);
+    let server = TestServer::ours(&options);
     let (mut client, value) = (server.client(), "x".repeat(40_000_000));
     for _ in 0..5 {
         assert_eq!(client.call(&["SET", "k", &value]).text(), "OK");
@@ -189,13 +189,13 @@ fn a_limit_that_nothing_fits_in_evicts_all_keys_and_tells_of_each() {
 
 #[test]
 fn protected_keys_are_not_evicted() {
-    let server = Server::ours(&[("maxmemory", "10mb"), ("maxmemory-policy", "allkeys-random")]);
+    let server = TestServer::ours(&[("maxmemory", "10mb"), ("maxmemory-policy", "allkeys-random")]);
     let mut client = server.client();
     for number in 0..100 {
         client.line(&format!("SET kept:{number} v"));
-        assert_eq!(client.line(&format!("BLESS SET kept:{number} NO-EVICT")), Reply::Int(1));
+        assert_eq!(client.line(&format!("BLESS SET kept:{number} NO-EVICT")), TestReply::Int(1));
     }
     assert_eq!(fill(&mut client, KEYS), 0);
     assert!(number(&server, "stats", "evicted_keys") > 1000);
-    assert!((0..100).all(|number| client.line(&format!("EXISTS kept:{number}")) == Reply::Int(1)));
+    assert!((0..100).all(|number| client.line(&format!("EXISTS kept:{number}")) == TestReply::Int(1)));
 }

@@ -1,31 +1,31 @@
-//! What is freed when and by whom, what INFO says of it, and replies that must not take all memory. Each test runs
-//! against Redoubt and against the reference.
+//! Immediate and lazy freeing, its figures in INFO, and limits on the memory of replies. Each test runs against Redoubt
+//! and against the reference.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::client::{Received, encode};
+use redoubt_tests::client::{ReadResult, encode};
 use redoubt_tests::server::on_both;
 use redoubt_tests::wait::info_field;
-use redoubt_tests::{Client, Server};
+use redoubt_tests::{TestClient, TestServer};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-fn number(client: &mut Client, section: &str, name: &str) -> i64 {
+fn number(client: &mut TestClient, section: &str, name: &str) -> i64 {
     info_field(client, section, name).parse().expect(name)
 }
 
 /// A set that is worth another thread's time.
-fn large(client: &mut Client, key: &str) {
+fn large(client: &mut TestClient, key: &str) {
     let mut words = vec!["SADD".to_owned(), key.to_owned()];
     words.extend((0..1000).map(|number| format!("member-{number}")));
     client.call(&words);
 }
 
-/// What a test does to a key.
-type Act<'a> = &'a dyn Fn(&mut Client);
+/// An operation that a test performs on a key.
+type Act<'a> = &'a dyn Fn(&mut TestClient);
 
-/// How many objects the background thread freed because of `act`.
-fn freed_lazily(client: &mut Client, act: impl FnOnce(&mut Client)) -> i64 {
+/// Number of objects that the background thread freed because of `act`.
+fn freed_lazily(client: &mut TestClient, act: impl FnOnce(&mut TestClient)) -> i64 {
     let before = number(client, "memory", "lazyfreed_objects");
     act(client);
     let deadline = Instant::now() + PATIENCE;
@@ -35,7 +35,7 @@ fn freed_lazily(client: &mut Client, act: impl FnOnce(&mut Client)) -> i64 {
     number(client, "memory", "lazyfreed_objects") - before
 }
 
-fn expire(client: &mut Client, key: &str) {
+fn expire(client: &mut TestClient, key: &str) {
     client.call(&["PEXPIRE", key, "1"]);
     let deadline = Instant::now() + PATIENCE;
     while client.line("DBSIZE").int() != 0 {
@@ -177,14 +177,14 @@ fn random_elements_with_repetition_stop_at_the_output_limit() {
         assert_eq!(client.line("ZRANDMEMBER z -9000000000000000000 WITHSCORES").to_string(), out_of_range);
         assert!(client.line("SRANDMEMBER s -9223372036854775808").is_error());
         assert_eq!(client.line("SRANDMEMBER s -1000").list().len(), 1000);
-        assert!(matches!(client.receive(Duration::from_millis(1)), Ok(Received::Nothing)));
+        assert!(matches!(client.receive(Duration::from_millis(1)), Ok(ReadResult::Nothing)));
     });
 }
 
 /// Without a limit Redis goes on until memory ends; here such a call is refused.
 #[test]
 fn random_elements_with_repetition_are_bounded_without_a_limit() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     client.line("SADD s a");
     client.call(&["SADD", "large", &"x".repeat(16 << 20)]);
@@ -197,7 +197,7 @@ fn random_elements_with_repetition_are_bounded_without_a_limit() {
 /// Ours alone: Redis shrinks its buffers, too, but in steps of its own.
 #[test]
 fn a_connection_that_is_idle_gives_its_buffers_back() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let (mut busy, mut client) = (server.client(), server.client());
     busy.call(&["CLIENT", "SETNAME", "busy"]);
     let value = "x".repeat(100_000);
@@ -205,7 +205,7 @@ fn a_connection_that_is_idle_gives_its_buffers_back() {
         (0..8).for_each(|_| busy.send(&["ECHO", &value]).unwrap());
         (0..8).for_each(|_| drop(busy.read().unwrap()));
     }
-    let memory = |client: &mut Client| -> i64 {
+    let memory = |client: &mut TestClient| -> i64 {
         let list = client.call(&["CLIENT", "LIST"]).text();
         let line = list.lines().find(|line| line.contains("name=busy")).expect("it is there").to_owned();
         let word = line.split(' ').find_map(|word| word.strip_prefix("tot-mem=")).expect("a figure");
@@ -219,16 +219,16 @@ fn a_connection_that_is_idle_gives_its_buffers_back() {
     assert_eq!(busy.call(&["ECHO", &value]).text(), value);
 }
 
-/// Whether the kernel may give the server huge pages; `None` where it does not say.
-fn has_huge_pages(server: &Server) -> Option<bool> {
+/// Returns whether transparent huge pages are enabled for the server; `None` if the kernel does not say.
+fn has_huge_pages(server: &TestServer) -> Option<bool> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).ok()?;
     status.lines().find_map(|line| line.strip_prefix("THP_enabled:")).map(|value| value.trim() == "1")
 }
 
 #[test]
 fn huge_pages_are_for_servers_that_hold_much() {
-    let never = Server::ours(&[("disable-thp", "yes")]);
-    let server = Server::ours(&[]);
+    let never = TestServer::ours(&[("disable-thp", "yes")]);
+    let server = TestServer::ours(&[]);
     if has_huge_pages(&server).is_none() {
         return eprintln!("skipped: this kernel does not say who may have huge pages");
     }
@@ -247,7 +247,7 @@ fn huge_pages_are_for_servers_that_hold_much() {
 /// The positions of a million words take 16 MB each in two places.
 #[test]
 fn the_words_of_a_long_call_are_given_back() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let (mut client, mut other) = (server.client(), server.client());
     other.line("PING");
     let before = number(&mut client, "memory", "used_memory");
@@ -270,9 +270,9 @@ fn what_clients_keep_elsewhere_is_theirs() {
         ("watch", &|client| drop(client.call(&["WATCH", &format!("{long}{}", fastrand::u64(..))]))),
         ("listen", &|client| drop(client.call(&["SUBSCRIBE", &format!("{long}{}", fastrand::u64(..))]))),
     ];
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
-    let total = |client: &mut Client, id: i64| -> i64 {
+    let total = |client: &mut TestClient, id: i64| -> i64 {
         let line = client.line(&format!("CLIENT LIST ID {id}")).text();
         line.split(' ').find_map(|part| part.strip_prefix("tot-mem=")).map_or(0, |text| text.parse().unwrap())
     };
@@ -305,7 +305,7 @@ fn what_clients_keep_elsewhere_is_theirs() {
 #[test]
 fn a_large_request_takes_its_length() {
     const LENGTH: usize = 6 << 20;
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let request = [format!("*1\r\n${LENGTH}\r\n").into_bytes(), vec![b'v'; LENGTH]].concat();
     for first in [5, 13, 14, 100, 16_384, 50_000, LENGTH - 10] {
@@ -335,7 +335,7 @@ fn a_large_request_takes_its_length() {
 }
 
 /// Most memory that the server has had, bytes; `None` where the kernel does not say.
-fn resident_peak(server: &Server) -> Option<usize> {
+fn resident_peak(server: &TestServer) -> Option<usize> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.trim().strip_suffix(" kB")?.parse::<usize>().ok().map(|kilobytes| kilobytes * 1024)
@@ -345,7 +345,7 @@ fn resident_peak(server: &Server) -> Option<usize> {
 #[test]
 fn a_long_string_takes_its_length_once() {
     const LENGTH: usize = 100 << 20;
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let before = resident_peak(&server);
     client.send_raw(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${LENGTH}\r\n").as_bytes()).unwrap();
@@ -367,7 +367,7 @@ fn a_long_string_takes_its_length_once() {
 /// Keys with what Redis has in modules go like all others when memory is short.
 #[test]
 fn documents_and_sketches_are_evicted() {
-    let server = Server::ours(&[("maxmemory", "16mb"), ("maxmemory-policy", "allkeys-lru")]);
+    let server = TestServer::ours(&[("maxmemory", "16mb"), ("maxmemory-policy", "allkeys-lru")]);
     let mut client = server.client();
     let document = format!("[\"{}\"]", "x".repeat(100_000));
     for number in 0..300 {
@@ -384,7 +384,7 @@ fn documents_and_sketches_are_evicted() {
 #[test]
 fn a_flushed_server_takes_writes_at_once() {
     for policy in ["noeviction", "allkeys-lru"] {
-        let server = Server::ours(&[("maxmemory", "32mb"), ("maxmemory-policy", policy)]);
+        let server = TestServer::ours(&[("maxmemory", "32mb"), ("maxmemory-policy", policy)]);
         let mut client = server.client();
         let fill = "local n = 0 while n < 400000 and redis.pcall('SET', n, n).ok do n = n + 1 end return n";
         for _ in 0..2 {
@@ -400,11 +400,14 @@ fn a_flushed_server_takes_writes_at_once() {
     }
 }
 
-/// What clients of other threads had taken is known to be free as soon as they are gone.
+/// The memory of clients on other threads counts as free as soon as they disconnect.
 #[test]
 fn memory_that_clients_give_back_costs_no_keys() {
-    let server =
-        Server::ours(&[("maxmemory", "32mb"), ("maxmemory-policy", "allkeys-random"), ("io-threads", "3")]);
+    let server = TestServer::ours(&[
+        ("maxmemory", "32mb"),
+        ("maxmemory-policy", "allkeys-random"),
+        ("io-threads", "3"),
+    ]);
     let mut client = server.client();
     let value = "x".repeat(100_000);
     for round in 0..5 {
@@ -412,7 +415,7 @@ fn memory_that_clients_give_back_costs_no_keys() {
         (0..20).for_each(|key| drop(client.call(&["SET", &key.to_string(), &value])));
         // Replies that nobody takes.
         let calls = encode(&["GET", "1"]).repeat(100);
-        let mut greedy: Vec<Client> = (0..12).map(|_| server.client()).collect();
+        let mut greedy: Vec<TestClient> = (0..12).map(|_| server.client()).collect();
         greedy.iter_mut().for_each(|client| client.send_raw(&calls).unwrap());
         let deadline = Instant::now() + PATIENCE;
         while number(&mut client, "memory", "mem_clients_normal") < 12_000_000 {
@@ -427,12 +430,12 @@ fn memory_that_clients_give_back_costs_no_keys() {
     }
 }
 
-/// How long `maxmemory` is exceeded, as far as evicting keys does not help.
+/// The server counts the time spent above `maxmemory` when eviction does not help.
 #[test]
 fn time_over_the_limit_is_counted() {
     on_both(&[("maxmemory-policy", "noeviction")], |server| {
         let mut client = server.client();
-        let exceeded = |client: &mut Client| {
+        let exceeded = |client: &mut TestClient| {
             let times = ["total_eviction_exceeded_time", "current_eviction_exceeded_time"];
             times.map(|name| number(client, "stats", name))
         };

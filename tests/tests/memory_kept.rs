@@ -1,11 +1,11 @@
 //! Data take as much memory after a restart, on a replica and as a copy as they took when they were written.
 
 use redoubt_tests::client::encode;
-use redoubt_tests::data::Folder;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::replication::follow;
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -15,10 +15,10 @@ const COMMANDS: u32 = 120_000;
 const NOISE: i64 = 300_000;
 
 /// Command of this number that adds to the data.
-type Command = fn(u32) -> String;
+type FillCommand = fn(u32) -> String;
 
 /// Kinds of data, each with the commands that make it.
-const SHAPES: [(&str, Command); 14] = [
+const SHAPES: [(&str, FillCommand); 14] = [
     ("short strings", |n| format!("SET key:{n} abcdefgh{n}")),
     ("strings with an expiry", |n| format!("SET key:{n} abcdefgh{n} EX 100000")),
     ("longer strings", |n| format!("SET key:{n} {n:0100}")),
@@ -35,7 +35,7 @@ const SHAPES: [(&str, Command); 14] = [
     ("a stream", |n| format!("XADD key {}-0 name value:{n}", n + 1)),
 ];
 
-fn fill(client: &mut Client, command: impl Fn(u32) -> String) {
+fn fill(client: &mut TestClient, command: impl Fn(u32) -> String) {
     let numbers: Vec<u32> = (0..COMMANDS).collect();
     for batch in numbers.chunks(1000) {
         let words = |n: &u32| encode(&command(*n).split(' ').collect::<Vec<_>>());
@@ -44,7 +44,7 @@ fn fill(client: &mut Client, command: impl Fn(u32) -> String) {
     }
 }
 
-fn used(server: &Server) -> i64 {
+fn used(server: &TestServer) -> i64 {
     number(server, "memory", "used_memory")
 }
 
@@ -68,30 +68,30 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// Servers that have their data from elsewhere.
-struct Others {
-    from_snapshot: Server,
-    from_log: Server,
-    replica: Server,
-    _folders: [Folder; 2],
+struct RestoredServers {
+    from_snapshot: TestServer,
+    from_log: TestServer,
+    replica: TestServer,
+    _folders: [TestDir; 2],
 }
 
-impl Others {
-    fn of(primary: &Server) -> Others {
+impl RestoredServers {
+    fn of(primary: &TestServer) -> RestoredServers {
         assert_eq!(primary.client().line("SAVE").text(), "OK");
-        let snapshot = Folder::with("dump.rdb", &std::fs::read(primary.dir.join("dump.rdb")).unwrap());
-        let log = Folder::with("none", b"");
+        let snapshot = TestDir::with("dump.rdb", &std::fs::read(primary.dir.join("dump.rdb")).unwrap());
+        let log = TestDir::with("none", b"");
         copy_folder(&primary.dir.join("appendonlydir"), &log.0.join("appendonlydir"));
-        let replica = Server::ours(&[("repl-backlog-size", "16kb")]);
+        let replica = TestServer::ours(&[("repl-backlog-size", "16kb")]);
         follow(&replica, primary.port);
-        Others {
-            from_snapshot: Server::ours(&[("dir", snapshot.path())]),
-            from_log: Server::ours(&[("dir", log.path()), ("appendonly", "yes")]),
+        RestoredServers {
+            from_snapshot: TestServer::ours(&[("dir", snapshot.path())]),
+            from_log: TestServer::ours(&[("dir", log.path()), ("appendonly", "yes")]),
             replica,
             _folders: [snapshot, log],
         }
     }
 
-    fn all(&self) -> [(&'static str, &Server); 3] {
+    fn all(&self) -> [(&'static str, &TestServer); 3] {
         [
             ("after a restart with a snapshot", &self.from_snapshot),
             ("after a restart with an append-only file", &self.from_log),
@@ -102,10 +102,10 @@ impl Others {
 
 #[test]
 fn data_take_no_more_memory_elsewhere() {
-    let primary = || Server::ours(&[("appendonly", "yes"), ("repl-backlog-size", "16kb")]);
+    let primary = || TestServer::ours(&[("appendonly", "yes"), ("repl-backlog-size", "16kb")]);
     let empty = primary();
     let before = used(&empty);
-    let empty_others = Others::of(&empty);
+    let empty_others = RestoredServers::of(&empty);
     let bases = empty_others.all().map(|(_, server)| used(server));
     for (shape, command) in SHAPES {
         let primary = primary();
@@ -114,7 +114,7 @@ fn data_take_no_more_memory_elsewhere() {
         let mut written = i64::MAX;
         // What the server has to free goes in a moment.
         until("the memory settles", || written == std::mem::replace(&mut written, used(&primary) - before));
-        let others = Others::of(&primary);
+        let others = RestoredServers::of(&primary);
         for ((place, server), base) in others.all().into_iter().zip(bases) {
             let most = written + written / 50 + NOISE;
             let taken = settled(|| used(server) - base, most);
@@ -126,10 +126,10 @@ fn data_take_no_more_memory_elsewhere() {
         if client.line("EXISTS key").int() == 1 {
             assert_eq!(client.line("COPY key copy").int(), 1);
             let size =
-                |client: &mut Client, key| client.call(&["MEMORY", "USAGE", key, "SAMPLES", "0"]).int();
+                |client: &mut TestClient, key| client.call(&["MEMORY", "USAGE", key, "SAMPLES", "0"]).int();
             let (original, copy) = (size(&mut client, "key"), size(&mut client, "copy"));
             assert!(copy <= original + original / 50, "{shape}: {original} bytes, the copy has {copy}");
-            let Reply::Bulk(dump) = client.line("DUMP key") else { panic!("{shape}: no payload") };
+            let TestReply::Bulk(dump) = client.line("DUMP key") else { panic!("{shape}: no payload") };
             let restore = [&b"RESTORE"[..], b"copy", b"0", &dump, b"REPLACE"];
             assert_eq!(client.call(&restore).text(), "OK", "{shape}");
             let restored = size(&mut client, "copy");
@@ -141,7 +141,7 @@ fn data_take_no_more_memory_elsewhere() {
 /// Each kind of data goes to the other shard, and the next one back.
 #[test]
 fn data_take_no_more_memory_in_another_shard() {
-    let cluster = Deployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
     let slot = cluster.nodes[0].client().line("CLUSTER KEYSLOT {moves}").int();
     let used = |node: usize| cluster.nodes[node].field("memory", "used_memory").parse::<i64>().unwrap();
     for (shape, command) in SHAPES {

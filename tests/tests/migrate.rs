@@ -2,25 +2,27 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redis::Commands;
-use redoubt_tests::cluster::Reference;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::cluster::ReferenceCluster;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::moving::{migrate, text, url, write};
 use redoubt_tests::random::state;
 use redoubt_tests::replication::fill;
-use redoubt_tests::sentinel::Sentinel;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::sentinel::RealSentinel;
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 #[test]
 fn a_running_server_moves_and_can_move_back() {
-    for kind in [Kind::Redis7, Kind::Redis8, Kind::Redis88, Kind::Valkey9, Kind::Ours] {
-        let Some(old) = Server::start(kind, &[("save", ""), ("repl-diskless-sync-delay", "0")]) else {
+    for kind in
+        [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Redis88, ServerKind::Valkey9, ServerKind::Ours]
+    {
+        let Some(old) = TestServer::start(kind, &[("save", ""), ("repl-diskless-sync-delay", "0")]) else {
             continue;
         };
         fill(&mut old.client(), 1000);
-        let new = Deployment::start(3, &[]);
+        let new = LoopbackDeployment::start(3, &[]);
         let primary = new.leader().unwrap();
         let to = format!("redis://{}:6379", new.nodes[primary].ip);
         let refused = text(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
@@ -67,13 +69,13 @@ fn the_manual_is_right() {
     };
     let commands: Vec<&str> = page.lines().filter(is_here).collect();
     assert!(commands.len() >= 7, "{commands:?}");
-    if Kind::Redis7.program().is_none() {
+    if ServerKind::Redis7.program().is_none() {
         return eprintln!("skipped: there is no redis-cli without redis-server");
     }
-    let old = Server::start(Kind::Ours, &[("save", "")]).unwrap();
+    let old = TestServer::start(ServerKind::Ours, &[("save", "")]).unwrap();
     old.client().line("SET k v");
     // One node, which has written nothing yet that would be lost.
-    let new = Deployment::start(1, &[]);
+    let new = LoopbackDeployment::start(1, &[]);
     new.nodes[0].client().line("FLUSHALL");
     let ip = new.nodes[0].ip.to_string();
     for command in commands {
@@ -100,11 +102,13 @@ fn the_manual_is_right() {
 /// A single server takes over as well, also from one that asks for a password.
 #[test]
 fn a_single_server_takes_over() {
-    let Some(old) = Server::start(Kind::Redis7, &[("save", ""), ("requirepass", "p@ss")]) else { return };
+    let Some(old) = TestServer::start(ServerKind::Redis7, &[("save", ""), ("requirepass", "p@ss")]) else {
+        return;
+    };
     let mut client = old.client();
     client.line("AUTH p@ss");
     client.line("SET k v");
-    let new = Server::ours(&[("save", ""), ("masterauth", "own")]);
+    let new = TestServer::ours(&[("save", ""), ("masterauth", "own")]);
     let from = format!("redis://:p%40ss@127.0.0.1:{}", old.port);
     let wrong = text(&migrate(&["--check", "--from", &url(&old)]));
     assert!(wrong.contains("NOAUTH"), "{wrong}");
@@ -124,7 +128,7 @@ fn a_single_server_takes_over() {
     });
 }
 
-/// Where no replica can be attached, keys are read, and those that change meanwhile are read again.
+/// If no replica can be attached, keys are read, and those that change meanwhile are read again.
 #[test]
 fn a_service_without_psync_is_copied() {
     let psync = ("rename-command", "PSYNC \"\"");
@@ -139,14 +143,14 @@ fn a_service_without_psync_is_copied() {
 }
 
 fn copy_service(settings: &[(&str, &str)]) {
-    let Some(old) = Server::start(Kind::Redis7, settings) else { return };
+    let Some(old) = TestServer::start(ServerKind::Redis7, settings) else { return };
     fill(&mut old.client(), 1000);
     old.client().line("SET gone v PX 600000");
-    let new = Server::ours(&[("save", "")]);
+    let new = TestServer::ours(&[("save", "")]);
     let (from, to) = (url(&old), url(&new));
     let refused = migrate(&["--from", &from, "--to", &to]);
     assert!(!refused.status.success() && text(&refused).contains("--copy"), "{}", text(&refused));
-    let mut copying = Command::new(Kind::Ours.program().unwrap())
+    let mut copying = Command::new(ServerKind::Ours.program().unwrap())
         .args(["migrate", "--copy", "--from", &from, "--to", &to])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
@@ -160,17 +164,17 @@ fn copy_service(settings: &[(&str, &str)]) {
     // The word to end.
     drop(copying.stdin.take());
     assert!(copying.wait().unwrap().success());
-    let read = |server: &Server| state::read(&mut server.client()).unwrap();
+    let read = |server: &TestServer| state::read(&mut server.client()).unwrap();
     assert_eq!(state::difference(&read(&old), &read(&new)), None);
 }
 
 /// No event tells which keys FLUSHALL deletes.
 #[test]
 fn a_copy_that_misses_a_flush_says_so() {
-    let Some(old) = Server::start(Kind::Redis7, &[("save", "")]) else { return };
+    let Some(old) = TestServer::start(ServerKind::Redis7, &[("save", "")]) else { return };
     fill(&mut old.client(), 100);
-    let new = Server::ours(&[("save", "")]);
-    let mut copying = Command::new(Kind::Ours.program().unwrap())
+    let new = TestServer::ours(&[("save", "")]);
+    let mut copying = Command::new(ServerKind::Ours.program().unwrap())
         .args(["migrate", "--copy", "--from", &url(&old), "--to", &url(&new)])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -187,15 +191,15 @@ fn a_copy_that_misses_a_flush_says_so() {
     assert!(!output.status.success() && text(&output).contains("FLUSHALL was called"), "{}", text(&output));
 }
 
-/// Whoever names a replica of a deployment means its data.
+/// Naming a replica as the source migrates the data of its deployment.
 #[test]
 fn any_node_of_a_deployment_may_be_named() {
-    let old = Deployment::start(3, &[]);
+    let old = LoopbackDeployment::start(3, &[]);
     let primary = old.wait_ready();
     fill(&mut old.nodes[primary].client(), 100);
     let expected = old.nodes[primary].client().line("DBSIZE");
     assert!(expected.int() > 10, "{expected}");
-    let new = Server::ours(&[("save", "")]);
+    let new = TestServer::ours(&[("save", "")]);
     let from = format!("redis://{}", old.nodes[(primary + 1) % 3].address());
     let moved = migrate(&["--from", &from, "--to", &url(&new), "--cutover", "auto"]);
     assert!(moved.status.success(), "{}", text(&moved));
@@ -205,9 +209,9 @@ fn any_node_of_a_deployment_may_be_named() {
 /// All primaries are read, and each key goes to the node that has its slot.
 #[test]
 fn clusters_are_copied_there_and_back() {
-    let Some(old) = Reference::start(3) else { return };
-    let new = Deployment::start_cluster(2, 0, &[]);
-    let at = |client: &Client| client.stream().peer_addr().unwrap();
+    let Some(old) = ReferenceCluster::start(3) else { return };
+    let new = LoopbackDeployment::start_cluster(2, 0, &[]);
+    let at = |client: &TestClient| client.stream().peer_addr().unwrap();
     let (old, new) = (at(&old.clients()[1]), new.nodes[0].address());
     let client = |address| redis::cluster::ClusterClient::new([format!("redis://{address}")]).unwrap();
     let (mut theirs, mut ours) =
@@ -229,7 +233,7 @@ fn clusters_are_copied_there_and_back() {
     }
     let () = ours.rpush("list", "c").unwrap();
     // Redis 7.0 reads no newer form.
-    let mut first = Client::connect(new).unwrap();
+    let mut first = TestClient::connect(new).unwrap();
     assert_eq!(first.line("CONFIG SET rdb-version 10").text(), "OK");
     copy(&["--from", &to, "--to", &from, "--replace"]);
     assert_eq!(theirs.lrange::<_, Vec<String>>("list", 0, -1).unwrap(), ["a", "b", "c"]);
@@ -287,14 +291,14 @@ fn counters(server: SocketAddr) -> Vec<(&'static str, Child)> {
     let counters: Vec<_> = found.into_iter().map(start).collect();
     for (key, _) in &counters {
         redoubt_tests::wait::until(key, || {
-            Client::connect(server).unwrap().line(&format!("EXISTS {key}")).int() == 1
+            TestClient::connect(server).unwrap().line(&format!("EXISTS {key}")).int() == 1
         });
     }
     counters
 }
 
 /// Waits until the programs may write no more. What they had acknowledged is where the client looks.
-fn check_counters(counters: Vec<(&'static str, Child)>, client: &mut Client) {
+fn check_counters(counters: Vec<(&'static str, Child)>, client: &mut TestClient) {
     for (key, child) in counters {
         let output = child.wait_with_output().unwrap();
         let last: i64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap();
@@ -308,10 +312,10 @@ fn check_counters(counters: Vec<(&'static str, Child)>, client: &mut Client) {
 #[test]
 fn a_primary_may_die_while_libraries_write() {
     let settings = [("save", ""), ("repl-diskless-sync-delay", "0"), ("repl-backlog-size", "64mb")];
-    for kind in [Kind::Redis7, Kind::Redis8, Kind::Valkey9] {
-        let Some(old) = Server::start(kind, &settings) else { continue };
+    for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9] {
+        let Some(old) = TestServer::start(kind, &settings) else { continue };
         fill(&mut old.client(), 1000);
-        let mut new = Deployment::start(3, &[]);
+        let mut new = LoopbackDeployment::start(3, &[]);
         let primary = new.leader().unwrap();
         let counters = counters(old.address());
         let client = old.client();
@@ -319,7 +323,7 @@ fn a_primary_may_die_while_libraries_write() {
         let to = format!("redis://{}:6379", new.nodes[(primary + 1) % 3].ip);
         let from = url(&old);
         let arguments = ["--from", &from, "--to", &to, "--cutover", "auto", "--replace"];
-        let mut moving = Command::new(Kind::Ours.program().unwrap())
+        let mut moving = Command::new(ServerKind::Ours.program().unwrap())
             .arg("migrate")
             .args(arguments)
             .stdin(Stdio::null())
@@ -344,9 +348,9 @@ fn a_primary_may_die_while_libraries_write() {
 /// A server whose move was killed in its last step is not handed to another one, which has none of its data.
 #[test]
 fn a_move_in_its_last_step_goes_to_one_server_only() {
-    let old = Server::ours(&[("save", "")]);
+    let old = TestServer::ours(&[("save", "")]);
     old.client().line("SET k v");
-    let other = Server::ours(&[("save", "")]);
+    let other = TestServer::ours(&[("save", "")]);
     // What a move to somewhere else has left.
     old.client().line("CONFIG SET min-slaves-to-write 1000000");
     let output = migrate(&["--from", &url(&old), "--to", &url(&other), "--cutover", "auto", "--replace"]);
@@ -358,16 +362,16 @@ fn a_move_in_its_last_step_goes_to_one_server_only() {
 /// A version that cannot follow a newer one keeps its data, and takes no more writes.
 #[test]
 fn an_old_version_moves_for_good() {
-    let Some(old) = Server::start(Kind::Redis6, &[("save", "")]) else { return };
+    let Some(old) = TestServer::start(ServerKind::Redis6, &[("save", "")]) else { return };
     fill(&mut old.client(), 1000);
-    let new = Deployment::start(1, &[]);
+    let new = LoopbackDeployment::start(1, &[]);
     let to = format!("redis://{}:6379", new.nodes[0].ip);
     let mut client = old.client();
     let writing = std::thread::spawn(move || {
         let mut last = 0;
         loop {
             match client.line("INCR counter") {
-                Reply::Int(count) => last = count,
+                TestReply::Int(count) => last = count,
                 reply => return (last, reply.text()),
             }
         }
@@ -388,12 +392,12 @@ fn an_old_version_moves_for_good() {
 #[test]
 fn sentinels_let_their_server_go() {
     let quick = [("save", ""), ("repl-diskless-sync-delay", "0")];
-    let start = || Server::start(Kind::Redis7, &quick);
+    let start = || TestServer::start(ServerKind::Redis7, &quick);
     let (Some(first), Some(second)) = (start(), start()) else { return };
     redoubt_tests::replication::follow(&second, first.port);
-    let Some(sentinel) = Sentinel::start(first.port) else { return };
+    let Some(sentinel) = RealSentinel::start(first.port) else { return };
     redoubt_tests::wait::until("it has found the replica", || sentinel.replicas() == 1);
-    let new = Deployment::start(1, &[]);
+    let new = LoopbackDeployment::start(1, &[]);
     let mut client = new.nodes[0].client();
     client.line("FLUSHALL");
     let from = format!("sentinel://{}/mymaster", sentinel.address);
@@ -417,7 +421,7 @@ fn sentinels_let_their_server_go() {
     assert_eq!(client.line("SET k 3").text(), "OK");
     redoubt_tests::wait::until("the old ones follow", || {
         // While a snapshot comes there is nothing.
-        let has = |old: &&Server| {
+        let has = |old: &&TestServer| {
             old.client().try_call(&["GET", "k"]).is_ok_and(|reply| reply.to_string().contains('3'))
         };
         [&first, &second].iter().all(has)

@@ -1,17 +1,17 @@
 //! MIGRATE between servers, ours and Redis, in both directions.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::server::{Kind, Server};
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::server::{ServerKind, TestServer};
+use redoubt_tests::{TestClient, TestReply};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const PASSWORD: &str = "sesame";
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
-fn migrate(from: &mut Client, to: &Server, key: &str, more: &[&str]) -> Reply {
+fn migrate(from: &mut TestClient, to: &TestServer, key: &str, more: &[&str]) -> TestReply {
     let port = to.port.to_string();
     from.call(&[&["MIGRATE", "127.0.0.1", &port, key, "0", "5000"], more].concat())
 }
@@ -19,10 +19,13 @@ fn migrate(from: &mut Client, to: &Server, key: &str, more: &[&str]) -> Reply {
 /// The same steps between all pairs have the same answers.
 #[test]
 fn keys_go_to_another_server() {
-    for (source, target) in [(Kind::Ours, Kind::Ours), (Kind::Ours, Kind::Redis7), (Kind::Redis7, Kind::Ours)]
-    {
-        let Some(from) = Server::start(source, &[]) else { continue };
-        let Some(to) = Server::start(target, &[("requirepass", PASSWORD)]) else { continue };
+    for (source, target) in [
+        (ServerKind::Ours, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Redis7),
+        (ServerKind::Redis7, ServerKind::Ours),
+    ] {
+        let Some(from) = TestServer::start(source, &[]) else { continue };
+        let Some(to) = TestServer::start(target, &[("requirepass", PASSWORD)]) else { continue };
         let (mut here, mut there) = (from.client(), to.client());
         let way = format!("{} to {}", source.name(), target.name());
         assert_eq!(there.call(&["AUTH", PASSWORD]), ok());
@@ -41,16 +44,20 @@ fn keys_go_to_another_server() {
         assert_eq!(migrate(&mut here, &to, "a", &user), ok(), "{way}");
         let many = ["AUTH", PASSWORD, "KEYS", "list", "soon", "b", "missing"];
         assert_eq!(migrate(&mut here, &to, "", &many), ok(), "{way}");
-        assert_eq!(here.line("KEYS *").list(), [Reply::Bulk("c".into())], "{way}");
-        assert_eq!(there.line("MGET a b").list().iter().map(Reply::text).collect::<String>(), "22", "{way}");
-        assert_eq!(there.line("LLEN list"), Reply::Int(3), "{way}");
+        assert_eq!(here.line("KEYS *").list(), [TestReply::Bulk("c".into())], "{way}");
+        assert_eq!(
+            there.line("MGET a b").list().iter().map(TestReply::text).collect::<String>(),
+            "22",
+            "{way}"
+        );
+        assert_eq!(there.line("LLEN list"), TestReply::Int(3), "{way}");
         assert!((1..=100_000).contains(&there.line("PTTL soon").int()), "{way}");
     }
 }
 
 #[test]
 fn nothing_is_lost_while_clients_write() {
-    let (from, to) = (Server::ours(&[]), Server::ours(&[]));
+    let (from, to) = (TestServer::ours(&[]), TestServer::ours(&[]));
     let done = AtomicBool::new(false);
     let counted: i64 = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..2)
@@ -86,7 +93,7 @@ fn nothing_is_lost_while_clients_write() {
 
 #[test]
 fn a_server_that_sends_keys_to_itself_keeps_them() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     assert_eq!(client.line("SET a 1"), ok());
     let port = server.port.to_string();

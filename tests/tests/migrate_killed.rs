@@ -1,9 +1,9 @@
 //! `redoubt-server migrate` killed on its way: the same command goes on, and no write is lost.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::moving::{command, migrate, text, url, write};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use std::time::Duration;
 
 const QUICK: &[(&str, &str)] = &[("save", ""), ("repl-diskless-sync-delay", "0")];
 
-/// What the command sends to change something.
+/// The state-changing requests that the migration sends.
 const CHANGES: [&str; 5] =
     ["\r\nCONFIG\r\n$3\r\nSET", "\r\nREWRITE", "\r\nPAUSE", "\r\nUNPAUSE", "\r\nREPLICAOF"];
 
-/// Where the command is to be stopped.
-struct Trap {
+/// The request at which the migration is killed.
+struct KillPoint {
     /// Changes that still go through.
     left: AtomicUsize,
     /// The last one arrives, but not its answer.
@@ -25,9 +25,9 @@ struct Trap {
     is_sprung: AtomicBool,
 }
 
-impl Trap {
+impl KillPoint {
     /// Stands in front of a server. Returns the port.
-    fn guard(self: &Arc<Trap>, server: &Server) -> u16 {
+    fn guard(self: &Arc<KillPoint>, server: &TestServer) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (port, to, trap) = (listener.local_addr().unwrap().port(), server.port, Arc::clone(self));
         std::thread::spawn(move || {
@@ -43,7 +43,7 @@ impl Trap {
         port
     }
 
-    /// Whether a request goes through. `holds`: its answer does not.
+    /// True if a request is forwarded. Sets `holds` if its reply must be withheld.
     fn passes(&self, request: &[u8], holds: &AtomicBool) -> bool {
         let request = String::from_utf8_lossy(request);
         if !CHANGES.iter().any(|change| request.contains(change)) {
@@ -78,9 +78,12 @@ fn a_move_killed_at_any_step_goes_on() {
         let mut is_over = false;
         for arrives in [false, true] {
             // The snapshots of redis-server take a second each.
-            let (old, new) = (Server::ours(QUICK), Server::ours(QUICK));
-            let trap =
-                Arc::new(Trap { left: AtomicUsize::new(steps), arrives, is_sprung: AtomicBool::new(false) });
+            let (old, new) = (TestServer::ours(QUICK), TestServer::ours(QUICK));
+            let trap = Arc::new(KillPoint {
+                left: AtomicUsize::new(steps),
+                arrives,
+                is_sprung: AtomicBool::new(false),
+            });
             let client = old.client();
             let writing = std::thread::spawn(move || write(client));
             let url = |server| format!("redis://127.0.0.1:{}", trap.guard(server));
@@ -117,8 +120,8 @@ fn a_move_killed_at_any_step_goes_on() {
 #[test]
 fn a_killed_move_into_a_deployment_goes_on() {
     for round in 0..3 {
-        let Some(old) = Server::start(Kind::Redis7, QUICK) else { return };
-        let new = Deployment::start(3, &[]);
+        let Some(old) = TestServer::start(ServerKind::Redis7, QUICK) else { return };
+        let new = LoopbackDeployment::start(3, &[]);
         new.nodes[1].client().line("FLUSHALL");
         let to = format!("redis://{}:6379", new.nodes[1].ip);
         let client = old.client();

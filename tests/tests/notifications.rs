@@ -5,9 +5,9 @@
 use proptest::collection::vec;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use redoubt_tests::random::families::{FAMILIES, NEWER};
-use redoubt_tests::random::template::{self, Call};
-use redoubt_tests::server::{Kind, Server};
-use redoubt_tests::{Client, Reply, words};
+use redoubt_tests::random::template::{self, CallWords};
+use redoubt_tests::server::{ServerKind, TestServer};
+use redoubt_tests::{TestClient, TestReply, words};
 use std::cell::RefCell;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,20 +18,20 @@ const CALLS_MAX: usize = 30;
 
 /// A server, a client that works and one that listens to everything.
 struct Observed {
-    server: Server,
-    client: Client,
-    listener: Client,
+    server: TestServer,
+    client: TestClient,
+    listener: TestClient,
 }
 
 impl Observed {
-    fn start(kind: Kind, classes: &str) -> Option<Observed> {
+    fn start(kind: ServerKind, classes: &str) -> Option<Observed> {
         let options = [
             ("notify-keyspace-events", classes),
             ("enable-debug-command", "yes"),
             ("hash-max-listpack-entries", "4"),
             ("zset-max-listpack-entries", "4"),
         ];
-        let server = Server::start(kind, &options)?;
+        let server = TestServer::start(kind, &options)?;
         let (mut client, mut listener) = (server.client(), server.client());
         // Keys expire when they are looked at, which is the same on all servers.
         client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
@@ -44,7 +44,8 @@ impl Observed {
         self.listener.send(&["PING"]).unwrap();
         let mut events = Vec::new();
         loop {
-            let message: Vec<String> = self.listener.read().unwrap().list().iter().map(Reply::text).collect();
+            let message: Vec<String> =
+                self.listener.read().unwrap().list().iter().map(TestReply::text).collect();
             match message.as_slice() {
                 [_, _, channel, payload] => events.push((channel.clone(), payload.clone())),
                 _ => return events,
@@ -52,16 +53,16 @@ impl Observed {
         }
     }
 
-    /// What the calls announce. Misses of a call that is refused do not count: they tell whether the key was looked up
-    /// before or after the mistake was found.
-    fn events_of(&mut self, calls: &[Call]) -> Vec<(String, String)> {
+    /// Returns the events that the calls publish. Misses of refused calls are ignored: they only show whether the key
+    /// was looked up before the error was found.
+    fn events_of(&mut self, calls: &[CallWords]) -> Vec<(String, String)> {
         for reset in [&["DISCARD"][..], &["UNWATCH"], &["SELECT", "0"], &["FLUSHALL"]] {
             self.client.call(reset);
         }
         self.announced();
         let mut events = Vec::new();
         for call in calls {
-            let refused = matches!(self.client.call(call), Reply::Error(_));
+            let refused = matches!(self.client.call(call), TestReply::Error(_));
             let is_miss =
                 |(channel, payload): &(String, String)| channel.ends_with("keymiss") || payload == "keymiss";
             events.extend(self.announced().into_iter().filter(|event| !(refused && is_miss(event))));
@@ -79,17 +80,17 @@ fn is_comparable(template: &str) -> bool {
 
 #[test]
 fn events_of_random_sequences_are_those_of_redis_7() {
-    same_events(FAMILIES, Kind::Redis7);
+    same_events(FAMILIES, ServerKind::Redis7);
 }
 
 #[test]
 fn events_of_newer_commands_are_those_of_redis_8() {
-    same_events(NEWER, Kind::Redis8);
+    same_events(NEWER, ServerKind::Redis8);
 }
 
-fn same_events(families: &[(&str, &[&[&str]])], kind: Kind) {
+fn same_events(families: &[(&str, &[&[&str]])], kind: ServerKind) {
     let Some(reference) = Observed::start(kind, "AKEmn") else { return };
-    let ours = Observed::start(Kind::Ours, "AKEmn").unwrap();
+    let ours = Observed::start(ServerKind::Ours, "AKEmn").unwrap();
     let servers = RefCell::new((ours, reference));
     let cases = std::env::var("REDOUBT_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(CASES);
     for (family, lists) in families {
@@ -132,15 +133,15 @@ const CLASSES: &[(&str, &[&str], &str)] = &[
 
 #[test]
 fn each_letter_asks_for_its_class_alone() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         let Some(mut observed) = Observed::start(kind, "") else { continue };
-        let all: Vec<Call> =
+        let all: Vec<CallWords> =
             CLASSES.iter().flat_map(|(_, calls, _)| *calls).map(|call| words::split(call).unwrap()).collect();
         for (letter, calls, event) in CLASSES {
             for (targets, channels) in [("K", 1), ("E", 1), ("KE", 2), ("", 0)] {
                 let setting = format!("{targets}{letter}");
                 observed.client.call(&["CONFIG", "SET", "notify-keyspace-events", &setting]);
-                let calls: Vec<Call> = calls.iter().map(|call| words::split(call).unwrap()).collect();
+                let calls: Vec<CallWords> = calls.iter().map(|call| words::split(call).unwrap()).collect();
                 let events = observed.events_of(&calls);
                 assert_eq!(events.len(), channels, "{setting}: {events:?}");
                 for (channel, payload) in &events {
@@ -170,7 +171,7 @@ fn each_letter_asks_for_its_class_alone() {
 /// Keys that nobody looks at expire too, and say so, in their database.
 #[test]
 fn active_expiry_and_eviction_are_announced() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         let Some(mut observed) = Observed::start(kind, "Exe") else { continue };
         observed.client.call(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"]);
         observed.client.call(&["SELECT", "3"]);
@@ -204,7 +205,7 @@ fn active_expiry_and_eviction_are_announced() {
 /// The events of a transaction and its messages come in the order of its commands.
 #[test]
 fn events_and_messages_of_a_transaction_keep_their_order() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         let Some(mut observed) = Observed::start(kind, "E$l") else { continue };
         observed.listener.call(&["SUBSCRIBE", "c"]);
         for call in ["MULTI", "SET k v", "PUBLISH c one", "RPUSH l a", "PUBLISH c two", "EXEC"] {

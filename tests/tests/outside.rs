@@ -1,11 +1,11 @@
 //! A deployment that follows a server outside of it: how people move in without stopping their applications.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{fill, random_calls, run};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -14,9 +14,9 @@ use std::thread::JoinHandle;
 const SOURCE: &[(&str, &str)] =
     &[("save", ""), ("repl-diskless-sync-delay", "0"), ("repl-backlog-size", "64mb")];
 
-/// How the data of a node differ from the server's, if both answer.
-fn compare(source: &Server, node: &Node) -> Option<Option<String>> {
-    let mut client = Client::connect(node.address()).ok()?;
+/// Returns the difference between a node's data and the source's, if both answer.
+fn compare(source: &TestServer, node: &LoopbackNode) -> Option<Option<String>> {
+    let mut client = TestClient::connect(node.address()).ok()?;
     // READONLY has a replica answer by itself.
     client.try_call(&["READONLY"]).ok()?;
     // While a snapshot comes, there are no data.
@@ -27,7 +27,7 @@ fn compare(source: &Server, node: &Node) -> Option<Option<String>> {
 
 /// Waits until a node has all that the server has.
 #[track_caller]
-fn wait_same(source: &Server, deployment: &Deployment, node: usize) {
+fn wait_same(source: &TestServer, deployment: &LoopbackDeployment, node: usize) {
     let mut difference = None;
     let begun = std::time::Instant::now();
     loop {
@@ -47,13 +47,13 @@ fn wait_same(source: &Server, deployment: &Deployment, node: usize) {
 }
 
 /// The value of a key, as far as there is one.
-fn get(client: &mut Client, key: &str) -> String {
+fn get(client: &mut TestClient, key: &str) -> String {
     let reply = client.line(&format!("GET {key}"));
     if reply.is_nil() || reply.is_error() { String::new() } else { reply.text() }
 }
 
 /// Counts at the server until it is told to stop: a change that is applied twice, or never, shows.
-fn count(source: &Server, ends: &Arc<AtomicBool>) -> JoinHandle<i64> {
+fn count(source: &TestServer, ends: &Arc<AtomicBool>) -> JoinHandle<i64> {
     let (mut client, ends) = (source.client(), Arc::clone(ends));
     std::thread::spawn(move || {
         let mut last = 0;
@@ -68,22 +68,22 @@ fn count(source: &Server, ends: &Arc<AtomicBool>) -> JoinHandle<i64> {
     })
 }
 
-fn follow(client: &mut Client, source: &Server) {
+fn follow(client: &mut TestClient, source: &TestServer) {
     assert_eq!(client.line(&format!("REPLICAOF 127.0.0.1 {}", source.port)).text(), "OK");
 }
 
 /// Into a deployment, over the death of its primary, and on as a deployment of its own: no write is lost or done twice.
 #[test]
 fn a_deployment_follows_and_goes_on_alone() {
-    for kind in [Kind::Redis7, Kind::Redis8, Kind::Valkey9, Kind::Ours] {
-        let Some(source) = Server::start(kind, SOURCE) else {
+    for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9, ServerKind::Ours] {
+        let Some(source) = TestServer::start(kind, SOURCE) else {
             continue;
         };
         fill(&mut source.client(), 2000);
         run(&mut source.client(), &random_calls(false, 500));
         let library = "#!lua name=moved\nredis.register_function('moved', function() return 7 end)";
         source.client().call(&["FUNCTION", "LOAD", library]);
-        let mut deployment = Deployment::start(3, &[]);
+        let mut deployment = LoopbackDeployment::start(3, &[]);
         let first = deployment.wait_serving();
         let replica = (first + 1) % 3;
         // What the deployment had is gone then, as with any replica.
@@ -131,7 +131,7 @@ fn a_deployment_follows_and_goes_on_alone() {
     }
 }
 
-fn full_syncs(source: &Server) -> String {
+fn full_syncs(source: &TestServer) -> String {
     let stats = source.client().line("INFO stats").text();
     stats.lines().find_map(|line| line.strip_prefix("sync_full:")).unwrap_or_default().to_owned()
 }
@@ -139,11 +139,11 @@ fn full_syncs(source: &Server) -> String {
 /// A planned change of primary, and a stop of all nodes, cost no second snapshot.
 #[test]
 fn it_goes_on_over_handovers_and_restarts() {
-    let Some(source) = Server::start(Kind::Redis7, SOURCE) else {
+    let Some(source) = TestServer::start(ServerKind::Redis7, SOURCE) else {
         return;
     };
     fill(&mut source.client(), 500);
-    let mut deployment = Deployment::start(3, &[("appendonly", "yes")]);
+    let mut deployment = LoopbackDeployment::start(3, &[("appendonly", "yes")]);
     let first = deployment.wait_serving();
     follow(&mut deployment.nodes[first].client(), &source);
     wait_same(&source, &deployment, first);
@@ -154,9 +154,9 @@ fn it_goes_on_over_handovers_and_restarts() {
     ends.store(true, Relaxed);
     counting.join().unwrap();
     (0..3).for_each(|node| wait_same(&source, &deployment, node));
-    deployment.nodes.iter_mut().for_each(Node::kill);
+    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
     source.client().line("INCR counter");
-    deployment.nodes.iter_mut().for_each(Node::start);
+    deployment.nodes.iter_mut().for_each(LoopbackNode::start);
     let next = deployment.wait_serving();
     wait_same(&source, &deployment, next);
     assert_eq!(full_syncs(&source), "1");
@@ -166,8 +166,8 @@ fn it_goes_on_over_handovers_and_restarts() {
 /// The source may be a deployment too, found through its Sentinel API, and may change its primary.
 #[test]
 fn a_deployment_follows_another_one() {
-    let mut source = Deployment::start(3, &[]);
-    let deployment = Deployment::start(1, &[]);
+    let mut source = LoopbackDeployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let sentinels: Vec<String> = source.nodes.iter().map(|node| format!("{}:26379", node.ip)).collect();
     let address = format!("sentinel://{}/mymaster", sentinels.join(","));
     let mut client = deployment.nodes[0].client();
@@ -184,10 +184,10 @@ fn a_deployment_follows_another_one() {
     assert_eq!(source.nodes[second].client().line("GET k").text(), "2");
 }
 
-/// What would end in the loss of all data, or makes no sense, is refused and changes nothing.
+/// Requests that would lose all data or make no sense are refused and change nothing.
 #[test]
 fn a_deployment_does_not_follow_itself() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let mut client = deployment.nodes[0].client();
     client.line("SET k v");
     let own = deployment.nodes[0].ip;
@@ -212,10 +212,10 @@ fn a_deployment_does_not_follow_itself() {
 /// Two that follow each other would send each other the same writes for ever.
 #[test]
 fn a_deployment_does_not_follow_its_own_replica() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     node.client().line("SET k v");
-    let replica = Server::ours(&[("save", "")]);
+    let replica = TestServer::ours(&[("save", "")]);
     replica.client().line(&format!("REPLICAOF {} 6379", node.ip));
     until("it follows", || get(&mut replica.client(), "k") == "v");
     follow(&mut node.client(), &replica);
@@ -225,11 +225,11 @@ fn a_deployment_does_not_follow_its_own_replica() {
     until("it follows still", || get(&mut replica.client(), "k") == "w");
 }
 
-/// Where clients are not carried to the primary, a replica can end the following as well: everything has come by then.
+/// Even without forwarding to the primary, a replica can stop the following. All data has arrived by then.
 #[test]
 fn any_node_ends_it() {
-    let source = Server::ours(SOURCE);
-    let mut deployment = Deployment::start(3, &[("ha-route", "redirect")]);
+    let source = TestServer::ours(SOURCE);
+    let mut deployment = LoopbackDeployment::start(3, &[("ha-route", "redirect")]);
     let first = deployment.wait_ready();
     deployment.nodes[first].client().line(&format!("CONFIG SET ha-follow redis://127.0.0.1:{}", source.port));
     source.client().line("SET k v");
@@ -248,10 +248,10 @@ fn any_node_ends_it() {
 /// A snapshot goes into the log no faster than the other nodes take it from there: what they lack is in memory.
 #[test]
 fn a_snapshot_waits_for_a_slow_node() {
-    let source = Server::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
+    let source = TestServer::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
     assert_eq!(source.client().line("DEBUG POPULATE 100000 key 700").text(), "OK");
     // Long enough for the slow one to stay in sync.
-    let deployment = Deployment::start(3, &[("ha-node-timeout", "4000")]);
+    let deployment = LoopbackDeployment::start(3, &[("ha-node-timeout", "4000")]);
     let first = deployment.wait_ready();
     let (node, slow) = (&deployment.nodes[first], &deployment.nodes[(first + 1) % 3]);
     follow(&mut node.client(), &source);
@@ -271,10 +271,10 @@ fn a_snapshot_waits_for_a_slow_node() {
 /// The way back: a server of somebody else follows a node, whichever leads, and has every key when it is promoted.
 #[test]
 fn others_follow_a_deployment_and_go_on_alone() {
-    for kind in [Kind::Redis7, Kind::Redis8, Kind::Valkey9] {
-        let mut deployment = Deployment::start(3, &[]);
+    for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9] {
+        let mut deployment = LoopbackDeployment::start(3, &[]);
         let first = deployment.wait_serving();
-        let Some(back) = Server::start(kind, &[("save", "")]) else { continue };
+        let Some(back) = TestServer::start(kind, &[("save", "")]) else { continue };
         fill(&mut deployment.nodes[first].client(), 500);
         let stays = &deployment.nodes[(first + 1) % 3];
         assert_eq!(back.client().line(&format!("REPLICAOF {} 6379", stays.ip)).text(), "OK");
@@ -292,9 +292,9 @@ fn others_follow_a_deployment_and_go_on_alone() {
 /// The primary is away for longer than a failover takes while the first copy comes: the next one begins it again, and stays primary.
 #[test]
 fn a_failover_during_the_first_copy_begins_it_again() {
-    let source = Server::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
+    let source = TestServer::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
     assert_eq!(source.client().line("DEBUG POPULATE 300000 key 200").text(), "OK");
-    let deployment = Deployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(3, &[]);
     let first = deployment.wait_ready();
     let node = &deployment.nodes[first];
     // Slow enough to be interrupted.

@@ -4,8 +4,8 @@
 
 mod elsewhere;
 
-use redoubt_tests::Kind;
-use redoubt_tests::data::Folder;
+use redoubt_tests::ServerKind;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::manual::{blocks, root};
 use redoubt_tests::process::keeps_data;
 use std::ffi::OsString;
@@ -50,7 +50,7 @@ static PACKAGES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     if let Some(finished) = std::env::var_os("REDOUBT_PACKAGES") {
         return Some(root().join(finished));
     }
-    let program = Kind::Ours.program().unwrap();
+    let program = ServerKind::Ours.program().unwrap();
     let xtask = program.with_file_name("xtask");
     assert!(xtask.exists(), "{} is missing: run the tests with `cargo xtask test`", xtask.display());
     let out = program.with_file_name("packages-of-tests");
@@ -58,7 +58,7 @@ static PACKAGES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     Some(out)
 });
 
-/// What a command writes, which must succeed.
+/// Runs a command, asserts success, and returns its output.
 fn run(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -85,7 +85,7 @@ fn package_for(machines: &[&str], end: &str) -> Option<PathBuf> {
 }
 
 /// The blocks of a page in this language, as files.
-fn examples(page: &str, language: &str, name: &str, folder: &Folder) -> Vec<PathBuf> {
+fn examples(page: &str, language: &str, name: &str, folder: &TestDir) -> Vec<PathBuf> {
     let blocks = blocks(page).into_iter().filter(|block| block.language == language).enumerate();
     let write = |(number, text): (usize, String)| {
         let path = folder.0.join(name.replace('#', &number.to_string()));
@@ -98,7 +98,7 @@ fn examples(page: &str, language: &str, name: &str, folder: &Folder) -> Vec<Path
 #[test]
 fn the_tarball_has_the_program_and_its_checksum_is_right() {
     let Some(package) = package(".tar.gz") else { return };
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     run(Command::new("tar").arg("xzf").arg(&package).args(["--strip-components=1", "-C", folder.path()]));
     keeps_data(|| Command::new(folder.0.join("redoubt-server")), folder.path());
     // Whoever passes on the program passes on the licences of all that is in it.
@@ -119,7 +119,7 @@ fn the_debian_package_installs_and_leaves() {
         return;
     }
     let Some(package) = package(".deb") else { return };
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let install = |then: &str| {
         let mut install = Command::new("unshare");
         install.args(["--mount", "sh", "-ec", &format!("{INSTALL}{then}"), folder.path()]).arg(&package);
@@ -136,7 +136,7 @@ fn the_debian_package_installs_and_leaves() {
     assert_eq!((date.len(), time.len()), (8, 4), "{about}");
     run(Command::new("git").args(["cat-file", "-e", commit]).current_dir(root()));
     assert!(about.contains("libc6 (>= 2."), "{about}");
-    let data = Folder::with("note", b"");
+    let data = TestDir::with("note", b"");
     let serve = || {
         let mut serve = install(SERVE);
         serve.arg(data.path()).stderr(Stdio::null());
@@ -152,7 +152,7 @@ fn the_wheel_has_a_command_and_a_fixture() {
         return;
     };
     let Some(package) = package(".whl") else { return };
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", "--target"];
     run(Command::new(&python).args(pip).arg(folder.path()).arg(package));
     keeps_data(|| Command::new(folder.0.join("bin/redoubt-server")), folder.path());
@@ -180,7 +180,7 @@ fn the_npm_package_has_a_command_and_starts_servers() {
     };
     let Some(package) = package(".tgz") else { return };
     let modules = PathBuf::from(modules);
-    let folder = Folder::with("package.json", b"{}");
+    let folder = TestDir::with("package.json", b"{}");
     let npm = ["install", "--silent", "--offline", "--no-audit", "--no-fund"];
     run(Command::new("npm").args(npm).arg(package).current_dir(&folder.0));
     let installed = folder.0.join("node_modules");

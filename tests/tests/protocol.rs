@@ -2,16 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
-use redoubt_tests::server::{Kind, Server};
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::server::{ServerKind, TestServer};
+use redoubt_tests::{TestClient, TestReply};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// Silence after which an open connection is taken to have said everything.
 const SILENCE: Duration = Duration::from_millis(200);
 
-/// What a server says to `input` on a connection of its own, and whether it closes.
-fn answer(server: &Server, input: &[u8]) -> (String, bool) {
+/// Sends `input` on a new connection. Returns the reply, and true if the server closed the connection.
+fn answer(server: &TestServer, input: &[u8]) -> (String, bool) {
     let mut client = server.client();
     // A server may close before it took everything.
     let _ = client.send_raw(input);
@@ -20,8 +20,8 @@ fn answer(server: &Server, input: &[u8]) -> (String, bool) {
 }
 
 fn compare(options: &[(&str, &str)], inputs: &[Vec<u8>]) {
-    let ours = Server::ours(options);
-    let Some(reference) = Server::start(Kind::Redis7, options) else { return };
+    let ours = TestServer::ours(options);
+    let Some(reference) = TestServer::start(ServerKind::Redis7, options) else { return };
     let both = |input: &Vec<u8>| {
         std::thread::scope(|scope| {
             let theirs = scope.spawn(|| answer(&reference, input));
@@ -165,7 +165,7 @@ fn without_a_password() {
 
 #[test]
 fn a_pipeline_split_anywhere() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let calls: &[&[&[u8]]] = &[
         &[b"SET", b"k", b"v\r\n*1"],
         &[b"GET", b"k"],
@@ -214,8 +214,8 @@ fn a_setting_holds_for_the_rest_of_its_pipeline() {
 #[test]
 fn time_goes_on_within_a_pipeline() {
     let options = [("enable-debug-command", "yes")];
-    let ours = Server::ours(&options);
-    let Some(reference) = Server::start(Kind::Redis7, &options) else { return };
+    let ours = TestServer::ours(&options);
+    let Some(reference) = TestServer::start(ServerKind::Redis7, &options) else { return };
     // Ours would go on removing what has expired during a DEBUG SLEEP.
     for server in [&ours, &reference] {
         server.client().line("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -229,7 +229,7 @@ fn time_goes_on_within_a_pipeline() {
         "SET a v PX 50;DEBUG SLEEP 0.1;CLIENT PAUSE 10000 WRITE;GET a;DBSIZE;CLIENT UNPAUSE;GET a;DBSIZE",
         "SET a v PX 50;REPLICAOF 127.0.0.1 1;DEBUG SLEEP 0.1;GET a;DBSIZE;REPLICAOF NO ONE;GET a;DBSIZE",
     ] {
-        let replies = |server: &Server| -> Vec<Reply> {
+        let replies = |server: &TestServer| -> Vec<TestReply> {
             let mut client = server.client();
             client.send_raw(format!("{pipeline}\n").replace(';', "\n").as_bytes()).unwrap();
             pipeline.split(';').map(|_| client.read().unwrap()).collect()
@@ -238,10 +238,10 @@ fn time_goes_on_within_a_pipeline() {
     }
 }
 
-/// What the requests before it in a pipeline have counted, INFO tells and CONFIG RESETSTAT forgets.
+/// INFO includes, and CONFIG RESETSTAT clears, the counts of earlier requests in the same pipeline.
 #[test]
 fn a_pipeline_is_counted_as_it_runs() {
-    let figures = |server: &Server| {
+    let figures = |server: &TestServer| {
         let mut client = server.client();
         client.line("CONFIG RESETSTAT");
         let mut told = Vec::new();
@@ -268,9 +268,9 @@ fn a_pipeline_is_counted_as_it_runs() {
         told
     };
     let options = [("enable-debug-command", "yes")];
-    let ours = Server::ours(&options);
+    let ours = TestServer::ours(&options);
     ours.client().line("DEBUG SET-ACTIVE-EXPIRE 0");
-    let Some(reference) = Server::start(Kind::Redis7, &options) else { return };
+    let Some(reference) = TestServer::start(ServerKind::Redis7, &options) else { return };
     let told = figures(&ours);
     assert!(told.len() >= 20, "{told:?}");
     assert_eq!(told, figures(&reference));
@@ -279,7 +279,7 @@ fn a_pipeline_is_counted_as_it_runs() {
 #[test]
 fn a_large_value_comes_in_small_pieces() {
     const LENGTH: usize = 64 << 20;
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let began = Instant::now();
     client.send_raw(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${LENGTH}\r\n").as_bytes()).unwrap();
@@ -298,7 +298,7 @@ fn a_large_value_comes_in_small_pieces() {
 }
 
 /// Calls GET on one connection without ever reading; the bytes that came once the server gave up on it.
-fn never_read(server: &Server) -> (usize, bool) {
+fn never_read(server: &TestServer) -> (usize, bool) {
     let mut slow = server.client();
     slow.stream().set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     let call = encode(&["GET", "big"]).repeat(100);
@@ -314,8 +314,8 @@ fn never_read(server: &Server) -> (usize, bool) {
 
 #[test]
 fn a_client_that_never_reads_is_closed() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("client-output-buffer-limit", "normal 1000000 0 0")])
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("client-output-buffer-limit", "normal 1000000 0 0")])
         else {
             continue;
         };
@@ -328,8 +328,8 @@ fn a_client_that_never_reads_is_closed() {
 
 #[test]
 fn a_query_beyond_its_limit_is_closed() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[]) else { continue };
         server.client().line("CONFIG SET client-query-buffer-limit 1048576");
         let mut client = server.client();
         let mut input = b"*2\r\n$4\r\nECHO\r\n$30000000\r\n".to_vec();
@@ -351,13 +351,13 @@ fn a_query_beyond_its_limit_is_closed() {
 
 #[test]
 fn too_many_clients() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("maxclients", "4")]) else { continue };
-        let mut clients: Vec<Client> = Vec::new();
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("maxclients", "4")]) else { continue };
+        let mut clients: Vec<TestClient> = Vec::new();
         let refused = loop {
             let mut client = server.client();
             match client.try_call(&["PING"]) {
-                Ok(Reply::Status(_)) => clients.push(client),
+                Ok(TestReply::Status(_)) => clients.push(client),
                 Ok(reply) => break reply.to_string(),
                 // The refusal and the close may come before our call was sent.
                 Err(_) => break "-ERR max number of clients reached".into(),
@@ -377,7 +377,7 @@ fn too_many_clients() {
 /// read before all is asked.
 #[test]
 fn large_replies_of_a_pipeline_come_whole_and_in_order() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let value = |number: usize| vec![b'a' + (number % 26) as u8; 50_000 + number];
     for number in 0..26 {
@@ -400,7 +400,7 @@ fn large_replies_of_a_pipeline_come_whole_and_in_order() {
     let sender = std::thread::spawn(move || writer.write_all(&asked).unwrap());
     let mut queued = Vec::new();
     for round in 0..400 {
-        let expected = Reply::Bulk(value(round % 26));
+        let expected = TestReply::Bulk(value(round % 26));
         if [21, 22].contains(&(round % 50)) {
             assert_eq!(client.read().unwrap().to_string(), "+QUEUED");
             queued.push(expected);
@@ -408,10 +408,13 @@ fn large_replies_of_a_pipeline_come_whole_and_in_order() {
             assert!(client.read().unwrap() == expected, "reply {round}");
         }
         match round % 50 {
-            10 => assert_eq!(client.read().unwrap(), Reply::Bulk(b"quoted line".to_vec())),
+            10 => assert_eq!(client.read().unwrap(), TestReply::Bulk(b"quoted line".to_vec())),
             20 => assert_eq!(client.read().unwrap().to_string(), "+OK"),
             22 => {
-                assert!(client.read().unwrap() == Reply::Array(std::mem::take(&mut queued)), "EXEC {round}")
+                assert!(
+                    client.read().unwrap() == TestReply::Array(std::mem::take(&mut queued)),
+                    "EXEC {round}"
+                )
             }
             _ => {}
         }
@@ -423,8 +426,8 @@ fn large_replies_of_a_pipeline_come_whole_and_in_order() {
 /// would wait for ever.
 #[test]
 fn a_pipeline_is_taken_whole_before_a_reply_is() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[]) else { continue };
         let mut client = server.client();
         let value = "v".repeat(100);
         client.call(&["SET", "k", &value]);
@@ -442,7 +445,7 @@ fn a_pipeline_is_taken_whole_before_a_reply_is() {
 /// Far more than is run at once comes in one piece, and some of it has to wait or is written by hand.
 #[test]
 fn a_long_pipeline_with_pauses_keeps_its_order() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let mut calls = Vec::new();
     for number in 1..=20_000 {
@@ -466,11 +469,11 @@ fn a_long_pipeline_with_pauses_keeps_its_order() {
     assert_eq!(client.line("GET k").text(), "19999");
 }
 
-/// Whoever does not care for replies may send and go.
+/// A client may send requests and disconnect without reading the replies.
 #[test]
 fn what_was_sent_before_the_end_runs() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[]) else { continue };
         let mut client = server.client();
         client.call(&["SET", "k", &"v".repeat(1000)]);
         let mut brief = server.client();

@@ -1,16 +1,16 @@
-//! What the server sends unasked: order across workers, slow subscribers, MONITOR, and what CLIENT LIST and INFO tell.
+//! Pushed messages: order across workers, slow subscribers, MONITOR, and their figures in CLIENT LIST and INFO.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::client::Received;
+use redoubt_tests::client::ReadResult;
 use redoubt_tests::server::on_both;
-use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::wait::{info_field, until};
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 use std::thread;
 use std::time::{Duration, Instant};
 
-fn texts(reply: &Reply) -> Vec<String> {
-    reply.list().iter().map(Reply::text).collect()
+fn texts(reply: &TestReply) -> Vec<String> {
+    reply.list().iter().map(TestReply::text).collect()
 }
 
 /// Publishers and subscribers outnumber the workers, so that most messages cross from one to another.
@@ -19,8 +19,8 @@ fn messages_of_a_publisher_arrive_in_order() {
     const PUBLISHERS: usize = 6;
     const SUBSCRIBERS: usize = 8;
     const MESSAGES: usize = 3000;
-    let server = Server::ours(&[("io-threads", "4")]);
-    let mut subscribers: Vec<Client> = (0..SUBSCRIBERS).map(|_| server.client()).collect();
+    let server = TestServer::ours(&[("io-threads", "4")]);
+    let mut subscribers: Vec<TestClient> = (0..SUBSCRIBERS).map(|_| server.client()).collect();
     for (number, subscriber) in subscribers.iter_mut().enumerate() {
         // Every other one in RESP3, and by a pattern.
         if number % 2 == 1 {
@@ -38,7 +38,7 @@ fn messages_of_a_publisher_arrive_in_order() {
                         client.send(&["PUBLISH", "channel", &format!("{publisher} {number}")]).unwrap();
                     }
                     for _ in 0..50 {
-                        assert_eq!(client.read().unwrap(), Reply::Int(SUBSCRIBERS as i64));
+                        assert_eq!(client.read().unwrap(), TestReply::Int(SUBSCRIBERS as i64));
                     }
                 }
             });
@@ -59,10 +59,10 @@ fn messages_of_a_publisher_arrive_in_order() {
     });
 }
 
-/// Whoever comes and goes while messages flow hears all of them from its confirmation to that of leaving, and no other.
+/// A subscriber receives exactly the messages between its subscribe and unsubscribe confirmations.
 #[test]
 fn nothing_is_lost_or_heard_too_late() {
-    let server = Server::ours(&[("io-threads", "4")]);
+    let server = TestServer::ours(&[("io-threads", "4")]);
     let stop = std::sync::atomic::AtomicBool::new(false);
     let come_and_go = |number: usize| {
         let mut client = server.client();
@@ -127,7 +127,7 @@ fn nothing_is_lost_or_heard_too_late() {
 /// Messages between pipelined replies of a RESP3 client leave the replies in their order.
 #[test]
 fn pushes_do_not_disturb_replies() {
-    let server = Server::ours(&[("io-threads", "3")]);
+    let server = TestServer::ours(&[("io-threads", "3")]);
     let mut client = server.client();
     client.hello3();
     client.call(&["SUBSCRIBE", "noise"]);
@@ -145,7 +145,7 @@ fn pushes_do_not_disturb_replies() {
             let mut replies = 0;
             while replies < 20 {
                 match client.read().unwrap() {
-                    Reply::Push(_) => pushes += 1,
+                    TestReply::Push(_) => pushes += 1,
                     reply => {
                         assert_eq!(reply.text(), (number + replies).to_string());
                         replies += 1;
@@ -176,22 +176,22 @@ fn messages_of_all_sizes_arrive_whole() {
         for size in sizes {
             publisher.send(&["PUBLISH", "c", &message(size)]).unwrap();
         }
-        sizes.iter().for_each(|_| assert_eq!(publisher.read().unwrap(), Reply::Int(3)));
+        sizes.iter().for_each(|_| assert_eq!(publisher.read().unwrap(), TestReply::Int(3)));
         for subscriber in &mut subscribers {
             for size in sizes {
                 assert_eq!(texts(&subscriber.read().unwrap()), ["message", "c", &message(size)]);
             }
-            assert_eq!(subscriber.receive(Duration::from_millis(20)).unwrap(), Received::Nothing);
+            assert_eq!(subscriber.receive(Duration::from_millis(20)).unwrap(), ReadResult::Nothing);
         }
     });
 }
 
 /// Publishes until the subscriber, who does not read, is gone.
-fn publish_until_closed(server: &Server, size: usize, pause: Duration) {
+fn publish_until_closed(server: &TestServer, size: usize, pause: Duration) {
     let mut publisher = server.client();
     let message = "x".repeat(size);
     let deadline = Instant::now() + Duration::from_secs(20);
-    while publisher.call(&["PUBLISH", "c", &message]) != Reply::Int(0) {
+    while publisher.call(&["PUBLISH", "c", &message]) != TestReply::Int(0) {
         assert!(Instant::now() < deadline, "the subscriber stays: {}", server.log());
         thread::sleep(pause);
     }
@@ -206,7 +206,7 @@ fn a_subscriber_beyond_the_hard_limit_is_closed() {
         publish_until_closed(server, 100_000, Duration::ZERO);
         let mut client = server.client();
         until("the subscriber is gone", || info_field(&mut client, "clients", "connected_clients") == "1");
-        if server.kind == Kind::Ours {
+        if server.kind == ServerKind::Ours {
             let count = info_field(&mut client, "stats", "client_output_buffer_limit_disconnections");
             assert_eq!(count, "1");
             assert!(server.log().contains("output buffer limit reached"), "{}", server.log());
@@ -220,7 +220,7 @@ fn a_subscriber_beyond_the_hard_limit_is_closed() {
             client.send(&["PUBLISH", "c", &"x".repeat(1000)]).unwrap();
         }
         (0..40_000).for_each(|_| drop(client.read().unwrap()));
-        assert_eq!(client.call(&["PUBLISH", "c", "x"]), Reply::Int(0));
+        assert_eq!(client.call(&["PUBLISH", "c", "x"]), TestReply::Int(0));
         assert!(slow.drain(Duration::from_secs(5)).unwrap().1);
     });
 }
@@ -236,10 +236,10 @@ fn a_subscriber_beyond_the_soft_limit_is_closed_after_its_time() {
         for _ in 0..200 {
             publisher.call(&["PUBLISH", "c", &"x".repeat(100_000)]);
         }
-        assert_eq!(publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1], Reply::Int(1));
+        assert_eq!(publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1], TestReply::Int(1));
         let started = Instant::now();
         until("the subscriber is gone", || {
-            publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1] == Reply::Int(0)
+            publisher.call(&["PUBSUB", "NUMSUB", "c"]).list()[1] == TestReply::Int(0)
         });
         assert!(started.elapsed() > Duration::from_millis(500), "closed too early");
         drop(slow);
@@ -249,18 +249,18 @@ fn a_subscriber_beyond_the_soft_limit_is_closed_after_its_time() {
 #[test]
 fn a_subscriber_that_reads_is_never_closed() {
     let options = [("client-output-buffer-limit", "pubsub 1mb 0 0"), ("io-threads", "2")];
-    let server = Server::ours(&options);
+    let server = TestServer::ours(&options);
     let mut subscriber = server.client();
     subscriber.call(&["SUBSCRIBE", "c"]);
     let mut publisher = server.client();
     for _ in 0..200 {
-        assert_eq!(publisher.call(&["PUBLISH", "c", &"x".repeat(50_000)]), Reply::Int(1));
+        assert_eq!(publisher.call(&["PUBLISH", "c", &"x".repeat(50_000)]), TestReply::Int(1));
         assert_eq!(subscriber.read().unwrap().list()[2].text().len(), 50_000);
     }
 }
 
 /// A line of MONITOR without its time and address.
-fn monitored(client: &mut Client) -> String {
+fn monitored(client: &mut TestClient) -> String {
     let line = client.read().expect("a line").text();
     let (time, rest) = line.split_once(' ').expect("a line of MONITOR");
     let (seconds, micros) = time.split_once('.').expect("a line of MONITOR");
@@ -320,7 +320,7 @@ fn monitor_shows_calls_as_they_run() {
 
 #[test]
 fn a_slow_monitor_is_closed() {
-    let server = Server::ours(&[("client-output-buffer-limit", "pubsub 1mb 0 0")]);
+    let server = TestServer::ours(&[("client-output-buffer-limit", "pubsub 1mb 0 0")]);
     let mut monitor = server.client();
     monitor.call(&["MONITOR"]);
     let mut client = server.client();
@@ -348,11 +348,11 @@ fn clients_and_figures_tell_of_subscriptions() {
         for (name, count) in [("pubsub_channels", "2"), ("pubsub_patterns", "1")] {
             assert_eq!(info_field(&mut main, "stats", name), count);
         }
-        if server.kind == Kind::Ours {
+        if server.kind == ServerKind::Ours {
             assert_eq!(info_field(&mut main, "clients", "pubsub_clients"), "1");
             assert_eq!(info_field(&mut main, "stats", "pubsubshard_channels"), "1");
         }
-        assert_eq!(main.call(&["CLIENT", "KILL", "TYPE", "pubsub"]), Reply::Int(1));
+        assert_eq!(main.call(&["CLIENT", "KILL", "TYPE", "pubsub"]), TestReply::Int(1));
         assert!(subscriber.drain(Duration::from_secs(5)).unwrap().1);
         until("nothing is listened to", || info_field(&mut main, "stats", "pubsub_channels") == "0");
         assert_eq!(info_field(&mut main, "stats", "pubsub_patterns"), "0");
@@ -362,7 +362,7 @@ fn clients_and_figures_tell_of_subscriptions() {
 /// Output that waits counts as memory of the client and of all clients.
 #[test]
 fn waiting_messages_are_counted_as_memory() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut slow = server.client();
     slow.call(&["SUBSCRIBE", "c"]);
     let mut main = server.client();

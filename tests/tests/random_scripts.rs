@@ -3,14 +3,14 @@
 //! `REDOUBT_CASES` sets how many scripts each test runs, `REDOUBT_SEED` where the generator starts (a number).
 
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
-use redoubt_tests::random::scripts::Scripts;
-use redoubt_tests::random::scripts::compare::{Side, difference};
-use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::random::scripts::ScriptStrategy;
+use redoubt_tests::random::scripts::compare::{ScriptTarget, difference};
+use redoubt_tests::server::{ServerKind, TestServer};
 use std::cell::RefCell;
 
 /// Scripts of a test when `REDOUBT_CASES` does not say.
 const CASES: u64 = 1000;
-/// How long a failing script may be shrunk, milliseconds.
+/// Time limit for shrinking a failing script, in milliseconds.
 const SHRINK_MS_MAX: u32 = 60_000;
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -18,11 +18,15 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 /// Runs scripts whose lines are of this class of the grammar.
-fn check(reference: Kind, lines: &'static str, connect: fn(&Server) -> anyhow::Result<Side>) {
+fn check(
+    reference: ServerKind,
+    lines: &'static str,
+    connect: fn(&TestServer) -> anyhow::Result<ScriptTarget>,
+) {
     let options =
         [("repl-diskless-sync-delay", "0"), ("repl-timeout", "3600"), ("repl-ping-replica-period", "3000")];
-    let Some(reference) = Server::start(reference, &options) else { return };
-    let ours = Server::ours(&options);
+    let Some(reference) = TestServer::start(reference, &options) else { return };
+    let ours = TestServer::ours(&options);
     let seed = number("REDOUBT_SEED", 1);
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
@@ -36,7 +40,7 @@ fn check(reference: Kind, lines: &'static str, connect: fn(&Server) -> anyhow::R
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let sides = || [&ours, &reference].map(|server| connect(server).expect("it answers"));
     let pair = RefCell::new(sides());
-    let result = runner.run(&Scripts(lines), |script| {
+    let result = runner.run(&ScriptStrategy(lines), |script| {
         let [left, right] = &mut *pair.borrow_mut();
         match difference(left, right, &script) {
             Ok(None) => Ok(()),
@@ -59,20 +63,20 @@ fn check(reference: Kind, lines: &'static str, connect: fn(&Server) -> anyhow::R
 
 #[test]
 fn redis_7_answers_the_same() {
-    check(Kind::Redis7, "line", Side::new);
+    check(ServerKind::Redis7, "line", ScriptTarget::new);
 }
 
 #[test]
 fn redis_8_answers_the_same() {
-    check(Kind::Redis8, "newer", Side::new);
+    check(ServerKind::Redis8, "newer", ScriptTarget::new);
 }
 
 #[test]
 fn replicas_of_redis_7_get_the_same() {
-    check(Kind::Redis7, "write", Side::following);
+    check(ServerKind::Redis7, "write", ScriptTarget::following);
 }
 
 #[test]
 fn replicas_of_redis_8_get_the_same() {
-    check(Kind::Redis8, "write", Side::following);
+    check(ServerKind::Redis8, "write", ScriptTarget::following);
 }

@@ -2,16 +2,16 @@
 
 use redoubt_persistence::rdb::{KeyInfo, Options, Reader, Record, VERSION_MAX, VERSION_VALKEY, Writer};
 use redoubt_store::EncodingLimits;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 
 const FAR: &str = "4000000000000";
 
 /// Fills a server with values of every type around every threshold.
-fn fill(client: &mut Client, kind: Kind) {
+fn fill(client: &mut TestClient, kind: ServerKind) {
     let mut call = |words: &[&str]| {
         let reply = client.call(words);
-        assert!(!matches!(reply, Reply::Error(_)), "{words:?}: {reply}");
+        assert!(!matches!(reply, TestReply::Error(_)), "{words:?}: {reply}");
     };
     for (at, value) in
         ["", "0", "-1", "127", "-129", "32768", "-2147483649", "9223372036854775807", "007", "text"]
@@ -59,7 +59,7 @@ fn fill(client: &mut Client, kind: Kind) {
     fill_streams(&mut call);
 }
 
-fn fill_collections(call: &mut impl FnMut(&[&str]), kind: Kind) {
+fn fill_collections(call: &mut impl FnMut(&[&str]), kind: ServerKind) {
     for len in [1, 30, 127, 128, 129, 500, 513, 2000] {
         for wide in ["", &"w".repeat(65)] {
             let name = format!("{len}:{}", wide.len());
@@ -71,11 +71,11 @@ fn fill_collections(call: &mut impl FnMut(&[&str]), kind: Kind) {
                 let score = format!("{}", (at as f64 - 10.0) * 0.37 * 10f64.powi(at as i32 % 40 - 20));
                 call(&["ZADD", &format!("zset{name}"), &score, &text]);
                 call(&["HSET", &format!("hash{name}"), &text, &number]);
-                if kind != Kind::Redis7 {
+                if kind != ServerKind::Redis7 {
                     call(&["HSET", &format!("timed{name}"), &text, &number]);
                 }
             }
-            if kind != Kind::Redis7 {
+            if kind != ServerKind::Redis7 {
                 let at = (4_000_000_000_000i64 + len as i64).to_string();
                 let (key, field) = (format!("timed{name}"), format!("m0{wide}"));
                 call(&["HPEXPIREAT", &key, &at, "FIELDS", "1", &field]);
@@ -105,15 +105,15 @@ fn fill_streams(call: &mut impl FnMut(&[&str])) {
     call(&["XDEL", "gone", "1-1"]);
 }
 
-/// What the server says of each of its keys.
-fn view(client: &mut Client) -> Vec<String> {
+/// Returns a sorted description of each of the server's keys.
+fn view(client: &mut TestClient) -> Vec<String> {
     let keys = client.call(&["KEYS", "*"]).elements().expect("keys");
     let mut lines: Vec<String> = keys.iter().map(|key| view_key(client, &key.text())).collect();
     lines.sort();
     lines
 }
 
-fn view_key(client: &mut Client, key: &str) -> String {
+fn view_key(client: &mut TestClient, key: &str) -> String {
     let digest = client.call(&["DEBUG", "DIGEST-VALUE", key]);
     let encoding = client.call(&["OBJECT", "ENCODING", key]);
     let expiry = client.call(&["PEXPIRETIME", key]);
@@ -149,10 +149,10 @@ fn again(file: &[u8], version: u32) -> Vec<u8> {
     unreachable!("the last record is the end");
 }
 
-fn exchange(kind: Kind, versions: &[u32], options: &[(&str, &str)]) {
+fn exchange(kind: ServerKind, versions: &[u32], options: &[(&str, &str)]) {
     let mut all = vec![("enable-debug-command", "yes"), ("save", "")];
     all.extend_from_slice(options);
-    let Some(server) = Server::start(kind, &all) else { return };
+    let Some(server) = TestServer::start(kind, &all) else { return };
     let mut client = server.client();
     fill(&mut client, kind);
     let before = view(&mut client);
@@ -164,14 +164,14 @@ fn exchange(kind: Kind, versions: &[u32], options: &[(&str, &str)]) {
     for version in versions {
         fs::write(&path, again(&theirs, *version)).expect("written");
         let reply = client.call(&["DEBUG", "RELOAD", "NOSAVE"]);
-        assert_eq!(reply, Reply::Status(b"OK".to_vec()), "version {version}: {}", server.log());
+        assert_eq!(reply, TestReply::Status(b"OK".to_vec()), "version {version}: {}", server.log());
         let after = view(&mut client);
         assert_eq!(after.len(), before.len());
         for (after, before) in after.iter().zip(&before) {
             let lossy = *version < VERSION_MAX && after.starts_with("timed");
             assert!(lossy || after == before, "{after}\nshould be\n{before}");
         }
-        if *version >= VERSION_MAX || kind == Kind::Redis7 {
+        if *version >= VERSION_MAX || kind == ServerKind::Redis7 {
             assert_eq!(client.call(&["DEBUG", "DIGEST"]), digest);
         }
     }
@@ -179,30 +179,30 @@ fn exchange(kind: Kind, versions: &[u32], options: &[(&str, &str)]) {
 
 #[test]
 fn redis_7() {
-    exchange(Kind::Redis7, &[10], &[]);
-    exchange(Kind::Redis7, &[10], &[("rdbcompression", "no"), ("rdbchecksum", "no")]);
+    exchange(ServerKind::Redis7, &[10], &[]);
+    exchange(ServerKind::Redis7, &[10], &[("rdbcompression", "no"), ("rdbchecksum", "no")]);
 }
 
 #[test]
 fn redis_8() {
-    exchange(Kind::Redis8, &[12, 11], &[("sanitize-dump-payload", "yes")]);
+    exchange(ServerKind::Redis8, &[12, 11], &[("sanitize-dump-payload", "yes")]);
 }
 
 #[test]
 fn valkey_9() {
-    exchange(Kind::Valkey9, &[VERSION_VALKEY, 11], &[]);
+    exchange(ServerKind::Valkey9, &[VERSION_VALKEY, 11], &[]);
 }
 
 /// Gives every key of a server to the other by DUMP and RESTORE.
-fn hand_over(from: &mut Client, to: &mut Client) -> usize {
+fn hand_over(from: &mut TestClient, to: &mut TestClient) -> usize {
     let keys = from.call(&["KEYS", "*"]).elements().expect("keys");
     for key in &keys {
-        let Reply::Bulk(name) = key else { panic!("{key}") };
-        let Reply::Bulk(payload) = from.call(&[b"DUMP", &name[..]]) else { panic!("{key}") };
+        let TestReply::Bulk(name) = key else { panic!("{key}") };
+        let TestReply::Bulk(payload) = from.call(&[b"DUMP", &name[..]]) else { panic!("{key}") };
         let ttl = from.call(&[b"PEXPIRETIME", &name[..]]).to_string();
         let ttl = if ttl.contains(FAR) { FAR } else { "0" };
         let words = [b"RESTORE", &name[..], ttl.as_bytes(), &payload, b"ABSTTL", b"REPLACE"];
-        assert_eq!(to.call(&words), Reply::Status(b"OK".to_vec()), "{key}");
+        assert_eq!(to.call(&words), TestReply::Status(b"OK".to_vec()), "{key}");
     }
     keys.len()
 }
@@ -210,13 +210,13 @@ fn hand_over(from: &mut Client, to: &mut Client) -> usize {
 #[test]
 fn payloads_to_and_fro() {
     let options = [("enable-debug-command", "yes"), ("save", "")];
-    let Some(theirs) = Server::start(Kind::Redis8, &options) else { return };
-    let ours = Server::ours(&[]);
+    let Some(theirs) = TestServer::start(ServerKind::Redis8, &options) else { return };
+    let ours = TestServer::ours(&[]);
     let (mut their_client, mut our_client) = (theirs.client(), ours.client());
-    fill(&mut their_client, Kind::Redis8);
+    fill(&mut their_client, ServerKind::Redis8);
     let (before, digest) = (view(&mut their_client), their_client.call(&["DEBUG", "DIGEST"]));
     let count = hand_over(&mut their_client, &mut our_client);
-    assert_eq!(our_client.call(&["DBSIZE"]), Reply::Int(count as i64));
+    assert_eq!(our_client.call(&["DBSIZE"]), TestReply::Int(count as i64));
     their_client.call(&["FLUSHALL"]);
     hand_over(&mut our_client, &mut their_client);
     let after = view(&mut their_client);
@@ -230,14 +230,14 @@ fn payloads_to_and_fro() {
 /// DUMP answers in the version that `rdb-version` says, so that old servers take it.
 #[test]
 fn payloads_for_old_servers() {
-    let Some(old) = Server::start(Kind::Redis7, &[]) else { return };
-    let ours = Server::ours(&[("rdb-version", "10")]);
+    let Some(old) = TestServer::start(ServerKind::Redis7, &[]) else { return };
+    let ours = TestServer::ours(&[("rdb-version", "10")]);
     let (mut old, mut client) = (old.client(), ours.client());
     for line in ["SET s v", "SADD set a b", "RPUSH l a", "ZADD z 1 a", "HSET h f v", "XADD x 1-1 f v"] {
         client.line(line);
     }
     assert_eq!(hand_over(&mut client, &mut old), 6);
     client.line("CONFIG SET rdb-version 11");
-    let Reply::Bulk(payload) = client.line("DUMP s") else { panic!("no payload") };
+    let TestReply::Bulk(payload) = client.line("DUMP s") else { panic!("no payload") };
     assert!(old.call(&[b"RESTORE", &b"s"[..], b"0", &payload, b"REPLACE"]).is_error());
 }

@@ -2,7 +2,7 @@
 //! them in `REDOUBT_REDIS_PY`.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Server;
+use redoubt_tests::TestServer;
 use std::process::Command;
 
 /// Names of the tests to run, or their beginnings, without `test_`.
@@ -60,7 +60,7 @@ const ABOUT: &[&str] = &[
 const NOT_HERE: &str = "with_cluster_client";
 
 /// Runs these tests of the client's, and returns how many have passed. None where they are not.
-fn passed(server: &Server, arguments: &[&str]) -> Option<u32> {
+fn passed(server: &TestServer, arguments: &[&str]) -> Option<u32> {
     let found = |name| std::env::var_os(name);
     let (Some(python), Some(source)) = (found("REDOUBT_REDIS_PY_PYTHON"), found("REDOUBT_REDIS_PY")) else {
         eprintln!("skipped: REDOUBT_REDIS_PY is not set; `cargo xtask test` sets it");
@@ -84,7 +84,7 @@ fn passed(server: &Server, arguments: &[&str]) -> Option<u32> {
 #[test]
 fn commands_of_redis_8_pass_the_clients_own_tests() {
     // The tests ask for the version, and skip what is newer.
-    let server = Server::ours(&[("announce-version", "8.12.0")]);
+    let server = TestServer::ours(&[("announce-version", "8.12.0")]);
     let chosen: Vec<String> = ABOUT.iter().map(|name| format!("test_{name}")).collect();
     let chosen = format!("({}) and not {NOT_HERE}", chosen.join(" or "));
     let count =
@@ -96,7 +96,7 @@ fn commands_of_redis_8_pass_the_clients_own_tests() {
 /// Commands that Redis has in modules.
 #[test]
 fn commands_of_modules_pass_the_clients_own_tests() {
-    let server = Server::ours(&[("announce-version", "8.12.0")]);
+    let server = TestServer::ours(&[("announce-version", "8.12.0")]);
     // Some tests of vector sets choose the protocol themselves.
     let both = &["2", "3"][..];
     let files = [

@@ -1,29 +1,29 @@
 //! FLUSHALL and the file, DEBUG RELOAD and LOADAOF while clients write, and a server that is killed while it saves.
 
-use redoubt_tests::data::{self, Folder};
+use redoubt_tests::data::{self, TestDir};
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-fn ok(client: &mut Client, line: &str) {
+fn ok(client: &mut TestClient, line: &str) {
     assert_eq!(client.line(line).to_string(), "+OK", "{line}");
 }
 
-fn digest(client: &mut Client) -> String {
+fn digest(client: &mut TestClient) -> String {
     client.line("DEBUG DIGEST").text()
 }
 
-fn kill(server: &mut Server) {
+fn kill(server: &mut TestServer) {
     server.signal("KILL");
     server.wait_exit(Duration::from_secs(20)).expect("it is gone");
 }
 
-/// What stands in a folder of files, subfolders included, copied to one that outlives the server.
-fn copied(from: &Path) -> Folder {
+/// Copies a folder recursively to one that outlives the server.
+fn copied(from: &Path) -> TestDir {
     fn copy(from: &Path, to: &Path) {
         for entry in fs::read_dir(from).expect("a folder") {
             let entry = entry.expect("readable");
@@ -36,16 +36,16 @@ fn copied(from: &Path) -> Folder {
             }
         }
     }
-    let folder = Folder::with("began", b"");
+    let folder = TestDir::with("began", b"");
     copy(from, Path::new(folder.path()));
     folder
 }
 
-fn flushing(kind: Kind) {
+fn flushing(kind: ServerKind) {
     let debug = ("enable-debug-command", "yes");
-    let Some(server) = Server::start(kind, &[debug]) else { return };
+    let Some(server) = TestServer::start(kind, &[debug]) else { return };
     let mut client = server.client();
-    let running = |server: &Server| field(server, "persistence", "rdb_bgsave_in_progress");
+    let running = |server: &TestServer| field(server, "persistence", "rdb_bgsave_in_progress");
     let size = || fs::metadata(server.dir.join("dump.rdb")).map(|file| file.len()).unwrap_or(0);
     ok(&mut client, "DEBUG POPULATE 1000");
     ok(&mut client, "SAVE");
@@ -83,27 +83,27 @@ fn flushing(kind: Kind) {
 
 #[test]
 fn flushing_everything_empties_the_file() {
-    flushing(Kind::Ours);
-    flushing(Kind::Redis7);
+    flushing(ServerKind::Ours);
+    flushing(ServerKind::Redis7);
 }
 
 #[test]
 fn what_was_flushed_does_not_come_back_after_a_crash() {
-    let mut server = Server::ours(&[("save", "3600 1"), ("enable-debug-command", "yes")]);
+    let mut server = TestServer::ours(&[("save", "3600 1"), ("enable-debug-command", "yes")]);
     let mut client = server.client();
     ok(&mut client, "DEBUG POPULATE 1000");
     ok(&mut client, "SAVE");
     ok(&mut client, "FLUSHALL");
     kill(&mut server);
     let folder = copied(&server.dir);
-    let again = Server::ours(&[("dir", folder.path())]);
+    let again = TestServer::ours(&[("dir", folder.path())]);
     assert_eq!(again.client().line("DBSIZE").int(), 0);
 }
 
 #[test]
 fn reloading_keeps_all_data() {
     for appendonly in ["no", "yes"] {
-        let server = Server::ours(&[("enable-debug-command", "yes"), ("appendonly", appendonly)]);
+        let server = TestServer::ours(&[("enable-debug-command", "yes"), ("appendonly", appendonly)]);
         let mut client = server.client();
         data::fill(&mut client, true);
         let before = digest(&mut client);
@@ -138,10 +138,11 @@ fn reloading_keeps_all_data() {
     }
 }
 
-/// What was acknowledged is there after any number of reloads.
+/// Acknowledged writes survive any number of reloads.
 #[test]
 fn reloading_loses_no_write() {
-    let server = Server::ours(&[("enable-debug-command", "yes"), ("appendonly", "yes"), ("io-threads", "2")]);
+    let server =
+        TestServer::ours(&[("enable-debug-command", "yes"), ("appendonly", "yes"), ("io-threads", "2")]);
     let mut client = server.client();
     ok(&mut client, "DEBUG POPULATE 5000");
     let stop = AtomicBool::new(false);
@@ -154,7 +155,7 @@ fn reloading_loses_no_write() {
                     let mut acknowledged = 0;
                     while !stop.load(Relaxed) {
                         match client.call(&["INCR", &key]) {
-                            Reply::Int(value) => {
+                            TestReply::Int(value) => {
                                 assert_eq!(value, acknowledged + 1, "{key}");
                                 acknowledged = value;
                             }
@@ -179,8 +180,8 @@ fn reloading_loses_no_write() {
 
 #[test]
 fn a_replica_that_reloads_goes_on_with_the_stream() {
-    let primary = Server::ours(&[]);
-    let replica = Server::ours(&[("enable-debug-command", "yes")]);
+    let primary = TestServer::ours(&[]);
+    let replica = TestServer::ours(&[("enable-debug-command", "yes")]);
     let mut client = primary.client();
     data::fill(&mut client, true);
     follow(&replica, primary.port);
@@ -201,10 +202,10 @@ fn a_replica_that_reloads_goes_on_with_the_stream() {
 /// A process that is killed while it saves leaves the file before; what it saved then is whole.
 #[test]
 fn a_killed_save_leaves_the_file_before() {
-    let mut folder = Folder::with("began", b"");
+    let mut folder = TestDir::with("began", b"");
     for round in 0..6u32 {
         let options = [("dir", folder.path()), ("enable-debug-command", "yes"), ("save", "")];
-        let mut server = Server::ours(&options);
+        let mut server = TestServer::ours(&options);
         let mut client = server.client();
         if round > 0 {
             assert_eq!(client.line("GET round").text(), (round - 1).to_string(), "{}", server.log());
@@ -228,10 +229,10 @@ fn a_killed_save_leaves_the_file_before() {
 /// A replica's append-only file alone makes the primary's data, its full sync and the stream after it included.
 #[test]
 fn a_replicas_file_makes_the_primarys_data() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(primary) = Server::start(kind, &[("enable-debug-command", "yes")]) else { return };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(primary) = TestServer::start(kind, &[("enable-debug-command", "yes")]) else { return };
         let settings = [("appendonly", "yes"), ("enable-debug-command", "yes"), ("appendfsync", "everysec")];
-        let mut replica = Server::ours(&settings);
+        let mut replica = TestServer::ours(&settings);
         let mut client = primary.client();
         replica.client().line("SET lost before");
         data::fill(&mut client, false);
@@ -257,9 +258,9 @@ fn a_replicas_file_makes_the_primarys_data() {
         kill(&mut replica);
         let folder = copied(&replica.dir);
         assert!(!Path::new(folder.path()).join("dump.rdb").exists());
-        let again = Server::ours(&[&settings[..], &[("dir", folder.path())]].concat());
+        let again = TestServer::ours(&[&settings[..], &[("dir", folder.path())]].concat());
         assert_eq!(digest(&mut again.client()), expected, "{}", again.log());
-        if kind == Kind::Ours {
+        if kind == ServerKind::Ours {
             assert_eq!(digest(&mut client), expected);
         }
     }
@@ -268,7 +269,7 @@ fn a_replicas_file_makes_the_primarys_data() {
 /// Events of the append-only file are told to the latency monitor, where they take their time.
 #[test]
 fn a_slow_disk_shows_in_the_latency_monitor() {
-    let server = Server::ours(&[("appendonly", "yes"), ("latency-monitor-threshold", "1")]);
+    let server = TestServer::ours(&[("appendonly", "yes"), ("latency-monitor-threshold", "1")]);
     let mut client = server.client();
     let value = "x".repeat(16 << 20);
     let deadline = Instant::now() + Duration::from_secs(30);

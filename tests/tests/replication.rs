@@ -1,9 +1,9 @@
 //! Replication with itself and with the reference at either end: data, offsets, links that break.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::replication::{Proxy, fill, follow, random_calls, run, settle, wait_link};
+use redoubt_tests::replication::{FlakyProxy, fill, follow, random_calls, run, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use std::time::Duration;
 const AT_ONCE: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0")];
 
 /// Random writes before and after the full sync end in the same data at both ends.
-fn converges(primary: Kind, replica: Kind, newer: bool) {
-    let Some(primary) = Server::start(primary, AT_ONCE) else { return };
-    let Some(replica) = Server::start(replica, AT_ONCE) else { return };
+fn converges(primary: ServerKind, replica: ServerKind, newer: bool) {
+    let Some(primary) = TestServer::start(primary, AT_ONCE) else { return };
+    let Some(replica) = TestServer::start(replica, AT_ONCE) else { return };
     let calls = random_calls(newer, 3000);
     let (before, after) = calls.split_at(1000);
     let mut client = primary.client();
@@ -27,35 +27,35 @@ fn converges(primary: Kind, replica: Kind, newer: bool) {
 
 #[test]
 fn our_primary_and_replica() {
-    converges(Kind::Ours, Kind::Ours, true);
+    converges(ServerKind::Ours, ServerKind::Ours, true);
 }
 
 #[test]
 fn our_primary_and_a_redis_7_replica() {
-    converges(Kind::Ours, Kind::Redis7, false);
+    converges(ServerKind::Ours, ServerKind::Redis7, false);
 }
 
 #[test]
 fn a_redis_7_primary_and_our_replica() {
-    converges(Kind::Redis7, Kind::Ours, false);
+    converges(ServerKind::Redis7, ServerKind::Ours, false);
 }
 
 #[test]
 fn our_primary_and_a_redis_8_replica() {
-    converges(Kind::Ours, Kind::Redis8, true);
+    converges(ServerKind::Ours, ServerKind::Redis8, true);
 }
 
 #[test]
 fn a_redis_8_primary_and_our_replica() {
-    converges(Kind::Redis8, Kind::Ours, true);
+    converges(ServerKind::Redis8, ServerKind::Ours, true);
 }
 
 #[test]
 fn without_diskless_sync_the_length_comes_first() {
-    let primary = Server::ours(&[("repl-diskless-sync", "no")]);
+    let primary = TestServer::ours(&[("repl-diskless-sync", "no")]);
     fill(&mut primary.client(), 2000);
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(replica) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(replica) = TestServer::start(kind, &[]) else { continue };
         follow(&replica, primary.port);
         fill(&mut primary.client(), 100);
         settle(&primary, &replica);
@@ -66,13 +66,13 @@ fn without_diskless_sync_the_length_comes_first() {
 #[test]
 fn a_chain_goes_on_under_a_promoted_middle() {
     for (top, middle, end) in [
-        (Kind::Ours, Kind::Ours, Kind::Redis7),
-        (Kind::Redis7, Kind::Ours, Kind::Ours),
-        (Kind::Ours, Kind::Redis7, Kind::Ours),
+        (ServerKind::Ours, ServerKind::Ours, ServerKind::Redis7),
+        (ServerKind::Redis7, ServerKind::Ours, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Redis7, ServerKind::Ours),
     ] {
-        let Some(top) = Server::start(top, AT_ONCE) else { return };
-        let Some(middle) = Server::start(middle, AT_ONCE) else { return };
-        let Some(end) = Server::start(end, AT_ONCE) else { return };
+        let Some(top) = TestServer::start(top, AT_ONCE) else { return };
+        let Some(middle) = TestServer::start(middle, AT_ONCE) else { return };
+        let Some(end) = TestServer::start(end, AT_ONCE) else { return };
         top.client().line("SELECT 3");
         fill(&mut top.client(), 500);
         follow(&middle, top.port);
@@ -102,12 +102,14 @@ fn a_chain_goes_on_under_a_promoted_middle() {
 /// A link that breaks again and again, anywhere, costs no second snapshot and no byte.
 #[test]
 fn a_broken_link_is_mended_without_a_snapshot() {
-    for (primary, replica) in
-        [(Kind::Ours, Kind::Ours), (Kind::Redis7, Kind::Ours), (Kind::Ours, Kind::Redis7)]
-    {
-        let Some(primary) = Server::start(primary, AT_ONCE) else { return };
-        let Some(replica) = Server::start(replica, AT_ONCE) else { return };
-        let proxy = Proxy::start(primary.port);
+    for (primary, replica) in [
+        (ServerKind::Ours, ServerKind::Ours),
+        (ServerKind::Redis7, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Redis7),
+    ] {
+        let Some(primary) = TestServer::start(primary, AT_ONCE) else { return };
+        let Some(replica) = TestServer::start(replica, AT_ONCE) else { return };
+        let proxy = FlakyProxy::start(primary.port);
         follow(&replica, proxy.port);
         let mut client = primary.client();
         for cut in 0..25 {
@@ -130,13 +132,15 @@ fn a_broken_link_is_mended_without_a_snapshot() {
 
 #[test]
 fn who_is_behind_the_backlog_gets_a_snapshot() {
-    for (primary, replica) in
-        [(Kind::Ours, Kind::Ours), (Kind::Redis7, Kind::Ours), (Kind::Ours, Kind::Redis7)]
-    {
+    for (primary, replica) in [
+        (ServerKind::Ours, ServerKind::Ours),
+        (ServerKind::Redis7, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Redis7),
+    ] {
         let options = [AT_ONCE, &[("repl-backlog-size", "20kb")]].concat();
-        let Some(primary) = Server::start(primary, &options) else { return };
-        let Some(replica) = Server::start(replica, AT_ONCE) else { return };
-        let proxy = Proxy::start(primary.port);
+        let Some(primary) = TestServer::start(primary, &options) else { return };
+        let Some(replica) = TestServer::start(replica, AT_ONCE) else { return };
+        let proxy = FlakyProxy::start(primary.port);
         follow(&replica, proxy.port);
         fill(&mut primary.client(), 100);
         settle(&primary, &replica);
@@ -151,28 +155,28 @@ fn who_is_behind_the_backlog_gets_a_snapshot() {
 
 #[test]
 fn a_replica_that_dies_while_it_syncs_leaves_no_trace() {
-    let primary = Server::ours(&[]);
+    let primary = TestServer::ours(&[]);
     let mut client = primary.client();
     let value = "x".repeat(100_000);
     for number in 0..400 {
         client.call(&["SET", &format!("big{number}"), &value]);
     }
-    let dying = Server::ours(&[]);
+    let dying = TestServer::ours(&[]);
     dying.client().call(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
     until("it syncs", || number(&primary, "stats", "sync_full") == 1);
     dying.signal("STOP");
     until("it is being sent", || !field(&primary, "replication", "slave0").contains("wait_bgsave"));
     drop(dying);
     until("it is gone", || number(&primary, "replication", "connected_slaves") == 0);
-    let replica = Server::ours(&[]);
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     settle(&primary, &replica);
 }
 
 #[test]
 fn a_slow_replica_is_bounded_by_its_output_limit() {
-    let primary = Server::ours(&[("client-output-buffer-limit", "replica 3mb 0 0")]);
-    let replica = Server::ours(&[]);
+    let primary = TestServer::ours(&[("client-output-buffer-limit", "replica 3mb 0 0")]);
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     replica.signal("STOP");
     let mut client = primary.client();
@@ -191,9 +195,9 @@ fn a_slow_replica_is_bounded_by_its_output_limit() {
 
 #[test]
 fn wait_counts_who_has_confirmed() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let primary = Server::ours(AT_ONCE);
-        let Some(replica) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let primary = TestServer::ours(AT_ONCE);
+        let Some(replica) = TestServer::start(kind, &[]) else { continue };
         let mut client = primary.client();
         assert_eq!(client.line("WAIT 0 0").int(), 0);
         follow(&replica, primary.port);
@@ -220,10 +224,10 @@ fn wait_counts_who_has_confirmed() {
 
 #[test]
 fn writes_need_as_many_replicas_as_the_settings_say() {
-    let primary = Server::ours(&[("min-replicas-to-write", "1"), ("min-replicas-max-lag", "2")]);
+    let primary = TestServer::ours(&[("min-replicas-to-write", "1"), ("min-replicas-max-lag", "2")]);
     let mut client = primary.client();
     assert!(client.line("SET k v").text().starts_with("NOREPLICAS"));
-    let replica = Server::ours(&[]);
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     until("the replica counts", || client.line("SET k v").text() == "OK");
     assert_eq!(number(&primary, "replication", "min_slaves_good_slaves"), 1);
@@ -237,8 +241,8 @@ fn writes_need_as_many_replicas_as_the_settings_say() {
 /// A replica hides what has expired, and keeps it until its primary says otherwise.
 #[test]
 fn a_replica_expires_nothing_by_itself() {
-    let primary = Server::ours(&[("enable-debug-command", "yes")]);
-    let replica = Server::ours(&[]);
+    let primary = TestServer::ours(&[("enable-debug-command", "yes")]);
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     let mut client = primary.client();
     client.line("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -256,11 +260,13 @@ fn a_replica_expires_nothing_by_itself() {
 
 #[test]
 fn messages_reach_subscribers_of_replicas() {
-    for (primary, replica) in
-        [(Kind::Ours, Kind::Ours), (Kind::Redis7, Kind::Ours), (Kind::Ours, Kind::Redis7)]
-    {
-        let Some(primary) = Server::start(primary, AT_ONCE) else { return };
-        let Some(replica) = Server::start(replica, AT_ONCE) else { return };
+    for (primary, replica) in [
+        (ServerKind::Ours, ServerKind::Ours),
+        (ServerKind::Redis7, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Redis7),
+    ] {
+        let Some(primary) = TestServer::start(primary, AT_ONCE) else { return };
+        let Some(replica) = TestServer::start(replica, AT_ONCE) else { return };
         follow(&replica, primary.port);
         let mut listener = replica.client();
         listener.line("SUBSCRIBE news");
@@ -280,9 +286,9 @@ fn messages_reach_subscribers_of_replicas() {
 /// The primary is a client like others: it is listed, and may be killed; then it is connected to again.
 #[test]
 fn the_link_is_a_client() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let primary = Server::ours(&[]);
-        let Some(replica) = Server::start(kind, AT_ONCE) else { return };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let primary = TestServer::ours(&[]);
+        let Some(replica) = TestServer::start(kind, AT_ONCE) else { return };
         follow(&replica, primary.port);
         let mut client = replica.client();
         let list = client.line("CLIENT LIST TYPE master").text();
@@ -305,7 +311,7 @@ fn the_link_is_a_client() {
 }
 
 /// Attaches as replicas of long ago do, with SYNC: the stream, and the snapshot that comes first.
-fn sync(server: &Server) -> (TcpStream, Vec<u8>) {
+fn sync(server: &TestServer) -> (TcpStream, Vec<u8>) {
     let mut stream = TcpStream::connect(server.address()).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     stream.write_all(b"SYNC\r\n").unwrap();
@@ -334,7 +340,7 @@ fn request(stream: &mut TcpStream) -> String {
 
 #[test]
 fn sync_without_psync() {
-    let primary = Server::ours(&[]);
+    let primary = TestServer::ours(&[]);
     primary.client().line("SET before 1");
     let (mut old, snapshot) = sync(&primary);
     assert!(snapshot.starts_with(b"REDIS0010"));
@@ -353,8 +359,8 @@ fn effects_are_those_of_the_reference() {
          SET s v|GETSET s w|SET s x GET|GETDEL s|SADD m 1 2|SPOP m 2|CONFIG SET lazyfree-lazy-server-del yes|SADD m 1 2|\
          SPOP m 2|SET e v|EXPIRE e -1|CONFIG SET lazyfree-lazy-expire yes|SET e v|EXPIRE e -1|SET end 1";
     let mut told: Vec<Vec<String>> = Vec::new();
-    for kind in [Kind::Ours, Kind::Redis8] {
-        let Some(primary) = Server::start(kind, AT_ONCE) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis8] {
+        let Some(primary) = TestServer::start(kind, AT_ONCE) else { continue };
         let (mut stream, _) = sync(&primary);
         let mut client = primary.client();
         calls.split('|').for_each(|call| drop(client.line(call)));
@@ -373,8 +379,8 @@ fn effects_are_those_of_the_reference() {
 /// A transaction that was queued while the link was up does not run once the data are not to be served.
 #[test]
 fn a_transaction_meets_stale_data() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("replica-serve-stale-data", "no")]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("replica-serve-stale-data", "no")]) else { continue };
         let (mut client, mut other) = (server.client(), server.client());
         client.line("SET k v");
         for queued in ["GET k", "PING"] {
@@ -392,12 +398,12 @@ fn a_transaction_meets_stale_data() {
     }
 }
 
-/// What goes over links is counted, and CONFIG RESETSTAT begins anew.
+/// Replication traffic is counted, and CONFIG RESETSTAT resets the counts.
 #[test]
 fn bytes_of_links_are_counted() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(primary) = Server::start(kind, AT_ONCE) else { continue };
-        let replica = Server::start(kind, AT_ONCE).unwrap();
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(primary) = TestServer::start(kind, AT_ONCE) else { continue };
+        let replica = TestServer::start(kind, AT_ONCE).unwrap();
         follow(&replica, primary.port);
         let value = "x".repeat(200_000);
         primary.client().call(&["SET", "k", &value]);
@@ -430,7 +436,7 @@ fn read_until(stream: &mut TcpStream, all: &mut Vec<u8>, done: impl Fn(&[u8]) ->
 /// `redis-cli --rdb` takes a snapshot and no stream.
 #[test]
 fn a_snapshot_over_the_wire() {
-    let primary = Server::ours(&[]);
+    let primary = TestServer::ours(&[]);
     fill(&mut primary.client(), 100);
     let file = primary.dir.join("copy.rdb");
     let Ok(output) = std::process::Command::new("redis-cli")
@@ -448,13 +454,13 @@ fn a_snapshot_over_the_wire() {
 
 #[test]
 fn a_replica_logs_in_at_its_primary() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(primary) = Server::start(kind, AT_ONCE) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(primary) = TestServer::start(kind, AT_ONCE) else { continue };
         let mut client = primary.client();
         client.line("CONFIG SET requirepass secret");
         client.line("AUTH secret");
         let port = primary.port.to_string();
-        let replica = Server::ours(&[("replicaof", &format!("127.0.0.1 {port}"))]);
+        let replica = TestServer::ours(&[("replicaof", &format!("127.0.0.1 {port}"))]);
         until("it is refused", || replica.log().contains("NOAUTH"));
         replica.client().line("CONFIG SET masterauth secret");
         wait_link(&replica);
@@ -467,14 +473,14 @@ fn a_replica_logs_in_at_its_primary() {
 /// Everybody tells of the same offsets and lists the same replicas.
 #[test]
 fn info_and_role_have_the_reference_fields() {
-    let names = |server: &Server| -> Vec<String> {
+    let names = |server: &TestServer| -> Vec<String> {
         let info = server.client().line("INFO replication").text();
         info.lines().filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect()
     };
     let mut seen: Vec<(Vec<String>, Vec<String>)> = Vec::new();
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(primary) = Server::start(kind, AT_ONCE) else { continue };
-        let replica = Server::start(kind, AT_ONCE).unwrap();
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(primary) = TestServer::start(kind, AT_ONCE) else { continue };
+        let replica = TestServer::start(kind, AT_ONCE).unwrap();
         follow(&replica, primary.port);
         settle(&primary, &replica);
         seen.push((names(&primary), names(&replica)));
@@ -484,16 +490,16 @@ fn info_and_role_have_the_reference_fields() {
     assert!(seen.windows(2).all(|pair| pair[0] == pair[1]), "{seen:#?}");
 }
 
-fn role_of(client: &mut Client) -> Vec<String> {
+fn role_of(client: &mut TestClient) -> Vec<String> {
     client.line("ROLE").list().iter().map(|item| item.text()).collect()
 }
 
 /// Hands the role over and back while clients write: nobody gets an error but READONLY, and no write is lost.
 #[test]
 fn failover_loses_nothing() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let first = Server::ours(AT_ONCE);
-        let Some(second) = Server::start(kind, AT_ONCE) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let first = TestServer::ours(AT_ONCE);
+        let Some(second) = TestServer::start(kind, AT_ONCE) else { continue };
         follow(&second, first.port);
         let mut client = first.client();
         let written = std::thread::spawn(move || {
@@ -526,16 +532,16 @@ fn failover_loses_nothing() {
     }
 }
 
-/// What `sum` has come to.
-fn number_of(server: &Server) -> i64 {
+/// Returns the value of the key `sum`, or 0.
+fn number_of(server: &TestServer) -> i64 {
     let sum = server.client().line("GET sum");
     if sum.is_nil() { 0 } else { sum.text().parse().unwrap_or(0) }
 }
 
 #[test]
 fn a_failover_that_nobody_can_take_is_given_up() {
-    let primary = Server::ours(AT_ONCE);
-    let replica = Server::ours(AT_ONCE);
+    let primary = TestServer::ours(AT_ONCE);
+    let replica = TestServer::ours(AT_ONCE);
     follow(&replica, primary.port);
     let mut client = primary.client();
     replica.signal("STOP");
@@ -555,8 +561,8 @@ fn a_failover_that_nobody_can_take_is_given_up() {
 /// WAITAOF counts what is safe on disk, here and at replicas.
 #[test]
 fn waitaof_counts_what_is_on_disk() {
-    let primary = Server::ours(&[("appendonly", "yes")]);
-    let replica = Server::ours(&[("appendonly", "yes")]);
+    let primary = TestServer::ours(&[("appendonly", "yes")]);
+    let replica = TestServer::ours(&[("appendonly", "yes")]);
     let mut client = primary.client();
     client.line("SET k v");
     assert_eq!(client.line("WAITAOF 1 0 10000").list()[0].int(), 1);
@@ -570,8 +576,8 @@ fn waitaof_counts_what_is_on_disk() {
 /// A key that has expired when it is to wake a waiting client goes at once, and replicas are told so.
 #[test]
 fn what_expires_before_it_wakes_anybody_goes_everywhere() {
-    let primary = Server::ours(&[("enable-debug-command", "yes")]);
-    let replica = Server::ours(&[]);
+    let primary = TestServer::ours(&[("enable-debug-command", "yes")]);
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     let (mut client, mut waiting) = (primary.client(), primary.client());
     client.line("DEBUG SET-ACTIVE-EXPIRE 0");
@@ -587,13 +593,13 @@ fn what_expires_before_it_wakes_anybody_goes_everywhere() {
 /// Both ends of a link are stopped and started again with what they have saved: nobody needs a snapshot.
 #[test]
 fn a_clean_restart_goes_on_where_it_was() {
-    let mut primary = Server::ours(&[]);
-    let mut replica = Server::ours(&[]);
+    let mut primary = TestServer::ours(&[]);
+    let mut replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     primary.client().line("SELECT 3");
     fill(&mut primary.client(), 300);
     settle(&primary, &replica);
-    let stop = |server: &mut Server| {
+    let stop = |server: &mut TestServer| {
         server.client().send(&["SHUTDOWN", "SAVE"]).unwrap();
         server.wait_exit(Duration::from_secs(20)).unwrap();
         server.dir.display().to_string()
@@ -601,12 +607,12 @@ fn a_clean_restart_goes_on_where_it_was() {
     let folder = stop(&mut replica);
     fill(&mut primary.client(), 100);
     let port = primary.port.to_string();
-    let replica = Server::ours(&[("dir", &folder), ("replicaof", &format!("127.0.0.1 {port}"))]);
+    let replica = TestServer::ours(&[("dir", &folder), ("replicaof", &format!("127.0.0.1 {port}"))]);
     wait_link(&replica);
     settle(&primary, &replica);
     assert_eq!(number(&primary, "stats", "sync_full"), 1, "{}\n{}", primary.log(), replica.log());
     let folder = stop(&mut primary);
-    let primary = Server::ours(&[("dir", &folder)]);
+    let primary = TestServer::ours(&[("dir", &folder)]);
     follow(&replica, primary.port);
     fill(&mut primary.client(), 100);
     settle(&primary, &replica);
@@ -614,10 +620,14 @@ fn a_clean_restart_goes_on_where_it_was() {
 }
 
 /// A replica that is stopped, and lacks the newest write of its primary.
-fn with_a_lagging_replica(kind: Kind, timeout: &str, test: impl Fn(&mut Server, &mut Client, &Server)) {
+fn with_a_lagging_replica(
+    kind: ServerKind,
+    timeout: &str,
+    test: impl Fn(&mut TestServer, &mut TestClient, &TestServer),
+) {
     let options = [("repl-diskless-sync-delay", "0"), ("shutdown-timeout", timeout), ("save", "")];
-    let Some(mut primary) = Server::start(kind, &options) else { return };
-    let replica = Server::start(kind, AT_ONCE).unwrap();
+    let Some(mut primary) = TestServer::start(kind, &options) else { return };
+    let replica = TestServer::start(kind, AT_ONCE).unwrap();
     follow(&replica, primary.port);
     settle(&primary, &replica);
     replica.signal("STOP");
@@ -629,14 +639,14 @@ fn with_a_lagging_replica(kind: Kind, timeout: &str, test: impl Fn(&mut Server, 
     test(&mut primary, &mut client, &replica);
 }
 
-fn ends(server: &mut Server) -> bool {
+fn ends(server: &mut TestServer) -> bool {
     server.wait_exit(Duration::from_secs(10)).unwrap().is_some()
 }
 
-/// What was acknowledged does not go with a server that is asked to stop: replicas may catch up first.
+/// A graceful shutdown lets replicas catch up first, so that no acknowledged write is lost.
 #[test]
 fn the_end_waits_for_replicas() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         for how in ["SHUTDOWN", "TERM"] {
             with_a_lagging_replica(kind, "100", |primary, client, replica| {
                 let mut stopping = primary.client();
@@ -663,7 +673,7 @@ fn the_end_waits_for_replicas() {
 
 #[test]
 fn the_end_waits_no_longer_than_it_should() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         with_a_lagging_replica(kind, "1", |primary, client, _| {
             client.send(&["SHUTDOWN"]).unwrap();
             assert!(ends(primary), "{kind:?}: it waits for ever");

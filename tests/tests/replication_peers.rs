@@ -2,24 +2,24 @@
 //! what they get they can read.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::{Folder, fill};
+use redoubt_tests::data::{TestDir, fill};
 use redoubt_tests::replication::{follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 const AT_ONCE: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0")];
 
-/// When fields of the hashes that `fill` makes expire.
-fn field_expiries(server: &Server) -> Vec<String> {
+/// Returns the field expiry times of the hashes that `fill` creates.
+fn field_expiries(server: &TestServer) -> Vec<String> {
     let mut client = server.client();
     let calls = ["hash:7 FIELDS 3 f1 f2 f3", "hash:2000 FIELDS 2 f1 f2", "h FIELDS 3 f g k"];
     calls.iter().map(|call| client.line(&format!("HPEXPIRETIME {call}")).to_string()).collect()
 }
 
-fn run(client: &mut Client, lines: &[&str]) {
+fn run(client: &mut TestClient, lines: &[&str]) {
     for line in lines {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -27,9 +27,9 @@ fn run(client: &mut Client, lines: &[&str]) {
 }
 
 /// A snapshot with every type, and then a stream, whose data are the same at both ends.
-fn exchange(primary: Kind, replica: Kind, stream: &[&str]) {
-    let Some(primary) = Server::start(primary, AT_ONCE) else { return };
-    let Some(replica) = Server::start(replica, AT_ONCE) else { return };
+fn exchange(primary: ServerKind, replica: ServerKind, stream: &[&str]) {
+    let Some(primary) = TestServer::start(primary, AT_ONCE) else { return };
+    let Some(replica) = TestServer::start(replica, AT_ONCE) else { return };
     fill(&mut primary.client(), true);
     follow(&replica, primary.port);
     settle(&primary, &replica);
@@ -60,31 +60,31 @@ const CONDITIONS: &[&str] = &[
 
 #[test]
 fn a_valkey_9_primary_and_our_replica() {
-    exchange(Kind::Valkey9, Kind::Ours, &[HASH_FIELDS, CONDITIONS, &["DELIFEQ c z"]].concat());
+    exchange(ServerKind::Valkey9, ServerKind::Ours, &[HASH_FIELDS, CONDITIONS, &["DELIFEQ c z"]].concat());
 }
 
 #[test]
 fn our_primary_and_a_valkey_9_replica() {
-    exchange(Kind::Ours, Kind::Valkey9, &[HASH_FIELDS, CONDITIONS].concat());
+    exchange(ServerKind::Ours, ServerKind::Valkey9, &[HASH_FIELDS, CONDITIONS].concat());
 }
 
 #[test]
 fn our_primary_and_a_redis_8_replica() {
     let streams = ["XADD x 1-1 f v", "XADD x 2-1 f v", "XDELEX x IDS 1 1-1", "XADD x ACKED MAXLEN 1 3-1 f v"];
-    exchange(Kind::Ours, Kind::Redis8, &[HASH_FIELDS, CONDITIONS, &streams].concat());
+    exchange(ServerKind::Ours, ServerKind::Redis8, &[HASH_FIELDS, CONDITIONS, &streams].concat());
 }
 
 #[test]
 fn a_redis_8_primary_and_our_replica() {
-    exchange(Kind::Redis8, Kind::Ours, HASH_FIELDS);
-    exchange(Kind::Redis88, Kind::Ours, &[HASH_FIELDS, CONDITIONS].concat());
+    exchange(ServerKind::Redis8, ServerKind::Ours, HASH_FIELDS);
+    exchange(ServerKind::Redis88, ServerKind::Ours, &[HASH_FIELDS, CONDITIONS].concat());
 }
 
 /// A command of the primary that cannot run here takes the link down, and a snapshot brings what it did.
 #[test]
 fn what_cannot_run_ends_the_link() {
-    let Some(primary) = Server::start(Kind::Redis8Modules, AT_ONCE) else { return };
-    let replica = Server::ours(&[]);
+    let Some(primary) = TestServer::start(ServerKind::Redis8Modules, AT_ONCE) else { return };
+    let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     let mut client = primary.client();
     run(&mut client, &["SET before 1", "TS.CREATE near", "SET after 1"]);
@@ -102,8 +102,8 @@ fn what_cannot_run_ends_the_link() {
 /// A library that a primary loads is in the replica's snapshot.
 #[test]
 fn functions_of_a_primary_are_kept() {
-    let Some(primary) = Server::start(Kind::Redis7, AT_ONCE) else { return };
-    let replica = Server::ours(&[("rdb-version", "10")]);
+    let Some(primary) = TestServer::start(ServerKind::Redis7, AT_ONCE) else { return };
+    let replica = TestServer::ours(&[("rdb-version", "10")]);
     follow(&replica, primary.port);
     let library = "#!lua name=lib\nredis.register_function('f', function() return 'ran' end)";
     assert_eq!(primary.client().call(&["FUNCTION", "LOAD", library]).text(), "lib");
@@ -117,8 +117,8 @@ fn functions_of_a_primary_are_kept() {
         .arg(&functions)
         .output();
     assert!(tool.is_ok_and(|output| output.status.success()));
-    let folder = Folder::with("dump.rdb", &std::fs::read(&functions).unwrap());
-    let Some(loaded) = Server::start(Kind::Redis7, &[("dir", folder.path())]) else { return };
+    let folder = TestDir::with("dump.rdb", &std::fs::read(&functions).unwrap());
+    let Some(loaded) = TestServer::start(ServerKind::Redis7, &[("dir", folder.path())]) else { return };
     assert_eq!(loaded.client().line("FCALL f 0").text(), "ran");
     assert_eq!(loaded.client().line("DBSIZE").int(), 0);
 }
@@ -126,8 +126,8 @@ fn functions_of_a_primary_are_kept() {
 /// Redis before 7.4 cannot read a snapshot with expiries of fields: that is said, and it gets no new one every second.
 #[test]
 fn a_replica_that_cannot_read_snapshots_is_put_off() {
-    let primary = Server::ours(AT_ONCE);
-    let Some(replica) = Server::start(Kind::Redis7, &[]) else { return };
+    let primary = TestServer::ours(AT_ONCE);
+    let Some(replica) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     run(&mut primary.client(), &["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f"]);
     replica.client().call(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
     let told = || field(&primary, "replication", "refused_snapshot0");
@@ -143,7 +143,7 @@ fn a_replica_that_cannot_read_snapshots_is_put_off() {
 }
 
 /// A replica played by the test: asks, and reads the whole snapshot.
-fn attach(server: &Server, ask: &str) -> TcpStream {
+fn attach(server: &TestServer, ask: &str) -> TcpStream {
     let mut stream = TcpStream::connect(server.address()).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     stream.write_all(ask.as_bytes()).unwrap();
@@ -161,10 +161,10 @@ fn attach(server: &Server, ask: &str) -> TcpStream {
     stream
 }
 
-/// Who loads a snapshot for longer than `repl-timeout` sends line breaks; who asked with SYNC sends nothing at all.
+/// A replica that loads a snapshot for longer than `repl-timeout` sends line breaks; one that used SYNC sends nothing.
 #[test]
 fn replicas_that_live_are_not_cut_off() {
-    let primary = Server::ours(&[("repl-timeout", "2"), ("repl-diskless-sync-delay", "0")]);
+    let primary = TestServer::ours(&[("repl-timeout", "2"), ("repl-diskless-sync-delay", "0")]);
     let mut loading = attach(&primary, "PSYNC ? -1\r\n");
     let _old = attach(&primary, "SYNC\r\n");
     let _silent = attach(&primary, "PSYNC ? -1\r\n");
@@ -176,5 +176,5 @@ fn replicas_that_live_are_not_cut_off() {
     }
     assert_eq!(number(&primary, "replication", "connected_slaves"), 2, "{}", primary.log());
     assert_eq!(primary.log().matches("Disconnecting timedout replica").count(), 1);
-    assert!(!matches!(primary.client().line("PING"), Reply::Error(_)));
+    assert!(!matches!(primary.client().line("PING"), TestReply::Error(_)));
 }

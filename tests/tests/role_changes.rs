@@ -5,13 +5,13 @@
 use redoubt_tests::client::encode;
 use redoubt_tests::replication::{fill, follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread::JoinHandle;
 
 const AT_ONCE: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0")];
-/// What a server that changes its role may answer a write with.
+/// Errors with which a server may refuse a write during a role change.
 const REFUSALS: [&str; 4] = ["READONLY", "LOADING", "MASTERDOWN", "EXECABORT"];
 
 /// Clients that write to a server whatever it is, in pipelines.
@@ -23,7 +23,7 @@ struct Writers {
 }
 
 impl Writers {
-    fn start(server: &Server) -> Writers {
+    fn start(server: &TestServer) -> Writers {
         let (stop, done, refused) =
             (Arc::default(), Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
         let threads = (0..3)
@@ -35,7 +35,7 @@ impl Writers {
                     let mut rng = fastrand::Rng::with_seed(number);
                     while !stop.load(SeqCst) {
                         // Whoever changes a server's role may close its clients.
-                        let Ok(mut client) = Client::connect(address) else { continue };
+                        let Ok(mut client) = TestClient::connect(address) else { continue };
                         while !stop.load(SeqCst) && write(&mut client, &mut rng, &done, &refused).is_some() {}
                     }
                 })
@@ -58,7 +58,12 @@ impl Writers {
 }
 
 /// One pipeline; none if the connection ended.
-fn write(client: &mut Client, rng: &mut fastrand::Rng, done: &AtomicU64, refused: &AtomicU64) -> Option<()> {
+fn write(
+    client: &mut TestClient,
+    rng: &mut fastrand::Rng,
+    done: &AtomicU64,
+    refused: &AtomicU64,
+) -> Option<()> {
     let mut pipeline = Vec::new();
     let mut count = 0;
     let mut add = |words: &[&str]| {
@@ -97,7 +102,7 @@ fn write(client: &mut Client, rng: &mut fastrand::Rng, done: &AtomicU64, refused
     Some(())
 }
 
-fn replicaof(server: &Server, primary: Option<&Server>) {
+fn replicaof(server: &TestServer, primary: Option<&TestServer>) {
     let port = primary.map(|primary| primary.port.to_string());
     let call = match &port {
         Some(port) => ["REPLICAOF", "127.0.0.1", port],
@@ -113,10 +118,10 @@ fn replicaof(server: &Server, primary: Option<&Server>) {
 
 /// A primary with a replica of its own is told to follow another, and to follow nobody, and all the while clients write
 /// to both.
-fn changes_its_mind(first: Kind, other: Kind, end: Kind) {
-    let Some(first) = Server::start(first, AT_ONCE) else { return };
-    let Some(other) = Server::start(other, AT_ONCE) else { return };
-    let Some(end) = Server::start(end, AT_ONCE) else { return };
+fn changes_its_mind(first: ServerKind, other: ServerKind, end: ServerKind) {
+    let Some(first) = TestServer::start(first, AT_ONCE) else { return };
+    let Some(other) = TestServer::start(other, AT_ONCE) else { return };
+    let Some(end) = TestServer::start(end, AT_ONCE) else { return };
     fill(&mut first.client(), 300);
     fill(&mut other.client(), 500);
     follow(&end, first.port);
@@ -147,22 +152,23 @@ fn changes_its_mind(first: Kind, other: Kind, end: Kind) {
 
 #[test]
 fn it_changes_its_mind_among_its_own_kind() {
-    changes_its_mind(Kind::Ours, Kind::Ours, Kind::Ours);
+    changes_its_mind(ServerKind::Ours, ServerKind::Ours, ServerKind::Ours);
 }
 
 #[test]
 fn it_follows_the_reference_and_leaves_it() {
-    changes_its_mind(Kind::Ours, Kind::Redis7, Kind::Redis7);
+    changes_its_mind(ServerKind::Ours, ServerKind::Redis7, ServerKind::Redis7);
 }
 
 #[test]
 fn the_reference_follows_it_and_leaves_it() {
-    changes_its_mind(Kind::Redis7, Kind::Ours, Kind::Ours);
+    changes_its_mind(ServerKind::Redis7, ServerKind::Ours, ServerKind::Ours);
 }
 
 /// Any of three leads, for a moment each, and clients write to all of them.
-fn flaps(kinds: [Kind; 3], seed: u64) {
-    let Some(nodes) = kinds.into_iter().map(|kind| Server::start(kind, AT_ONCE)).collect::<Option<Vec<_>>>()
+fn flaps(kinds: [ServerKind; 3], seed: u64) {
+    let Some(nodes) =
+        kinds.into_iter().map(|kind| TestServer::start(kind, AT_ONCE)).collect::<Option<Vec<_>>>()
     else {
         return;
     };
@@ -192,28 +198,28 @@ fn flaps(kinds: [Kind; 3], seed: u64) {
 
 #[test]
 fn three_of_its_kind_flap() {
-    (0..3).for_each(|seed| flaps([Kind::Ours; 3], seed));
+    (0..3).for_each(|seed| flaps([ServerKind::Ours; 3], seed));
 }
 
 #[test]
 fn three_flap_with_the_reference_among_them() {
-    flaps([Kind::Ours, Kind::Redis7, Kind::Ours], 11);
-    flaps([Kind::Redis7, Kind::Ours, Kind::Redis7], 12);
+    flaps([ServerKind::Ours, ServerKind::Redis7, ServerKind::Ours], 11);
+    flaps([ServerKind::Redis7, ServerKind::Ours, ServerKind::Redis7], 12);
 }
 
-/// Who waits for a key is told, and closed: what the new primary writes is not for them.
+/// Blocked clients are notified and closed: the new primary's writes must not serve them.
 #[test]
 fn blocked_clients_of_a_primary_that_follows_are_closed() {
-    for kind in [Kind::Redis7, Kind::Ours] {
-        let Some(other) = Server::start(kind, AT_ONCE) else { continue };
-        let Some(first) = Server::start(kind, AT_ONCE) else { continue };
+    for kind in [ServerKind::Redis7, ServerKind::Ours] {
+        let Some(other) = TestServer::start(kind, AT_ONCE) else { continue };
+        let Some(first) = TestServer::start(kind, AT_ONCE) else { continue };
         let calls: [&[&str]; 4] = [
             &["BLPOP", "list", "0"],
             &["XREAD", "BLOCK", "0", "STREAMS", "stream", "$"],
             &["BLMOVE", "list", "list2", "LEFT", "LEFT", "0"],
             &["WAIT", "3", "0"],
         ];
-        let mut blocked: Vec<Client> = calls
+        let mut blocked: Vec<TestClient> = calls
             .iter()
             .map(|call| {
                 let mut client = first.client();

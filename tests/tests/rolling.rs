@@ -2,12 +2,12 @@
 //! come through a balancer that sends them to whoever is ready.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
 use redoubt_tests::http::get;
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -57,11 +57,11 @@ fn write(address: SocketAddr, writer: usize, done: &AtomicBool) -> (usize, Vec<S
     let (mut count, mut errors, mut client) = (0, Vec::new(), None);
     while !done.load(Relaxed) {
         let Some(open) = client.as_mut() else {
-            client = Client::connect(address).ok();
+            client = TestClient::connect(address).ok();
             continue;
         };
         match open.try_call(&["SET", &format!("{writer}:{count}"), "x"]) {
-            Ok(Reply::Status(_)) => count += 1,
+            Ok(TestReply::Status(_)) => count += 1,
             Ok(other) => errors.push(other.to_string()),
             Err(_) => client = None,
         }
@@ -71,7 +71,7 @@ fn write(address: SocketAddr, writer: usize, done: &AtomicBool) -> (usize, Vec<S
 
 #[test]
 fn an_update_goes_unnoticed() {
-    let folders: Vec<Folder> = (0..NODES).map(|_| Folder::with("note", b"")).collect();
+    let folders: Vec<TestDir> = (0..NODES).map(|_| TestDir::with("note", b"")).collect();
     let ports = || (free_port(), free_port());
     let mut at: Vec<Backend> = (0..NODES).map(|_| ports()).collect();
     let start = |number: usize, at: &[Backend]| {
@@ -86,9 +86,9 @@ fn an_update_goes_unnoticed() {
             ("appendonly", "yes"),
             ("http-port", &at[number].1.to_string()),
         ];
-        Server::start_at(Kind::Ours, at[number].0, &options)
+        TestServer::start_at(ServerKind::Ours, at[number].0, &options)
     };
-    let mut nodes: Vec<Server> = (0..NODES).map(|number| start(number, &at)).collect();
+    let mut nodes: Vec<TestServer> = (0..NODES).map(|number| start(number, &at)).collect();
     until("all are ready", || at.iter().all(|(_, probe)| is_ready(*probe)));
     let backends = Arc::new(Mutex::new(at.clone()));
     let address = balance(Arc::clone(&backends));
@@ -114,18 +114,18 @@ fn an_update_goes_unnoticed() {
         assert!(count > 0);
         for key in 0..count {
             let key = format!("{writer}:{key}");
-            assert_eq!(client.call(&["EXISTS", &key]), Reply::Int(1), "{key} was acknowledged");
+            assert_eq!(client.call(&["EXISTS", &key]), TestReply::Int(1), "{key} was acknowledged");
         }
     }
 }
 
-/// Who restarts one node after the other must not take for a copy what is none yet: a node that has just begun has what its disk had.
+/// A rolling restart must not count a newly started node as a full copy: it has only the data from its disk.
 #[test]
 fn a_node_that_has_just_started_does_not_say_that_it_has_everything() {
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let primary = deployment.wait_ready();
     assert_eq!(deployment.nodes[primary].field("ha", "ha_in_sync"), "3");
-    deployment.nodes.iter_mut().for_each(Node::kill);
+    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
     // Without the others it cannot copy anything.
     deployment.nodes[primary].start();
     let node = &deployment.nodes[primary];

@@ -1,28 +1,28 @@
 //! Scripts that take long, that want more than they may have, and that a deployment knows on every node.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::time::Duration;
 
 const ENDLESS: &str = "while true do end";
 
-fn send_eval(client: &mut Client, script: &str, keys: &[&str]) {
+fn send_eval(client: &mut TestClient, script: &str, keys: &[&str]) {
     let count = keys.len().to_string();
     client.send(&[&["EVAL", script, &count], keys].concat()).unwrap();
 }
 
 /// Connections enough that every thread that serves clients has some.
-fn many(server: &Server) -> Vec<Client> {
+fn many(server: &TestServer) -> Vec<TestClient> {
     (0..16).map(|_| server.client()).collect()
 }
 
 #[test]
 fn others_are_served_while_a_script_runs_and_it_can_be_killed() {
-    let server = Server::ours(&[("busy-reply-threshold", "300"), ("io-threads", "2")]);
+    let server = TestServer::ours(&[("busy-reply-threshold", "300"), ("io-threads", "2")]);
     let mut others = many(&server);
     others[0].call(&["SET", "k", "v"]);
     let catches_all = "while true do pcall(function() while true do end end) end";
@@ -43,7 +43,7 @@ fn others_are_served_while_a_script_runs_and_it_can_be_killed() {
 
 #[test]
 fn a_script_that_has_written_is_not_killed() {
-    let server = Server::ours(&[("io-threads", "2"), ("busy-reply-threshold", "100")]);
+    let server = TestServer::ours(&[("io-threads", "2"), ("busy-reply-threshold", "100")]);
     let (mut client, mut other) = (server.client(), server.client());
     let script = "if ARGV[1] then redis.call('INCR', KEYS[1]) end for i = 1, 100000000 do end return 'done'";
     // The first run is moved, and says that it takes long; the next one is on a thread of its own from the beginning.
@@ -57,10 +57,10 @@ fn a_script_that_has_written_is_not_killed() {
     assert_eq!(client.call(&["EVAL", moved, "1", "n"]).int(), 2, "it was moved, and has run once");
 }
 
-/// What is to be stopped stops, and saves.
+/// A server that is asked to stop does so, and saves.
 #[test]
 fn an_endless_script_does_not_keep_the_server() {
-    let mut server = Server::ours(&[("save", "3600 1"), ("busy-reply-threshold", "100")]);
+    let mut server = TestServer::ours(&[("save", "3600 1"), ("busy-reply-threshold", "100")]);
     let mut client = server.client();
     client.call(&["SET", "k", "v"]);
     send_eval(&mut client, ENDLESS, &["k"]);
@@ -72,7 +72,7 @@ fn an_endless_script_does_not_keep_the_server() {
 
 #[test]
 fn what_a_script_could_fill_or_reach_is_bounded() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     let mut eval = |script: &str| client.call(&["EVAL", script, "0"]).to_string();
     assert!(eval("local s = 'x' while true do s = s .. s end").contains("not enough memory"));
@@ -128,10 +128,10 @@ fn what_a_script_could_fill_or_reach_is_bounded() {
 
 #[test]
 fn replicas_and_files_hold_what_scripts_did() {
-    let primary = Server::ours(&[("repl-diskless-sync-delay", "0"), ("appendonly", "yes")]);
+    let primary = TestServer::ours(&[("repl-diskless-sync-delay", "0"), ("appendonly", "yes")]);
     let mut client = primary.client();
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(replica) = Server::start(kind, &[]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(replica) = TestServer::start(kind, &[]) else { continue };
         follow(&replica, primary.port);
         wait_link(&replica);
         for number in 0..50 {
@@ -139,9 +139,9 @@ fn replicas_and_files_hold_what_scripts_did() {
                           redis.call('INCR', 'count') if ARGV[1] % 7 == 0 then error('x') end return m";
             client.call(&["EVAL", script, "1", "set", &number.to_string()]);
         }
-        let members = |server: &Server| -> Vec<String> {
+        let members = |server: &TestServer| -> Vec<String> {
             let reply = server.client().line("SMEMBERS set").list();
-            let mut members: Vec<String> = reply.iter().map(Reply::text).collect();
+            let mut members: Vec<String> = reply.iter().map(TestReply::text).collect();
             members.sort();
             members.push(server.client().line("GET count").to_string());
             members
@@ -161,11 +161,13 @@ fn functions_are_where_the_data_are() {
              flags={{'no-writes'}}}}"
         )
     };
-    let folder = Folder::with("empty", b"");
+    let folder = TestDir::with("empty", b"");
     let options = [("dir", folder.path()), ("appendonly", "yes"), ("repl-diskless-sync-delay", "0")];
-    let primary = Server::ours(&options);
-    let replicas: Vec<Server> =
-        [Kind::Ours, Kind::Redis7].into_iter().filter_map(|kind| Server::start(kind, &[])).collect();
+    let primary = TestServer::ours(&options);
+    let replicas: Vec<TestServer> = [ServerKind::Ours, ServerKind::Redis7]
+        .into_iter()
+        .filter_map(|kind| TestServer::start(kind, &[]))
+        .collect();
     primary.client().call(&["FUNCTION", "LOAD", &code("first")]);
     for replica in &replicas {
         follow(replica, primary.port);
@@ -180,7 +182,7 @@ fn functions_are_where_the_data_are() {
         until("the replica has it too", || replica.client().line("FCALL f 0").text() == "second");
     }
     drop((clients, primary));
-    let again = Server::ours(&options);
+    let again = TestServer::ours(&options);
     assert_eq!(again.client().line("FCALL f 0").text(), "second");
     let endless = "#!lua name=endless\nwhile true do end";
     let refused = again.client().call(&["FUNCTION", "LOAD", endless]).text();
@@ -190,7 +192,7 @@ fn functions_are_where_the_data_are() {
 /// EVALSHA never misses a script because another node leads.
 #[test]
 fn scripts_are_known_on_every_node_and_after_a_failover() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     let primary = deployment.primary();
     let through = |number: usize| (primary + number) % 3;
     let loaded = deployment.nodes[through(1)].client().call(&["SCRIPT", "LOAD", "return 'loaded'"]).text();
@@ -208,10 +210,10 @@ fn scripts_are_known_on_every_node_and_after_a_failover() {
 /// Nobody is told of a script or a library that a failover could still lose: not who loads it second, and not who asks for it.
 #[test]
 fn a_script_is_told_of_once_the_copies_have_it() {
-    let deployment = Deployment::start(&[]);
+    let deployment = TestDeployment::start(&[]);
     let primary = &deployment.nodes[deployment.primary()];
     let copies = deployment.others();
-    let mut clients: Vec<Client> = (0..7).map(|_| primary.client()).collect();
+    let mut clients: Vec<TestClient> = (0..7).map(|_| primary.client()).collect();
     let sha = clients[0].call(&["SCRIPT", "LOAD", "return 1"]).text();
     copies.iter().for_each(|copy| copy.signal("STOP"));
     clients[0].send(&["SCRIPT", "LOAD", "return 2"]).unwrap();
@@ -226,7 +228,7 @@ fn a_script_is_told_of_once_the_copies_have_it() {
     assert_eq!(field(primary, "memory", "number_of_functions"), "1");
     // What is no news of them is answered.
     assert_eq!(clients[6].line("PING").text(), "PONG");
-    let early = |client: &mut Client| client.has_data(Duration::from_millis(200)).unwrap();
+    let early = |client: &mut TestClient| client.has_data(Duration::from_millis(200)).unwrap();
     let told: Vec<bool> = clients[..6].iter_mut().map(early).collect();
     copies.iter().for_each(|copy| copy.signal("CONT"));
     assert_eq!(told, [false; 6]);
@@ -235,7 +237,7 @@ fn a_script_is_told_of_once_the_copies_have_it() {
 /// Two clients change one library at once: the next primary has the version that the last one had.
 #[test]
 fn libraries_change_in_one_order_on_all_nodes() {
-    let mut deployment = Deployment::start(&[]);
+    let mut deployment = TestDeployment::start(&[]);
     std::thread::scope(|scope| {
         for (number, node) in deployment.nodes.iter().enumerate() {
             scope.spawn(move || {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
-use redoubt_tests::{Client, Reply, Server, http};
+use redoubt_tests::{TestClient, TestReply, TestServer, http};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
@@ -11,8 +11,10 @@ use std::time::Duration;
 const MARK: &str = "s3cr3t-mark";
 
 /// Settings that have a password, as the server lists them.
-fn secret_settings(client: &mut Client) -> Vec<String> {
-    let Reply::Array(pairs) = client.line("CONFIG GET *") else { panic!("CONFIG GET answers with pairs") };
+fn secret_settings(client: &mut TestClient) -> Vec<String> {
+    let TestReply::Array(pairs) = client.line("CONFIG GET *") else {
+        panic!("CONFIG GET answers with pairs")
+    };
     let names = pairs.chunks(2).map(|pair| pair[0].text());
     // `ha-sentinel-auth` is yes or no.
     names.filter(|name| name.ends_with("pass") || name == "masterauth").collect()
@@ -45,7 +47,7 @@ fn calls(settings: &[String]) -> Vec<Vec<String>> {
 }
 
 /// Everything that the server sends to a client, until it is silent.
-fn all_text(client: &mut Client) -> String {
+fn all_text(client: &mut TestClient) -> String {
     let (bytes, _) = client.drain(Duration::from_millis(300)).unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -54,7 +56,7 @@ fn all_text(client: &mut Client) -> String {
 fn no_password_is_shown_anywhere() {
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
     let text = port.to_string();
-    let server = Server::ours(&[
+    let server = TestServer::ours(&[
         ("http-port", &text),
         ("loglevel", "debug"),
         ("slowlog-log-slower-than", "0"),

@@ -2,22 +2,23 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::sentinel::Sentinel;
+use redoubt_tests::sentinel::RealSentinel;
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 
 /// A real primary with one of its own and one of ours behind it: ours takes over, and the others follow it.
 #[test]
 fn a_sentinel_fails_a_real_primary_over_to_ours() {
     let quick = [("repl-diskless-sync-delay", "0")];
-    let start =
-        |priority: &'static str| Server::start(Kind::Redis7, &[quick[0], ("replica-priority", priority)]);
+    let start = |priority: &'static str| {
+        TestServer::start(ServerKind::Redis7, &[quick[0], ("replica-priority", priority)])
+    };
     let (Some(old), Some(theirs)) = (start("100"), start("0")) else { return };
-    let ours = Server::ours(&[]);
+    let ours = TestServer::ours(&[]);
     old.client().line("SET before 1");
     follow(&ours, old.port);
     follow(&theirs, old.port);
-    let Some(sentinel) = Sentinel::start(old.port) else { return };
+    let Some(sentinel) = RealSentinel::start(old.port) else { return };
     until("it has found the replicas", || sentinel.replicas() == 2);
     let mut client = old.client();
     client.line("SET while 2");
@@ -43,12 +44,12 @@ fn a_sentinel_fails_a_real_primary_over_to_ours() {
 
 #[test]
 fn a_sentinel_fails_three_nodes_over_and_back() {
-    let nodes = [Server::ours(&[]), Server::ours(&[]), Server::ours(&[])];
+    let nodes = [TestServer::ours(&[]), TestServer::ours(&[]), TestServer::ours(&[])];
     let mut client = nodes[0].client();
     client.line("SET before 1");
     follow(&nodes[1], nodes[0].port);
     follow(&nodes[2], nodes[0].port);
-    let Some(sentinel) = Sentinel::start(nodes[0].port) else { return };
+    let Some(sentinel) = RealSentinel::start(nodes[0].port) else { return };
     until("it has found the replicas", || sentinel.replicas() == 2);
     client.line("SET while 2");
     assert_eq!(client.line("WAIT 2 5000").int(), 2);

@@ -1,41 +1,41 @@
 //! Deployments as Sentinel clients, proxies and scripts see them.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::client::Received;
-use redoubt_tests::loopback::{Deployment, PORT};
+use redoubt_tests::client::ReadResult;
+use redoubt_tests::loopback::{LoopbackDeployment, PORT};
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The value of a name in a map, or in the array that it is in RESP2; empty if it is not there.
-fn value(reply: &Reply, name: &str) -> String {
+fn value(reply: &TestReply, name: &str) -> String {
     let list = reply.list();
     let pair = list.chunks(2).find(|pair| pair[0].text() == name);
     pair.map(|pair| pair[1].text()).unwrap_or_default()
 }
 
-fn primary_of(client: &mut Client) -> (String, String) {
+fn primary_of(client: &mut TestClient) -> (String, String) {
     let address = client.line("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").list();
     (address[0].text(), address[1].text())
 }
 
 /// Messages of a pattern subscription, as `channel text`.
 struct Messages {
-    client: Client,
+    client: TestClient,
     seen: Vec<String>,
 }
 
 impl Messages {
-    fn of(mut client: Client) -> Messages {
+    fn of(mut client: TestClient) -> Messages {
         client.line("PSUBSCRIBE *");
         Messages { client, seen: Vec::new() }
     }
 
     /// Takes what has come within a moment.
     fn look(&mut self) -> &[String] {
-        while let Ok(Received::Reply(message)) = self.client.receive(Duration::from_millis(20)) {
+        while let Ok(ReadResult::Reply(message)) = self.client.receive(Duration::from_millis(20)) {
             let words = message.list();
             self.seen.push(format!("{} {}", words[2].text(), words[3].text()));
         }
@@ -59,14 +59,14 @@ impl Messages {
 
 #[test]
 fn the_port_is_a_sentinels() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     let mut client = node.sentinel();
     assert_eq!(client.line("PING").text(), "PONG");
     assert_eq!(value(&client.line("HELLO"), "mode"), "sentinel");
     let role = client.line("ROLE").list();
     assert_eq!((role[0].text(), role[1].list()[0].text()), ("sentinel".into(), "mymaster".into()));
-    let mut names: Vec<String> = client.line("COMMAND LIST").list().iter().map(Reply::text).collect();
+    let mut names: Vec<String> = client.line("COMMAND LIST").list().iter().map(TestReply::text).collect();
     names.retain(|name| !name.contains('|'));
     let own = [
         "auth",
@@ -103,7 +103,7 @@ fn the_port_is_a_sentinels() {
 
 #[test]
 fn the_port_asks_for_the_password_unless_told_otherwise() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     assert_eq!(node.client().line("CONFIG SET requirepass secret").text(), "OK");
     until("it is asked for", || node.sentinel().line("SENTINEL MASTERS").is_error());
@@ -127,7 +127,7 @@ fn the_port_asks_for_the_password_unless_told_otherwise() {
 
 #[test]
 fn channels_of_both_ports_are_apart() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     let (mut there, mut here) = (Messages::of(node.sentinel()), Messages::of(node.client()));
     assert_eq!(node.client().line("PUBLISH news x").int(), 1);
@@ -144,7 +144,7 @@ fn channels_of_both_ports_are_apart() {
 fn a_port_that_is_taken_is_named() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
-    let output = Command::new(Kind::Ours.program().unwrap())
+    let output = Command::new(ServerKind::Ours.program().unwrap())
         .args(["--port", "0", "--bind", "127.0.0.1", "--ha-enabled", "yes", "--ha-peers", "127.0.0.1:1"])
         .args(["--ha-sentinel-port", &port])
         .current_dir(std::env::temp_dir())
@@ -157,7 +157,7 @@ fn a_port_that_is_taken_is_named() {
 
 #[test]
 fn a_crash_is_told_and_answered() {
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let old = deployment.wait_ready();
     let witness = (old + 1) % 3;
     let mut all = [
@@ -203,7 +203,7 @@ fn a_crash_is_told_and_answered() {
 
 #[test]
 fn a_planned_failover_through_any_node() {
-    let deployment = Deployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(3, &[]);
     let old = deployment.wait_ready();
     let ids: Vec<String> =
         deployment.nodes.iter().map(|node| node.sentinel().line("SENTINEL MYID").text()).collect();
@@ -234,7 +234,7 @@ fn a_planned_failover_through_any_node() {
 }
 
 /// A reply's kinds and, of maps, the names in order.
-fn shape(reply: &Reply, map: bool) -> String {
+fn shape(reply: &TestReply, map: bool) -> String {
     match reply.elements() {
         Some(elements) if map => {
             let names =
@@ -242,7 +242,7 @@ fn shape(reply: &Reply, map: bool) -> String {
             format!("{}{{{}}}", kind(reply), names.collect::<Vec<_>>().join(" "))
         }
         Some(elements) => {
-            let is_map = |element: &Reply| element.elements().is_some_and(|inner| inner.len() > 10);
+            let is_map = |element: &TestReply| element.elements().is_some_and(|inner| inner.len() > 10);
             let mut shapes: Vec<String> =
                 elements.iter().map(|element| shape(element, is_map(element))).collect();
             // Another number of replicas or nodes is no other shape.
@@ -255,21 +255,22 @@ fn shape(reply: &Reply, map: bool) -> String {
     }
 }
 
-fn kind(reply: &Reply) -> String {
+fn kind(reply: &TestReply) -> String {
     let text = format!("{reply:?}");
     text.split(['(', ' ', '{']).next().unwrap_or_default().to_owned()
 }
 
 /// Real Sentinels of three real servers.
-struct Real {
-    servers: Vec<Server>,
+struct ReferenceSentinels {
+    servers: Vec<TestServer>,
     sentinels: Vec<(Child, u16)>,
 }
 
-impl Real {
-    fn start() -> Option<Real> {
-        let servers: Option<Vec<Server>> = (0..3).map(|_| Server::start(Kind::Redis7, &[])).collect();
-        let mut real = Real { servers: servers?, sentinels: Vec::new() };
+impl ReferenceSentinels {
+    fn start() -> Option<ReferenceSentinels> {
+        let servers: Option<Vec<TestServer>> =
+            (0..3).map(|_| TestServer::start(ServerKind::Redis7, &[])).collect();
+        let mut real = ReferenceSentinels { servers: servers?, sentinels: Vec::new() };
         for replica in &real.servers[1..] {
             replica.client().call(&["REPLICAOF", "127.0.0.1", &real.servers[0].port.to_string()]);
         }
@@ -280,7 +281,7 @@ impl Real {
             let text =
                 format!("port {port}\nbind 127.0.0.1\nsentinel monitor mymaster 127.0.0.1 {monitored} 2\n");
             std::fs::write(&config, text).unwrap();
-            let child = Command::new(Kind::Redis7.program()?)
+            let child = Command::new(ServerKind::Redis7.program()?)
                 .arg(config)
                 .arg("--sentinel")
                 .stdout(Stdio::null())
@@ -288,8 +289,8 @@ impl Real {
             real.sentinels.push((child.unwrap(), port));
         }
         until("the Sentinels know everybody", || {
-            let Ok(mut client) = Client::connect(real.address()) else { return false };
-            let known = |client: &mut Client, what: &str| {
+            let Ok(mut client) = TestClient::connect(real.address()) else { return false };
+            let known = |client: &mut TestClient, what: &str| {
                 client.line(&format!("SENTINEL {what} mymaster")).list().len()
             };
             known(&mut client, "REPLICAS") == 2 && known(&mut client, "SENTINELS") == 1
@@ -302,7 +303,7 @@ impl Real {
     }
 }
 
-impl Drop for Real {
+impl Drop for ReferenceSentinels {
     fn drop(&mut self) {
         for (child, _) in &mut self.sentinels {
             let _ = child.kill();
@@ -344,14 +345,14 @@ const SHAPES: &[(&str, bool)] = &[
 
 #[test]
 fn replies_have_the_shape_of_a_real_sentinels() {
-    let Some(real) = Real::start() else { return };
-    let deployment = Deployment::start(3, &[]);
+    let Some(real) = ReferenceSentinels::start() else { return };
+    let deployment = LoopbackDeployment::start(3, &[]);
     let node = &deployment.nodes[0];
     until("the replicas are linked", || {
         let replicas = node.sentinel().line("SENTINEL REPLICAS mymaster").list();
         replicas.len() == 2 && replicas.iter().all(|replica| value(replica, "master-link-status") == "ok")
     });
-    let (mut theirs, mut ours) = (Client::connect(real.address()).unwrap(), node.sentinel());
+    let (mut theirs, mut ours) = (TestClient::connect(real.address()).unwrap(), node.sentinel());
     for resp3 in [false, true] {
         if resp3 {
             theirs.hello3();
@@ -373,15 +374,15 @@ fn replies_have_the_shape_of_a_real_sentinels() {
 
 #[test]
 fn the_rows_of_sentinel_are_those_of_a_real_one() {
-    let Some(real) = Real::start() else { return };
-    let deployment = Deployment::start(1, &[]);
-    let rows = |client: &mut Client| {
+    let Some(real) = ReferenceSentinels::start() else { return };
+    let deployment = LoopbackDeployment::start(1, &[]);
+    let rows = |client: &mut TestClient| {
         let mut rows: Vec<String> = client.call(&["COMMAND", "INFO", "sentinel"]).list()[0].list()[9]
             .list()
             .iter()
             .map(|row| {
                 let row = row.list();
-                let mut flags: Vec<String> = row[2].list().iter().map(Reply::text).collect();
+                let mut flags: Vec<String> = row[2].list().iter().map(TestReply::text).collect();
                 flags.sort();
                 format!("{} {} {}", row[0].text(), row[1].int(), flags.join(","))
             })
@@ -389,21 +390,21 @@ fn the_rows_of_sentinel_are_those_of_a_real_one() {
         rows.sort();
         rows
     };
-    let expected = rows(&mut Client::connect(real.address()).unwrap());
+    let expected = rows(&mut TestClient::connect(real.address()).unwrap());
     assert_eq!(rows(&mut deployment.nodes[0].sentinel()), expected);
     assert_eq!(rows(&mut deployment.nodes[0].client()), expected);
 }
 
-/// What RedisInsight asks to find out what it has connected to. A node is a server to it, as Redis is.
+/// Replays the commands with which RedisInsight identifies a server. A node must look like a plain Redis.
 #[test]
 fn redisinsight_takes_a_node_for_a_server() {
-    let deployment = Deployment::start(1, &[]);
+    let deployment = LoopbackDeployment::start(1, &[]);
     let mut client = deployment.nodes[0].client();
     assert_eq!(client.line("CLIENT SETNAME redisinsight-common-0a1b2c3d").text(), "OK");
     let questions = ["SENTINEL masters", "CLUSTER INFO", "CONFIG GET databases"];
     let answers = questions.map(|question| client.line(question).to_string());
     assert!(answers[0].contains("unknown command 'SENTINEL'"), "{}", answers[0]);
-    if let Some(redis) = Server::start(Kind::Redis7, &[]) {
+    if let Some(redis) = TestServer::start(ServerKind::Redis7, &[]) {
         assert_eq!(answers, questions.map(|question| redis.client().line(question).to_string()));
     }
     assert_eq!(deployment.nodes[0].client().line("SENTINEL MASTERS").list().len(), 1, "others get an answer");

@@ -1,10 +1,10 @@
-//! What is written for Sentinel, in front of a deployment: HAProxy with the redis-ha chart's checks, that chart's scripts,
-//! redis-py. Each is skipped where the program is not on this machine.
+//! Tools written for Sentinel, in front of a deployment: HAProxy with the redis-ha chart's checks, that chart's
+//! scripts, and redis-py. Each is skipped if its program is not installed.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::Client;
-use redoubt_tests::client::Received;
-use redoubt_tests::loopback::{Deployment, Node, PORT, SENTINEL_PORT};
+use redoubt_tests::TestClient;
+use redoubt_tests::client::ReadResult;
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode, PORT, SENTINEL_PORT};
 use redoubt_tests::wait::until;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -33,22 +33,22 @@ fn check(address: SocketAddr, steps: &[(&str, &str)]) -> Result<(), String> {
     steps.iter().try_for_each(|(send, expect)| step(&mut stream, send, expect))
 }
 
-/// Whether the chart's HAProxy takes the node's Sentinel to name this address.
-fn names(node: &Node, ip: Ipv4Addr) -> Result<(), String> {
+/// Runs the chart's HAProxy check that the node's Sentinel names this address as primary.
+fn names(node: &LoopbackNode, ip: Ipv4Addr) -> Result<(), String> {
     let ask = "SENTINEL get-master-addr-by-name mymaster\r\n";
     let ip = ip.to_string();
     check(node.sentinel_address(), &[("PING\r\n", "+PONG"), (ask, &ip), ("QUIT\r\n", "+OK")])
 }
 
-/// Whether it takes the node to have this role.
-fn has_role(node: &Node, role: &str) -> Result<(), String> {
+/// Runs the chart's HAProxy check that the node has this role.
+fn has_role(node: &LoopbackNode, role: &str) -> Result<(), String> {
     let role = format!("role:{role}");
     check(node.address(), &[("PING\r\n", "+PONG"), ("info replication\r\n", &role), ("QUIT\r\n", "+OK")])
 }
 
 #[test]
 fn the_checks_of_haproxy_find_one_primary() {
-    let deployment = Deployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     for (number, node) in deployment.nodes.iter().enumerate() {
         for other in &deployment.nodes {
@@ -62,7 +62,7 @@ fn the_checks_of_haproxy_find_one_primary() {
 
 #[test]
 fn who_comes_back_from_a_freeze_never_calls_itself_primary() {
-    let deployment = Deployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let frozen = &deployment.nodes[leader];
     // Asked while it could not answer: the reply is made in its first moment.
@@ -92,7 +92,7 @@ fn who_comes_back_from_a_freeze_never_calls_itself_primary() {
     assert!(has_role(frozen, "master").is_err() && names(frozen, frozen.ip).is_err());
 }
 
-/// What a script prints.
+/// Runs a shell script and returns its stdout.
 fn script(text: &str) -> String {
     let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -103,7 +103,7 @@ fn the_charts_scripts_see_what_they_expect() {
     if script("command -v redis-cli").is_empty() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let primary = deployment.nodes[leader].ip.to_string();
     let master = |ip: Ipv4Addr| {
@@ -163,7 +163,7 @@ struct Haproxy {
 }
 
 impl Haproxy {
-    fn start(nodes: &[Node]) -> Option<Haproxy> {
+    fn start(nodes: &[LoopbackNode]) -> Option<Haproxy> {
         let program =
             ["/usr/sbin/haproxy", "/usr/bin/haproxy"].into_iter().find(|path| Path::new(path).exists())?;
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port();
@@ -176,10 +176,10 @@ impl Haproxy {
     }
 
     fn ask(&self, line: &str) -> Option<String> {
-        let mut client = Client::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))).ok()?;
+        let mut client = TestClient::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))).ok()?;
         client.send(&line.split(' ').collect::<Vec<_>>()).ok()?;
         match client.receive(Duration::from_millis(500)) {
-            Ok(Received::Reply(reply)) if !reply.is_error() => Some(reply.text()),
+            Ok(ReadResult::Reply(reply)) if !reply.is_error() => Some(reply.text()),
             _ => None,
         }
     }
@@ -194,7 +194,7 @@ impl Drop for Haproxy {
 }
 
 /// For each node a backend of Sentinels that name it; writes go where two of them do and the node agrees.
-fn configuration(nodes: &[Node], port: u16) -> String {
+fn configuration(nodes: &[LoopbackNode], port: u16) -> String {
     let mut text = "defaults\n mode tcp\n timeout connect 4s\n timeout server 330s\n timeout client 330s\n timeout check 2s\n".to_owned();
     for (number, node) in nodes.iter().enumerate() {
         let _ = write!(
@@ -227,12 +227,12 @@ fn configuration(nodes: &[Node], port: u16) -> String {
 
 #[test]
 fn haproxy_follows_a_crash() {
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let Some(proxy) = Haproxy::start(&deployment.nodes) else {
         return eprintln!("skipped: haproxy is not on this machine");
     };
-    let at = |deployment: &Deployment, proxy: &Haproxy, number: usize| {
+    let at = |deployment: &LoopbackDeployment, proxy: &Haproxy, number: usize| {
         let id = deployment.nodes[number].field("server", "run_id");
         proxy.ask("INFO server").is_some_and(|info| !id.is_empty() && info.contains(&id))
     };
@@ -251,7 +251,7 @@ fn redis_py_finds_and_follows_the_primary() {
     let Some(python) = std::env::var_os("REDOUBT_PYTHON") else {
         return eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
     };
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     deployment.wait_ready();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/sentinel.py");
     let addresses = deployment.nodes.iter().map(|node| format!("{}:{SENTINEL_PORT}", node.ip));

@@ -4,7 +4,7 @@
 
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
-use redoubt_tests::loopback::{Deployment, SENTINEL_PORT};
+use redoubt_tests::loopback::{LoopbackDeployment, SENTINEL_PORT};
 use redoubt_tests::wait::until;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
@@ -15,19 +15,19 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn sentinels(deployment: &Deployment) -> Vec<String> {
+fn sentinels(deployment: &LoopbackDeployment) -> Vec<String> {
     deployment.nodes.iter().map(|node| format!("{}:{SENTINEL_PORT}", node.ip)).collect()
 }
 
 /// Asks for a planned change of the primary, as an operator would, and waits for it.
-fn fail_over(deployment: &Deployment, leader: usize) -> usize {
+fn fail_over(deployment: &LoopbackDeployment, leader: usize) -> usize {
     let mut sentinel = deployment.nodes[(leader + 1) % 3].sentinel();
     assert_eq!(sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]).text(), "OK");
     until("another leads", || deployment.leader().is_some_and(|other| other != leader));
     deployment.wait_ready()
 }
 
-/// What subscribers of `+switch-master` hear from one Sentinel, by redis-rs.
+/// Subscribes to `+switch-master` on one Sentinel with redis-rs, and returns the messages.
 fn switches(address: &str) -> Receiver<String> {
     let mut connection = redis::Client::open(format!("redis://{address}")).unwrap().get_connection().unwrap();
     let (sender, receiver) = channel();
@@ -48,7 +48,7 @@ fn switches(address: &str) -> Receiver<String> {
 }
 
 /// Until the client's connection is to the node, and a value can be written there.
-fn writes_at(client: &mut SentinelClient, deployment: &Deployment, leader: usize, value: &str) {
+fn writes_at(client: &mut SentinelClient, deployment: &LoopbackDeployment, leader: usize, value: &str) {
     let id = deployment.nodes[leader].field("server", "run_id");
     until("the client has found the primary", || {
         let Ok(mut connection) = client.get_connection() else { return false };
@@ -63,7 +63,7 @@ fn writes_at(client: &mut SentinelClient, deployment: &Deployment, leader: usize
 
 #[test]
 fn redis_rs_finds_and_follows_the_primary() {
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let first = deployment.wait_ready();
     let urls: Vec<String> =
         sentinels(&deployment).into_iter().map(|address| format!("redis://{address}")).collect();
@@ -109,7 +109,7 @@ fn ioredis_finds_and_follows_the_primary() {
             "skipped: REDOUBT_NODE is not set; `cargo xtask test` sets it where there are node and npm"
         );
     };
-    let mut deployment = Deployment::start(3, &[]);
+    let mut deployment = LoopbackDeployment::start(3, &[]);
     let first = deployment.wait_ready();
     let mut child = Command::new(node)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("node/sentinel.js"))
@@ -120,7 +120,7 @@ fn ioredis_finds_and_follows_the_primary() {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut says = |what: &str, number: usize, deployment: &Deployment| {
+    let mut says = |what: &str, number: usize, deployment: &LoopbackDeployment| {
         let line = lines.next().and_then(Result::ok).unwrap_or_default();
         let is_so = line == format!("{what} {}", deployment.nodes[number].ip);
         if !is_so { Err(line) } else { Ok(()) }

@@ -2,16 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, wait_link};
-use redoubt_tests::server::{Kind, Server};
+use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::wait::{field, until};
 
-fn oom_score(server: &Server) -> i64 {
+fn oom_score(server: &TestServer) -> i64 {
     let text = std::fs::read_to_string(format!("/proc/{}/oom_score_adj", server.pid())).unwrap();
     text.trim().parse().unwrap()
 }
 
 /// Sets one setting; the reply as text.
-fn set(server: &Server, name: &str, value: &str) -> String {
+fn set(server: &TestServer, name: &str, value: &str) -> String {
     server.client().call(&["CONFIG", "SET", name, value]).to_string()
 }
 
@@ -22,9 +22,9 @@ fn the_oom_score_follows_the_setting_and_the_role() {
         return;
     }
     let mut replies = Vec::new();
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         let options = [("oom-score-adj", "relative"), ("oom-score-adj-values", "100 200 300")];
-        let Some(server) = Server::start(kind, &options) else { return };
+        let Some(server) = TestServer::start(kind, &options) else { return };
         // A child has the score of its parent.
         let before: i64 =
             std::fs::read_to_string("/proc/self/oom_score_adj").unwrap().trim().parse().unwrap();
@@ -51,9 +51,9 @@ fn the_oom_score_follows_the_setting_and_the_role() {
 
 #[test]
 fn a_replica_connects_from_the_address_it_is_told() {
-    let primary = Server::ours(&[]);
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(replica) = Server::start(kind, &[("bind-source-addr", "127.0.0.2")]) else { return };
+    let primary = TestServer::ours(&[]);
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(replica) = TestServer::start(kind, &[("bind-source-addr", "127.0.0.2")]) else { return };
         follow(&replica, primary.port);
         wait_link(&replica);
         until(&format!("{}: a replica at 127.0.0.2", kind.name()), || {

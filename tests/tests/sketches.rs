@@ -1,12 +1,12 @@
 //! Bloom and cuckoo filters, count-min, top-k and t-digest: what Redis and Redoubt write of them, the other reads, bit by bit.
 
 use redoubt_tests::client::encode;
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::moving::{migrate, text, url};
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 
 /// Makes keys of every family: those of one layer and of several, empty ones, and long ones.
@@ -34,7 +34,7 @@ const MAKE: &[&str] = &[
 ];
 
 /// Adds to the keys that `MAKE` has made, the numbers from `from` on.
-fn add(client: &mut Client, from: u32) {
+fn add(client: &mut TestClient, from: u32) {
     for number in from..from + 500 {
         let (item, often) = (format!("item{number}"), number % 7 + 1);
         // All different: which of equal numbers a digest joins is not determined.
@@ -60,7 +60,7 @@ fn add(client: &mut Client, from: u32) {
     }
 }
 
-fn fill(client: &mut Client) {
+fn fill(client: &mut TestClient) {
     for line in MAKE {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -69,7 +69,7 @@ fn fill(client: &mut Client) {
 }
 
 #[track_caller]
-fn same(one: &mut Client, other: &mut Client) {
+fn same(one: &mut TestClient, other: &mut TestClient) {
     let (left, right) = (state::read(one).expect("a state"), state::read(other).expect("a state"));
     assert!(left.len() > 15, "{left:?}");
     if let Some(difference) = state::difference(&left, &right) {
@@ -80,16 +80,16 @@ fn same(one: &mut Client, other: &mut Client) {
 /// Two servers that were told the same have the same, bit by bit, but for top-k lists, which have chance in them.
 #[test]
 fn dumps_are_equal() {
-    let Some(redis) = Server::start(Kind::Redis8Modules, &[]) else { return };
-    let ours = Server::ours(&[("rdb-version", "12")]);
+    let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
+    let ours = TestServer::ours(&[("rdb-version", "12")]);
     let (mut theirs, mut own) = (redis.client(), ours.client());
     fill(&mut theirs);
     fill(&mut own);
-    let dump = |client: &mut Client, key: &str| match client.call(&["DUMP", key]) {
-        Reply::Bulk(payload) => payload,
+    let dump = |client: &mut TestClient, key: &str| match client.call(&["DUMP", key]) {
+        TestReply::Bulk(payload) => payload,
         other => panic!("{key}: {other}"),
     };
-    for key in theirs.line("KEYS *").list().iter().map(Reply::text) {
+    for key in theirs.line("KEYS *").list().iter().map(TestReply::text) {
         let (from_redis, from_ours) = (dump(&mut theirs, &key), dump(&mut own, &key));
         // Each writes what the other has dumped: they compress differently.
         for (client, foreign, written) in
@@ -104,17 +104,17 @@ fn dumps_are_equal() {
 }
 
 /// A full sync, and commands after it.
-fn replicate(primary: Kind, replica: Kind) {
+fn replicate(primary: ServerKind, replica: ServerKind) {
     let at_once = [("repl-diskless-sync-delay", "0")];
-    let Some(primary) = Server::start(primary, &at_once) else { return };
-    let Some(replica) = Server::start(replica, &at_once) else { return };
+    let Some(primary) = TestServer::start(primary, &at_once) else { return };
+    let Some(replica) = TestServer::start(replica, &at_once) else { return };
     fill(&mut primary.client());
     follow(&replica, primary.port);
     settle(&primary, &replica);
     let mut client = primary.client();
     add(&mut client, 1000);
     // What is drawn is drawn by each server itself, unless both are ours.
-    let draws = (primary.kind, replica.kind) != (Kind::Ours, Kind::Ours);
+    let draws = (primary.kind, replica.kind) != (ServerKind::Ours, ServerKind::Ours);
     if draws {
         client.line("DEL top wide");
     }
@@ -124,45 +124,45 @@ fn replicate(primary: Kind, replica: Kind) {
 
 #[test]
 fn a_redis_primary_and_our_replica() {
-    replicate(Kind::Redis8Modules, Kind::Ours);
+    replicate(ServerKind::Redis8Modules, ServerKind::Ours);
 }
 
 #[test]
 fn our_primary_and_a_redis_replica() {
-    replicate(Kind::Ours, Kind::Redis8Modules);
+    replicate(ServerKind::Ours, ServerKind::Redis8Modules);
 }
 
 #[test]
 fn our_primary_and_our_replica() {
-    replicate(Kind::Ours, Kind::Ours);
+    replicate(ServerKind::Ours, ServerKind::Ours);
 }
 
 /// A snapshot that one server wrote is what the other starts with.
-fn load(from: Kind, to: Kind) {
-    let Some(from) = Server::start(from, &[]) else { return };
+fn load(from: ServerKind, to: ServerKind) {
+    let Some(from) = TestServer::start(from, &[]) else { return };
     let mut client = from.client();
     fill(&mut client);
     assert_eq!(client.line("SAVE").text(), "OK");
-    let folder = Folder::with("dump.rdb", &fs::read(from.dir.join("dump.rdb")).expect("a snapshot"));
-    let Some(to) = Server::start(to, &[("dir", folder.path())]) else { return };
+    let folder = TestDir::with("dump.rdb", &fs::read(from.dir.join("dump.rdb")).expect("a snapshot"));
+    let Some(to) = TestServer::start(to, &[("dir", folder.path())]) else { return };
     same(&mut client, &mut to.client());
 }
 
 #[test]
 fn snapshots_of_redis_are_read() {
-    load(Kind::Redis8Modules, Kind::Ours);
+    load(ServerKind::Redis8Modules, ServerKind::Ours);
 }
 
 #[test]
 fn redis_reads_our_snapshots() {
-    load(Kind::Ours, Kind::Redis8Modules);
+    load(ServerKind::Ours, ServerKind::Redis8Modules);
 }
 
 /// An append-only file without a snapshot in it has one command for each sketch, and then what changes them.
 #[test]
 fn the_append_only_file_keeps_them() {
-    for reader in [Kind::Ours, Kind::Redis8Modules] {
-        let ours = Server::ours(&[("appendonly", "yes"), ("aof-use-rdb-preamble", "no")]);
+    for reader in [ServerKind::Ours, ServerKind::Redis8Modules] {
+        let ours = TestServer::ours(&[("appendonly", "yes"), ("aof-use-rdb-preamble", "no")]);
         let mut client = ours.client();
         fill(&mut client);
         client.line("BGREWRITEAOF");
@@ -170,7 +170,7 @@ fn the_append_only_file_keeps_them() {
             number(&ours, "persistence", "aof_rewrite_in_progress") == 0
                 && number(&ours, "persistence", "aof_rewrite_scheduled") == 0
         });
-        if reader != Kind::Ours {
+        if reader != ServerKind::Ours {
             client.line("DEL top wide");
             client.line("TOPK.RESERVE top 5");
             client.line("TOPK.RESERVE wide 5");
@@ -178,14 +178,14 @@ fn the_append_only_file_keeps_them() {
             add(&mut client, 1000);
         }
         assert_eq!(client.line("WAITAOF 1 0 10000").list()[0].int(), 1);
-        let folder = Folder::with("unused", b"");
+        let folder = TestDir::with("unused", b"");
         let copy = std::path::Path::new(folder.path()).join("appendonlydir");
         fs::create_dir(&copy).expect("a folder");
         for file in fs::read_dir(ours.dir.join("appendonlydir")).expect("the folder") {
             let file = file.expect("a file");
             fs::copy(file.path(), copy.join(file.file_name())).expect("a copy");
         }
-        let Some(second) = Server::start(reader, &[("appendonly", "yes"), ("dir", folder.path())]) else {
+        let Some(second) = TestServer::start(reader, &[("appendonly", "yes"), ("dir", folder.path())]) else {
             return;
         };
         same(&mut client, &mut second.client());
@@ -213,14 +213,14 @@ fn filters_of_valkey_are_made_by_its_log() {
     let mut log = encode(&make[..12]);
     log.extend(encode(&[&make[..], &[b"x", b"y"]].concat()));
     log.extend(encode(&["BF.ADD", "made", "z"]));
-    let folder = Folder::with("appendonly.aof", &log);
-    let server = Server::ours(&[("appendonly", "yes"), ("dir", folder.path())]);
+    let folder = TestDir::with("appendonly.aof", &log);
+    let server = TestServer::ours(&[("appendonly", "yes"), ("dir", folder.path())]);
     let mut client = server.client();
     assert_eq!(client.line("TYPE made").text(), "bloomfltr");
     let found = client.line("BF.MEXISTS made x y z q").list();
-    assert_eq!(found.iter().map(Reply::int).collect::<Vec<_>>(), [1, 1, 1, 0]);
+    assert_eq!(found.iter().map(TestReply::int).collect::<Vec<_>>(), [1, 1, 1, 0]);
     assert_eq!(client.line("BF.INFO made EXPANSION").list()[0].int(), 3);
-    let Reply::Bulk(payload) = client.line("DUMP made") else { panic!("no payload") };
+    let TestReply::Bulk(payload) = client.line("DUMP made") else { panic!("no payload") };
     client.call(&[b"RESTORE", b"copy".as_slice(), b"0", &payload]);
     assert_eq!(client.line("BF.MEXISTS copy x y z q").list(), found);
     assert!(client.call(&make[..12]).is_error());
@@ -228,7 +228,7 @@ fn filters_of_valkey_are_made_by_its_log() {
 
 #[test]
 fn scripts_transactions_and_migrate_give_the_same_bits() {
-    let (primary, replica) = (Server::ours(&[("repl-diskless-sync-delay", "0")]), Server::ours(&[]));
+    let (primary, replica) = (TestServer::ours(&[("repl-diskless-sync-delay", "0")]), TestServer::ours(&[]));
     follow(&replica, primary.port);
     let mut client = primary.client();
     for line in MAKE {
@@ -239,9 +239,9 @@ fn scripts_transactions_and_migrate_give_the_same_bits() {
     }
     client.line("MULTI");
     add(&mut client, 0);
-    assert!(!client.line("EXEC").list().iter().any(Reply::is_error));
+    assert!(!client.line("EXEC").list().iter().any(TestReply::is_error));
     settle(&primary, &replica);
-    let (plain, copy) = (Server::ours(&[]), Server::ours(&[]));
+    let (plain, copy) = (TestServer::ours(&[]), TestServer::ours(&[]));
     fill(&mut plain.client());
     same(&mut plain.client(), &mut replica.client());
     let output = migrate(&["--copy", "--from", &url(&primary), "--to", &url(&copy)]);

@@ -1,19 +1,19 @@
-//! What clients rarely ask for, and once got a wrong answer to.
+//! Regression tests for rarely used requests.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 
-fn fill(client: &mut Client, keys: usize) {
+fn fill(client: &mut TestClient, keys: usize) {
     (0..keys).for_each(|number| drop(client.call(&["SET", &format!("k{number}"), "v"])));
 }
 
 /// A transaction holds its keys alone; what tells of the whole server sees the others too.
 #[test]
 fn server_commands_in_a_transaction_see_all_keys() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("enable-debug-command", "yes")]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("enable-debug-command", "yes")]) else { continue };
         let mut client = server.client();
         fill(&mut client, 300);
         for line in
@@ -29,11 +29,11 @@ fn server_commands_in_a_transaction_see_all_keys() {
     }
 }
 
-/// What a scan finds expired is gone after it, and FLUSHALL frees lazily only where it says so.
+/// A scan removes the expired keys that it finds, and FLUSHALL frees lazily only when told to.
 #[test]
 fn scans_remove_what_has_expired() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("enable-debug-command", "yes")]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("enable-debug-command", "yes")]) else { continue };
         let mut client = server.client();
         client.line("DEBUG SET-ACTIVE-EXPIRE 0");
         fill(&mut client, 100);
@@ -57,7 +57,7 @@ fn scans_remove_what_has_expired() {
 
 #[test]
 fn odd_arguments() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     assert_eq!(client.line("WAIT 2 9223372036854775807").text(), "ERR timeout is out of range");
     client.call(&["SET", &"a".repeat(60_000), "v"]);
@@ -73,11 +73,11 @@ fn odd_arguments() {
 /// A replica that comes for the first time counts as in Redis.
 #[test]
 fn first_syncs_are_counted_as_in_redis() {
-    for replica_kind in [Kind::Ours, Kind::Redis7] {
+    for replica_kind in [ServerKind::Ours, ServerKind::Redis7] {
         let mut counts = Vec::new();
-        for kind in [Kind::Ours, Kind::Redis7] {
-            let Some(primary) = Server::start(kind, &[("repl-diskless-sync-delay", "0")]) else { return };
-            let Some(replica) = Server::start(replica_kind, &[]) else { return };
+        for kind in [ServerKind::Ours, ServerKind::Redis7] {
+            let Some(primary) = TestServer::start(kind, &[("repl-diskless-sync-delay", "0")]) else { return };
+            let Some(replica) = TestServer::start(replica_kind, &[]) else { return };
             follow(&replica, primary.port);
             wait_link(&replica);
             counts.push(

@@ -1,9 +1,9 @@
 //! Saving: the reference loads what SAVE and BGSAVE write, rules and failures do what they do in Redis, and who ends the
 //! server does not lose data.
 
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::wait::{info_field, until};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -12,26 +12,26 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// A field of INFO persistence.
-fn info(client: &mut Client, field: &str) -> String {
+fn info(client: &mut TestClient, field: &str) -> String {
     info_field(client, "persistence", field)
 }
 
-fn bgsave(client: &mut Client) {
+fn bgsave(client: &mut TestClient) {
     assert_eq!(client.line("BGSAVE").text(), "Background saving started");
     until("the save ends", || info(client, "rdb_bgsave_in_progress") == "0");
     assert_eq!(info(client, "rdb_last_bgsave_status"), "ok");
 }
 
 /// Has the reference load the file that ours has saved.
-fn load(ours: &Server, theirs: &Server) -> Client {
+fn load(ours: &TestServer, theirs: &TestServer) -> TestClient {
     fs::copy(ours.dir.join("dump.rdb"), theirs.dir.join("dump.rdb")).expect("saved");
     let mut client = theirs.client();
     let reply = client.line("DEBUG RELOAD NOSAVE");
-    assert_eq!(reply, Reply::Status(b"OK".to_vec()), "{}", theirs.log());
+    assert_eq!(reply, TestReply::Status(b"OK".to_vec()), "{}", theirs.log());
     client
 }
 
-fn fill(client: &mut Client, timed: bool) {
+fn fill(client: &mut TestClient, timed: bool) {
     let mut call = |line: &str| {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -58,7 +58,7 @@ fn fill(client: &mut Client, timed: bool) {
 }
 
 /// Values that are saved in parts.
-fn fill_big(client: &mut Client, timed: bool) {
+fn fill_big(client: &mut TestClient, timed: bool) {
     let mut rng = fastrand::Rng::with_seed(5);
     let noise: String = (0..700_000).map(|_| rng.alphanumeric()).collect();
     client.call(&["SET", "big:text", &"some text and more of it ".repeat(30_000)]);
@@ -83,10 +83,10 @@ fn fill_big(client: &mut Client, timed: bool) {
     }
 }
 
-fn exchange(kind: Kind, version: &str, timed: bool, save: &str) {
-    let Some(theirs) = Server::start(kind, &[("enable-debug-command", "yes")]) else { return };
-    let Some(again) = Server::start(kind, &[("enable-debug-command", "yes")]) else { return };
-    let ours = Server::ours(&[("rdb-version", version), ("maxmemory-policy", "allkeys-lru")]);
+fn exchange(kind: ServerKind, version: &str, timed: bool, save: &str) {
+    let Some(theirs) = TestServer::start(kind, &[("enable-debug-command", "yes")]) else { return };
+    let Some(again) = TestServer::start(kind, &[("enable-debug-command", "yes")]) else { return };
+    let ours = TestServer::ours(&[("rdb-version", version), ("maxmemory-policy", "allkeys-lru")]);
     let (mut our_client, mut their_client) = (ours.client(), theirs.client());
     for client in [&mut our_client, &mut their_client] {
         fill(client, timed);
@@ -120,28 +120,30 @@ fn exchange(kind: Kind, version: &str, timed: bool, save: &str) {
 
 #[test]
 fn redis_7_loads_what_is_saved() {
-    exchange(Kind::Redis7, "10", false, "SAVE");
-    exchange(Kind::Redis7, "10", false, "BGSAVE");
+    exchange(ServerKind::Redis7, "10", false, "SAVE");
+    exchange(ServerKind::Redis7, "10", false, "BGSAVE");
 }
 
 /// Functions cannot run here yet; they must not be lost on the way through, by file or by replication.
 #[test]
 fn functions_go_through_untouched() {
-    let Some(theirs) = Server::start(Kind::Redis7, &[]) else { return };
-    let Some(again) = Server::start(Kind::Redis7, &[("enable-debug-command", "yes")]) else { return };
+    let Some(theirs) = TestServer::start(ServerKind::Redis7, &[]) else { return };
+    let Some(again) = TestServer::start(ServerKind::Redis7, &[("enable-debug-command", "yes")]) else {
+        return;
+    };
     let mut client = theirs.client();
     let code = "#!lua name=mylib\nredis.register_function('f', function() return 1 end)";
     assert_eq!(client.call(&["FUNCTION", "LOAD", code]).text(), "mylib");
     client.line("SET key value");
     let listed = client.line("FUNCTION LIST WITHCODE");
     assert_eq!(client.line("SAVE").text(), "OK");
-    let folder = Folder::with("dump.rdb", &fs::read(theirs.dir.join("dump.rdb")).expect("saved"));
-    let loaded = Server::ours(&[("rdb-version", "10"), ("dir", folder.path())]);
+    let folder = TestDir::with("dump.rdb", &fs::read(theirs.dir.join("dump.rdb")).expect("saved"));
+    let loaded = TestServer::ours(&[("rdb-version", "10"), ("dir", folder.path())]);
     assert_eq!(loaded.client().line("SAVE").text(), "OK");
     let port = theirs.port.to_string();
-    let replica = Server::ours(&[("rdb-version", "10"), ("replicaof", &format!("127.0.0.1 {port}"))]);
+    let replica = TestServer::ours(&[("rdb-version", "10"), ("replicaof", &format!("127.0.0.1 {port}"))]);
     let mut to_replica = replica.client();
-    until("the replica has the data", || to_replica.line("DBSIZE") == Reply::Int(1));
+    until("the replica has the data", || to_replica.line("DBSIZE") == TestReply::Int(1));
     assert_eq!(to_replica.line("SAVE").text(), "OK");
     for (path, what) in [(Path::new(folder.path()), "file"), (&replica.dir, "replication")] {
         fs::copy(path.join("dump.rdb"), again.dir.join("dump.rdb")).expect("saved");
@@ -154,15 +156,15 @@ fn functions_go_through_untouched() {
 
 #[test]
 fn redis_8_loads_what_is_saved() {
-    exchange(Kind::Redis8, "11", false, "BGSAVE");
+    exchange(ServerKind::Redis8, "11", false, "BGSAVE");
     // Hash fields that expire take the newest version, whatever the setting says.
-    exchange(Kind::Redis8, "11", true, "BGSAVE");
+    exchange(ServerKind::Redis8, "11", true, "BGSAVE");
 }
 
 /// Tells the writers to stop, even after a failure.
-struct Stop<'s>(&'s AtomicBool);
+struct StopWritersGuard<'s>(&'s AtomicBool);
 
-impl Drop for Stop<'_> {
+impl Drop for StopWritersGuard<'_> {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
     }
@@ -170,8 +172,10 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_file_saved_under_load_is_one_moment() {
-    let Some(theirs) = Server::start(Kind::Redis7, &[("enable-debug-command", "yes")]) else { return };
-    let ours = Server::ours(&[("rdb-version", "10")]);
+    let Some(theirs) = TestServer::start(ServerKind::Redis7, &[("enable-debug-command", "yes")]) else {
+        return;
+    };
+    let ours = TestServer::ours(&[("rdb-version", "10")]);
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for writer in 0..3 {
@@ -195,7 +199,7 @@ fn a_file_saved_under_load_is_one_moment() {
                 }
             });
         }
-        let _stop = Stop(&stop);
+        let _stop = StopWritersGuard(&stop);
         let mut client = ours.client();
         for _ in 0..5 {
             bgsave(&mut client);
@@ -216,7 +220,7 @@ fn a_file_saved_under_load_is_one_moment() {
 
 #[test]
 fn rules_save_and_the_figures_say_so() {
-    let ours = Server::ours(&[("save", "1 10 3600 1")]);
+    let ours = TestServer::ours(&[("save", "1 10 3600 1")]);
     let mut client = ours.client();
     let saved = || ours.dir.join("dump.rdb").exists();
     for at in 0..9 {
@@ -240,7 +244,7 @@ fn a_save_that_fails_stops_writes_until_one_succeeds() {
     let dir = std::env::temp_dir().join(format!("redoubt-snapshot-{}", std::process::id()));
     fs::create_dir_all(&dir).expect("a folder");
     let path = dir.display().to_string();
-    let ours = Server::ours(&[("dir", &path), ("save", "3600 1")]);
+    let ours = TestServer::ours(&[("dir", &path), ("save", "3600 1")]);
     let mut client = ours.client();
     assert_eq!(client.line("SET k v").text(), "OK");
     // A folder that is gone would be made again.
@@ -272,8 +276,8 @@ fn a_save_that_fails_stops_writes_until_one_succeeds() {
 }
 
 /// Ends a server this way; its file, if there is one.
-fn end(options: &[(&str, &str)], how: impl FnOnce(&Server, &mut Client)) -> Option<Vec<u8>> {
-    let mut ours = Server::ours(options);
+fn end(options: &[(&str, &str)], how: impl FnOnce(&TestServer, &mut TestClient)) -> Option<Vec<u8>> {
+    let mut ours = TestServer::ours(options);
     let mut client = ours.client();
     client.line("SET unmistakable-key value");
     how(&ours, &mut client);
@@ -282,7 +286,7 @@ fn end(options: &[(&str, &str)], how: impl FnOnce(&Server, &mut Client)) -> Opti
     fs::read(ours.dir.join("dump.rdb")).ok()
 }
 
-fn send(client: &mut Client, line: &str) {
+fn send(client: &mut TestClient, line: &str) {
     client.send_raw(format!("{line}\r\n").as_bytes()).expect("it listens");
 }
 
@@ -296,7 +300,7 @@ fn the_end_saves_where_rules_or_words_say_so() {
     assert!(holds(end(&[], |_, client| send(client, "SHUTDOWN SAVE"))));
     assert!(end(&[], |_, client| send(client, "SHUTDOWN NOW")).is_none());
     assert!(end(rules, |_, client| send(client, "SHUTDOWN NOSAVE")).is_none());
-    let term = |server: &Server, _: &mut Client| server.signal("TERM");
+    let term = |server: &TestServer, _: &mut TestClient| server.signal("TERM");
     assert!(holds(end(rules, term)));
     assert!(end(&[], term).is_none());
     assert!(end(&[("save", "3600 1"), ("shutdown-on-sigterm", "nosave")], term).is_none());
@@ -305,9 +309,9 @@ fn the_end_saves_where_rules_or_words_say_so() {
 /// The file of changes is no data before it has its base: a start would find nothing.
 #[test]
 fn the_end_waits_for_the_first_append_only_file() {
-    for kind in [Kind::Ours, Kind::Redis7] {
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
         let options = [("save", ""), ("rdb-key-save-delay", "100000000")];
-        let Some(mut server) = Server::start(kind, &options) else { continue };
+        let Some(mut server) = TestServer::start(kind, &options) else { continue };
         let mut client = server.client();
         client.line("SET k v");
         assert_eq!(client.line("CONFIG SET appendonly yes").text(), "OK");

@@ -1,32 +1,32 @@
 //! One folder, and servers whose settings differ from start to start: every one has what the ones before had.
 
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::fs;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a server ends.
+/// The way in which a server ends: shutdown or kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum ExitMode {
     Shutdown,
     /// By `kill -9`, after a SAVE where nothing is appended.
     Killed,
 }
 
 /// One start: who, with which settings, what is said to it behind its write, and how it ends.
-type Run<'r> = (Kind, &'r [(&'r str, &'r str)], &'r [&'r str], End);
+type ServerRun<'r> = (ServerKind, &'r [(&'r str, &'r str)], &'r [&'r str], ExitMode);
 
 /// Has one server after the other write a key, and look for the keys of those before.
-fn check(name: &str, runs: &[Run<'_>]) {
-    let folder = Folder::with("none", b"");
+fn check(name: &str, runs: &[ServerRun<'_>]) {
+    let folder = TestDir::with("none", b"");
     for (number, (kind, settings, calls, end)) in runs.iter().enumerate() {
         let own = [("dir", folder.path()), ("save", "3600 1000000")];
         // Redis 7.0 reads no newer ones.
-        let version: &[(&str, &str)] = if *kind == Kind::Ours { &[("rdb-version", "10")] } else { &[] };
-        let Some(mut server) = Server::start(*kind, &[&own, version, *settings].concat()) else {
+        let version: &[(&str, &str)] = if *kind == ServerKind::Ours { &[("rdb-version", "10")] } else { &[] };
+        let Some(mut server) = TestServer::start(*kind, &[&own, version, *settings].concat()) else {
             return eprintln!("{name}: skipped, {} is missing", kind.name());
         };
         let mut client = server.client();
@@ -34,7 +34,7 @@ fn check(name: &str, runs: &[Run<'_>]) {
             let found = client.call(&["GET", &format!("k{before}")]);
             assert_eq!(
                 found,
-                Reply::Bulk("v".into()),
+                TestReply::Bulk("v".into()),
                 "{name}: run {number} lacks k{before}\n{}",
                 server.log()
             );
@@ -52,7 +52,7 @@ fn check(name: &str, runs: &[Run<'_>]) {
             assert!(Instant::now() < deadline, "{name}: the rewrite does not end");
             std::thread::sleep(Duration::from_millis(5));
         }
-        if *end == End::Killed {
+        if *end == ExitMode::Killed {
             let appends = client.call(&["CONFIG", "GET", "appendonly"]).list()[1].text() == "yes";
             assert!(appends || client.call(&["SAVE"]).text() == "OK", "{name}");
             drop(server);
@@ -65,11 +65,11 @@ fn check(name: &str, runs: &[Run<'_>]) {
 
 const NO: &[(&str, &str)] = &[("appendonly", "no")];
 const YES: &[(&str, &str)] = &[("appendonly", "yes")];
-const OURS: Kind = Kind::Ours;
+const OURS: ServerKind = ServerKind::Ours;
 
 #[test]
 fn appendonly_is_switched_between_starts() {
-    for end in [End::Shutdown, End::Killed] {
+    for end in [ExitMode::Shutdown, ExitMode::Killed] {
         let runs = [NO, YES, YES, NO, NO, YES, NO].map(|settings| (OURS, settings, &[][..], end));
         check(&format!("{end:?}"), &runs);
     }
@@ -77,7 +77,7 @@ fn appendonly_is_switched_between_starts() {
 
 #[test]
 fn appendonly_is_switched_while_the_server_runs() {
-    for end in [End::Shutdown, End::Killed] {
+    for end in [ExitMode::Shutdown, ExitMode::Killed] {
         let on: &[&str] = &["CONFIG SET appendonly yes", "SET later x"];
         let off: &[&str] = &["CONFIG SET appendonly no"];
         let runs = [
@@ -95,7 +95,7 @@ fn appendonly_is_switched_while_the_server_runs() {
 fn the_append_only_file_gets_other_names() {
     let file: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfilename", "redis.aof")];
     let folder: &[(&str, &str)] = &[("appendonly", "yes"), ("appenddirname", "log")];
-    for end in [End::Shutdown, End::Killed] {
+    for end in [ExitMode::Shutdown, ExitMode::Killed] {
         let runs = [YES, file, folder, YES].map(|settings| (OURS, settings, &[][..], end));
         check(&format!("{end:?}"), &runs[..3]);
     }
@@ -103,8 +103,8 @@ fn the_append_only_file_gets_other_names() {
 
 #[test]
 fn the_folder_comes_from_another_server() {
-    for kind in [Kind::Redis7, Kind::Redis8] {
-        for end in [End::Shutdown, End::Killed] {
+    for kind in [ServerKind::Redis7, ServerKind::Redis8] {
+        for end in [ExitMode::Shutdown, ExitMode::Killed] {
             let plain = |settings, kind| (kind, settings, &[][..], end);
             check(&format!("{kind:?} no, {end:?}"), &[plain(NO, kind), plain(YES, OURS), plain(YES, kind)]);
             check(&format!("{kind:?} yes, {end:?}"), &[plain(YES, kind), plain(NO, OURS), plain(YES, OURS)]);
@@ -115,7 +115,7 @@ fn the_folder_comes_from_another_server() {
 #[test]
 fn a_renamed_command_gets_its_name_back() {
     let renamed: &[(&str, &str)] = &[("appendonly", "yes"), ("rename-command", "SET PUT")];
-    for end in [End::Shutdown, End::Killed] {
+    for end in [ExitMode::Shutdown, ExitMode::Killed] {
         let plain = |settings| (OURS, settings, &["MULTI", "APPEND other x", "EXEC"][..], end);
         check(&format!("{end:?}"), &[plain(renamed), plain(YES), plain(renamed)]);
     }
@@ -123,23 +123,23 @@ fn a_renamed_command_gets_its_name_back() {
 
 #[test]
 fn what_somebody_has_put_aside_stays_there() {
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("none", b"");
     let settings = [("dir", folder.path()), ("appendonly", "yes"), ("save", "")];
-    let server = Server::ours(&settings);
+    let server = TestServer::ours(&settings);
     assert_eq!(server.client().call(&["SET", "k", "v"]).text(), "OK");
     drop(server);
     let path = |name| folder.0.join(name);
     fs::rename(path("appendonlydir"), path("appendonlydir.bak")).expect("it is there");
-    assert_eq!(Server::ours(&settings).client().call(&["DBSIZE"]), Reply::Int(0));
+    assert_eq!(TestServer::ours(&settings).client().call(&["DBSIZE"]), TestReply::Int(0));
 }
 
 /// The data go where the settings say that they are, at once.
 #[test]
 fn the_folder_is_changed_while_the_server_runs() {
-    for end in [End::Shutdown, End::Killed] {
-        let (first, second) = (Folder::with("none", b""), Folder::with("none", b""));
+    for end in [ExitMode::Shutdown, ExitMode::Killed] {
+        let (first, second) = (TestDir::with("none", b""), TestDir::with("none", b""));
         let settings = [("appendonly", "yes"), ("save", ""), ("enable-protected-configs", "yes")];
-        let start = |folder: &Folder| Server::ours(&[&settings[..], &[("dir", folder.path())]].concat());
+        let start = |folder: &TestDir| TestServer::ours(&[&settings[..], &[("dir", folder.path())]].concat());
         let mut server = start(&first);
         let mut client = server.client();
         client.line("SET before v");
@@ -150,7 +150,7 @@ fn the_folder_is_changed_while_the_server_runs() {
             assert!(Instant::now() < deadline, "the rewrite does not end");
             std::thread::sleep(Duration::from_millis(5));
         }
-        if end == End::Shutdown {
+        if end == ExitMode::Shutdown {
             client.send(&["SHUTDOWN"]).expect("it listens");
             server.wait_exit(TIMEOUT).expect("SHUTDOWN ends it");
         }
@@ -166,12 +166,12 @@ fn the_folder_is_changed_while_the_server_runs() {
 #[test]
 fn the_folder_is_renamed_or_emptied_while_the_server_runs() {
     for change in ["renamed", "emptied", "removed"] {
-        let (parent, settings) = (Folder::with("none", b""), [("appendonly", "yes"), ("save", "")]);
+        let (parent, settings) = (TestDir::with("none", b""), [("appendonly", "yes"), ("save", "")]);
         let at = |name: &str| parent.0.join(name);
         fs::create_dir(at("data")).expect("a folder");
         let start = |name: &str| {
             let folder = at(name).display().to_string();
-            Server::ours(&[&settings[..], &[("dir", &*folder)]].concat())
+            TestServer::ours(&[&settings[..], &[("dir", &*folder)]].concat())
         };
         let server = start("data");
         let mut client = server.client();
@@ -202,13 +202,13 @@ fn the_folder_is_renamed_or_emptied_while_the_server_runs() {
     }
 }
 
-/// Whoever lowers the version in the file wants Redis 7.0 to read what is there.
+/// After the version is lowered in the configuration file, Redis 7.0 must be able to read the existing data.
 #[test]
 fn the_version_of_files_is_lowered_between_two_starts() {
-    let folder = Folder::with("none", b"");
+    let folder = TestDir::with("none", b"");
     let settings = [("appendonly", "yes"), ("save", ""), ("dir", folder.path())];
-    Server::ours(&settings).client().line("SET k v");
-    let server = Server::ours(&[&settings[..], &[("rdb-version", "10")]].concat());
+    TestServer::ours(&settings).client().line("SET k v");
+    let server = TestServer::ours(&[&settings[..], &[("rdb-version", "10")]].concat());
     until("the base file has the version", || {
         let files = fs::read_dir(folder.0.join("appendonlydir")).expect("it is there");
         let mut files = files.flatten().map(|file| file.path());
@@ -221,6 +221,6 @@ fn the_version_of_files_is_lowered_between_two_starts() {
         server.client().line("INFO persistence").text().contains("aof_rewrite_in_progress:0")
     });
     drop(server);
-    let Some(server) = Server::start(Kind::Redis7, &settings) else { return };
+    let Some(server) = TestServer::start(ServerKind::Redis7, &settings) else { return };
     assert_eq!(server.client().line("GET k").text(), "v");
 }

@@ -1,24 +1,24 @@
 //! Clients of nodes that do not lead: what they see is what a client of the primary sees, also while the primary changes.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::deployment::{Deployment, free_port};
+use redoubt_tests::deployment::{TestDeployment, free_port};
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{Client, Reply, Server, loopback};
+use redoubt_tests::{TestClient, TestReply, TestServer, loopback};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
-fn is_push(reply: &Reply) -> bool {
-    matches!(reply, Reply::Push(_))
+fn is_push(reply: &TestReply) -> bool {
+    matches!(reply, TestReply::Push(_))
 }
 
 /// The next reply that is no push.
-fn answer(client: &mut Client) -> Reply {
+fn answer(client: &mut TestClient) -> TestReply {
     loop {
         let reply = client.read().unwrap();
         if !is_push(&reply) {
@@ -29,7 +29,7 @@ fn answer(client: &mut Client) -> Reply {
 
 #[test]
 fn caches_hear_of_changes_after_the_values_that_they_end() {
-    let all = Deployment::start(&[]);
+    let all = TestDeployment::start(&[]);
     let mut writer = all.nodes[all.primary()].client();
     let tracking = |options: &[&str]| {
         let mut client = all.other().client();
@@ -57,7 +57,7 @@ fn caches_hear_of_changes_after_the_values_that_they_end() {
 #[test]
 fn a_planned_change_of_primary_cuts_no_reply() {
     const BYTES: usize = 24 << 20;
-    let all = Deployment::start(&[]);
+    let all = TestDeployment::start(&[]);
     let primary = all.primary();
     let value = vec![b'x'; BYTES];
     assert_eq!(all.nodes[primary].client().call(&[&b"SET"[..], b"large", &value]), ok());
@@ -83,12 +83,12 @@ fn a_planned_change_of_primary_cuts_no_reply() {
 
 #[test]
 fn a_primary_that_wakes_up_sends_its_clients_on() {
-    let all = Deployment::start(&[("ha-node-timeout", "1000")]);
+    let all = TestDeployment::start(&[("ha-node-timeout", "1000")]);
     let old = all.primary();
-    let mut clients: Vec<Client> = (0..5).map(|_| all.nodes[old].client()).collect();
+    let mut clients: Vec<TestClient> = (0..5).map(|_| all.nodes[old].client()).collect();
     clients.iter_mut().for_each(|client| drop(client.line("PING")));
     all.nodes[old].signal("STOP");
-    let others: Vec<&Server> = all.nodes.iter().filter(|node| node.port != all.nodes[old].port).collect();
+    let others: Vec<&TestServer> = all.nodes.iter().filter(|node| node.port != all.nodes[old].port).collect();
     until("another leads", || others.iter().any(|node| field(node, "ha", "ha_serving") == "1"));
     assert_eq!(others[0].client().line("SET k v"), ok());
     // So long that it would count as cut off, had it been awake.
@@ -104,8 +104,8 @@ fn a_primary_that_wakes_up_sends_its_clients_on() {
 #[test]
 fn other_nodes_take_no_place_of_a_client() {
     // A failover on a busy machine would end what the primary's own clients wait for.
-    let mut all = Deployment::start(&[("maxclients", "20"), ("ha-node-timeout", "3000")]);
-    let mut waiting: Vec<Client> = Vec::new();
+    let mut all = TestDeployment::start(&[("maxclients", "20"), ("ha-node-timeout", "3000")]);
+    let mut waiting: Vec<TestClient> = Vec::new();
     for node in &all.nodes {
         for _ in 0..15 {
             let mut client = node.client();
@@ -118,13 +118,13 @@ fn other_nodes_take_no_place_of_a_client() {
     });
     let primary = all.primary();
     // A replica that comes back finds a place, too.
-    assert_eq!(all.nodes[primary].client().call(&["CLIENT", "KILL", "TYPE", "replica"]), Reply::Int(2));
+    assert_eq!(all.nodes[primary].client().call(&["CLIENT", "KILL", "TYPE", "replica"]), TestReply::Int(2));
     all.settle();
     for node in &all.nodes {
         assert_eq!(node.client().line("SET k v"), ok());
     }
     let mut pusher = all.nodes[primary].client();
-    let mut more: Vec<Client> = (0..10).map(|_| all.nodes[primary].client()).collect();
+    let mut more: Vec<TestClient> = (0..10).map(|_| all.nodes[primary].client()).collect();
     let refused = more.iter_mut().filter_map(|client| client.try_call(&["PING"]).ok());
     let refused = refused.filter(|reply| reply.text() == "ERR max number of clients reached").count();
     assert!(refused >= 5, "{refused} of 25 clients refused");
@@ -140,13 +140,13 @@ fn other_nodes_take_no_place_of_a_client() {
 
 #[test]
 fn a_node_that_changes_its_port_is_found() {
-    let mut all = Deployment::start(&[]);
+    let mut all = TestDeployment::start(&[]);
     let primary = all.primary();
     let port = free_port();
     let mut client = all.nodes[primary].client();
     assert_eq!(client.call(&["CONFIG", "SET", "port", &port.to_string()]), ok());
     all.nodes[primary].port = port;
-    let knows = |node: &Server| field(node, "replication", "master_port") == port.to_string();
+    let knows = |node: &TestServer| field(node, "replication", "master_port") == port.to_string();
     until("its replicas know", || {
         all.others().into_iter().all(|node| {
             node.client().line("SET k v") == ok()
@@ -154,7 +154,7 @@ fn a_node_that_changes_its_port_is_found() {
                     == port.to_string()
         })
     });
-    assert_eq!(client.call(&["CLIENT", "KILL", "TYPE", "replica"]), Reply::Int(2));
+    assert_eq!(client.call(&["CLIENT", "KILL", "TYPE", "replica"]), TestReply::Int(2));
     until("they come again", || all.others().into_iter().all(knows));
     all.settle();
 }
@@ -162,11 +162,11 @@ fn a_node_that_changes_its_port_is_found() {
 /// Settings that decide how much a node keeps may differ from node to node: nothing is lost when another leads.
 #[test]
 fn a_node_with_less_memory_takes_over_all_keys() {
-    let mut all = loopback::Deployment::new(3, &[("maxmemory-policy", "allkeys-lru")]);
+    let mut all = loopback::LoopbackDeployment::new(3, &[("maxmemory-policy", "allkeys-lru")]);
     let small = 2;
     all.nodes[small].set("maxmemory", "30mb");
     all.nodes[small].set("replica-priority", "1000");
-    all.nodes.iter_mut().for_each(loopback::Node::start);
+    all.nodes.iter_mut().for_each(loopback::LoopbackNode::start);
     let leader = all.wait_ready();
     let mut client = all.nodes[leader].client();
     if leader == small {
@@ -184,23 +184,25 @@ fn a_node_with_less_memory_takes_over_all_keys() {
     }
     let keys: Vec<String> = (0..60).map(|key| format!("key:{key}")).collect();
     let words: Vec<&str> = ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str)).collect();
-    assert_eq!(client.call(&words), Reply::Int(60));
+    assert_eq!(client.call(&words), TestReply::Int(60));
     assert!(all.nodes[small].log().contains("Set the same maxmemory on all nodes"));
     // Whoever sets it anew means it.
     assert_eq!(client.call(&["CONFIG", "SET", "maxmemory", "40mb"]), ok());
-    until("keys go", || client.call(&["SET", "small", "v"]) == ok() && client.call(&words) != Reply::Int(60));
+    until("keys go", || {
+        client.call(&["SET", "small", "v"]) == ok() && client.call(&words) != TestReply::Int(60)
+    });
 }
 
 /// Names of fields that a client has prepared are known wherever its commands run.
 #[test]
 fn prepared_fields_go_where_the_client_is_served() {
-    let mut all = Deployment::start(&[]);
+    let mut all = TestDeployment::start(&[]);
     let mut client = all.other().client();
     assert_eq!(client.line("HIMPORT PREPARE people name age"), ok());
     assert_eq!(client.line("HIMPORT PREPARE towns name"), ok());
     assert_eq!(client.line("HIMPORT SET ann people Ann 33"), ok());
     assert_eq!(client.line("HGET ann age").text(), "33");
-    assert_eq!(client.line("HIMPORT DISCARD towns"), Reply::Int(1));
+    assert_eq!(client.line("HIMPORT DISCARD towns"), TestReply::Int(1));
     assert!(client.line("HIMPORT SET paris towns Paris").is_error());
     assert_eq!(client.line("HIMPORT PREPARE people name town"), ok());
     all.kill_primary();
@@ -212,7 +214,7 @@ fn prepared_fields_go_where_the_client_is_served() {
 #[test]
 fn scans_miss_nothing_over_a_failover() {
     const COUNT: usize = 2000;
-    let mut all = loopback::Deployment::start(3, &[]);
+    let mut all = loopback::LoopbackDeployment::start(3, &[]);
     let primary = all.wait_ready();
     let mut client = all.nodes[primary].client();
     // Removed members leave holes in the primary's tables, which a copy does not have.
@@ -234,7 +236,7 @@ fn scans_miss_nothing_over_a_failover() {
     // Returns true at the end of the scan.
     let mut step = |(call, cursor, seen): &mut (&str, String, BTreeSet<String>)| {
         let reply = client.line(&format!("{call} {cursor} COUNT {}", COUNT / 3)).list();
-        seen.extend(reply[1].list().iter().map(Reply::text).filter(|word| word.starts_with('m')));
+        seen.extend(reply[1].list().iter().map(TestReply::text).filter(|word| word.starts_with('m')));
         *cursor = reply[0].text();
         cursor == "0"
     };
@@ -249,7 +251,7 @@ fn scans_miss_nothing_over_a_failover() {
 
 #[test]
 fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
-    let all = Deployment::start(&[]);
+    let all = TestDeployment::start(&[]);
     until("all speak version 1", || {
         all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1")
     });

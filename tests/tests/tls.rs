@@ -1,10 +1,10 @@
 //! The TLS port: with redis-cli and redis-py, and certificates that change while clients are there.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::certificates::{Certificates, cli, said};
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::certificates::{TestCertificates, cli, said};
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -12,7 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// A server with a TLS port, and that port.
-pub(crate) fn start(files: &Certificates, more: &[(&str, &str)]) -> (Server, u16) {
+pub(crate) fn start(files: &TestCertificates, more: &[(&str, &str)]) -> (TestServer, u16) {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let (text, files) =
         (port.to_string(), ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name)));
@@ -23,15 +23,15 @@ pub(crate) fn start(files: &Certificates, more: &[(&str, &str)]) -> (Server, u16
         ("tls-ca-cert-file", files[2].as_str()),
     ];
     options.extend(more);
-    (Server::ours(&options), port)
+    (TestServer::ours(&options), port)
 }
 
 #[test]
 fn redis_cli_speaks_to_the_tls_port() {
-    if Kind::Redis7.program().is_none() {
+    if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let (server, port) = start(&files, &[]);
     let own = [files.text("client.crt"), files.text("client.key")];
     let own = ["--cert", &own[0], "--key", &own[1]];
@@ -58,7 +58,7 @@ fn redis_cli_speaks_to_the_tls_port() {
 #[test]
 fn new_certificates_are_used_while_clients_stay() {
     let Some(python) = std::env::var_os("REDOUBT_PYTHON") else { return };
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let (server, port) = start(&files, &[("tls-auth-clients", "no")]);
     let expires = || number(&server, "server", "tls_server_cert_expires_in_seconds");
     assert!((19 * 86400..=20 * 86400).contains(&expires()));
@@ -68,7 +68,7 @@ fn new_certificates_are_used_while_clients_stay() {
         .args([&port.to_string(), &files.text("ca.crt"), &files.text("renewed")])
         .spawn()
         .unwrap();
-    until("the client is there", || server.client().line("GET ready") == Reply::Bulk(b"1".to_vec()));
+    until("the client is there", || server.client().line("GET ready") == TestReply::Bulk(b"1".to_vec()));
     files.sign("server", 10);
     until("the new one is used", || expires() < 11 * 86400);
     std::fs::write(files.path("renewed"), "").unwrap();
@@ -83,7 +83,7 @@ fn new_certificates_are_used_while_clients_stay() {
 
 #[test]
 fn keys_may_be_encrypted() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     files.openssl("pkcs8 -topk8 -in server.key -out locked.key -passout pass:secret");
     let key = files.text("locked.key");
     let (server, _) = start(&files, &[("tls-key-file", &key), ("tls-key-file-pass", "secret")]);
@@ -95,21 +95,23 @@ fn keys_may_be_encrypted() {
 /// Both ways with Redis, and with itself: the replica comes to the TLS port, and asks for a certificate itself.
 #[test]
 fn replicas_come_over_tls() {
-    if Kind::Redis7.program().is_none() {
+    if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let names = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
-    for (primary, replica) in
-        [(Kind::Ours, Kind::Redis7), (Kind::Redis7, Kind::Ours), (Kind::Ours, Kind::Ours)]
-    {
+    for (primary, replica) in [
+        (ServerKind::Ours, ServerKind::Redis7),
+        (ServerKind::Redis7, ServerKind::Ours),
+        (ServerKind::Ours, ServerKind::Ours),
+    ] {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
         let tls = [
             ("tls-cert-file", names[0].as_str()),
             ("tls-key-file", names[1].as_str()),
             ("tls-ca-cert-file", names[2].as_str()),
         ];
-        let primary = Server::start(
+        let primary = TestServer::start(
             primary,
             &[&tls[..], &[("tls-port", port.as_str()), ("repl-diskless-sync-delay", "0")]].concat(),
         )
@@ -120,32 +122,32 @@ fn replicas_come_over_tls() {
         }
         let of = format!("127.0.0.1 {port}");
         let options = [("tls-replication", "yes"), ("replicaof", of.as_str())];
-        let replica = Server::start(replica, &[&tls[..], &options].concat()).unwrap();
-        until("it has the data", || replica.client().line("DBSIZE") == Reply::Int(1000));
+        let replica = TestServer::start(replica, &[&tls[..], &options].concat()).unwrap();
+        until("it has the data", || replica.client().line("DBSIZE") == TestReply::Int(1000));
         writer.call(&["SET", "later", "1"]);
-        until("it follows", || replica.client().line("GET later") == Reply::Bulk(b"1".to_vec()));
-        assert_eq!(writer.call(&["WAIT", "1", "5000"]), Reply::Int(1));
+        until("it follows", || replica.client().line("GET later") == TestReply::Bulk(b"1".to_vec()));
+        assert_eq!(writer.call(&["WAIT", "1", "5000"]), TestReply::Int(1));
     }
 }
 
 /// Certificates for the nodes of a deployment, as settings.
-fn of_nodes(files: &Certificates) -> Vec<(&'static str, String)> {
+fn of_nodes(files: &TestCertificates) -> Vec<(&'static str, String)> {
     [("tls-cert-file", "server.crt"), ("tls-key-file", "server.key"), ("tls-ca-cert-file", "ca.crt")]
         .map(|(name, file)| (name, files.text(file)))
         .to_vec()
 }
 
-/// What nodes say to each other is encrypted, and their one port takes clients of both kinds.
+/// Traffic between nodes is encrypted, and their single port accepts both TLS and plain clients.
 #[test]
 fn nodes_of_a_deployment_encrypt() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let settings = of_nodes(&files);
     let mut options: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
     options.extend([("tls-cluster", "yes"), ("tls-auth-clients", "no")]);
-    let mut all = Deployment::start(&options);
+    let mut all = TestDeployment::start(&options);
     assert_eq!(all.other().client().line("SET k v").text(), "OK");
     assert_eq!(all.nodes[0].client().line("GET k").text(), "v");
-    if Kind::Redis7.program().is_some() {
+    if ServerKind::Redis7.program().is_some() {
         let port = all.other().address().port();
         assert_eq!(said(&cli(&files, port, &[], &["GET", "k"])), "v", "the same port");
     }
@@ -164,29 +166,29 @@ fn nodes_of_a_deployment_encrypt() {
 /// Encryption is switched on while the nodes run, one after the other, and off again.
 #[test]
 fn a_deployment_is_switched_over() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let settings = of_nodes(&files);
     let options: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let mut all = Deployment::start(&options);
+    let mut all = TestDeployment::start(&options);
     for value in ["yes", "no", "yes"] {
         for node in &all.nodes {
             assert_eq!(node.client().call(&["CONFIG", "SET", "tls-cluster", value]).text(), "OK");
-            let Reply::Int(count) = all.other().client().line("INCR n") else { panic!("no count") };
+            let TestReply::Int(count) = all.other().client().line("INCR n") else { panic!("no count") };
             assert_eq!(all.nodes[0].client().line("GET n").text(), count.to_string());
         }
     }
     all.kill_primary();
     all.settle();
-    assert_eq!(all.other().client().line("INCR n"), Reply::Int(10));
+    assert_eq!(all.other().client().line("INCR n"), TestReply::Int(10));
 }
 
 /// `tls-auth-clients-user`: on the node that the client comes to, and on the primary that runs its commands.
 #[test]
 fn certificates_name_users() {
-    if Kind::Redis7.program().is_none() {
+    if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     std::fs::write(files.path("names"), "subjectAltName=URI:urn:other,URI:urn:app").unwrap();
     files.sign("app", 20);
     let settings = of_nodes(&files);
@@ -194,7 +196,7 @@ fn certificates_name_users() {
     options.extend([("tls-auth-clients", "optional"), ("tls-auth-clients-user", "cn")]);
     // Nodes speak for clients as a user of their own.
     options.extend([("user", "node on >pw ~* &* +@all"), ("masteruser", "node"), ("masterauth", "pw")]);
-    let all = Deployment::start(&options);
+    let all = TestDeployment::start(&options);
     for user in ["app", "urn:app"] {
         let set = all.other().client().call(&["ACL", "SETUSER", user, "on", "~app:*", "+@all"]);
         assert_eq!(set.text(), "OK");
@@ -214,20 +216,20 @@ fn certificates_name_users() {
         assert_eq!(run(&["GET", "app:1"]), "x");
     }
     // Whom nobody knows is nobody in particular.
-    assert_eq!(all.other().client().line("ACL DELUSER urn:app"), Reply::Int(1));
+    assert_eq!(all.other().client().line("ACL DELUSER urn:app"), TestReply::Int(1));
     let node = all.other();
     assert_eq!(said(&cli(&files, node.address().port(), &own, &["ACL", "WHOAMI"])), "default");
     let log = node.client().line("ACL LOG 1").to_string();
     assert!(log.contains("tls-cert") && log.contains("urn:app"), "{log}");
 }
 
-/// What a container asks that has no shell, and no redis-cli.
+/// Covers the health probes of a container without a shell or redis-cli.
 #[test]
 fn probes_speak_tls() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let (_server, port) = start(&files, &[]);
     let probe = |question: &str, more: &[&str]| {
-        let mut command = Command::new(Kind::Ours.program().unwrap());
+        let mut command = Command::new(ServerKind::Ours.program().unwrap());
         command.args([question, "-p", &port.to_string()]).args(more).output().unwrap()
     };
     let own = ["--cert", &files.text("client.crt"), "--key", &files.text("client.key")];
@@ -245,10 +247,10 @@ fn probes_speak_tls() {
 
 #[test]
 fn cluster_shards_names_the_tls_port_as_redis_does() {
-    if Kind::Redis7.program().is_none() {
+    if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
     let options = [
         ("cluster-enabled", "yes"),
@@ -261,7 +263,7 @@ fn cluster_shards_names_the_tls_port_as_redis_does() {
         ("tls-key-file", &key),
         ("tls-ca-cert-file", &authority),
     ];
-    let mut cluster = redoubt_tests::loopback::Deployment::new(1, &options);
+    let mut cluster = redoubt_tests::loopback::LoopbackDeployment::new(1, &options);
     cluster.nodes[0].start();
     let shards =
         || said(&cli(&files, 6379, &["-h", &cluster.nodes[0].ip.to_string()], &["CLUSTER", "SHARDS"]));

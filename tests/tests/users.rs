@@ -1,33 +1,33 @@
 //! Users: in files, in deployments, and what is told of those who were refused.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::data::Folder;
-use redoubt_tests::loopback::{Deployment, Node};
+use redoubt_tests::data::TestDir;
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::path::Path;
 use std::process::Command;
 
-fn ok() -> Reply {
-    Reply::Status("OK".into())
+fn ok() -> TestReply {
+    TestReply::Status("OK".into())
 }
 
 /// The field of an answer that is a map.
-fn get(map: &Reply, name: &str) -> Reply {
+fn get(map: &TestReply, name: &str) -> TestReply {
     map.list().chunks(2).find(|pair| pair[0].text() == name).map(|pair| pair[1].clone()).unwrap()
 }
 
 #[test]
 fn a_file_of_users_is_read_and_written() {
-    let folder = Folder::with("users.acl", b"user default off\r\nuser admin on >pw ~* &* +@all\r\n");
-    let server = Server::ours(&[("aclfile", &format!("{}/users.acl", folder.path()))]);
+    let folder = TestDir::with("users.acl", b"user default off\r\nuser admin on >pw ~* &* +@all\r\n");
+    let server = TestServer::ours(&[("aclfile", &format!("{}/users.acl", folder.path()))]);
     let mut client = server.client();
     assert!(client.line("PING").text().starts_with("NOAUTH"));
     assert_eq!(client.line("AUTH admin pw"), ok());
     assert_eq!(client.line("ACL SETUSER app on >secret ~app:* +@read"), ok());
     let before = client.line("ACL LIST");
     assert_eq!(client.line("ACL SAVE"), ok());
-    assert_eq!(client.line("ACL DELUSER app"), Reply::Int(1));
+    assert_eq!(client.line("ACL DELUSER app"), TestReply::Int(1));
     assert_eq!(client.line("ACL LOAD"), ok());
     assert_eq!(client.line("ACL LIST"), before);
     // Somebody edits it, at first badly.
@@ -46,7 +46,7 @@ fn a_file_of_users_is_read_and_written() {
 
 #[test]
 fn refusals_are_told() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut admin = server.client();
     assert_eq!(admin.line("ACL SETUSER u on >pw ~k* +get +set &c +publish"), ok());
     let mut client = server.client();
@@ -78,7 +78,7 @@ fn refusals_are_told() {
 
 #[test]
 fn subscribers_lose_what_they_must_not_hear() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut admin = server.client();
     assert_eq!(admin.line("ACL SETUSER u on nopass &a &b +subscribe"), ok());
     let listen = |channel: &str| {
@@ -90,20 +90,20 @@ fn subscribers_lose_what_they_must_not_hear() {
     let (mut one, mut other) = (listen("a"), listen("b"));
     assert_eq!(admin.line("ACL SETUSER u resetchannels &a"), ok());
     until("it is disconnected", || other.read().is_err());
-    assert_eq!(admin.line("PUBLISH a m"), Reply::Int(1));
+    assert_eq!(admin.line("PUBLISH a m"), TestReply::Int(1));
     assert_eq!(one.read().unwrap().list()[2].text(), "m");
 }
 
-fn users(node: &Node) -> Option<Vec<String>> {
-    Some(node.ask("ACL LIST")?.list().iter().map(Reply::text).collect())
+fn users(node: &LoopbackNode) -> Option<Vec<String>> {
+    Some(node.ask("ACL LIST")?.list().iter().map(TestReply::text).collect())
 }
 
 #[test]
 fn a_deployment_agrees_on_its_users() {
-    let folder = Folder::with("users.conf", b"user old on >pw ~* +@all\n");
+    let folder = TestDir::with("users.conf", b"user old on >pw ~* +@all\n");
     let include = format!("{}/users.conf", folder.path());
-    let mut deployment = Deployment::start(3, &[("include", &include)]);
-    let alike = |deployment: &Deployment| {
+    let mut deployment = LoopbackDeployment::start(3, &[("include", &include)]);
+    let alike = |deployment: &LoopbackDeployment| {
         let all: Vec<_> = deployment.nodes.iter().filter(|node| node.is_up()).map(users).collect();
         all[0].is_some() && all.iter().all(|one| *one == all[0])
     };
@@ -111,7 +111,7 @@ fn a_deployment_agrees_on_its_users() {
     let other = (leader + 1) % 3;
     let mut admin = deployment.nodes[other].client();
     assert_eq!(admin.line("ACL SETUSER app on >secret ~k* +@read +@write +eval +multi +exec -del"), ok());
-    assert_eq!(admin.line("ACL DELUSER old"), Reply::Int(1));
+    assert_eq!(admin.line("ACL DELUSER old"), TestReply::Int(1));
     assert_eq!(users(&deployment.nodes[other]).unwrap().len(), 2, "it holds here at once");
     until("all nodes agree", || alike(&deployment));
     // Through whichever node, also where another runs it.
@@ -128,8 +128,8 @@ fn a_deployment_agrees_on_its_users() {
     }
     // All nodes stop, and start again with their files.
     let before = users(&deployment.nodes[0]);
-    deployment.nodes.iter_mut().for_each(Node::kill);
-    deployment.nodes.iter_mut().rev().for_each(Node::start);
+    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
+    deployment.nodes.iter_mut().rev().for_each(LoopbackNode::start);
     deployment.wait_ready();
     until("nothing is forgotten", || alike(&deployment) && users(&deployment.nodes[0]) == before);
     let mut client = deployment.nodes[leader].client();
@@ -147,18 +147,18 @@ fn clients_keep_copies_of_values() {
         let output = Command::new(&python).arg(&script).args(arguments).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     run(server.address(), server.address());
     until("they have left", || number(&server, "clients", "tracking_clients") == 0);
-    let deployment = Deployment::start(3, &[]);
+    let deployment = LoopbackDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     run(deployment.nodes[leader].address(), deployment.nodes[(leader + 1) % 3].address());
 }
 
 #[test]
 fn the_table_of_read_keys_is_bounded() {
-    let server = Server::ours(&[("tracking-table-max-keys", "10")]);
-    let mut reader: Client = server.client();
+    let server = TestServer::ours(&[("tracking-table-max-keys", "10")]);
+    let mut reader: TestClient = server.client();
     reader.hello3();
     assert_eq!(reader.line("CLIENT TRACKING ON"), ok());
     (0..100).for_each(|key| drop(reader.call(&["GET", &key.to_string()])));
@@ -172,7 +172,7 @@ fn the_table_of_read_keys_is_bounded() {
 /// `REPLCONF redoubt-user` is for nodes that relay clients: it must not lead back to rights that were given up.
 #[test]
 fn a_login_ends_speaking_for_others() {
-    let all = Deployment::start(3, &[]);
+    let all = LoopbackDeployment::start(3, &[]);
     let server = &all.nodes[all.wait_serving()];
     let mut client = server.client();
     assert_eq!(client.line("ACL SETUSER less on >pw ~* +@all -flushall"), ok());

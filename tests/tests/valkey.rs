@@ -1,7 +1,7 @@
 //! Commands that only Valkey has, compared with it.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 
 const LINES: &[&str] = &[
     "CLIENT IMPORT-SOURCE ON",
@@ -72,10 +72,10 @@ const USERS: &[&str] = &[
 const NOT_HERE: &[&str] = &["cluster|syncslots"];
 
 /// An answer without addresses and times.
-fn told(client: &mut Client, line: &str) -> Vec<String> {
+fn told(client: &mut TestClient, line: &str) -> Vec<String> {
     let reply = client.line(line);
     match &reply {
-        Reply::Array(entries) if line.starts_with("COMMANDLOG GET") => entries
+        TestReply::Array(entries) if line.starts_with("COMMANDLOG GET") => entries
             .iter()
             .map(|entry| {
                 let parts = entry.list();
@@ -88,8 +88,8 @@ fn told(client: &mut Client, line: &str) -> Vec<String> {
 
 #[test]
 fn what_only_valkey_has_answers_as_there() {
-    let Some(valkey) = Server::start(Kind::Valkey9, &[]) else { return };
-    let server = Server::ours(&[]);
+    let Some(valkey) = TestServer::start(ServerKind::Valkey9, &[]) else { return };
+    let server = TestServer::ours(&[]);
     let (mut ours, mut theirs) = (server.client(), valkey.client());
     for line in LINES {
         assert_eq!(told(&mut ours, line), told(&mut theirs, line), "{line}");
@@ -98,14 +98,14 @@ fn what_only_valkey_has_answers_as_there() {
 
 #[test]
 fn users_are_bound_to_databases_as_there() {
-    let Some(valkey) = Server::start(Kind::Valkey9, &[]) else { return };
-    let server = Server::ours(&[]);
+    let Some(valkey) = TestServer::start(ServerKind::Valkey9, &[]) else { return };
+    let server = TestServer::ours(&[]);
     let (mut ours, mut theirs) = (server.client(), valkey.client());
     for line in USERS {
         assert_eq!(told(&mut ours, line), told(&mut theirs, line), "{line}");
     }
-    let rules = |server: &Server| {
-        let user = |line: &Reply| Some(line.text()).filter(|line| !line.starts_with("user default"));
+    let rules = |server: &TestServer| {
+        let user = |line: &TestReply| Some(line.text()).filter(|line| !line.starts_with("user default"));
         let lines: Vec<String> = server.client().line("ACL LIST").list().iter().filter_map(user).collect();
         lines.join("\n").replace(" sanitize-payload", "")
     };
@@ -114,9 +114,9 @@ fn users_are_bound_to_databases_as_there() {
 
 #[test]
 fn commands_that_are_missing_are_known() {
-    for (kind, expected) in [(Kind::Valkey9, NOT_HERE), (Kind::Redis8, &[])] {
-        let Some(other) = Server::start(kind, &[]) else { continue };
-        let names = |server: &Server| -> Vec<String> {
+    for (kind, expected) in [(ServerKind::Valkey9, NOT_HERE), (ServerKind::Redis8, &[])] {
+        let Some(other) = TestServer::start(kind, &[]) else { continue };
+        let names = |server: &TestServer| -> Vec<String> {
             server
                 .client()
                 .line("COMMAND LIST")
@@ -125,7 +125,7 @@ fn commands_that_are_missing_are_known() {
                 .map(|name| name.text().to_lowercase())
                 .collect()
         };
-        let ours = names(&Server::ours(&[]));
+        let ours = names(&TestServer::ours(&[]));
         let mut missing = names(&other);
         // Vector sets begin with V.
         missing.retain(|name| !ours.contains(name) && !name.starts_with('v'));

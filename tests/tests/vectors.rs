@@ -1,7 +1,7 @@
 //! Vector sets: what Redis and Redoubt write of them the other reads, with the graph, and both find the same.
 
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 
 const DIMENSIONS: usize = 24;
 
@@ -27,14 +27,14 @@ fn change(rng: &mut fastrand::Rng, precision: &str) -> Vec<Vec<u8>> {
     }
 }
 
-fn sorted(reply: &Reply) -> Vec<String> {
-    let mut names: Vec<String> = reply.list().iter().map(Reply::text).collect();
+fn sorted(reply: &TestReply) -> Vec<String> {
+    let mut names: Vec<String> = reply.list().iter().map(TestReply::text).collect();
     names.sort();
     names
 }
 
 /// Both have the same elements with the same attributes, and find the same.
-fn compare(one: &mut Client, other: &mut Client, rng: &mut fastrand::Rng) {
+fn compare(one: &mut TestClient, other: &mut TestClient, rng: &mut fastrand::Rng) {
     let calls =
         ["VCARD v", "VDIM v", "VISMEMBER v element:1", "VGETATTR v element:2", "VGETATTR v element:3"];
     calls.iter().for_each(|line| assert_eq!(one.line(line), other.line(line), "{line}"));
@@ -67,8 +67,8 @@ fn compare(one: &mut Client, other: &mut Client, rng: &mut fastrand::Rng) {
 
 #[test]
 fn redis_finds_the_same() {
-    let Some(peer) = Server::start(Kind::Redis8Modules, &[]) else { return };
-    let ours = Server::ours(&[]);
+    let Some(peer) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
+    let ours = TestServer::ours(&[]);
     let (mut one, mut other) = (ours.client(), peer.client());
     for (seed, precision) in ["Q8", "NOQUANT"].iter().enumerate() {
         let mut rng = fastrand::Rng::with_seed(seed as u64);
@@ -79,7 +79,7 @@ fn redis_finds_the_same() {
         compare(&mut one, &mut other, &mut rng);
         for (from, to) in [(&ours, &peer), (&peer, &ours)] {
             let (mut from, mut to) = (from.client(), to.client());
-            let Reply::Bulk(dump) = from.line("DUMP v") else { panic!("no payload") };
+            let TestReply::Bulk(dump) = from.line("DUMP v") else { panic!("no payload") };
             assert_eq!(to.call(&[&b"RESTORE"[..], b"v", b"0", &dump, b"REPLACE"]).text(), "OK");
             compare(&mut from, &mut to, &mut rng);
             // It goes on from there.
@@ -96,7 +96,7 @@ fn redis_finds_the_same() {
 
 #[test]
 fn replicas_have_the_same_graph() {
-    let (primary, replica) = (Server::ours(&[]), Server::ours(&[]));
+    let (primary, replica) = (TestServer::ours(&[]), TestServer::ours(&[]));
     let (mut client, mut rng) = (primary.client(), fastrand::Rng::with_seed(5));
     // Part of it comes with the full sync, the rest as commands.
     for step in 0..1000 {
@@ -106,6 +106,6 @@ fn replicas_have_the_same_graph() {
         client.call(&change(&mut rng, "Q8"));
     }
     settle(&primary, &replica);
-    let dump = |client: &mut Client| client.line("DUMP v");
+    let dump = |client: &mut TestClient| client.line("DUMP v");
     assert!(dump(&mut client) == dump(&mut replica.client()), "the graphs differ");
 }

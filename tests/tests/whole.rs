@@ -1,8 +1,8 @@
-//! What has begun to write goes on to its end: scripts, functions and transactions beside everything that forbids writes.
+//! Scripts, functions and transactions that have begun to write run to completion, even if writes become forbidden.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Two changes that belong together, with time between them for whatever may come up.
@@ -15,16 +15,16 @@ fn library() -> String {
 }
 
 /// Ends the threads that look at it, also when a test fails.
-struct Ends<'f>(&'f AtomicBool);
+struct StopThreadsGuard<'f>(&'f AtomicBool);
 
-impl Drop for Ends<'_> {
+impl Drop for StopThreadsGuard<'_> {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
     }
 }
 
 /// Makes the pair of changes in each way that there is, again and again.
-fn work(server: &Server, ends: &AtomicBool) {
+fn work(server: &TestServer, ends: &AtomicBool) {
     let mut client = server.client();
     let keys = ["3", "{p}l", "{p}a", "{p}b"];
     while !ends.load(Relaxed) {
@@ -42,7 +42,7 @@ fn work(server: &Server, ends: &AtomicBool) {
     }
 }
 
-fn save_fails(server: &Server, client: &mut Client, fails: bool) {
+fn save_fails(server: &TestServer, client: &mut TestClient, fails: bool) {
     let dump = server.dir.join("dump.rdb");
     if fails {
         // Nothing can be renamed to a folder. A snapshot that has not ended yet may come first.
@@ -60,17 +60,20 @@ fn save_fails(server: &Server, client: &mut Client, fails: bool) {
     });
 }
 
-/// Whatever forbids writes comes and goes while scripts run. None of them stops halfway.
+/// Conditions that forbid writes come and go while scripts run. No script stops halfway.
 #[test]
 fn nothing_stops_between_two_writes() {
-    let server =
-        Server::ours(&[("save", "3600 100000000"), ("io-threads", "2"), ("repl-diskless-sync-delay", "0")]);
+    let server = TestServer::ours(&[
+        ("save", "3600 100000000"),
+        ("io-threads", "2"),
+        ("repl-diskless-sync-delay", "0"),
+    ]);
     let mut client = server.client();
     client.call(&["FUNCTION", "LOAD", &library()]);
     let ends = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..3).map(|_| scope.spawn(|| work(&server, &ends))).collect();
-        let end = Ends(&ends);
+        let end = StopThreadsGuard(&ends);
         for _ in 0..12 {
             for line in [
                 "CONFIG SET maxmemory 1",
@@ -97,8 +100,8 @@ fn nothing_stops_between_two_writes() {
 /// A job that is taken from one key is in the other, however full the memory is.
 #[test]
 fn a_job_is_not_lost_when_memory_is_full() {
-    for kind in [Kind::Ours, Kind::Redis7] {
-        let Some(server) = Server::start(kind, &[("save", "")]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis7] {
+        let Some(server) = TestServer::start(kind, &[("save", "")]) else { continue };
         let mut client = server.client();
         client.line("RPUSH jobs job1");
         client.line("CONFIG SET maxmemory 1");
@@ -120,7 +123,7 @@ const REASONS: [&[&str]; 4] = [
     &["save fails"],
 ];
 
-fn bring_about(server: &Server, client: &mut Client, reasons: usize) {
+fn bring_about(server: &TestServer, client: &mut TestClient, reasons: usize) {
     if reasons & 8 != 0 {
         save_fails(server, client, true);
     }
@@ -174,7 +177,7 @@ fn calls_are_refused_as_by_the_reference() {
     let mut differences = Vec::new();
     for reasons in 0..1 << REASONS.len() {
         let options = [("save", "3600 100000000")];
-        let servers = [Kind::Ours, Kind::Redis7].map(|kind| Server::start(kind, &options));
+        let servers = [ServerKind::Ours, ServerKind::Redis7].map(|kind| TestServer::start(kind, &options));
         let [Some(ours), Some(theirs)] = &servers else { return };
         let mut clients = [ours, theirs].map(|server| {
             let mut client = server.client();
@@ -192,10 +195,10 @@ fn calls_are_refused_as_by_the_reference() {
     assert!(differences.is_empty(), "{} differences\n{}", differences.len(), differences.join("\n"));
 }
 
-/// Whoever has gone is given nothing, also when he goes at the moment when his call is looked at.
+/// A disconnected consumer gets no entries, even if it disconnects just as its call is processed.
 #[test]
 fn consumers_that_have_gone_get_no_entries() {
-    let server = Server::ours(&[("save", ""), ("io-threads", "2")]);
+    let server = TestServer::ours(&[("save", ""), ("io-threads", "2")]);
     let mut client = server.client();
     client.line("XGROUP CREATE s g $ MKSTREAM");
     let ends = AtomicBool::new(false);
@@ -208,9 +211,9 @@ fn consumers_that_have_gone_get_no_entries() {
                 client.line("XGROUP DESTROY s other");
             }
         });
-        let end = Ends(&ends);
+        let end = StopThreadsGuard(&ends);
         for round in 0..60 {
-            let mut consumers: Vec<Client> = (0..30).map(|_| server.client()).collect();
+            let mut consumers: Vec<TestClient> = (0..30).map(|_| server.client()).collect();
             for (at, consumer) in consumers.iter_mut().enumerate() {
                 let name = format!("{round}-{at}");
                 let call = ["XREADGROUP", "GROUP", "g", &name, "BLOCK", "0", "STREAMS", "s", ">"];
@@ -237,7 +240,7 @@ fn consumers_that_have_gone_get_no_entries() {
 /// A script that takes long after it has done something goes on beside others, and does each thing once.
 #[test]
 fn a_script_that_has_acted_moves_with_what_it_has_done() {
-    let server = Server::ours(&[("busy-reply-threshold", "50"), ("io-threads", "1")]);
+    let server = TestServer::ours(&[("busy-reply-threshold", "50"), ("io-threads", "1")]);
     let (mut client, mut other, mut listener) = (server.client(), server.client(), server.client());
     listener.line("SUBSCRIBE news");
     let loops = "for i = 1, 60000000 do end";

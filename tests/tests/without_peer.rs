@@ -1,23 +1,23 @@
 //! Arrays, keys that are never evicted, and messages of idempotent producers, between our own servers. They reach replicas, files,
 //! copies and other nodes like everything else.
 
-use redoubt_tests::data::Folder;
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Reply, Server};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::fs;
 
 /// Number of elements of what is long enough to be written and moved in parts.
 const LONG: usize = 20_000;
 
-fn call(client: &mut Client, line: &str) -> Reply {
+fn call(client: &mut TestClient, line: &str) -> TestReply {
     let reply = client.line(line);
     assert!(!reply.is_error(), "{line}: {reply}");
     reply
 }
 
-fn fill(client: &mut Client) {
+fn fill(client: &mut TestClient) {
     for line in [
         "ARMSET {b}small 0 a 7 12 100 1.5 18446744073709551614 end",
         "ARRING {b}ring 3 v0 v1 v2 v3",
@@ -37,16 +37,16 @@ fn fill(client: &mut Client) {
             let head = head.iter().map(|word| (*word).to_string());
             head.chain(values.iter().cloned()).collect::<Vec<String>>()
         };
-        assert_eq!(client.call(&words(&["ARINSERT", "{b}long"])), Reply::Int(from as i64 + 499));
+        assert_eq!(client.call(&words(&["ARINSERT", "{b}long"])), TestReply::Int(from as i64 + 499));
         client.call(&words(&["RPUSH", "{b}longlist"]));
         call(client, &format!("XADD {{b}}stream IDMP one message{from} * f v"));
     }
     for key in ["small", "text", "number", "list", "expiring", "long", "longlist"] {
-        assert_eq!(call(client, &format!("BLESS SET {{b}}{key} NO-EVICT")), Reply::Int(1), "{key}");
+        assert_eq!(call(client, &format!("BLESS SET {{b}}{key} NO-EVICT")), TestReply::Int(1), "{key}");
     }
 }
 
-fn change(client: &mut Client) {
+fn change(client: &mut TestClient) {
     for line in [
         "ARDEL {b}small 7",
         "ARSEEK {b}small 50",
@@ -67,7 +67,7 @@ fn change(client: &mut Client) {
 }
 
 /// Answers of a server about everything that `fill` has made.
-fn answers(client: &mut Client) -> Vec<(String, Reply)> {
+fn answers(client: &mut TestClient) -> Vec<(String, TestReply)> {
     let mut questions: Vec<String> = ["small", "ring", "long"]
         .iter()
         .flat_map(|key| [format!("ARSCAN {{b}}{key} 0 18446744073709551614"), format!("ARNEXT {{b}}{key}")])
@@ -80,7 +80,7 @@ fn answers(client: &mut Client) -> Vec<(String, Reply)> {
 
 /// Sends messages again that `fill` has sent: they are answered with their entries, and add none.
 #[track_caller]
-fn knows_messages(client: &mut Client) {
+fn knows_messages(client: &mut TestClient) {
     for (key, message) in [("{b}events", "first"), ("{b}stream", "message19500")] {
         let length = call(client, &format!("XLEN {key}"));
         let id = call(client, &format!("XADD {key} IDMP one {message} * f v")).text();
@@ -92,7 +92,7 @@ fn knows_messages(client: &mut Client) {
 #[test]
 fn replicas_have_it() {
     let at_once = [("repl-diskless-sync-delay", "0")];
-    let (primary, replica) = (Server::ours(&at_once), Server::ours(&at_once));
+    let (primary, replica) = (TestServer::ours(&at_once), TestServer::ours(&at_once));
     let mut client = primary.client();
     fill(&mut client);
     follow(&replica, primary.port);
@@ -108,18 +108,18 @@ fn replicas_have_it() {
 
 #[test]
 fn files_keep_it() {
-    let snapshot = Server::ours(&[]);
+    let snapshot = TestServer::ours(&[]);
     let mut client = snapshot.client();
     fill(&mut client);
     call(&mut client, "SAVE");
-    let folder = Folder::with("dump.rdb", &fs::read(snapshot.dir.join("dump.rdb")).expect("a snapshot"));
-    let second = Server::ours(&[("dir", folder.path())]);
+    let folder = TestDir::with("dump.rdb", &fs::read(snapshot.dir.join("dump.rdb")).expect("a snapshot"));
+    let second = TestServer::ours(&[("dir", folder.path())]);
     assert_eq!(answers(&mut client), answers(&mut second.client()));
     knows_messages(&mut second.client());
     for preamble in ["yes", "no"] {
-        let folder = Folder::with("unused", b"");
+        let folder = TestDir::with("unused", b"");
         let options = [("appendonly", "yes"), ("aof-use-rdb-preamble", preamble), ("dir", folder.path())];
-        let server = Server::ours(&options);
+        let server = TestServer::ours(&options);
         let mut client = server.client();
         fill(&mut client);
         call(&mut client, "BGREWRITEAOF");
@@ -129,9 +129,9 @@ fn files_keep_it() {
         });
         change(&mut client);
         let before = answers(&mut client);
-        assert_eq!(call(&mut client, "WAITAOF 1 0 10000").list()[0], Reply::Int(1));
+        assert_eq!(call(&mut client, "WAITAOF 1 0 10000").list()[0], TestReply::Int(1));
         drop(server);
-        let server = Server::ours(&options);
+        let server = TestServer::ours(&options);
         assert_eq!(before, answers(&mut server.client()), "aof-use-rdb-preamble {preamble}");
         knows_messages(&mut server.client());
     }
@@ -139,13 +139,13 @@ fn files_keep_it() {
 
 #[test]
 fn dumps_have_it() {
-    let server = Server::ours(&[]);
+    let server = TestServer::ours(&[]);
     let mut client = server.client();
     fill(&mut client);
     for key in ["{b}small", "{b}ring", "{b}long", "{b}events"] {
-        let Reply::Bulk(payload) = client.call(&["DUMP", key]) else { panic!("{key} has no payload") };
+        let TestReply::Bulk(payload) = client.call(&["DUMP", key]) else { panic!("{key} has no payload") };
         assert_eq!(client.call(&[b"RESTORE", b"copy".as_slice(), b"0", &payload, b"REPLACE"]).text(), "OK");
-        assert_eq!(client.call(&["DUMP", "copy"]), Reply::Bulk(payload), "{key}");
+        assert_eq!(client.call(&["DUMP", "copy"]), TestReply::Bulk(payload), "{key}");
     }
     call(&mut client, "DEL {b}events");
     call(&mut client, "RENAME copy {b}events");
@@ -155,7 +155,7 @@ fn dumps_have_it() {
 #[test]
 fn it_moves_with_its_slot() {
     let cluster =
-        Deployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
     let mut client = cluster.nodes[0].client();
     fill(&mut client);
     let slot = client.line("CLUSTER KEYSLOT {b}").int();
@@ -177,7 +177,7 @@ fn it_moves_with_its_slot() {
 
 #[test]
 fn an_imported_hash_stays_protected_on_a_replica() {
-    let (primary, replica) = (Server::ours(&[("repl-diskless-sync-delay", "0")]), Server::ours(&[]));
+    let (primary, replica) = (TestServer::ours(&[("repl-diskless-sync-delay", "0")]), TestServer::ours(&[]));
     follow(&replica, primary.port);
     let mut client = primary.client();
     for line in

@@ -4,24 +4,24 @@
 
 use redoubt_tests::replication::{follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::time::Duration;
 
 const PRIMARY: &[(&str, &str)] = &[("repl-diskless-sync-delay", "0"), ("enable-debug-command", "yes")];
 const REPLICA: &[(&str, &str)] =
     &[("repl-diskless-sync-delay", "0"), ("replica-read-only", "no"), ("appendonly", "yes")];
 
-const PAIRS: [(Kind, Kind); 4] = [
-    (Kind::Redis7, Kind::Redis7),
-    (Kind::Ours, Kind::Ours),
-    (Kind::Redis7, Kind::Ours),
-    (Kind::Ours, Kind::Redis7),
+const PAIRS: [(ServerKind, ServerKind); 4] = [
+    (ServerKind::Redis7, ServerKind::Redis7),
+    (ServerKind::Ours, ServerKind::Ours),
+    (ServerKind::Redis7, ServerKind::Ours),
+    (ServerKind::Ours, ServerKind::Redis7),
 ];
 
 /// A primary that removes nothing by itself, and its writable replica.
-fn pair(primary: Kind, replica: Kind) -> Option<(Server, Server)> {
-    let primary = Server::start(primary, PRIMARY)?;
-    let replica = Server::start(replica, REPLICA)?;
+fn pair(primary: ServerKind, replica: ServerKind) -> Option<(TestServer, TestServer)> {
+    let primary = TestServer::start(primary, PRIMARY)?;
+    let replica = TestServer::start(replica, REPLICA)?;
     primary.client().line("DEBUG SET-ACTIVE-EXPIRE 0");
     follow(&replica, primary.port);
     // The file is begun anew by the full sync.
@@ -29,7 +29,7 @@ fn pair(primary: Kind, replica: Kind) -> Option<(Server, Server)> {
     Some((primary, replica))
 }
 
-fn run(client: &mut Client, lines: &[&str]) {
+fn run(client: &mut TestClient, lines: &[&str]) {
     for line in lines {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -37,7 +37,7 @@ fn run(client: &mut Client, lines: &[&str]) {
 }
 
 /// The names of a database in order.
-fn keys(client: &mut Client, db: u32) -> Vec<String> {
+fn keys(client: &mut TestClient, db: u32) -> Vec<String> {
     client.line(&format!("SELECT {db}"));
     let mut names: Vec<String> = client.line("KEYS *").list().iter().map(|name| name.text()).collect();
     names.sort();
@@ -92,7 +92,7 @@ fn what_its_own_clients_let_expire_goes() {
         until("it has expired", || here.line("EXISTS theirs").int() == 0);
         assert_eq!(here.line("DBSIZE").int(), 5);
         // The reference counts it as deleted.
-        assert!(here.line("DEL theirs").int() <= i64::from(replica.kind == Kind::Redis7));
+        assert!(here.line("DEL theirs").int() <= i64::from(replica.kind == ServerKind::Redis7));
         assert_eq!(here.line("DBSIZE").int(), 4);
         // The primary's data are as they were.
         until("the primary has what it had", || keys(&mut there, 0) == ["base", "done", "plain"]);
@@ -126,7 +126,7 @@ fn what_the_primary_writes_anew_is_its_own() {
 fn its_own_writes_are_in_its_file_and_in_no_stream() {
     for (primary, replica) in PAIRS {
         let Some((primary, mut replica)) = pair(primary, replica) else { continue };
-        let Some(end) = Server::start(Kind::Redis7, PRIMARY) else { continue };
+        let Some(end) = TestServer::start(ServerKind::Redis7, PRIMARY) else { continue };
         follow(&end, replica.port);
         let (mut there, mut here) = (primary.client(), replica.client());
         let mut waiting = replica.client();
@@ -156,7 +156,7 @@ fn its_own_writes_are_in_its_file_and_in_no_stream() {
         replica.client().send(&["SHUTDOWN", "NOSAVE"]).unwrap();
         replica.wait_exit(Duration::from_secs(20)).unwrap();
         let folder = replica.dir.display().to_string();
-        let again = Server::start(replica.kind, &[("dir", &folder), ("appendonly", "yes")]).unwrap();
+        let again = TestServer::start(replica.kind, &[("dir", &folder), ("appendonly", "yes")]).unwrap();
         let mut here = again.client();
         assert_eq!(keys(&mut here, 0), ["last", "list"], "{:?}", replica.kind);
         assert_eq!(here.line("LRANGE list 0 -1").list().len(), 1);
@@ -170,11 +170,11 @@ fn its_own_writes_are_in_its_file_and_in_no_stream() {
 /// A promoted replica has what it wrote by itself, and its replicas are told of what it does from then on.
 #[test]
 fn a_promoted_one_expires_as_a_primary() {
-    for kind in [Kind::Redis7, Kind::Ours] {
+    for kind in [ServerKind::Redis7, ServerKind::Ours] {
         let Some((_primary, replica)) = pair(kind, kind) else { continue };
         let mut here = replica.client();
         run(&mut here, &["SET own v PX 300", "SET kept v", "REPLICAOF NO ONE"]);
-        let end = Server::start(kind, PRIMARY).unwrap();
+        let end = TestServer::start(kind, PRIMARY).unwrap();
         follow(&end, replica.port);
         run(&mut here, &["SET more v PX 20"]);
         until("it has expired", || here.line("DBSIZE").int() == 1);

@@ -1,4 +1,4 @@
-//! Which databases may be used: a rule of Valkey 9. <https://valkey.io/topics/acl/>
+//! Database permissions, an ACL rule of Valkey 9. <https://valkey.io/topics/acl/>
 
 use crate::RuleError;
 use crate::denial::Denial;
@@ -33,7 +33,7 @@ impl Databases {
         Ok(Databases::Only(all))
     }
 
-    /// The rule that makes them; empty if all are allowed.
+    /// Returns these permissions as an ACL rule; empty if all databases are allowed.
     pub(crate) fn describe(&self) -> String {
         match self {
             Databases::All => String::new(),
@@ -52,7 +52,7 @@ impl Databases {
         }
     }
 
-    /// Whether a call may be made while this database is selected.
+    /// Checks that a call uses only allowed databases. `db` is the selected database.
     pub(crate) fn check(&self, command: &Command, args: &Args<'_>, db: usize) -> Result<(), Denial> {
         if *self == Databases::All {
             return Ok(());

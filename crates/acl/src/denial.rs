@@ -1,6 +1,6 @@
-//! Why a call is refused, in the words of Redis.
+//! Reasons for ACL denials, with Redis's error texts.
 
-/// What the user lacks.
+/// The permission that a user lacks for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denial {
     /// The database that the word at this position names; 0: the one that is selected.
@@ -14,7 +14,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// As ACL LOG calls it.
+    /// Returns the `reason` field of ACL LOG.
     #[must_use]
     pub fn reason(self) -> &'static str {
         match self {
@@ -25,7 +25,7 @@ impl Denial {
         }
     }
 
-    /// What was refused: a word of the call, or the command's name.
+    /// Returns the denied argument of the call, or the command's name.
     #[must_use]
     pub fn object<'w>(self, command: &'w str, words: &[&'w [u8]]) -> &'w [u8] {
         match self {
@@ -50,7 +50,7 @@ impl Denial {
         }
     }
 
-    /// The same for somebody who may know what was refused.
+    /// Like `text`, but also names the denied argument.
     #[must_use]
     pub fn full_text(self, user: &[u8], command: &str, words: &[&[u8]]) -> String {
         let (user_name, object) =
@@ -67,9 +67,9 @@ impl Denial {
     }
 }
 
-/// Where a call was refused.
+/// Context in which a call was denied, as shown by ACL LOG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Context {
+pub enum DenialContext {
     /// On a connection.
     Toplevel,
     /// In a transaction.
@@ -78,14 +78,14 @@ pub enum Context {
     Lua,
 }
 
-impl Context {
-    /// As ACL LOG calls it.
+impl DenialContext {
+    /// Returns the `context` field of ACL LOG.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Context::Toplevel => "toplevel",
-            Context::Multi => "multi",
-            Context::Lua => "lua",
+            DenialContext::Toplevel => "toplevel",
+            DenialContext::Multi => "multi",
+            DenialContext::Lua => "lua",
         }
     }
 }

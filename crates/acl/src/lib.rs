@@ -14,13 +14,13 @@ mod selector;
 mod user;
 mod users;
 
-pub use denial::{Context, Denial};
-pub use log::{DenialLog, Entry};
+pub use denial::{Denial, DenialContext};
+pub use log::{AclLogEntry, DenialLog};
 pub use selector::Selector;
 pub use user::{Sha256Hash, User, merge_selectors};
-pub use users::{DEFAULT, FileError, Users};
+pub use users::{AclFileError, DEFAULT, Users};
 
-/// Why a rule was refused; the text is Redis's.
+/// Error for an invalid ACL rule, with Redis's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum RuleError {

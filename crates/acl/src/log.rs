@@ -1,27 +1,27 @@
-//! What was refused lately. Refusals that are alike are counted in one entry.
+//! ACL LOG: recent denials. Similar denials are counted in one entry.
 
-use crate::denial::Context;
+use crate::denial::DenialContext;
 use std::collections::VecDeque;
 
-/// How far apart refusals may be to share an entry, milliseconds.
+/// Longest time between two denials that share an entry, milliseconds.
 const ALIKE_WITHIN_MS: i64 = 60_000;
-/// Of how many of the newest entries one may be shared.
+/// Number of recent entries that are searched for a similar denial.
 const ALIKE_AMONG: usize = 10;
 
 /// An entry of ACL LOG.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct AclLogEntry {
     /// Unique, rising.
     pub id: u64,
-    /// How often it happened.
+    /// Number of denials counted in this entry.
     pub count: u64,
-    /// What was lacking: "command", "key", "channel" or "auth".
+    /// Reason for the denial: "command", "key", "channel" or "auth".
     pub reason: &'static str,
-    /// Where it happened.
-    pub context: Context,
+    /// Context of the denied call.
+    pub context: DenialContext,
     /// The command, key or channel.
     pub object: Vec<u8>,
-    /// Who wanted it.
+    /// Name of the user.
     pub user: Vec<u8>,
     /// The client's line of CLIENT LIST.
     pub client: String,
@@ -31,8 +31,8 @@ pub struct Entry {
     pub updated_ms: i64,
 }
 
-impl Entry {
-    fn is_alike(&self, other: &Entry) -> bool {
+impl AclLogEntry {
+    fn is_alike(&self, other: &AclLogEntry) -> bool {
         self.reason == other.reason
             && self.context == other.context
             && self.object == other.object
@@ -41,16 +41,16 @@ impl Entry {
     }
 }
 
-/// The newest refusals.
+/// The most recent ACL denials (ACL LOG).
 #[derive(Debug, Default)]
 pub struct DenialLog {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<AclLogEntry>,
     next: u64,
 }
 
 impl DenialLog {
-    /// Notes a refusal, whose id and count are given here. No more than `limit` are kept.
-    pub fn add(&mut self, mut entry: Entry, limit: usize) {
+    /// Records a denial and assigns its id and count. At most `limit` entries are kept.
+    pub fn add(&mut self, mut entry: AclLogEntry, limit: usize) {
         let alike = self.entries.iter().take(ALIKE_AMONG).position(|other| other.is_alike(&entry));
         if let Some(mut known) = alike.and_then(|at| self.entries.remove(at)) {
             (known.count, known.updated_ms, known.client) = (known.count + 1, entry.updated_ms, entry.client);
@@ -63,12 +63,12 @@ impl DenialLog {
         self.entries.truncate(limit);
     }
 
-    /// The newest first.
-    pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
+    /// Returns the entries, newest first.
+    pub fn entries(&self) -> impl ExactSizeIterator<Item = &AclLogEntry> {
         self.entries.iter()
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
     }
@@ -78,12 +78,12 @@ impl DenialLog {
 mod tests {
     use super::*;
 
-    fn entry(object: &str, at: i64) -> Entry {
-        Entry {
+    fn entry(object: &str, at: i64) -> AclLogEntry {
+        AclLogEntry {
             id: 0,
             count: 0,
             reason: "key",
-            context: Context::Toplevel,
+            context: DenialContext::Toplevel,
             object: object.into(),
             user: b"u".to_vec(),
             client: String::new(),

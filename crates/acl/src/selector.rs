@@ -1,4 +1,4 @@
-//! Which commands may be called, on which keys and channels.
+//! ACL selectors: the allowed commands, keys and channels.
 
 use crate::RuleError;
 use crate::databases::Databases;
@@ -11,23 +11,23 @@ use redoubt_commands::table::{Audience, Command, table};
 use redoubt_store::glob;
 use std::collections::BTreeMap;
 
-/// What may be done to the keys of a pattern.
+/// Read and write permission for the keys that match a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Access {
+struct KeyPermission {
     reads: bool,
     writes: bool,
 }
 
-impl Access {
-    const ALL: Access = Access { reads: true, writes: true };
+impl KeyPermission {
+    const ALL: KeyPermission = KeyPermission { reads: true, writes: true };
 
-    /// What a command does to a key that has these flags.
-    fn of(flags: KeyFlags) -> Access {
+    /// Returns the permission that a command needs for a key with these flags.
+    fn of(flags: KeyFlags) -> KeyPermission {
         let writes = KeyFlags::INSERT.with(KeyFlags::DELETE).with(KeyFlags::UPDATE);
-        Access { reads: flags.has(KeyFlags::ACCESS), writes: flags.any(writes) }
+        KeyPermission { reads: flags.has(KeyFlags::ACCESS), writes: flags.any(writes) }
     }
 
-    fn covers(self, wanted: Access) -> bool {
+    fn covers(self, wanted: KeyPermission) -> bool {
         (self.reads || !wanted.reads) && (self.writes || !wanted.writes)
     }
 }
@@ -35,13 +35,13 @@ impl Access {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KeyPattern {
     pattern: Vec<u8>,
-    access: Access,
-    /// The pattern is this many bytes as they are, and `*`: most are.
+    access: KeyPermission,
+    /// Length of the prefix, if the pattern is a literal prefix followed by `*`, as most are.
     prefix: Option<usize>,
 }
 
 impl KeyPattern {
-    fn new(pattern: &[u8], access: Access) -> KeyPattern {
+    fn new(pattern: &[u8], access: KeyPermission) -> KeyPattern {
         let is_plain = |bytes: &[u8]| !bytes.iter().any(|byte| b"*?[\\".contains(byte));
         let prefix = pattern.strip_suffix(b"*").filter(|prefix| is_plain(prefix)).map(<[u8]>::len);
         KeyPattern { pattern: pattern.to_vec(), access, prefix }
@@ -61,9 +61,9 @@ impl KeyPattern {
 pub struct Selector {
     /// Commands that may be called, by id.
     commands: Vec<u64>,
-    /// Whether it began with all commands, those of later versions included.
+    /// True if the rules begin with `+@all`, which includes commands of later versions.
     begins_with_all: bool,
-    /// Whether nothing was taken away since.
+    /// True if no command was removed after `+@all`.
     all_commands: bool,
     /// Rules for commands, as they were given, without those that later ones replaced.
     rules: Vec<(bool, String)>,
@@ -77,7 +77,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// One that allows nothing, but perhaps all channels (`acl-pubsub-default`).
+    /// Creates a selector that allows nothing, except optionally all channels (`acl-pubsub-default`).
     #[must_use]
     pub fn new(all_channels: bool) -> Selector {
         Selector {
@@ -94,12 +94,12 @@ impl Selector {
         }
     }
 
-    /// Whether it allows everything.
+    /// True if all commands, keys, channels and databases are allowed.
     pub(crate) fn allows_all(&self) -> bool {
         self.all_commands && self.all_keys && self.all_channels && !self.binds_databases()
     }
 
-    /// Changes it by one rule.
+    /// Applies one ACL rule to the selector.
     pub(crate) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let lower = rule.to_ascii_lowercase();
         match (lower.as_slice(), rule) {
@@ -138,13 +138,13 @@ impl Selector {
             return Err(RuleError::AllKeys);
         }
         let (access, pattern) = match rule {
-            [b'~', pattern @ ..] => (Access::ALL, pattern),
+            [b'~', pattern @ ..] => (KeyPermission::ALL, pattern),
             _ => {
                 let end = rule.iter().position(|byte| *byte == b'~').ok_or(RuleError::Syntax)?;
                 let access = match rule[1..end].to_ascii_uppercase().as_slice() {
-                    b"R" => Access { writes: false, ..Access::ALL },
-                    b"W" => Access { reads: false, ..Access::ALL },
-                    b"RW" | b"WR" => Access::ALL,
+                    b"R" => KeyPermission { writes: false, ..KeyPermission::ALL },
+                    b"W" => KeyPermission { reads: false, ..KeyPermission::ALL },
+                    b"RW" | b"WR" => KeyPermission::ALL,
                     _ => return Err(RuleError::Syntax),
                 };
                 (access, &rule[end + 1..])
@@ -184,7 +184,7 @@ impl Selector {
         Ok(())
     }
 
-    /// `name`, in lower case, of a command, of a subcommand, or of a command with a first argument.
+    /// Allows a command, a subcommand, or a command with a given first argument. `name` is in lower case.
     fn allow(&mut self, name: &[u8]) -> Result<(), RuleError> {
         if let Some(command) = find(name) {
             self.set(command, true);
@@ -223,7 +223,7 @@ impl Selector {
         self.first_arguments.remove(&command.id);
     }
 
-    /// Adds a rule for commands to what describes the selector. It replaces what was said of the same command or of its
+    /// Records a command rule for the selector's description, replacing earlier rules for that command or its
     /// subcommands.
     fn note(&mut self, name: &str, allow: bool) {
         let is_replaced = |known: &str| {
@@ -233,7 +233,7 @@ impl Selector {
         self.rules.push((allow, name.to_owned()));
     }
 
-    /// The rules for commands that make it.
+    /// Returns the command permissions as ACL rules.
     #[must_use]
     pub fn command_rules(&self) -> String {
         let mut text = if self.begins_with_all { "+@all".to_owned() } else { "-@all".to_owned() };
@@ -252,8 +252,8 @@ impl Selector {
         }
         let rule = |key: &KeyPattern| {
             let sign: &[u8] = match key.access {
-                Access { reads: true, writes: true } => b"~",
-                Access { reads: true, .. } => b"%R~",
+                KeyPermission { reads: true, writes: true } => b"~",
+                KeyPermission { reads: true, .. } => b"%R~",
                 _ => b"%W~",
             };
             [sign, &key.pattern].concat()
@@ -276,13 +276,13 @@ impl Selector {
         self.databases.describe()
     }
 
-    /// Whether only some databases may be used.
+    /// True if only some databases may be used.
     #[must_use]
     pub fn binds_databases(&self) -> bool {
         self.databases != Databases::All
     }
 
-    /// All rules that make it.
+    /// Returns the ACL rules that recreate this selector.
     #[must_use]
     pub fn describe(&self) -> Vec<u8> {
         let mut parts = vec![self.key_rules()];
@@ -298,7 +298,7 @@ impl Selector {
         parts.join(&b' ')
     }
 
-    /// Whether it allows the call while this database is selected.
+    /// Checks a call against this selector. `db` is the selected database.
     pub(crate) fn check(&self, command: &Command, args: &Args<'_>, db: usize) -> Result<(), Denial> {
         self.databases.check(command, args, db)?;
         if !self.all_commands && !self.allows(command, args) {
@@ -333,14 +333,15 @@ impl Selector {
         let (at, flags) = (command.single_key, command.spec.keys[0].flags);
         let is_plain_key = !flags.has(KeyFlags::VARIABLE_FLAGS) && !flags.has(KeyFlags::NOT_KEY);
         if is_plain_key && at > 0 && at < args.len() {
-            let is_allowed = self.allows_key(args.get(at), Access::of(flags));
+            let is_allowed = self.allows_key(args.get(at), KeyPermission::of(flags));
             return if is_allowed { Ok(()) } else { Err(Denial::Key(at)) };
         }
         let mut keys = KeyList::new();
         // Arguments that contradict the key specs make the handler answer with its own error.
         let _ = keys_of(command.spec, args, &mut keys);
         let denied = keys.iter().find(|key| {
-            !key.flags.has(KeyFlags::NOT_KEY) && !self.allows_key(args.get(key.index), Access::of(key.flags))
+            !key.flags.has(KeyFlags::NOT_KEY)
+                && !self.allows_key(args.get(key.index), KeyPermission::of(key.flags))
         });
         denied.map_or(Ok(()), |key| Err(Denial::Key(key.index)))
     }
@@ -353,19 +354,19 @@ impl Selector {
                 .keys
                 .iter()
                 .filter(is_open)
-                .any(|key| key.access.covers(Access { reads: true, writes }) && key.fits(prefix))
+                .any(|key| key.access.covers(KeyPermission { reads: true, writes }) && key.fits(prefix))
     }
 
-    fn allows_key(&self, name: &[u8], wanted: Access) -> bool {
+    fn allows_key(&self, name: &[u8], wanted: KeyPermission) -> bool {
         self.keys.iter().any(|key| key.access.covers(wanted) && key.fits(name))
     }
 
-    /// Whether all keys may be read.
+    /// True if all keys may be read.
     pub(crate) fn reads_all(&self) -> bool {
         self.all_keys || self.keys.iter().any(|key| key.access.reads && key.pattern == b"*")
     }
 
-    /// Whether messages of a channel may be sent and received; of a pattern of channels: only if it is allowed as it stands.
+    /// True if a channel may be published and subscribed to. A pattern must equal an allowed pattern literally.
     pub(crate) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         let fits =
             |allowed: &Vec<u8>| if is_pattern { allowed == name } else { glob::matches(allowed, name) };
@@ -373,7 +374,7 @@ impl Selector {
     }
 }
 
-/// Blanks separate rules.
+/// Rejects a pattern that contains NUL or whitespace, which separates rules.
 fn check_pattern(pattern: &[u8]) -> Result<(), RuleError> {
     let is_bad = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0 || *byte == 0x0b;
     if pattern.iter().any(is_bad) { Err(RuleError::Syntax) } else { Ok(()) }

@@ -1,4 +1,4 @@
-//! A user: how somebody proves who he is, and what he may do then.
+//! An ACL user: credentials and permissions.
 
 use crate::RuleError;
 use crate::denial::Denial;
@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq;
 /// SHA-256 of a password.
 pub type Sha256Hash = [u8; 32];
 
-/// A user.
+/// An ACL user with its passwords and selectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     name: Vec<u8>,
@@ -33,7 +33,7 @@ impl User {
         self.channels_by_default = all;
     }
 
-    /// One who may not log in, and do nothing but perhaps use all channels.
+    /// Creates a disabled user without permissions, except optionally for all channels.
     #[must_use]
     pub fn new(name: &[u8], channels_by_default: bool) -> User {
         User {
@@ -47,25 +47,25 @@ impl User {
         }
     }
 
-    /// His name.
+    /// Returns the user's name.
     #[must_use]
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// Whether he may log in.
+    /// True if the user is enabled and may log in.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// Whether any password will do, and none.
+    /// True if any password, or none, is accepted (`nopass`).
     #[must_use]
     pub fn needs_no_password(&self) -> bool {
         self.needs_no_password
     }
 
-    /// Changes him by one rule.
+    /// Applies one ACL rule to the user.
     ///
     /// # Errors
     /// Why it makes no sense; then nothing has changed.
@@ -110,7 +110,7 @@ impl User {
         Ok(())
     }
 
-    /// Whether somebody who says this is let in.
+    /// True if the user is enabled and this password is accepted.
     #[must_use]
     pub fn accepts(&self, password: &[u8]) -> bool {
         let hash: Sha256Hash = Sha256::digest(password).into();
@@ -119,19 +119,20 @@ impl User {
         self.is_on && (self.needs_no_password || is_right)
     }
 
-    /// Whether nothing is refused to him.
+    /// True if the user has all permissions.
     #[must_use]
     pub fn may_do_all(&self) -> bool {
         self.selectors.iter().any(Selector::allows_all)
     }
 
-    /// Whether only some databases are his in one of his selectors.
+    /// True if one of the user's selectors allows only some databases.
     #[must_use]
     pub fn binds_databases(&self) -> bool {
         self.selectors.iter().any(Selector::binds_databases)
     }
 
-    /// Whether he may make this call while this database is selected. Of several selectors that refuse it, the one that came furthest says why.
+    /// Checks that the user may make this call while `db` is selected. If all selectors deny it, the one that passed
+    /// the most checks gives the reason.
     ///
     /// # Errors
     /// What he lacks.
@@ -146,7 +147,7 @@ impl User {
         Err(reason)
     }
 
-    /// Whether he may make this call although it reads keys that it does not name.
+    /// True if one selector allows both the call and reading all keys. For calls that read keys they do not name.
     #[must_use]
     pub fn may_read_all(&self, command: &Command, args: &Args<'_>, db: usize) -> bool {
         self.selectors
@@ -162,13 +163,13 @@ impl User {
         })
     }
 
-    /// Whether he may listen to a channel, or to a pattern of channels.
+    /// True if the user may subscribe to a channel or a channel pattern.
     #[must_use]
     pub fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))
     }
 
-    /// What ACL GETUSER calls his flags.
+    /// Returns the flags shown by ACL GETUSER.
     #[must_use]
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_on { "on" } else { "off" }];
@@ -179,7 +180,7 @@ impl User {
         flags
     }
 
-    /// The hashes of his passwords, in hexadecimal digits.
+    /// Returns the password hashes in hexadecimal.
     #[must_use]
     pub fn passwords(&self) -> Vec<String> {
         let digits = |hash: &Sha256Hash| {
@@ -191,13 +192,13 @@ impl User {
         self.passwords.iter().map(digits).collect()
     }
 
-    /// His selectors, the first of which has the rules without parentheses.
+    /// Returns the selectors. The first has the rules without parentheses.
     #[must_use]
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// The rules that make him from a new user.
+    /// Returns the ACL rules that recreate this user.
     #[must_use]
     pub fn describe(&self) -> Vec<u8> {
         let mut text = self.flags().join(" ").into_bytes();

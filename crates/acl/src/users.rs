@@ -7,13 +7,13 @@ use std::sync::Arc;
 /// The name of the user that every connection begins with.
 pub const DEFAULT: &[u8] = b"default";
 
-/// A line of a file that makes no sense.
+/// An invalid line of an ACL file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{line}: {reason}")]
-pub struct FileError {
+pub struct AclFileError {
     /// Counted from 1.
     pub line: usize,
-    /// What is wrong.
+    /// Description of the error.
     pub reason: String,
 }
 
@@ -22,7 +22,7 @@ pub struct FileError {
 pub struct Users(BTreeMap<Vec<u8>, Arc<User>>);
 
 impl Users {
-    /// The default user alone, who may do everything and has this password, if any.
+    /// Creates a set with only the default user, who has all permissions and this password, if any.
     #[must_use]
     pub fn new(password: &str) -> Users {
         let mut users = Users(BTreeMap::new());
@@ -55,7 +55,7 @@ impl Users {
         self.0.values()
     }
 
-    /// Adds a user, or puts him in place of the one who had his name.
+    /// Adds a user, replacing any user of the same name.
     pub fn set(&mut self, user: User) {
         self.0.insert(user.name().to_vec(), Arc::new(user));
     }
@@ -65,7 +65,7 @@ impl Users {
         name != DEFAULT && self.0.remove(name).is_some()
     }
 
-    /// `requirepass`: the only password of the default user; an empty one: he needs none.
+    /// Makes `requirepass` the only password of the default user. If it is empty, no password is needed.
     pub fn set_password(&mut self, password: &str) {
         let mut user = User::clone(self.default_user());
         let rules = if password.is_empty() {
@@ -79,7 +79,7 @@ impl Users {
         self.set(user);
     }
 
-    /// The user as a new one made by these rules.
+    /// Creates a user from ACL rules.
     ///
     /// # Errors
     /// The rule that makes no sense, and why.
@@ -105,7 +105,7 @@ impl Users {
     ///
     /// # Errors
     /// All lines that make no sense.
-    pub fn read(&self, text: &str, channels_by_default: bool) -> Result<Users, Vec<FileError>> {
+    pub fn read(&self, text: &str, channels_by_default: bool) -> Result<Users, Vec<AclFileError>> {
         let mut users = Users(BTreeMap::new());
         let mut errors = Vec::new();
         for (at, line) in text.lines().enumerate() {
@@ -114,7 +114,7 @@ impl Users {
                 continue;
             }
             if let Err(reason) = users.add_line(line, channels_by_default) {
-                errors.push(FileError { line: at + 1, reason });
+                errors.push(AclFileError { line: at + 1, reason });
             }
         }
         if !errors.is_empty() {
@@ -139,7 +139,7 @@ impl Users {
         Ok(())
     }
 
-    /// What `read` reads.
+    /// Serializes the users in the format of an `aclfile`, which `read` parses.
     #[must_use]
     pub fn write(&self) -> Vec<u8> {
         let line = |user: &Arc<User>| [b"user ", user.name(), b" ", &user.describe(), b"\n"].concat();

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Unix time in milliseconds. It jumps when somebody sets the system's clock: for what has to pass there is `steady_ms`.
+/// Returns Unix time in milliseconds. It jumps when the system clock is set; use `steady_ms` for durations.
 #[inline]
 #[must_use]
 pub fn unix_ms() -> i64 {
@@ -25,7 +25,7 @@ pub fn unix_ms() -> i64 {
 #[doc(hidden)]
 pub static SET_BY_MS: AtomicI64 = AtomicI64::new(0);
 
-/// Milliseconds of a clock that nobody can set. It is never 0.
+/// Returns milliseconds of a monotonic clock. Never 0.
 #[inline]
 #[must_use]
 pub fn steady_ms() -> i64 {

@@ -57,7 +57,7 @@ impl<'a> Args<'a> {
         number::parse_f64(self.words[index]).ok_or(CommandError::NotAFloat)
     }
 
-    /// Whether the word at `index` is `token`, any case.
+    /// True if the word at `index` equals `token`, ignoring case.
     pub fn is(&self, index: usize, token: &str) -> bool {
         self.words[index].eq_ignore_ascii_case(token.as_bytes())
     }
@@ -75,7 +75,7 @@ impl<'a> Cursor<'a> {
         self.words.len().saturating_sub(self.next)
     }
 
-    /// Whether all words were read.
+    /// True if all words were read.
     pub fn is_done(&self) -> bool {
         self.next >= self.words.len()
     }

@@ -1,4 +1,4 @@
-//! What a handler may see: the transaction over its keys, the time, the settings, a source of randomness.
+//! The context of a handler: the transaction over its keys, the time, the settings and a source of randomness.
 
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
@@ -51,7 +51,7 @@ impl Default for Settings {
     }
 }
 
-/// When a parked call gives up.
+/// The time at which a blocked call times out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deadline {
     /// Never.
@@ -60,16 +60,16 @@ pub enum Deadline {
     At(i64),
 }
 
-/// How a call is to be parked.
+/// A handler's request to block its call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Park {
-    /// When it gives up.
+    /// The timeout.
     pub deadline: Deadline,
-    /// What runs later instead of the call as it came, where some of its words meant "as of now".
+    /// Replacement arguments for the retry, if some of the original ones meant "as of now".
     pub words: Option<Vec<Box<[u8]>>>,
     /// Runs again, to answer an error, also when a stream it names goes away.
     pub needs_keys: bool,
-    /// When it runs again although nobody has changed a key, Unix milliseconds: something it waits for comes with time.
+    /// Time of a retry even without a key change, Unix milliseconds, for conditions that depend on time.
     pub again_ms: Option<i64>,
 }
 
@@ -83,7 +83,7 @@ pub struct Context<'t> {
     pub rng: &'t mut fastrand::Rng,
     /// False inside MULTI and scripts: a blocking command then answers as if its timeout had passed.
     pub may_block: bool,
-    /// Whether the client may read keys that the call does not name (SORT's patterns).
+    /// True if the client may read keys that the call does not name (SORT's patterns).
     pub reads_all: bool,
     /// Fieldsets that this connection has prepared with HIMPORT PREPARE.
     pub fieldsets: Option<Box<Fieldsets>>,
@@ -94,7 +94,7 @@ pub struct Context<'t> {
 }
 
 impl<'t> Context<'t> {
-    /// For a call on its own, by somebody who may do everything and does not wait.
+    /// Creates the context for a single call that has all permissions and may not block.
     pub fn new(txn: Txn<'t>, settings: &'t Settings, rng: &'t mut fastrand::Rng) -> Context<'t> {
         Context {
             txn,
@@ -115,19 +115,19 @@ impl Context<'_> {
         self.txn.now_ms()
     }
 
-    /// Unix ms by which expiries are judged. Whoever asks whether something has expired asks by this time; not the same
-    /// as `now_ms` where a file or a primary's stream is applied.
+    /// Returns the time for all expiry checks, Unix milliseconds. Differs from `now_ms` while a file or a primary's
+    /// stream is applied.
     #[inline]
     pub fn judged_ms(&self) -> i64 {
         self.txn.judged_ms()
     }
 
-    /// Whether the call is from a file or from a primary's stream: whoever wrote it has run it before.
+    /// True if the call is replayed from a file or a primary's stream.
     pub fn applies(&self) -> bool {
         self.txn.judges_nothing()
     }
 
-    /// Whether this is a cluster with one database: commands that name another say so.
+    /// True in a cluster with one database, where commands that name another are refused.
     pub fn has_one_database(&self) -> bool {
         self.settings.in_cluster && self.txn.keyspace().databases() == 1
     }

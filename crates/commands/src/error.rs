@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-/// Why a command failed. The texts are Redis's, so that clients that match on them keep working.
+/// Result of a command handler. The reply to a successful call has been written already.
+pub(crate) type HandlerResult = Result<(), CommandError>;
+
+/// The error of a failed command. The texts are Redis's, so that clients that match on them keep working.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// The key holds another type.
@@ -109,14 +112,14 @@ pub enum CommandError {
 }
 
 impl CommandError {
-    /// What belongs to clusters, where there is none.
+    /// Error for a cluster command on a server without cluster support.
     pub const NO_CLUSTER: CommandError = CommandError::text("ERR This instance has cluster support disabled");
 
     /// COUNT of nothing.
     pub const BAD_COUNT: CommandError = CommandError::text("ERR COUNT must be > 0");
     /// There is no such database.
     pub const BAD_DB: CommandError = CommandError::text("ERR DB index is out of range");
-    /// What RESTORE was given is no dump, or a damaged one.
+    /// Error for an invalid or damaged RESTORE payload.
     pub const BAD_DUMP: CommandError = CommandError::text("ERR DUMP payload version or checksum are wrong");
     /// LIMIT below zero.
     pub const NEGATIVE_LIMIT: CommandError = CommandError::text("ERR LIMIT can't be negative");

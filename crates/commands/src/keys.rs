@@ -73,7 +73,7 @@ fn group_keys(group: &KeySpec, args: &Args<'_>, keys: &mut KeyList) -> Result<()
     Ok(())
 }
 
-/// Where a group begins, or nothing when the call does not have it.
+/// Returns the index at which a group of keys begins; `None` if the call lacks it.
 fn begin(begin: BeginSearch, args: &Args<'_>) -> Option<usize> {
     match begin {
         BeginSearch::Index(at) => ((at as usize) < args.len()).then_some(at as usize),

@@ -57,12 +57,12 @@ impl LongDouble {
         }
     }
 
-    /// Whether the value is not infinite.
+    /// True if the value is finite.
     pub fn is_finite(self) -> bool {
         matches!(self, LongDouble::Finite { .. })
     }
 
-    /// The same with the other sign.
+    /// Returns the value with the opposite sign.
     pub fn negated(self) -> LongDouble {
         match self {
             LongDouble::Infinite(negative) => LongDouble::Infinite(!negative),
@@ -130,7 +130,7 @@ impl LongDouble {
             return if self == LongDouble::Infinite(true) { "-inf" } else { "inf" }.to_owned();
         };
         let text = if exponent >= 0 {
-            let mut whole = Big::from(mantissa);
+            let mut whole = BigUint::from(mantissa);
             whole.shift_left(exponent as u32);
             whole.into_decimal()
         } else {
@@ -196,10 +196,10 @@ fn shift_right_even(value: u128, shift: u32, sticky: bool) -> u128 {
     kept + u128::from(up)
 }
 
-/// The parts of a number's text.
+/// Digits and exponent of a floating-point number that is being parsed.
 struct Digits {
     /// The digits as one integer.
-    value: Big,
+    value: BigUint,
     /// Significant digits.
     count: i64,
     /// Digits behind the point, and the exponent written.
@@ -214,7 +214,7 @@ impl Digits {
         let end = text.iter().position(|byte| byte.eq_ignore_ascii_case(&mark)).unwrap_or(text.len());
         let (mantissa, exponent) = text.split_at(end);
         let exponent = if exponent.is_empty() { 0 } else { read_exponent(&exponent[1..])? };
-        let (mut value, mut count, mut fraction) = (Big::default(), 0, 0);
+        let (mut value, mut count, mut fraction) = (BigUint::default(), 0, 0);
         let (mut point, mut any) = (false, false);
         for &byte in mantissa {
             if byte == b'.' && !point {
@@ -250,7 +250,7 @@ impl Digits {
             self.value.multiply_power_of_ten(power);
             self.value.top_bits()
         } else {
-            let mut divisor = Big::from(1);
+            let mut divisor = BigUint::from(1);
             divisor.multiply_power_of_ten(power);
             self.value.divide(divisor)
         };
@@ -286,17 +286,17 @@ fn in_range(value: LongDouble, mantissa: u128) -> Option<LongDouble> {
 
 /// A natural number of any size: 32-bit limbs, lowest first, none on top that is zero.
 #[derive(Clone, Debug, Default)]
-struct Big(Vec<u32>);
+struct BigUint(Vec<u32>);
 
-impl From<u64> for Big {
-    fn from(value: u64) -> Big {
-        let mut big = Big(vec![value as u32, (value >> 32) as u32]);
+impl From<u64> for BigUint {
+    fn from(value: u64) -> BigUint {
+        let mut big = BigUint(vec![value as u32, (value >> 32) as u32]);
         big.trim();
         big
     }
 }
 
-impl Big {
+impl BigUint {
     fn trim(&mut self) {
         while self.0.last() == Some(&0) {
             self.0.pop();
@@ -341,13 +341,13 @@ impl Big {
         self.0.splice(0..0, std::iter::repeat_n(0, bits as usize / 32));
     }
 
-    fn at_least(&self, other: &Big) -> bool {
+    fn at_least(&self, other: &BigUint) -> bool {
         let by_length = self.0.len().cmp(&other.0.len());
         by_length.then_with(|| self.0.iter().rev().cmp(other.0.iter().rev())) != Ordering::Less
     }
 
     /// Subtracts a number that is not larger.
-    fn subtract(&mut self, other: &Big) {
+    fn subtract(&mut self, other: &BigUint) {
         let mut borrow = 0i64;
         for (index, limb) in self.0.iter_mut().enumerate() {
             let taken = other.0.get(index).copied().unwrap_or(0);
@@ -366,7 +366,7 @@ impl Big {
     }
 
     /// The quotient to at least 66 bits: mantissa, exponent, and whether a remainder is left.
-    fn divide(mut self, mut divisor: Big) -> (u128, i32, bool) {
+    fn divide(mut self, mut divisor: BigUint) -> (u128, i32, bool) {
         const STEPS: i32 = 68;
         let scale = self.bits() as i32 - divisor.bits() as i32;
         if scale < 0 {

@@ -1,8 +1,8 @@
 //! Names of the operations that no handler over a transaction can do. One enum for each group of commands: whoever runs a group
 //! matches its enum without a wildcard, so the compiler finds an operation that nobody runs.
 
-/// What the engine does itself: what runs other commands, or decides about them, and what streams of commands have in them
-/// beside commands on data.
+/// An operation that the engine runs itself: one that runs or controls other commands, or that appears in command
+/// streams beside data commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command, or the group of commands, of the same name")]
 pub enum EngineOp {
@@ -20,7 +20,7 @@ pub enum EngineOp {
     Script(ScriptOp),
 }
 
-/// What the server does, with everything that it consists of.
+/// An operation that the server runs, with access to all its subsystems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command, or the group of commands, of the same name")]
 pub enum ServerOp {
@@ -127,7 +127,7 @@ pub enum ClusterOp {
     Slots,
 }
 
-/// What the command table says of itself.
+/// Subcommands of COMMAND.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(
     missing_docs,
@@ -204,7 +204,7 @@ pub enum ModuleOp {
     Unload,
 }
 
-/// What is known of memory in use.
+/// Subcommands of MEMORY that report on or purge the server's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of MEMORY of the same name")]
 pub enum MemoryOp {
@@ -285,11 +285,11 @@ pub enum SentinelOp {
     Failover,
     InfoCache,
     Reset,
-    /// What it answers by what it knows of the deployment, and nothing else.
+    /// A query answered from the deployment's known state alone.
     Ask(SentinelQuery),
 }
 
-/// Questions to a Sentinel.
+/// The subcommands of SENTINEL that are answered from this node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of SENTINEL of the same name")]
 pub enum SentinelQuery {

@@ -12,7 +12,7 @@ use redoubt_resp::Reply;
 /// On `Err` whatever it wrote to the reply is discarded and the error is sent instead.
 pub type Handler = fn(&mut Context<'_>, &Args<'_>, &mut Reply<'_>) -> Result<(), CommandError>;
 
-/// Who runs the command.
+/// The code that runs a command: a data handler, the engine or the server.
 #[derive(Clone, Copy)]
 pub enum Run {
     /// A pure handler over the transaction.
@@ -41,9 +41,9 @@ macro_rules! bits {
             $($(#[$doc])* pub const $name: $type = $type(1 << $bit);)*
             /// The union of both sets.
             pub const fn with(self, other: $type) -> $type { $type(self.0 | other.0) }
-            /// Whether every member of `other` is in the set.
+            /// True if every member of `other` is in the set.
             pub const fn has(self, other: $type) -> bool { self.0 & other.0 == other.0 }
-            /// Whether any member of `other` is in the set.
+            /// True if any member of `other` is in the set.
             pub const fn any(self, other: $type) -> bool { self.0 & other.0 != 0 }
             /// Names of the members, in the table's order.
             pub fn names(self) -> impl Iterator<Item = &'static str> {
@@ -139,14 +139,14 @@ bits! { Categories, CATEGORY_NAMES:
     SEARCH = 28, "search";
 }
 
-/// What a successful write leaves in the replication log.
+/// The form in which a successful write enters the replication log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagate {
     /// Nothing: reads and connection commands.
     Never,
     /// The arguments as received, when the command changed something.
     Verbatim,
-    /// What the handler emitted through `Context::effect`.
+    /// The commands that the handler emitted through `Context::effect`.
     Effects,
 }
 
@@ -168,7 +168,7 @@ bits! { KeyFlags, KEY_FLAG_NAMES:
     VARIABLE_FLAGS = 10, "variable_flags";
 }
 
-/// Where a group of keys begins.
+/// The rule for finding the first key of a group in the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BeginSearch {
     /// At this argument (0 is the command name).
@@ -184,7 +184,7 @@ pub enum BeginSearch {
     Unknown,
 }
 
-/// How the keys of a group follow each other, relative to where it begins.
+/// The rule for finding the keys of a group, relative to its beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FindKeys {
     /// From the beginning up to `last` (negative counts from the last argument), every `step`; `limit` > 1 stops
@@ -216,9 +216,9 @@ pub enum FindKeys {
 pub struct KeySpec {
     /// Access the command makes to these keys.
     pub flags: KeyFlags,
-    /// Where the group begins.
+    /// The rule for finding the beginning of the group.
     pub begin: BeginSearch,
-    /// How it goes on.
+    /// The rule for finding the keys from there.
     pub find: FindKeys,
     /// Remark printed by COMMAND INFO, or "".
     pub notes: &'static str,
@@ -238,7 +238,7 @@ impl KeySpec {
     pub const fn unknown(flags: KeyFlags, notes: &'static str) -> KeySpec {
         KeySpec { flags, begin: BeginSearch::Unknown, find: FindKeys::Unknown, notes }
     }
-    /// With a remark.
+    /// Adds a note to the key spec.
     pub const fn notes(mut self, notes: &'static str) -> KeySpec {
         self.notes = notes;
         self
@@ -278,7 +278,7 @@ pub struct Arg {
     pub kind: ArgKind,
     /// Literal that precedes the value, or "".
     pub token: &'static str,
-    /// Which key spec the argument belongs to.
+    /// Index of the key spec that the argument belongs to.
     pub key_spec: Option<u8>,
     /// May be left out.
     pub optional: bool,
@@ -390,7 +390,7 @@ impl Arg {
     }
 }
 
-/// What COMMAND DOCS says.
+/// A command's documentation for COMMAND DOCS.
 #[derive(Clone, Copy, Debug)]
 pub struct Doc {
     /// One sentence, our own words.
@@ -401,7 +401,7 @@ pub struct Doc {
     pub complexity: &'static str,
     /// Version that deprecated it, or "".
     pub deprecated_since: &'static str,
-    /// What to use instead, or "".
+    /// The replacement for a deprecated command, or "".
     pub replaced_by: &'static str,
     /// For those who work on the server, not for its users.
     pub system: bool,
@@ -431,7 +431,7 @@ impl Doc {
         self.replaced_by = replaced_by;
         self
     }
-    /// For those who work on the server.
+    /// Marks the command as internal, not meant for users.
     pub const fn system(mut self) -> Doc {
         self.system = true;
         self
@@ -448,7 +448,7 @@ impl Doc {
     }
 }
 
-/// Which databases a call uses: users may be bound to some.
+/// The databases that a call uses, for users that are restricted to some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabaseUse {
     /// The one that is selected.
@@ -474,18 +474,18 @@ pub struct CommandSpec {
     pub flags: Flags,
     /// ACL categories beyond those that follow from flags (write, read, fast or slow, blocking, admin).
     pub categories: Categories,
-    /// Where its keys are.
+    /// The key specs.
     pub keys: &'static [KeySpec],
-    /// Which databases it uses, if it uses keys.
+    /// The databases that the command uses, if it uses keys.
     pub databases: DatabaseUse,
     /// Position of the first element (field, member) it looks for in the collection at its key; 0 is none. Only a hint:
     /// the memory of the elements that a pipeline names is fetched ahead.
     pub element: usize,
     /// Estimate of the elements that a call visits, with `ALL_ELEMENTS`.
     pub work: WorkEstimate,
-    /// What it leaves in the log.
+    /// The form in which the command is logged.
     pub propagate: Propagate,
-    /// Who runs it.
+    /// The code that runs the command.
     pub run: Run,
     /// Documentation.
     pub doc: Doc,
@@ -519,7 +519,7 @@ impl CommandSpec {
         }
     }
 
-    /// What a row has where it says nothing.
+    /// Default values for the fields that a row omits.
     pub const EMPTY: CommandSpec = CommandSpec {
         name: "",
         arity: 0,
@@ -546,11 +546,11 @@ impl CommandSpec {
             ..CommandSpec::EMPTY
         }
     }
-    /// Whether the row writes.
+    /// True for a write command.
     pub const fn is_write(&self) -> bool {
         self.flags.has(Flags::WRITE)
     }
-    /// Whether a call of `argc` words fits the arity.
+    /// True if a call of `argc` words fits the arity.
     pub const fn arity_fits(&self, argc: usize) -> bool {
         if self.arity >= 0 { argc == self.arity as usize } else { argc >= (-self.arity) as usize }
     }

@@ -215,25 +215,25 @@ fn key_range(spec: &CommandSpec) -> KeyRange {
 
 /// A slot of the name index: the folded name, and its command.
 #[derive(Clone, Copy)]
-struct Slot {
-    name: Folded,
+struct NameSlot {
+    name: FoldedName,
     command: Option<&'static Command>,
 }
 
 /// A name of up to 16 bytes in lower case, in two words that overlap, and its length.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-struct Folded {
+struct FoldedName {
     head: u64,
     tail: u64,
     len: u64,
 }
 
-/// Longest name that `Folded` can hold.
+/// Longest name that `FoldedName` can hold.
 const FOLDED_LEN_MAX: usize = 16;
 
-impl Folded {
+impl FoldedName {
     #[inline]
-    fn new(name: &[u8]) -> Option<Folded> {
+    fn new(name: &[u8]) -> Option<FoldedName> {
         let len = name.len();
         let (head, tail) = match len {
             8..=FOLDED_LEN_MAX => (word8(name, 0), word8(name, len - 8)),
@@ -244,7 +244,7 @@ impl Folded {
             }
             _ => return None,
         };
-        Some(Folded { head: lower(head), tail: lower(tail), len: len as u64 })
+        Some(FoldedName { head: lower(head), tail: lower(tail), len: len as u64 })
     }
 
     #[inline]
@@ -276,7 +276,7 @@ fn lower(word: u64) -> u64 {
     word | (upper >> 2)
 }
 
-/// Who asks: not everybody sees every command.
+/// The kind of caller, which determines the visible commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Audience {
     /// Clients of a server by itself.
@@ -302,10 +302,10 @@ impl Audience {
     }
 }
 
-/// The commands an audience sees, by name.
+/// Lookup by name of the commands that one `Audience` may see.
 pub struct Index {
     commands: Vec<&'static Command>,
-    slots: Vec<Slot>,
+    slots: Vec<NameSlot>,
     shift: u32,
     /// Commands whose names are too long for the slots.
     long: Vec<&'static Command>,
@@ -317,7 +317,7 @@ impl Index {
             commands.iter().filter(|command| audience.sees(command)).collect();
         let capacity = (commands.len() * 4).next_power_of_two();
         let mut index = Index {
-            slots: vec![Slot { name: Folded::default(), command: None }; capacity],
+            slots: vec![NameSlot { name: FoldedName::default(), command: None }; capacity],
             shift: 64 - capacity.trailing_zeros(),
             long: Vec::new(),
             commands: Vec::new(),
@@ -328,7 +328,7 @@ impl Index {
     }
 
     fn add(&mut self, command: &'static Command) {
-        let Some(name) = Folded::new(command.spec.name.as_bytes()) else {
+        let Some(name) = FoldedName::new(command.spec.name.as_bytes()) else {
             self.long.push(command);
             return;
         };
@@ -336,13 +336,13 @@ impl Index {
         while self.slots[at].command.is_some() {
             at = (at + 1) & (self.slots.len() - 1);
         }
-        self.slots[at] = Slot { name, command: Some(command) };
+        self.slots[at] = NameSlot { name, command: Some(command) };
     }
 
     /// The command of this name, any case. Containers are found, subcommands are not.
     #[inline]
     pub fn lookup(&self, name: &[u8]) -> Option<&'static Command> {
-        let Some(folded) = Folded::new(name) else {
+        let Some(folded) = FoldedName::new(name) else {
             return self.lookup_long(name);
         };
         let mut at = (folded.hash() >> self.shift) as usize;
@@ -390,7 +390,7 @@ impl Index {
     }
 }
 
-/// All commands.
+/// The command table: all commands, by ID and by name.
 pub struct Table {
     by_id: Vec<&'static Command>,
     indexes: [Index; 4],
@@ -416,19 +416,19 @@ impl Table {
         Table { by_id: indexes[Audience::Stream as usize].all().collect(), indexes }
     }
 
-    /// What an audience sees.
+    /// Returns the index of the commands visible to an audience.
     #[inline]
     pub fn seen_by(&self, audience: Audience) -> &Index {
         &self.indexes[audience as usize]
     }
 
-    /// The command of this name, any case, whoever sees it. Containers are found, subcommands are not.
+    /// Looks up a command by name, ignoring case and audience. Finds containers but not subcommands.
     #[inline]
     pub fn lookup(&self, name: &[u8]) -> Option<&'static Command> {
         self.seen_by(Audience::Stream).lookup(name)
     }
 
-    /// The command or subcommand of a full name, any case ("client|setname"), whoever sees it.
+    /// Looks up a command or subcommand by full name ("client|setname"), ignoring case and audience.
     pub fn lookup_full(&self, name: &[u8]) -> Option<&'static Command> {
         self.seen_by(Audience::Stream).lookup_full(name)
     }
@@ -458,13 +458,13 @@ pub fn table() -> &'static Table {
     &TABLE
 }
 
-/// The command of this name, any case, whoever sees it. Containers are found, subcommands are not.
+/// Looks up a command by name, ignoring case and audience. Finds containers but not subcommands.
 #[inline]
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
     TABLE.lookup(name)
 }
 
-/// The command or subcommand a call names, whoever sees it; see [`Index::find`].
+/// Finds the command or subcommand of a call, regardless of audience; see [`Index::find`].
 #[inline]
 pub fn find(args: &Args<'_>) -> Result<&'static Command, CommandError> {
     TABLE.seen_by(Audience::Deployment).find(args)
@@ -473,7 +473,7 @@ pub fn find(args: &Args<'_>) -> Result<&'static Command, CommandError> {
 /// Bytes of an unknown name that are repeated to the client, and of the arguments behind it.
 const QUOTED_LEN_MAX: usize = 128;
 
-/// Names the words it saw, so that a client that lost its framing can be told apart from a misspelling.
+/// Returns the unknown command error. It quotes the arguments, to tell lost framing from a misspelling.
 #[cold]
 pub fn unknown_command(args: &Args<'_>) -> CommandError {
     let mut quoted = Vec::new();

@@ -9,8 +9,8 @@ use crate::table::find;
 use redoubt_resp::Reply;
 use redoubt_store::{Keyspace, Txn};
 
-/// A keyspace, and what a handler needs beside it.
-pub(crate) struct Bench {
+/// A keyspace, settings and clock for running handlers in tests.
+pub(crate) struct HandlerFixture {
     /// The keyspace, 16 databases.
     pub(crate) space: Keyspace,
     /// Settings the handlers see.
@@ -19,15 +19,21 @@ pub(crate) struct Bench {
     pub(crate) now_ms: i64,
     /// Database the commands run in.
     pub(crate) db: usize,
-    /// Whether replies are RESP3.
+    /// True if replies are RESP3.
     pub(crate) resp3: bool,
 }
 
-impl Bench {
+impl HandlerFixture {
     /// An empty keyspace.
-    pub(crate) fn new() -> Bench {
+    pub(crate) fn new() -> HandlerFixture {
         let space = Keyspace::new(16, 4, 7);
-        Bench { space, settings: Settings::default(), now_ms: 1_700_000_000_000, db: 0, resp3: false }
+        HandlerFixture {
+            space,
+            settings: Settings::default(),
+            now_ms: 1_700_000_000_000,
+            db: 0,
+            resp3: false,
+        }
     }
 
     /// Works on a transaction that holds everything.

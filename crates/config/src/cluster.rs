@@ -1,9 +1,9 @@
 //! The settings of cluster mode, typed.
 
 use super::Config;
-use redoubt_ha::Span;
+use redoubt_ha::TimeSpan;
 
-/// What a node is called where clients are told of it (`cluster-preferred-endpoint-type`).
+/// Form in which a node's endpoint is reported to clients (`cluster-preferred-endpoint-type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndpointType {
     /// By its address.
@@ -14,7 +14,7 @@ pub enum EndpointType {
     Unknown,
 }
 
-/// A part of `HaValues`.
+/// Typed settings of cluster mode; part of `HaValues`.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,
@@ -22,7 +22,7 @@ pub enum EndpointType {
 )]
 pub struct ClusterValues {
     pub enabled: bool,
-    /// How many shards a new cluster begins with; 0: people make them.
+    /// Initial number of shards of a new cluster; 0: the operator creates them.
     pub shards: u64,
     pub replicas_per_shard: u64,
     pub require_full_coverage: bool,
@@ -30,35 +30,35 @@ pub struct ClusterValues {
     pub allow_pubsubshard_when_down: bool,
     pub preferred_endpoint_type: EndpointType,
     /// So long a shard may have no live copy before the cluster counts as down.
-    pub node_timeout: Span,
-    /// Where others reach this node, if not where it listens; the ports are for clients and for nodes.
+    pub node_timeout: TimeSpan,
+    /// Announced address of this node, if it differs from the listening one; the ports are for clients and for nodes.
     pub announce_ip: String,
     pub announce_port: u16,
     pub announce_bus_port: u16,
-    /// What this node is called; empty: nothing.
+    /// Announced hostname of this node; empty: none.
     pub announce_hostname: String,
-    /// Whether slots move by themselves until all shards have equally many.
+    /// True if slots migrate automatically until all shards have equally many.
     pub rebalances: bool,
-    /// Whether copies of a shard that has more than others need go where one is missing.
+    /// True if surplus replicas move to shards that lack one.
     pub moves_replicas: bool,
-    /// How many replicas a shard keeps when others need one, where people make the cluster.
+    /// Number of replicas that a shard keeps when others need one, in a manually managed cluster.
     pub migration_barrier: usize,
 }
 
 impl ClusterValues {
-    /// How many copies a shard is to have, with its primary's.
+    /// Returns the target number of copies per shard, including the primary.
     #[must_use]
     pub fn copies(&self) -> usize {
         usize::try_from(self.replicas_per_shard).unwrap_or(usize::MAX).saturating_add(1)
     }
 
-    /// Whether people make the cluster: they say which nodes belong to it, and who has which slots.
+    /// True if the operator manages the cluster's nodes and slots manually.
     #[must_use]
     pub fn is_by_hand(&self) -> bool {
         self.enabled && self.shards == 0
     }
 
-    /// How many nodes a new cluster begins with.
+    /// Returns the initial number of nodes of a new cluster.
     #[must_use]
     pub fn founders(&self) -> usize {
         usize::try_from(self.shards * (1 + self.replicas_per_shard)).unwrap_or(usize::MAX)
@@ -66,7 +66,7 @@ impl ClusterValues {
 }
 
 impl Config {
-    /// Those of cluster mode.
+    /// Returns the typed settings of cluster mode.
     pub(super) fn cluster(&self) -> ClusterValues {
         ClusterValues {
             enabled: self.flag("cluster-enabled"),
@@ -95,11 +95,11 @@ impl Config {
                 "unknown-endpoint" => EndpointType::Unknown,
                 _ => EndpointType::Ip,
             },
-            node_timeout: Span::millis(self.number("cluster-node-timeout")),
+            node_timeout: TimeSpan::millis(self.number("cluster-node-timeout")),
         }
     }
 
-    /// Whether this server is a node of a deployment.
+    /// True if this server is a node of a deployment.
     pub(super) fn is_node(&self) -> bool {
         self.flag("ha-enabled") || self.flag("cluster-enabled")
     }

@@ -21,19 +21,19 @@ pub struct Rename {
     pub to: String,
 }
 
-/// A line the configuration cannot be read past.
+/// An invalid line of configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}\n>>> '{line}'\n{reason}")]
 pub struct FileError {
-    /// Where the line is.
+    /// Location of the line.
     pub place: Place,
     /// The line, without blanks around it.
     pub line: String,
-    /// What is wrong with it.
+    /// Description of the error.
     pub reason: String,
 }
 
-/// Where a line of configuration comes from.
+/// Location of a line of configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A file, and the line in it from 1.
@@ -69,11 +69,11 @@ pub struct Reader<'c> {
     depth: usize,
     /// Others follow before `finish`.
     is_part: bool,
-    /// Settings that cannot be held to, unless a later line gives them another value.
+    /// Errors for unsupported values, dropped if a later line gives the setting another value.
     faults: Vec<(usize, FileError)>,
     /// The password in the default user's line, and the error if `requirepass` turns out to say something else.
     default_user: Option<(Option<String>, FileError)>,
-    /// Where `aclfile` is named.
+    /// Location of the `aclfile` line, for error reports.
     acl_file: Option<FileError>,
 }
 
@@ -106,7 +106,7 @@ impl Config {
     }
 }
 
-/// Why a configuration file could not be loaded.
+/// Error while loading a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// The file itself cannot be read.
@@ -123,7 +123,8 @@ pub enum LoadError {
 }
 
 impl Reader<'_> {
-    /// Several sources follow each other: what one says and a later one replaces is no error. `finish` says what is left.
+    /// Prepares for several sources in a row: a value that a later source overrides is no error. `finish` reports the
+    /// remaining errors.
     #[must_use]
     pub fn in_parts(mut self) -> Self {
         self.is_part = true;
@@ -184,7 +185,7 @@ impl Reader<'_> {
         self.end_of_source()
     }
 
-    /// Judges what only all lines together can say, once they are known.
+    /// Runs the checks that need all lines, once the last source has been read.
     fn end_of_source(&mut self) -> Result<(), FileError> {
         if self.depth > 0 || self.is_part {
             return Ok(());
@@ -210,7 +211,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Does what a line says; `fail` makes its error of a reason.
+    /// Applies one line. `fail` builds the line's error from a reason.
     fn words(&mut self, words: &[String], fail: &dyn Fn(String) -> FileError) -> Result<(), FileError> {
         const BAD: &str = "Bad directive or wrong number of arguments";
         let name = words[0].to_ascii_lowercase();

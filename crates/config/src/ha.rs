@@ -2,20 +2,20 @@
 
 use super::Config;
 use super::cluster::ClusterValues;
-use redoubt_ha::{Span, Timing};
+use redoubt_ha::{TimeSpan, Timing};
 
-/// What a node that is not the primary does with a client's command (`ha-route`).
+/// Handling of a client's command on a node that is not the primary (`ha-route`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Routing {
-    /// It carries the client to the primary.
+    /// Forward the command to the primary.
     Forward,
-    /// It answers -REDIRECT to those who understand it.
+    /// Reply -REDIRECT to clients that support it.
     Redirect,
-    /// It answers as a replica of Redis does.
+    /// Reply as a Redis replica does.
     Off,
 }
 
-/// A part of `Values`.
+/// Typed failover settings; part of `Values`.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,
@@ -48,7 +48,7 @@ pub struct HaValues {
 }
 
 impl Config {
-    /// Those of failover.
+    /// Returns the typed failover settings.
     pub(super) fn ha(&self) -> HaValues {
         HaValues {
             enabled: self.is_node(),
@@ -76,7 +76,7 @@ impl Config {
         }
     }
 
-    /// A cluster begins when all nodes are there that its shards need.
+    /// Returns the number of nodes needed to bootstrap. A cluster needs all nodes of its shards.
     fn founders(&self) -> usize {
         let (expect, cluster) = (self.number("ha-bootstrap-expect"), self.cluster());
         match cluster.enabled {
@@ -95,7 +95,7 @@ impl Config {
 
     fn timing(&self) -> Timing {
         let millis =
-            |name: &str| Some(self.number::<u64>(name)).filter(|millis| *millis != 0).map(Span::millis);
+            |name: &str| Some(self.number::<u64>(name)).filter(|millis| *millis != 0).map(TimeSpan::millis);
         let mut timing = Timing::new(millis("ha-node-timeout").unwrap_or_default());
         timing.replica_timeout = millis("ha-replica-timeout").unwrap_or(timing.replica_timeout);
         timing.stall_timeout = millis("ha-stall-timeout").unwrap_or(timing.stall_timeout);
@@ -163,9 +163,9 @@ mod tests {
     #[test]
     fn timeouts_follow_from_one_unless_set() {
         let config = Config::new().with("ha-node-timeout", "200").unwrap();
-        assert_eq!(config.ha().timing, Timing::new(Span::millis(200)));
+        assert_eq!(config.ha().timing, Timing::new(TimeSpan::millis(200)));
         let config = config.with("ha-stall-timeout", "700").unwrap();
-        assert_eq!(config.ha().timing.stall_timeout, Span::millis(700));
-        assert_eq!(config.ha().timing.lease, Span::millis(180));
+        assert_eq!(config.ha().timing.stall_timeout, TimeSpan::millis(700));
+        assert_eq!(config.ha().timing.lease, TimeSpan::millis(180));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Config;
 
-/// Where it is.
+/// Port and bind addresses of the HTTP listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpValues {
     /// 0: there is none.

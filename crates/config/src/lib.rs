@@ -52,14 +52,14 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub struct Config {
     values: Vec<Value>,
-    /// Where the configuration was read from, if it was a file: CONFIG REWRITE writes there.
+    /// Path of the configuration file, if any. CONFIG REWRITE writes there.
     file: Option<PathBuf>,
     renames: Vec<Rename>,
-    /// Those that `user` lines define.
+    /// Users defined by `user` lines.
     users: Vec<Arc<User>>,
 }
 
-/// Why CONFIG SET refused; the text is the reply's.
+/// Error of CONFIG SET, with the text of the reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No setting has this name.
@@ -82,7 +82,7 @@ impl ConfigError {
     }
 }
 
-/// What one CONFIG SET changed. Settings that were given the value they had are not in it.
+/// The settings that one CONFIG SET changed. Settings set to their previous value are left out.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changed {
     before: Vec<(usize, Value)>,
@@ -94,12 +94,12 @@ impl Changed {
         self.before.iter().map(|(index, _)| SETTINGS[*index].name)
     }
 
-    /// Whether the setting called `name` (today's name) changed.
+    /// True if the setting `name` (not an alias) changed.
     pub fn has(&self, name: &str) -> bool {
         self.names().any(|changed| changed == name)
     }
 
-    /// Whether nothing changed.
+    /// True if nothing changed.
     pub fn is_empty(&self) -> bool {
         self.before.is_empty()
     }
@@ -129,7 +129,7 @@ fn default_value(setting: &Setting) -> Value {
     }
 }
 
-/// How CONFIG GET calls the setting `name` if `pattern` asks for it.
+/// Returns the name under which CONFIG GET lists a setting, if `pattern` matches it.
 fn shown_as(pattern: &[u8], name: &str, hidden: bool) -> Option<String> {
     if pattern.eq_ignore_ascii_case(name.as_bytes()) {
         return Some(String::from_utf8_lossy(pattern).into_owned());
@@ -139,12 +139,12 @@ fn shown_as(pattern: &[u8], name: &str, hidden: bool) -> Option<String> {
 }
 
 impl Config {
-    /// Defaults.
+    /// Creates the default configuration.
     pub fn new() -> Config {
         Config::default()
     }
 
-    /// The file it was read from.
+    /// Returns the path of the configuration file, if any.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
@@ -214,22 +214,23 @@ impl Config {
         Ok(changed)
     }
 
-    /// Whether a setting says where or how data are kept: it stays as it is while they are being loaded.
+    /// True if a setting controls where or how data is stored, and so cannot change during loading.
     pub fn is_of_data(name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| SETTINGS[index].of_data)
     }
 
-    /// Whether a setting holds a password: its value is not logged.
+    /// True if a setting holds a password, so that its value is not logged.
     pub fn is_secret(name: &str) -> bool {
         table::find(name).is_some_and(|(index, _)| SETTINGS[index].secret)
     }
 
-    /// Whether both names are of the same setting.
+    /// True if both names refer to the same setting.
     pub fn is_same(one: &str, other: &str) -> bool {
         table::find(one).is_some_and(|(index, _)| table::find(other).is_some_and(|(found, _)| found == index))
     }
 
-    /// The settings of these that belong to a whole deployment, by today's names and as CONFIG GET prints them once set.
+    /// Returns the deployment-wide settings among `pairs`, with canonical names and the values that CONFIG GET would
+    /// print.
     ///
     /// # Errors
     /// As `set` would fail.
@@ -263,7 +264,7 @@ impl Config {
         explained.collect()
     }
 
-    /// Takes over what the server came to by another way than CONFIG SET (REPLICAOF).
+    /// Records a value that was changed by a command other than CONFIG SET (REPLICAOF).
     pub fn note(&mut self, name: &str, text: &str) {
         if let Some((index, _)) = table::find(name)
             && let Ok(value) = self.parse_text(index, text)
@@ -320,7 +321,7 @@ impl Config {
         }
     }
 
-    /// Whether a client may change protected settings; `local`: it came over loopback or a unix socket.
+    /// True if a client may change protected settings. `local`: it is connected over loopback or a unix socket.
     fn protected_allowed(&self, local: bool) -> bool {
         match self.value("enable-protected-configs") {
             Value::Choice("yes") => true,

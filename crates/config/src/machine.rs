@@ -1,15 +1,15 @@
-//! How much memory there is for this process: that of the machine, or what its control groups allow.
+//! Memory available to this process: that of the machine, or its cgroup limit.
 
 use std::fs;
 use std::path::Path;
 
-/// Bytes. Nothing where the system does not tell.
+/// Returns the memory available to this process in bytes; `None` if the system does not report it.
 #[must_use]
 pub fn memory() -> Option<u64> {
     memory_below(Path::new("/"))
 }
 
-/// The same, for files of the system that are below `root`.
+/// Like `memory`, reading the system's files below `root`.
 fn memory_below(root: &Path) -> Option<u64> {
     let number = |path: &str| fs::read_to_string(root.join(path)).ok()?.trim().parse::<u64>().ok();
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();

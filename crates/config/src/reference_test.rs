@@ -19,9 +19,9 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("save", "the test runs without snapshots"),
 ];
 
-struct Reference(Child);
+struct ReferenceProcess(Child);
 
-impl Drop for Reference {
+impl Drop for ReferenceProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -37,7 +37,7 @@ fn reference() -> Option<BTreeMap<String, String>> {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut command = Command::new(path);
     command.args(["--port", &port.to_string(), "--save", ""]).stdout(Stdio::null());
-    let _server = Reference(command.spawn().unwrap());
+    let _server = ReferenceProcess(command.spawn().unwrap());
     let deadline = Instant::now() + Duration::from_secs(10);
     let mut client = loop {
         match TcpStream::connect(("127.0.0.1", port)) {

@@ -3,7 +3,7 @@
 use super::Config;
 use std::time::Duration;
 
-/// A part of `Values`.
+/// Typed replication settings; part of `Values`.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,
@@ -44,13 +44,13 @@ pub struct ReplicationValues {
 }
 
 impl Config {
-    /// The nodes of a deployment have one password, unless told otherwise.
+    /// Returns `masterauth`. In a deployment it defaults to `requirepass`.
     fn masterauth(&self) -> String {
         let given = self.text("masterauth");
         if given.is_empty() && self.is_node() { self.text("requirepass") } else { given }
     }
 
-    /// Those of replication.
+    /// Returns the typed replication settings.
     pub(super) fn replication(&self) -> ReplicationValues {
         ReplicationValues {
             // A deployment decides who follows whom.

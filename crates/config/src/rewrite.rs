@@ -10,7 +10,7 @@ use super::value::os_reason;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Why the file was not rewritten; the text is the reply's.
+/// Error of CONFIG REWRITE, with the text of the reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RewriteError {
     /// Nothing to rewrite.

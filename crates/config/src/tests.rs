@@ -240,13 +240,13 @@ fn wrong_lines_are_named() {
 }
 
 /// A folder of its own for a test, removed at the end.
-struct Folder(PathBuf);
+struct ConfigTestDir(PathBuf);
 
-impl Folder {
-    fn new(name: &str) -> Folder {
+impl ConfigTestDir {
+    fn new(name: &str) -> ConfigTestDir {
         let path = std::env::temp_dir().join(format!("redoubt-config-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
-        Folder(path)
+        ConfigTestDir(path)
     }
 
     fn file(&self, name: &str, text: &str) -> PathBuf {
@@ -256,7 +256,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for ConfigTestDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -264,7 +264,7 @@ impl Drop for Folder {
 
 #[test]
 fn includes_with_patterns() {
-    let folder = Folder::new("include");
+    let folder = ConfigTestDir::new("include");
     folder.file("b.inc", "hz 20\n");
     folder.file("a.inc", "hz 30\ntimeout 5\n");
     let at = folder.0.display();
@@ -284,7 +284,7 @@ fn includes_with_patterns() {
 
 #[test]
 fn rewrite_keeps_what_holds_and_changes_the_rest() {
-    let folder = Folder::new("rewrite");
+    let folder = ConfigTestDir::new("rewrite");
     let text =
         "# mine\nport 7000\nmaxmemory 1gb   \n\nslave-priority 5\nsave 1 1\nsave 2 2\nrename-command GET B\n";
     let path = folder.file("r.conf", text);
@@ -316,7 +316,7 @@ fn rewrite_keeps_what_holds_and_changes_the_rest() {
 
 #[test]
 fn rewrite_overrides_an_include_below() {
-    let folder = Folder::new("override");
+    let folder = ConfigTestDir::new("override");
     folder.file("inc", "hz 20\n");
     let path = folder.file("r.conf", &format!("hz 5\ninclude {}/inc\n", folder.0.display()));
     let mut config = Config::from_file(&path).unwrap();

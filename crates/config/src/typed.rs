@@ -11,7 +11,7 @@ use redoubt_store::{EncodingLimits, Lazy};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Who may use a guarded feature.
+/// The clients that may use a protected feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allow {
     /// Nobody.
@@ -22,16 +22,16 @@ pub enum Allow {
     Local,
 }
 
-/// Least important messages that are logged.
+/// Value of `loglevel`: the lowest severity that is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogLevel {
     /// Everything.
     Debug,
     /// Much.
     Verbose,
-    /// What an operator wants to know.
+    /// Events of interest to an operator.
     Notice,
-    /// What an operator must know.
+    /// Problems that need an operator's attention.
     Warning,
     /// Nothing.
     Nothing,
@@ -87,12 +87,12 @@ pub struct SnapshotValues {
     pub rdb_key_save_delay: i64,
     /// Seconds between snapshots that are kept; 0: none is.
     pub every_s: i64,
-    /// How many are.
+    /// Number of snapshots that are kept.
     pub keep: usize,
 }
 
 impl SnapshotValues {
-    /// How RDB files are written.
+    /// Returns the options for writing RDB files.
     pub fn options(&self) -> rdb::Options {
         rdb::Options { version: self.rdb_version, compress: self.rdbcompression, checksum: self.rdbchecksum }
     }
@@ -132,7 +132,7 @@ pub struct Values {
     /// Minutes.
     pub lfu_decay_time: u32,
     pub active_expire_effort: u32,
-    /// Which removals are lazy.
+    /// Kinds of deletion that free memory in the background.
     pub lazyfree: Lazy,
     pub jemalloc_bg_thread: bool,
     pub disable_thp: bool,
@@ -195,20 +195,20 @@ pub struct Values {
     pub ha: HaValues,
     pub enable_debug_command: Allow,
     pub enable_protected_configs: Allow,
-    /// Those that data commands read.
+    /// Settings that data commands read.
     pub commands: Settings,
 }
 
-/// Which calls COMMANDLOG keeps because of their size.
+/// COMMANDLOG settings for large requests and replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LargeCallValues {
     /// Bytes from which a request is kept, and a reply.
     pub larger_than: [u64; 2],
-    /// How many are kept of each.
+    /// Maximum number of entries in each of the two logs.
     pub max_len: [usize; 2],
 }
 
-/// Whether clients of the TLS port have to show a certificate.
+/// Requirement for client certificates on the TLS port (`tls-auth-clients`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthClients {
     /// They are not asked for one.
@@ -219,7 +219,7 @@ pub enum AuthClients {
     Optional,
 }
 
-/// What of a client's certificate is the name of its user.
+/// The field of a client's certificate that holds the user name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateName {
     /// Nothing: clients log in.
@@ -230,7 +230,7 @@ pub enum CertificateName {
     Uri,
 }
 
-/// What TLS is made of.
+/// Typed TLS settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is the setting of the same name")]
 pub struct TlsValues {
@@ -251,27 +251,27 @@ pub struct TlsValues {
     pub session_seconds: u64,
     /// True if the order of the ciphers here counts, not that of the client.
     pub prefer_server_ciphers: bool,
-    /// Whether a replica encrypts the connection to its primary.
+    /// True if a replica encrypts the connection to its primary.
     pub replication: bool,
-    /// Whether the nodes of a deployment encrypt what they say to each other: `tls-cluster`, or `tls-replication` there.
+    /// True if the nodes of a deployment use TLS among themselves: set by `tls-cluster` or `tls-replication`.
     pub nodes: bool,
-    /// Whether this is a node of a deployment: with a certificate it takes encrypted connections, whatever it does itself.
+    /// True on a node of a deployment. Given a certificate, it accepts TLS even if its outgoing connections are plain.
     pub in_deployment: bool,
-    /// What of a client's certificate is the name of its user.
+    /// The field of a client's certificate that holds the user name.
     pub auth_clients_user: CertificateName,
-    /// What this server shows to others; empty: the same as to clients.
+    /// Certificate for outgoing connections; empty: the one shown to clients.
     pub client_cert_file: String,
     pub client_key_file: String,
     pub client_key_pass: String,
 }
 
 impl TlsValues {
-    /// Whether certificates are read.
+    /// True if certificates are loaded.
     pub fn has_certificate(&self) -> bool {
         self.is_on() || (self.in_deployment && !self.cert_file.is_empty())
     }
 
-    /// Whether anything must be encrypted.
+    /// True if any connection must be encrypted.
     pub fn is_on(&self) -> bool {
         self.port != 0 || self.replication || self.nodes
     }
@@ -283,7 +283,7 @@ impl Values {
         if self.port == 0 { self.tls.port } else { self.port }
     }
 
-    /// Which removals are lazy.
+    /// Returns the kinds of deletion that free memory in the background.
     pub fn lazy(&self) -> Lazy {
         self.lazyfree
     }
@@ -433,7 +433,7 @@ impl Config {
         }
     }
 
-    /// Those that data commands read. Also part of `values`.
+    /// Returns the settings that data commands read. Also part of `values`.
     pub fn command_settings(&self) -> Settings {
         Settings {
             bulk_len_max: self.bytes("proto-max-bulk-len"),

@@ -8,7 +8,7 @@ use redoubt_acl::{DEFAULT, User, Users};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The user that the words behind `user` make, and the password that is in them as it is, if there is one.
+/// Parses the arguments of a `user` line. Returns the user and its plaintext password, if the line has one.
 pub(super) fn parse(words: &[&str], all_channels: bool) -> Result<(User, Option<String>), String> {
     let Some((name, rules)) = words.split_first() else {
         return Err("wrong number of arguments".into());
@@ -18,7 +18,7 @@ pub(super) fn parse(words: &[&str], all_channels: bool) -> Result<(User, Option<
     Ok((user, passwords.next().map(str::to_owned).filter(|_| passwords.next().is_none())))
 }
 
-/// Why a server with this `requirepass` and this default user would let in others than one of the two says.
+/// Returns an error text if `requirepass` contradicts the default user's line.
 pub(super) fn contradiction(user: &User, requirepass: &str) -> Option<&'static str> {
     if requirepass.is_empty() || !user.is_on() {
         return None;
@@ -33,7 +33,7 @@ pub(super) fn contradiction(user: &User, requirepass: &str) -> Option<&'static s
 }
 
 impl Config {
-    /// Whether new users may use all channels.
+    /// True if new users may use all channels.
     pub fn all_channels_by_default(&self) -> bool {
         matches!(self.value("acl-pubsub-default"), Value::Choice("allchannels"))
     }
@@ -89,7 +89,7 @@ impl Config {
         *user = Arc::clone(users.default_user());
     }
 
-    /// Takes over who is there now, for CONFIG REWRITE. What `requirepass` says of the default user needs no line.
+    /// Records the current users for CONFIG REWRITE. A default user that `requirepass` fully describes needs no line.
     pub fn set_users(&mut self, users: &Users) {
         self.users.clear();
         if self.acl_file().is_none() {
@@ -108,7 +108,7 @@ fn name_in(line: &str) -> Option<Vec<u8>> {
     first.eq_ignore_ascii_case("user").then(|| name.clone().into_bytes())
 }
 
-/// The users that files define which this one includes.
+/// Returns the users defined in the files that this file includes.
 fn included(text: &str) -> Vec<Arc<User>> {
     let lines = text::lines(text).filter(|line| name_in(line).is_none());
     let mut read = Config::new();

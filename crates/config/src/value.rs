@@ -9,7 +9,7 @@ use std::path::PathBuf;
 #[deprecated(note = "it is called `ValueKind` now")]
 pub type Kind = ValueKind;
 
-/// What values a setting takes.
+/// Type and range of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueKind {
     /// `yes` or `no`.
@@ -107,7 +107,7 @@ const BAD_INTEGER: &str = "argument couldn't be parsed into an integer";
 const WRONG_COUNT: &str = "wrong number of arguments";
 
 impl ValueKind {
-    /// Whether a value is several words: CONFIG SET then splits its one argument at blanks.
+    /// True if a value has several words. CONFIG SET then splits its one argument at blanks.
     pub fn is_list(&self) -> bool {
         matches!(
             self,
@@ -121,7 +121,7 @@ impl ValueKind {
         )
     }
 
-    /// Whether each line of a file adds to the value rather than replacing it.
+    /// True if each line of a file adds to the value instead of replacing it.
     pub fn accumulates(&self) -> bool {
         matches!(self, ValueKind::Save | ValueKind::OutputLimits)
     }
@@ -202,7 +202,7 @@ impl ValueKind {
         }
     }
 
-    /// How the value is printed in the documentation.
+    /// Describes the allowed values for the documentation.
     pub fn describe(&self) -> String {
         match self {
             ValueKind::Bool => "yes, no".into(),

@@ -1,4 +1,4 @@
-//! openraft's moments in the time of leases: its clock is the monotonic one, which stands still while the machine sleeps.
+//! Converts openraft's instants to lease time. openraft uses the monotonic clock, which stops while the machine sleeps.
 
 use parking_lot::Mutex;
 use redoubt_clock::since_boot;
@@ -8,22 +8,22 @@ use std::time::{Duration, Instant};
 
 /// Jumps that are remembered.
 const JUMPS_MAX: usize = 16;
-/// A smaller difference of the two clocks is measuring.
+/// Smaller differences between the two clocks are measurement noise.
 const JUMP: Duration = Duration::from_millis(1);
 
-/// Tells moments of the monotonic clock in the clock of leases. Where the machine slept in between, the moment is told as
-/// too early rather than too late: a lease counted from it only gets shorter.
+/// Converts monotonic instants to the lease clock. If the machine slept in between, the result errs on the early side,
+/// so a lease counted from it only gets shorter.
 #[derive(Debug)]
-pub(super) struct Clock {
+pub(super) struct ClockConverter {
     origin: Instant,
     /// From when on, and what time of the clock of leases the origin would have had.
     bases: Mutex<VecDeque<(Instant, Duration)>>,
 }
 
-impl Clock {
-    pub(super) fn new() -> Clock {
+impl ClockConverter {
+    pub(super) fn new() -> ClockConverter {
         let origin = Instant::now();
-        Clock { origin, bases: Mutex::new([(origin, since_boot())].into()) }
+        ClockConverter { origin, bases: Mutex::new([(origin, since_boot())].into()) }
     }
 
     /// To be called often: notices that the machine has slept.
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn sleep_makes_moments_earlier_not_later() {
-        let clock = Clock::new();
+        let clock = ClockConverter::new();
         let (_, base) = clock.bases.lock()[0];
         let at = |millis| clock.origin + Duration::from_millis(millis);
         let time = |millis| Time(u64::try_from((base + Duration::from_millis(millis)).as_micros()).unwrap());

@@ -25,7 +25,7 @@ const MAGIC: u8 = 0xa7;
 #[deprecated(note = "it is called `RecordKind` now")]
 pub type Kind = RecordKind;
 
-/// What an envelope holds. The numbers are on disks and wires: they are only ever added to.
+/// The type of record in an envelope. The numbers are stored and transmitted, so existing ones never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u16)]
 pub enum RecordKind {
@@ -35,19 +35,19 @@ pub enum RecordKind {
     Vote = 2,
     /// The id of a log entry: committed, purged.
     LogId = 3,
-    /// What a snapshot covers.
+    /// The metadata of a snapshot.
     SnapshotMeta = 4,
-    /// The facts themselves.
+    /// The replicated state.
     Facts = 5,
-    /// What is proposed: the payload of an entry.
+    /// A proposal: the payload of an entry.
     Proposal = 6,
-    /// What came of it when it was applied.
+    /// The result of applying a proposal.
     Outcome = 7,
     /// A frame of the handshake between two nodes.
     Handshake = 8,
     /// A frame between two nodes that know each other.
     Frame = 9,
-    /// What a node must remember of itself: its id, its incarnation, its deployment.
+    /// A node's persistent identity: id, incarnation and deployment.
     Identity = 10,
     /// A message between the control planes of two nodes.
     Control = 11,
@@ -69,7 +69,7 @@ impl RecordKind {
         RecordKind::Control,
     ];
 
-    /// How long a body of this kind may be, in bytes.
+    /// Returns the maximum body length for this kind, in bytes.
     #[must_use]
     pub fn limit(self) -> usize {
         match self {
@@ -90,15 +90,15 @@ impl RecordKind {
     }
 }
 
-/// Why bytes could not be read, or a value not be written.
+/// An error in encoding or decoding a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The input ends before the envelope or its body does.
     #[error("{found} bytes where {expected} were announced")]
     Short {
-        /// How many there should be.
+        /// Number of bytes expected.
         expected: usize,
-        /// How many there are.
+        /// Number of bytes found.
         found: usize,
     },
     /// There is more input than the envelope announces.
@@ -113,7 +113,7 @@ pub enum CodecError {
     /// An envelope of another kind.
     #[error("kind {found} where {expected:?} was expected")]
     RecordKind {
-        /// What was asked for.
+        /// The expected kind.
         expected: RecordKind,
         /// The number found.
         found: u16,
@@ -247,21 +247,21 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-    enum Sample {
+    enum CodecSample {
         Nothing,
         Number(u64),
         Text { text: String, list: Vec<Option<String>> },
         Map(BTreeMap<u64, Vec<u8>>),
     }
 
-    fn sample() -> impl Strategy<Value = Sample> {
+    fn sample() -> impl Strategy<Value = CodecSample> {
         prop_oneof![
-            Just(Sample::Nothing),
-            any::<u64>().prop_map(Sample::Number),
+            Just(CodecSample::Nothing),
+            any::<u64>().prop_map(CodecSample::Number),
             (".{0,20}", prop::collection::vec(prop::option::of(".{0,5}"), 0..10))
-                .prop_map(|(text, list)| Sample::Text { text, list }),
+                .prop_map(|(text, list)| CodecSample::Text { text, list }),
             prop::collection::btree_map(any::<u64>(), prop::collection::vec(any::<u8>(), 0..9), 0..9)
-                .prop_map(Sample::Map),
+                .prop_map(CodecSample::Map),
         ]
     }
 
@@ -270,10 +270,10 @@ mod tests {
         fn what_was_written_is_read(value in sample()) {
             for kind in RecordKind::ALL {
                 let bytes = encode(kind, &value).unwrap();
-                prop_assert_eq!(decode::<Sample>(kind, &bytes), Ok(value.clone()));
+                prop_assert_eq!(decode::<CodecSample>(kind, &bytes), Ok(value.clone()));
                 let other = if kind == RecordKind::Vote { RecordKind::Entry } else { RecordKind::Vote };
                 prop_assert_eq!(
-                    decode::<Sample>(other, &bytes),
+                    decode::<CodecSample>(other, &bytes),
                     Err(CodecError::RecordKind { expected: other, found: kind as u16 })
                 );
             }
@@ -283,10 +283,10 @@ mod tests {
         fn cut_or_prolonged_input_is_an_error(value in sample(), cut in any::<prop::sample::Index>()) {
             let mut bytes = encode(RecordKind::Entry, &value).unwrap();
             let end = cut.index(bytes.len());
-            let is_short = matches!(decode::<Sample>(RecordKind::Entry, &bytes[..end]), Err(CodecError::Short { .. }));
+            let is_short = matches!(decode::<CodecSample>(RecordKind::Entry, &bytes[..end]), Err(CodecError::Short { .. }));
             prop_assert!(is_short);
             bytes.push(0);
-            prop_assert_eq!(decode::<Sample>(RecordKind::Entry, &bytes), Err(CodecError::Long(1)));
+            prop_assert_eq!(decode::<CodecSample>(RecordKind::Entry, &bytes), Err(CodecError::Long(1)));
         }
 
         #[test]
@@ -294,15 +294,15 @@ mod tests {
             let mut bytes = encode(RecordKind::Entry, &value).unwrap();
             let at = at.index(bytes.len());
             bytes[at] ^= 1u8 << bit;
-            prop_assert!(decode::<Sample>(RecordKind::Entry, &bytes).is_err());
+            prop_assert!(decode::<CodecSample>(RecordKind::Entry, &bytes).is_err());
         }
 
         #[test]
         fn any_bytes_are_an_error_or_a_value(body in prop::collection::vec(any::<u8>(), 0..200)) {
-            prop_assert!(decode::<Sample>(RecordKind::Entry, &body).is_err());
-            if let Ok(value) = decode::<Sample>(RecordKind::Entry, &seal(RecordKind::Entry, &body).unwrap()) {
+            prop_assert!(decode::<CodecSample>(RecordKind::Entry, &body).is_err());
+            if let Ok(value) = decode::<CodecSample>(RecordKind::Entry, &seal(RecordKind::Entry, &body).unwrap()) {
                 let again = encode(RecordKind::Entry, &value).unwrap();
-                prop_assert_eq!(decode::<Sample>(RecordKind::Entry, &again), Ok(value));
+                prop_assert_eq!(decode::<CodecSample>(RecordKind::Entry, &again), Ok(value));
             }
         }
     }
@@ -312,7 +312,7 @@ mod tests {
         // Sample::Map with 2^62 elements, and Sample::Text with a text of 2^62 bytes: both end at once.
         for variant in [3, 2] {
             let body: Vec<u8> = [&[variant, 253][..], &(1u64 << 62).to_le_bytes()].concat();
-            let result = decode::<Sample>(RecordKind::Entry, &seal(RecordKind::Entry, &body).unwrap());
+            let result = decode::<CodecSample>(RecordKind::Entry, &seal(RecordKind::Entry, &body).unwrap());
             assert!(matches!(result, Err(CodecError::Malformed(_))), "{result:?}");
         }
     }
@@ -339,10 +339,10 @@ mod tests {
         assert_eq!(decode::<u8>(RecordKind::Vote, &bytes), Err(CodecError::Magic(b'G')));
     }
 
-    /// What is on disks must be read by later versions: this changes only together with `VERSION`.
+    /// Later versions must read existing files, so this changes only together with `VERSION`.
     #[test]
     fn the_encoding_is_pinned() {
-        let value = Sample::Text { text: "ab".into(), list: vec![None, Some("c".into())] };
+        let value = CodecSample::Text { text: "ab".into(), list: vec![None, Some("c".into())] };
         let bytes = encode(RecordKind::Entry, &value).unwrap();
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "a70101000900000000cc7576020261620200010163");

@@ -1,5 +1,5 @@
-//! One node of the Raft group, and the facts that it keeps. What controllers and agents need of Raft comes out of the
-//! [`Inbox`], what they want of it are calls.
+//! One Raft node and its replicated state. Controllers and agents receive Raft's output through the [`Inbox`] and act
+//! on Raft through method calls.
 
 use super::codec::CodecError;
 use super::network::{Encryption, Peer, Plain};
@@ -7,25 +7,25 @@ use super::node::Node;
 use super::propose::ProposeError;
 use super::settings::{Settings, StartError};
 use super::standing::Standing;
-use super::storage::{Applied, Store};
-use super::types::{Facts, Proposal, Reply};
+use super::storage::{Applied, RaftStore};
+use super::types::{EncodedOutcome, Facts, Proposal};
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
-/// What comes out of Raft and from other nodes.
+/// The channels on which a Raft node delivers applied entries, control messages and its status.
 #[derive(Debug)]
 pub struct Inbox<F: Facts> {
     /// Every applied entry, in order. It begins with the snapshot, if there is one.
     pub applied: mpsc::UnboundedReceiver<Applied<F>>,
     /// Messages of the control plane, with who sent them. They may get lost.
     pub control: mpsc::Receiver<(Peer, Vec<u8>)>,
-    /// What this node is in the group, and who else.
+    /// This node's Raft status, including the membership.
     pub standing: watch::Receiver<Standing>,
 }
 
-/// A running node. Clones are the same node; it ends by [`Node::stop`].
+/// Handle to a running Raft node. Clones share the node; [`Node::stop`] ends it.
 #[derive(Debug)]
 pub struct Driver<F: Facts> {
     node: Arc<Node>,
@@ -65,7 +65,7 @@ impl<F: Facts> Driver<F> {
         Driver::start_encrypted(settings, Arc::new(Plain)).await
     }
 
-    /// The same, with connections between the nodes that are encrypted.
+    /// Like `start`, with encrypted connections between the nodes.
     ///
     /// # Errors
     /// As [`Driver::start`].
@@ -73,7 +73,7 @@ impl<F: Facts> Driver<F> {
         settings: Settings,
         encryption: Arc<dyn Encryption>,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        let store = Store::open(&settings.directory, new_id).map_err(StartError::Storage)?;
+        let store = RaftStore::open(&settings.directory, new_id).map_err(StartError::Storage)?;
         Driver::start_on(store, settings, encryption).await
     }
 
@@ -83,12 +83,12 @@ impl<F: Facts> Driver<F> {
         disk: impl redb::StorageBackend,
         settings: Settings,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        let store = Store::create_on(disk, new_id()).map_err(StartError::Storage)?;
+        let store = RaftStore::create_on(disk, new_id()).map_err(StartError::Storage)?;
         Driver::start_on(store, settings, Arc::new(Plain)).await
     }
 
     async fn start_on(
-        store: Store<F>,
+        store: RaftStore<F>,
         settings: Settings,
         encryption: Arc<dyn Encryption>,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
@@ -97,7 +97,7 @@ impl<F: Facts> Driver<F> {
         Ok((driver, Inbox { applied: store.applied, control, standing }))
     }
 
-    /// Proposes an entry, if this node leads, and waits until it is applied here: its index and what came of it.
+    /// Proposes an entry, if this node leads, and waits until it is applied here. Returns its index and outcome.
     ///
     /// # Errors
     /// Why there is no outcome.
@@ -127,7 +127,7 @@ fn failed(error: CodecError) -> ProposeError {
     ProposeError::Failed(error.to_string())
 }
 
-fn outcome<F: Facts>((index, reply): (u64, Reply)) -> Result<(u64, F::Outcome), ProposeError> {
+fn outcome<F: Facts>((index, reply): (u64, EncodedOutcome)) -> Result<(u64, F::Outcome), ProposeError> {
     let outcome = reply.outcome().map_err(failed)?;
     Ok((index, outcome.ok_or_else(|| ProposeError::Failed("an entry without an outcome".into()))?))
 }

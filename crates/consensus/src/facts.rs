@@ -1,15 +1,15 @@
-//! The facts of a deployment as the state machine of its Raft group.
+//! The topology of a deployment as the state machine of its Raft group.
 
 use super::types::Facts;
-use redoubt_ha::Rules;
-use redoubt_ha::entry::{Applied, Entry, Void};
+use redoubt_ha::SafetyRules;
+use redoubt_ha::entry::{TopologyChange, TopologyEntry, VoidReason};
 use redoubt_ha::topology::Topology;
 
 impl Facts for Topology {
-    type Entry = Entry;
-    type Outcome = Result<Applied, Void>;
+    type Entry = TopologyEntry;
+    type Outcome = Result<TopologyChange, VoidReason>;
 
-    fn apply(&mut self, entry: &Entry) -> Self::Outcome {
-        Topology::apply(self, entry, Rules::default())
+    fn apply(&mut self, entry: &TopologyEntry) -> Self::Outcome {
+        Topology::apply(self, entry, SafetyRules::default())
     }
 }

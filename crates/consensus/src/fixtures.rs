@@ -1,4 +1,4 @@
-//! Facts that are a sum, and a disk that fails: what tests of storage and of whole nodes need.
+//! Fixtures for tests of storage and whole nodes: a state machine that adds numbers, and a failing disk.
 
 use super::Facts;
 use redb::StorageBackend;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// A disk that cannot be written.
 pub(super) const EIO: i32 = 5;
 
-/// A sum; its outcome is what it was before.
+/// A state machine that adds numbers. The outcome of an entry is the previous sum.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Sum(pub(super) u64);
 
@@ -28,17 +28,17 @@ impl Facts for Sum {
 
 /// A disk that works until it is told not to.
 #[derive(Debug)]
-pub(super) struct Failing {
+pub(super) struct FailingDisk {
     memory: InMemoryBackend,
     fails: Arc<AtomicBool>,
     error: i32,
 }
 
-impl Failing {
-    /// With the error that it fails with, and what makes it fail.
-    pub(super) fn new(error: i32) -> (Failing, Arc<AtomicBool>) {
+impl FailingDisk {
+    /// Returns a disk that fails with `error`, and the flag that makes it fail.
+    pub(super) fn new(error: i32) -> (FailingDisk, Arc<AtomicBool>) {
         let fails = Arc::new(AtomicBool::new(false));
-        (Failing { memory: InMemoryBackend::new(), fails: Arc::clone(&fails), error }, fails)
+        (FailingDisk { memory: InMemoryBackend::new(), fails: Arc::clone(&fails), error }, fails)
     }
 
     fn check(&self) -> io::Result<()> {
@@ -46,7 +46,7 @@ impl Failing {
     }
 }
 
-impl StorageBackend for Failing {
+impl StorageBackend for FailingDisk {
     fn len(&self) -> io::Result<u64> {
         self.memory.len()
     }

@@ -1,10 +1,10 @@
-//! Why a change of the group may fail.
+//! Errors of Raft membership changes.
 
 use super::types::Types;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use redoubt_ha::NodeId;
 
-/// Why the group was not changed.
+/// The reason why a change to the Raft group failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// Only the leader changes it; who it is, if known.

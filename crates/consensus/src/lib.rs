@@ -7,7 +7,7 @@
 //! - `network`: connections on a port of their own. Who calls proves that it knows the secret of the deployment. Requests of Raft and
 //!   messages of the control plane share a connection, and snapshots have another.
 //! - `promise`: keeps a voter from voting while a lease may be live.
-//! - `pulse`: the leader's heartbeats.
+//! - `ticker`: the leader's heartbeats.
 //! - [`Node`]: one node. [`Driver`] adds the type of the facts, and its [`Inbox`] is what controllers and agents are told.
 //!
 //! What is agreed on is [`Facts`]: the topology of `redoubt_ha`, and whatever tests like.
@@ -24,13 +24,13 @@ mod network;
 mod node;
 mod promise;
 mod propose;
-mod pulse;
 #[cfg(test)]
 mod scratch;
 mod service;
 mod settings;
 mod standing;
 mod storage;
+mod ticker;
 mod types;
 
 pub use driver::{Driver, Inbox};
@@ -38,11 +38,11 @@ pub use group::GroupError;
 pub use network::{Connection, Connections, Encryption, Peer, Plain, Secret, Stream, Traffic};
 pub use node::Node;
 pub use propose::ProposeError;
-pub use pulse::{AlignedTimer, next_beat};
 pub use redoubt_clock::lease_now as now;
 pub use settings::{Settings, StartError};
 pub use standing::Standing;
 pub use storage::{Applied, discard, has_record, leave, leave_for, refound};
+pub use ticker::{AlignedTimer, next_beat};
 pub use types::Facts;
 
 use propose::propose;

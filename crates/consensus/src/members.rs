@@ -1,8 +1,8 @@
-//! Who votes and who learns: changes of the group itself, on its leader, one at a time.
+//! Raft membership changes, made on the leader one at a time.
 
 use super::group::GroupError;
 use super::node::Node;
-use super::types::Place;
+use super::types::MemberAddress;
 use futures_util::future::BoxFuture;
 use openraft::ChangeMembers;
 use redoubt_ha::NodeId;
@@ -21,14 +21,14 @@ impl Node {
     ) -> BoxFuture<'a, Result<(), GroupError>> {
         Box::pin(async move {
             self.net.learn(node.0, address, 0);
-            let place = Place { address: address.to_owned() };
+            let place = MemberAddress { address: address.to_owned() };
             self.raft.add_learner(node.0, place, false).await?;
             Ok(())
         })
     }
 
-    /// Makes exactly these nodes vote. They are learners or voters now; who votes no more is a learner again. Returns when
-    /// that is committed; every step on the way keeps a majority of the old and of the new voters.
+    /// Makes exactly these nodes voters. They must be learners or voters now; other voters become learners. Returns
+    /// once committed; every step keeps a majority of the old and of the new voters.
     ///
     /// # Errors
     /// Why not.
@@ -47,11 +47,11 @@ impl Node {
         Box::pin(async move { self.change(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await })
     }
 
-    /// The first half of a change: majorities of all these are needed. For tests of what a leader leaves that dies then.
+    /// Enters joint consensus with these voter sets and stops there. For tests of a leader that dies during a change.
     #[doc(hidden)]
     pub async fn begin_change(&self, config: Vec<BTreeSet<u64>>) {
-        let place = |(node, address): (NodeId, String)| (node.0, Place { address });
-        let places: BTreeMap<u64, Place> = self.members().into_iter().map(place).collect();
+        let place = |(node, address): (NodeId, String)| (node.0, MemberAddress { address });
+        let places: BTreeMap<u64, MemberAddress> = self.members().into_iter().map(place).collect();
         let membership = openraft::Membership::new(config, places).expect("all have places");
         let payload = openraft::EntryPayload::Blank;
         self.raft.append_membership(membership, payload, []).await.expect("it is the leader");
@@ -82,7 +82,11 @@ impl Node {
         nodes.map(|(node, place)| (NodeId(*node), place.address.clone())).collect()
     }
 
-    async fn change(&self, change: ChangeMembers<u64, Place>, retain: bool) -> Result<(), GroupError> {
+    async fn change(
+        &self,
+        change: ChangeMembers<u64, MemberAddress>,
+        retain: bool,
+    ) -> Result<(), GroupError> {
         Ok(self.raft.change_membership(change, retain).await.map(drop)?)
     }
 }

@@ -1,20 +1,21 @@
-//! A node of the group, whatever the facts are that it keeps: its openraft, its connections, its file.
+//! A Raft node, independent of the type of replicated state: its openraft instance, connections and file.
 //!
 //! What waits returns a boxed future. So openraft is compiled in this crate only: code that awaits a plain `async fn` of another
 //! crate compiles everything that is awaited in there again.
 
 use super::group::GroupError;
 use super::network::{
-    CallError, Connections, Encryption, Factory, Net, Peer, Request, Secret, Service, Times,
+    Connections, Encryption, NetworkTimeouts, Peer, RaftCallError, RaftClientFactory, RaftRequest,
+    RaftTransport, RpcHandler, Secret,
 };
-use super::promise::Promise;
+use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
-use super::pulse::Pulse;
-use super::service::{Answers, proposed};
+use super::service::{RaftService, proposed};
 use super::settings::{Settings, StartError};
 use super::standing::{self, Standing};
-use super::storage::{DiskEnd, Identity, IdentityStore, Machine, Parts};
-use super::types::{Place, Proposal, Reply, Types};
+use super::storage::{DiskThread, IdentityStore, NodeIdentity, StateMachine, StorageParts};
+use super::ticker::RaftTicker;
+use super::types::{EncodedOutcome, MemberAddress, Proposal, Types};
 use futures_util::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -41,20 +42,20 @@ const CONTROL_MAX: usize = 1024;
 /// A running node of the group. It ends by [`Node::stop`].
 #[derive(Debug)]
 pub struct Node {
-    pub(super) raft: Raft<Types, Machine>,
-    pub(super) net: Arc<Net>,
+    pub(super) raft: Raft<Types, StateMachine>,
+    pub(super) net: Arc<RaftTransport>,
     identities: Arc<IdentityStore>,
-    promise: Arc<Promise>,
+    promise: Arc<VotePromise>,
     is_idle: Arc<AtomicBool>,
-    times: Times,
+    times: NetworkTimeouts,
     tasks: Mutex<JoinSet<()>>,
-    disk: DiskEnd,
+    disk: DiskThread,
 }
 
 /// A node that has been started, the messages that others send it, and its standing.
-type Started = (Node, mpsc::Receiver<(Peer, Vec<u8>)>, watch::Receiver<Standing>);
+type StartedRaftNode = (Node, mpsc::Receiver<(Peer, Vec<u8>)>, watch::Receiver<Standing>);
 
-fn millis(span: redoubt_ha::Span) -> Duration {
+fn millis(span: redoubt_ha::TimeSpan) -> Duration {
     Duration::from_micros(span.0)
 }
 
@@ -79,9 +80,9 @@ fn config(timing: &Timing, elects: bool) -> Config {
     }
 }
 
-fn times(timing: &Timing) -> Times {
+fn times(timing: &Timing) -> NetworkTimeouts {
     let limit = millis(timing.node_timeout) * 4;
-    Times {
+    NetworkTimeouts {
         connect: millis(timing.election_min) * 2 / 3,
         handshake: Duration::from_secs(2),
         pause: millis(timing.heartbeat),
@@ -97,26 +98,26 @@ fn times(timing: &Timing) -> Times {
 impl Node {
     /// Starts a node on the current runtime.
     pub(super) fn start(
-        parts: Parts,
+        parts: StorageParts,
         settings: Settings,
         encryption: Arc<dyn Encryption>,
-    ) -> BoxFuture<'static, Result<Started, StartError>> {
+    ) -> BoxFuture<'static, Result<StartedRaftNode, StartError>> {
         Box::pin(async move {
             let Settings { listeners, address, secret, timing, .. } = settings;
-            let Parts { log, machine, identity, identities, disk } = parts;
-            let Identity { node, incarnation, cluster, .. } = identity;
+            let StorageParts { log, machine, identity, identities, disk } = parts;
+            let NodeIdentity { node, incarnation, cluster, .. } = identity;
             let was_member = log.is_initialised();
             let lease = millis(timing.lease);
-            let promise = Arc::new(Promise::new(lease, was_member));
+            let promise = Arc::new(VotePromise::new(lease, was_member));
             let me = Peer { node, incarnation, address, cluster };
-            let net = Net::new(me, secret, times(&timing), encryption);
+            let net = RaftTransport::new(me, secret, times(&timing), encryption);
             let config = config(&timing, !was_member);
             let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
-            let raft = Raft::new(node, Arc::new(config), Factory(Arc::clone(&net)), log, machine)
+            let raft = Raft::new(node, Arc::new(config), RaftClientFactory(Arc::clone(&net)), log, machine)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
             let (control, messages) = mpsc::channel(CONTROL_MAX);
-            let answers = Answers {
+            let answers = RaftService {
                 raft: raft.clone(),
                 net: Arc::clone(&net),
                 identities: Arc::clone(&identities),
@@ -126,7 +127,7 @@ impl Node {
                 patience: millis(timing.heartbeat) / 4,
                 early: Arc::new(Semaphore::new(EARLY_ANSWERS_MAX)),
             };
-            let service: Arc<dyn Service> = Arc::new(answers);
+            let service: Arc<dyn RpcHandler> = Arc::new(answers);
             let mut tasks = JoinSet::new();
             for listener in listeners {
                 listener.set_nonblocking(true).map_err(StartError::Listen)?;
@@ -142,7 +143,7 @@ impl Node {
             }
             let (tell, standing) = watch::channel(Standing::default());
             let is_idle = Arc::new(AtomicBool::new(false));
-            let pulse = Pulse::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
+            let pulse = RaftTicker::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
             tasks.spawn(standing::watch(raft.metrics(), Arc::clone(&net), Arc::clone(&promise), pulse, tell));
             let times = times(&timing);
             let node =
@@ -155,7 +156,7 @@ impl Node {
     pub(super) fn propose_here(
         &self,
         proposal: Proposal,
-    ) -> BoxFuture<'_, Result<(u64, Reply), ProposeError>> {
+    ) -> BoxFuture<'_, Result<(u64, EncodedOutcome), ProposeError>> {
         Box::pin(propose(&self.raft, proposal, self.times.propose))
     }
 
@@ -164,13 +165,13 @@ impl Node {
         &self,
         leader: NodeId,
         proposal: Proposal,
-    ) -> BoxFuture<'_, Result<(u64, Reply), ProposeError>> {
+    ) -> BoxFuture<'_, Result<(u64, EncodedOutcome), ProposeError>> {
         Box::pin(async move {
             // The leader gives up first, so that its answer says more than a timeout here.
             let limit = self.times.propose + self.times.silence;
-            match self.net.call(leader.0, Request::Propose(proposal), limit).await {
+            match self.net.call(leader.0, RaftRequest::Propose(proposal), limit).await {
                 Ok(response) => proposed(response),
-                Err(CallError::Unreachable(_)) => Err(ProposeError::NotLeader(Some(leader))),
+                Err(RaftCallError::Unreachable(_)) => Err(ProposeError::NotLeader(Some(leader))),
                 Err(error) => Err(ProposeError::Unknown(error.to_string())),
             }
         })
@@ -181,7 +182,7 @@ impl Node {
         self.is_idle.store(on, Relaxed);
     }
 
-    /// Who this is.
+    /// Returns this node's id and incarnation.
     #[must_use]
     pub fn me(&self) -> Process {
         let me = self.net.me();
@@ -194,14 +195,14 @@ impl Node {
         self.net.me().cluster
     }
 
-    /// How long ago this process heard a leader that it accepts, or led itself with a quorum's consent. A node that was
-    /// removed, or that nobody finds any more, knows it by this.
+    /// Returns the time since this process last heard an accepted leader, or was confirmed as leader by a quorum. This
+    /// is how a removed or unreachable node notices its state.
     #[must_use]
     pub fn leader_heard(&self) -> Option<Duration> {
         self.promise.heard()
     }
 
-    /// Whether this node has ever been part of the group.
+    /// Returns true if this node has ever been part of the group.
     ///
     /// # Errors
     /// When it takes no part any more.
@@ -230,8 +231,8 @@ impl Node {
                 return Err(GroupError::Failed("this node belongs to a deployment already".into()));
             }
             self.net.set_cluster(cluster);
-            let places: BTreeMap<u64, Place> =
-                voters.into_iter().map(|(node, address)| (node.0, Place { address })).collect();
+            let places: BTreeMap<u64, MemberAddress> =
+                voters.into_iter().map(|(node, address)| (node.0, MemberAddress { address })).collect();
             tracing::info!("A new deployment of {} nodes begins", places.len());
             self.raft.initialize(places).await.map_err(|error| failed(&error))
         })
@@ -254,12 +255,13 @@ impl Node {
         Arc::clone(&self.net.connections)
     }
 
-    /// Notes where a node is, as somebody else says. What it said itself in its present life stands.
+    /// Records a node's address as reported by a third node. An address announced by its current incarnation takes
+    /// precedence.
     pub fn learn(&self, process: Process, address: &str) {
         self.net.learn(process.node.0, address, process.incarnation.0);
     }
 
-    /// Where a node was last, as far as this one knows: `host:port`, where nodes talk to each other.
+    /// Returns the last known Raft address of a node, `host:port`.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<String> {
         self.net.address(node.0)
@@ -275,7 +277,7 @@ impl Node {
         self.net.set_agreed_secret(secret);
     }
 
-    /// Whether only nodes of this machine are let in, and those that have the agreed secret.
+    /// Sets whether only local nodes and nodes with the agreed secret are accepted.
     pub fn protect(&self, on: bool) {
         self.net.protect(on);
     }
@@ -285,43 +287,43 @@ impl Node {
         self.net.control(to.0, message);
     }
 
-    /// The same, to whoever is at this address: before nodes know each other's ids.
+    /// Like `control`, but sends to an address. Used before nodes know each other's ids.
     pub fn control_to(&self, address: &str, message: Vec<u8>) {
         self.net.control_to(address, message);
     }
 
-    /// Begins a new life of this node's data; on return its number is on the disk.
+    /// Starts a new incarnation of this node. On return it is on the disk.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn new_life(&self, incarnation: Incarnation) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let change =
-                |identity: &mut Identity| identity.incarnation = identity.incarnation.max(incarnation.0);
+                |identity: &mut NodeIdentity| identity.incarnation = identity.incarnation.max(incarnation.0);
             let identity = self.identities.change(change).await?;
             self.net.set_incarnation(identity.incarnation);
             Ok(())
         })
     }
 
-    /// Whether this node's file waits for space on its disk. Until there is some it gives no vote and acknowledges no entry.
+    /// True while the Raft file waits for disk space. Meanwhile the node neither votes nor acknowledges entries.
     #[must_use]
     pub fn lacks_space(&self) -> bool {
         self.disk.lacks_space()
     }
 
-    /// Keeps something small under a name, over restarts; on return it is on the disk.
+    /// Persists a small value under a name. On return it is on the disk.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn keep<'a>(&'a self, name: &'a str, value: Vec<u8>) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            let change = |identity: &mut Identity| drop(identity.notes.insert(name.to_owned(), value));
+            let change = |identity: &mut NodeIdentity| drop(identity.notes.insert(name.to_owned(), value));
             self.identities.change(change).await.map(drop)
         })
     }
 
-    /// What was kept under the name.
+    /// Returns the value persisted under `name`.
     pub fn kept<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move { self.identities.now().await.notes.remove(name) })
     }

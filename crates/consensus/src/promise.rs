@@ -1,22 +1,22 @@
-//! What a voter promises by answering a leader's heartbeat: not to take part in the election of another for the length of a
-//! lease. openraft's own promise is shorter (its longest election timeout) and is forgotten by a restart; leases need this
-//! one. See docs/decisions/0011-raft-leases.md.
+//! By answering a leader's heartbeat, a voter promises not to help elect another leader for one lease. Leases cannot
+//! rely on openraft's own promise, which is shorter (its longest election timeout) and lost on restart. See
+//! docs/decisions/0011-raft-leases.md.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// The promise of one node.
+/// A node's promise not to vote for one lease after it has heard a leader.
 #[derive(Debug)]
-pub(super) struct Promise {
+pub(super) struct VotePromise {
     lease: Duration,
-    state: Mutex<State>,
-    /// Whether a leader has handed over and nobody was elected since.
+    state: Mutex<PromiseState>,
+    /// True from a leadership transfer until the next election.
     transfer: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct PromiseState {
     /// The latest moment at which this node answered a leader, led itself with a quorum's consent, or may have forgotten
     /// that it did.
     given: Option<Instant>,
@@ -26,7 +26,7 @@ struct State {
     voted: u64,
 }
 
-impl State {
+impl PromiseState {
     fn give(&mut self, at: Instant) {
         (self.given, self.heard) = (self.given.max(Some(at)), self.heard.max(Some(at)));
     }
@@ -37,20 +37,20 @@ impl State {
     }
 }
 
-impl Promise {
-    /// Of a process that starts; `forgotten` if an earlier one may have given a promise.
-    pub(super) fn new(lease: Duration, forgotten: bool) -> Promise {
-        let state = State { given: forgotten.then(Instant::now), ..State::default() };
-        Promise { lease, state: Mutex::new(state), transfer: AtomicBool::new(false) }
+impl VotePromise {
+    /// Creates the state at process start. `forgotten` is true if an earlier process may have given a promise.
+    pub(super) fn new(lease: Duration, forgotten: bool) -> VotePromise {
+        let state = PromiseState { given: forgotten.then(Instant::now), ..PromiseState::default() };
+        VotePromise { lease, state: Mutex::new(state), transfer: AtomicBool::new(false) }
     }
 
-    /// A leader was answered, or a quorum's answer to this leader was seen.
+    /// Renews the promise, after answering a leader or being confirmed by a quorum.
     pub(super) fn give(&self, at: Instant) {
         self.state.lock().give(at);
     }
 
-    /// The leader of this term is to be answered before openraft has. False if a vote may have been given since: openraft
-    /// knows.
+    /// Renews the promise in order to answer the leader of `term` ahead of openraft. Returns false if a vote may have
+    /// been given since, which only openraft knows.
     pub(super) fn give_to(&self, term: u64, at: Instant) -> bool {
         let mut state = self.state.lock();
         let is_latest = state.voted <= term;
@@ -60,7 +60,7 @@ impl Promise {
         is_latest
     }
 
-    /// Whether a vote may be given in this term: no promise stands, or the leader itself has handed over.
+    /// True if a vote may be given in this term: no promise is in force, or the leader itself transfers leadership.
     pub(super) fn may_vote(&self, term: u64, by_transfer: bool, now: Instant) -> bool {
         let mut state = self.state.lock();
         let may = by_transfer || state.left(self.lease, now).is_zero();
@@ -70,22 +70,22 @@ impl Promise {
         may
     }
 
-    /// How long ago this process last answered a leader, or led with a quorum's consent.
+    /// Returns the time since this process last answered a leader, or was confirmed as leader by a quorum.
     pub(super) fn heard(&self) -> Option<Duration> {
         self.state.lock().heard.map(|heard| heard.elapsed())
     }
 
-    /// How long no vote may be given yet.
+    /// Returns the time until this node may vote again.
     pub(super) fn left(&self, now: Instant) -> Duration {
         self.state.lock().left(self.lease, now)
     }
 
-    /// A leader hands over: the next one is elected while leases are live.
+    /// Records a leadership transfer: the next leader is elected while leases are valid.
     pub(super) fn handed_over(&self) {
         self.transfer.store(true, Relaxed);
     }
 
-    /// Somebody was elected: whether by a handover.
+    /// Records an election. Returns true if it resulted from a leadership transfer.
     pub(super) fn elected(&self) -> bool {
         self.transfer.swap(false, Relaxed)
     }
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_promise_lasts_one_lease_from_the_last_answer() {
         let lease = Duration::from_millis(450);
-        let promise = Promise::new(lease, false);
+        let promise = VotePromise::new(lease, false);
         let now = Instant::now();
         assert_eq!(promise.left(now), Duration::ZERO);
         promise.give(now);
@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(promise.left(now + Duration::from_millis(400)), Duration::from_millis(50));
         assert_eq!(promise.left(now + lease), Duration::ZERO);
         assert!(promise.heard().is_some());
-        let restarted = Promise::new(lease, true);
+        let restarted = VotePromise::new(lease, true);
         assert_eq!(restarted.heard(), None);
         assert!(restarted.left(Instant::now()) > Duration::from_millis(400));
         promise.handed_over();
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_leader_is_answered_at_once_or_a_vote_given_but_not_both() {
-        let promise = Promise::new(Duration::from_millis(450), false);
+        let promise = VotePromise::new(Duration::from_millis(450), false);
         let now = Instant::now();
         assert!(promise.give_to(3, now));
         assert!(!promise.may_vote(4, false, now), "3 may have granted a lease");

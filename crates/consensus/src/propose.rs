@@ -1,17 +1,17 @@
 //! Proposing entries, on the leader.
 
-use super::storage::Machine;
-use super::types::{Proposal, Reply, Types};
+use super::storage::StateMachine;
+use super::types::{EncodedOutcome, Proposal, Types};
 use openraft::Raft;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use redoubt_ha::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long a leader that was just elected is given for its first quorum, a step at a time.
+/// Retry interval while a newly elected leader waits for its first quorum.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// Why a proposal has no outcome.
+/// The reason why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Only the leader proposes; who it is, if known. The entry is not in the log.
@@ -27,10 +27,10 @@ pub enum ProposeError {
 
 /// Proposes an entry and waits until it is applied here.
 pub(super) async fn propose(
-    raft: &Raft<Types, Machine>,
+    raft: &Raft<Types, StateMachine>,
     proposal: Proposal,
     limit: Duration,
-) -> Result<(u64, Reply), ProposeError> {
+) -> Result<(u64, EncodedOutcome), ProposeError> {
     let end = Instant::now() + limit;
     loop {
         let result = timeout_at(end, raft.client_write(proposal.clone())).await;

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 static COUNT: AtomicUsize = AtomicUsize::new(0);
 
-/// Removed when it is dropped.
+/// A temporary directory that is removed on drop.
 #[derive(Debug)]
-pub(super) struct Scratch(PathBuf);
+pub(super) struct ScratchDir(PathBuf);
 
-impl Scratch {
-    pub(super) fn new(name: &str) -> Scratch {
+impl ScratchDir {
+    pub(super) fn new(name: &str) -> ScratchDir {
         let name = format!("redoubt-{name}-{}-{}", std::process::id(), COUNT.fetch_add(1, Relaxed));
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&path).unwrap();
-        Scratch(path)
+        ScratchDir(path)
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -22,7 +22,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }

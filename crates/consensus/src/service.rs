@@ -1,9 +1,9 @@
-//! Answers to what other nodes ask.
+//! Handles requests from other nodes.
 
-use super::network::{Net, Peer, Request, Response, Service};
-use super::promise::Promise;
-use super::storage::{IdentityStore, Machine};
-use super::types::{Proposal, Reply, Snapshot, SnapshotMeta, Types, Vote};
+use super::network::{Peer, RaftRequest, RaftResponse, RaftTransport, RpcHandler};
+use super::promise::VotePromise;
+use super::storage::{IdentityStore, StateMachine};
+use super::types::{EncodedOutcome, Proposal, RaftSnapshot, SnapshotMeta, Types, Vote};
 use super::{ProposeError, propose};
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -17,26 +17,30 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::Sender;
 
-/// One node's side.
+/// Passes requests from peers to openraft, and control messages to the control plane.
 #[derive(Clone)]
-pub(super) struct Answers {
-    pub(super) raft: Raft<Types, Machine>,
-    pub(super) net: Arc<Net>,
+pub(super) struct RaftService {
+    pub(super) raft: Raft<Types, StateMachine>,
+    pub(super) net: Arc<RaftTransport>,
     pub(super) identities: Arc<IdentityStore>,
-    pub(super) promise: Arc<Promise>,
+    pub(super) promise: Arc<VotePromise>,
     pub(super) control: Sender<(Peer, Vec<u8>)>,
     pub(super) propose_limit: Duration,
-    /// How long a heartbeat waits for openraft's answer.
+    /// Time for which a heartbeat waits for openraft's answer.
     pub(super) patience: Duration,
     /// For heartbeats that openraft has yet to answer. Without one the leader is not answered before: a disk that hangs for long
     /// costs it its quorum after all.
     pub(super) early: Arc<Semaphore>,
 }
 
-impl Service for Answers {
-    fn handle(&self, from: Arc<Peer>, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send>> {
+impl RpcHandler for RaftService {
+    fn handle(
+        &self,
+        from: Arc<Peer>,
+        request: RaftRequest,
+    ) -> Pin<Box<dyn Future<Output = RaftResponse> + Send>> {
         let this = self.clone();
-        Box::pin(async move { this.answer(&from, request).await.unwrap_or_else(Response::Failed) })
+        Box::pin(async move { this.answer(&from, request).await.unwrap_or_else(RaftResponse::Failed) })
     }
 
     fn control(&self, from: &Peer, bytes: Vec<u8>) {
@@ -49,32 +53,32 @@ fn text(error: impl Display) -> String {
     error.to_string()
 }
 
-impl Answers {
-    async fn answer(&self, from: &Peer, request: Request) -> Result<Response, String> {
+impl RaftService {
+    async fn answer(&self, from: &Peer, request: RaftRequest) -> Result<RaftResponse, String> {
         self.belong(from).await?;
         match request {
-            Request::Append(request) => self.append(request).await.map(Response::Append),
-            Request::Snapshot { vote, meta, facts } => self.snapshot(vote, meta, facts).await,
-            Request::PreVote(request) => match self.hold_back(&request) {
-                Some(refusal) => Ok(Response::Vote(refusal)),
-                None => self.raft.pre_vote(request).await.map(Response::Vote).map_err(text),
+            RaftRequest::Append(request) => self.append(request).await.map(RaftResponse::Append),
+            RaftRequest::Snapshot { vote, meta, facts } => self.snapshot(vote, meta, facts).await,
+            RaftRequest::PreVote(request) => match self.hold_back(&request) {
+                Some(refusal) => Ok(RaftResponse::Vote(refusal)),
+                None => self.raft.pre_vote(request).await.map(RaftResponse::Vote).map_err(text),
             },
-            Request::Vote(request) => {
+            RaftRequest::Vote(request) => {
                 let term = request.vote.leader_id().term;
                 match self.promise.may_vote(term, request.leadership_transfer, Instant::now()) {
-                    false => Ok(Response::Vote(self.refusal())),
-                    true => self.raft.vote(request).await.map(Response::Vote).map_err(text),
+                    false => Ok(RaftResponse::Vote(self.refusal())),
+                    true => self.raft.vote(request).await.map(RaftResponse::Vote).map_err(text),
                 }
             }
-            Request::Transfer(request) => {
+            RaftRequest::Transfer(request) => {
                 self.promise.handed_over();
-                self.raft.handle_transfer_leader(request).await.map(Response::Transfer).map_err(text)
+                self.raft.handle_transfer_leader(request).await.map(RaftResponse::Transfer).map_err(text)
             }
-            Request::Propose(proposal) => Ok(self.propose(proposal).await),
+            RaftRequest::Propose(proposal) => Ok(self.propose(proposal).await),
         }
     }
 
-    /// Raft's requests come from members of the same deployment. A node that has none yet is being made a member.
+    /// Checks that the peer belongs to this deployment. A node without a deployment adopts the peer's.
     async fn belong(&self, from: &Peer) -> Result<(), String> {
         let Some(theirs) = from.cluster else { return Err("the caller belongs to no deployment".into()) };
         match self.net.me().cluster {
@@ -116,8 +120,8 @@ impl Answers {
         }
     }
 
-    /// Whether the leader of this vote may be told at once that it is heard. openraft answers when all it was given before is on
-    /// the disk; a disk that is slow for a moment would cost the leader its quorum, and the primary its lease.
+    /// True if this leader's heartbeat may be answered at once. openraft answers only after earlier writes are on the
+    /// disk, so a briefly slow disk would cost the leader its quorum and the primary its lease.
     fn accepts(&self, vote: Vote) -> bool {
         let is_followed = self.raft.metrics().borrow_watched().vote == vote;
         is_followed && self.promise.give_to(vote.leader_id().term, Instant::now())
@@ -134,16 +138,16 @@ impl Answers {
         Ok(response)
     }
 
-    async fn snapshot(&self, vote: Vote, meta: SnapshotMeta, facts: Vec<u8>) -> Result<Response, String> {
-        let snapshot = Snapshot { meta, snapshot: Arc::new(facts) };
+    async fn snapshot(&self, vote: Vote, meta: SnapshotMeta, facts: Vec<u8>) -> Result<RaftResponse, String> {
+        let snapshot = RaftSnapshot { meta, snapshot: Arc::new(facts) };
         let response = self.raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;
         if response.vote == vote {
             self.promise.give(Instant::now());
         }
-        Ok(Response::Snapshot(response))
+        Ok(RaftResponse::Snapshot(response))
     }
 
-    /// No vote while a lease may be live, unless the leader itself hands over.
+    /// Returns a refusal of the vote while a lease may be valid, unless the leader itself transfers leadership.
     fn hold_back(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {
         if request.leadership_transfer || self.promise.left(Instant::now()).is_zero() {
             return None;
@@ -155,21 +159,21 @@ impl Answers {
         VoteResponse::new(self.raft.metrics().borrow_watched().vote, None, false)
     }
 
-    async fn propose(&self, proposal: Proposal) -> Response {
+    async fn propose(&self, proposal: Proposal) -> RaftResponse {
         match propose(&self.raft, proposal, self.propose_limit).await {
-            Ok((index, reply)) => Response::Proposed { index, reply },
-            Err(ProposeError::NotLeader(leader)) => Response::NotLeader(leader.map(|node| node.0)),
-            Err(error) => Response::Failed(error.to_string()),
+            Ok((index, reply)) => RaftResponse::Proposed { index, reply },
+            Err(ProposeError::NotLeader(leader)) => RaftResponse::NotLeader(leader.map(|node| node.0)),
+            Err(error) => RaftResponse::Failed(error.to_string()),
         }
     }
 }
 
-/// The other direction: what another node answered to a proposal of ours.
-pub(super) fn proposed(response: Response) -> Result<(u64, Reply), ProposeError> {
+/// Converts the leader's response to a forwarded proposal into a result.
+pub(super) fn proposed(response: RaftResponse) -> Result<(u64, EncodedOutcome), ProposeError> {
     match response {
-        Response::Proposed { index, reply } => Ok((index, reply)),
-        Response::NotLeader(leader) => Err(ProposeError::NotLeader(leader.map(redoubt_ha::NodeId))),
-        Response::Failed(why) => Err(ProposeError::Unknown(why)),
+        RaftResponse::Proposed { index, reply } => Ok((index, reply)),
+        RaftResponse::NotLeader(leader) => Err(ProposeError::NotLeader(leader.map(redoubt_ha::NodeId))),
+        RaftResponse::Failed(why) => Err(ProposeError::Unknown(why)),
         _ => Err(ProposeError::Failed(io::Error::from(io::ErrorKind::InvalidData).to_string())),
     }
 }

@@ -1,26 +1,26 @@
-//! What a node is started with, and why it may not start.
+//! Startup settings and startup errors of a Raft node.
 
 use super::network::Secret;
 use redoubt_ha::Timing;
 use std::io;
 use std::path::PathBuf;
 
-/// What a node is started with.
+/// Startup settings of a Raft node.
 #[derive(Debug)]
 pub struct Settings {
     /// The data directory.
     pub directory: PathBuf,
-    /// Where other nodes call: client port + 10000.
+    /// Sockets for connections from other nodes: client port + 10000.
     pub listeners: Vec<std::net::TcpListener>,
-    /// What this node tells others of where that is, `host:port`. It may change with every start.
+    /// The address announced to other nodes, `host:port`. It may change with every start.
     pub address: String,
-    /// What the nodes of the deployment have in common.
+    /// The deployment's shared secret.
     pub secret: Secret,
     /// The durations.
     pub timing: Timing,
 }
 
-/// Why a node did not start.
+/// The reason why a Raft node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The file cannot be used; the text names it.

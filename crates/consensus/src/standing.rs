@@ -1,9 +1,9 @@
-//! What a node is in the group, as openraft sees it, in terms of leases: who leads, since when a quorum agrees.
+//! Derives a node's Raft status from openraft's metrics: the leader, and the last quorum confirmation in lease time.
 
-use super::clock::Clock;
-use super::network::Net;
-use super::promise::Promise;
-use super::pulse::Pulse;
+use super::clock::ClockConverter;
+use super::network::RaftTransport;
+use super::promise::VotePromise;
+use super::ticker::RaftTicker;
 use super::types::Types;
 use openraft::RaftMetrics;
 use openraft::type_config::alias::{SerdeInstantOf, StoredMembershipOf, WatchReceiverOf};
@@ -16,17 +16,17 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::watch::Sender;
 
-/// Keeps the standing until the node ends.
+/// Publishes the Raft status until the node stops.
 pub(super) async fn watch(
     mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
-    net: Arc<Net>,
-    promise: Arc<Promise>,
-    mut pulse: Pulse,
+    net: Arc<RaftTransport>,
+    promise: Arc<VotePromise>,
+    mut pulse: RaftTicker,
     tell: Sender<Standing>,
 ) {
-    let clock = Clock::new();
+    let clock = ClockConverter::new();
     loop {
-        let known = Outline::of(&metrics.borrow_watched());
+        let known = RaftSummary::of(&metrics.borrow_watched());
         clock.observe();
         let new = {
             let metrics = metrics.borrow_watched();
@@ -57,8 +57,8 @@ pub(super) async fn watch(
 /// at every second one without that. False once there is no openraft any more.
 async fn next(
     metrics: &mut WatchReceiverOf<Types, RaftMetrics<Types>>,
-    known: &Outline,
-    pulse: &mut Pulse,
+    known: &RaftSummary,
+    pulse: &mut RaftTicker,
 ) -> bool {
     let mut beats = 0;
     loop {
@@ -70,7 +70,7 @@ async fn next(
             }
         }
         let metrics = metrics.borrow_watched();
-        if beats > u32::from(!is_only_voter(&metrics)) || Outline::of(&metrics) != *known {
+        if beats > u32::from(!is_only_voter(&metrics)) || RaftSummary::of(&metrics) != *known {
             return true;
         }
     }
@@ -89,7 +89,7 @@ fn end(tell: &Sender<Standing>) {
 
 /// State of the Raft node, without the progress of the others and the times of their answers.
 #[derive(Debug, PartialEq, Eq)]
-struct Outline {
+struct RaftSummary {
     term: u64,
     leader: Option<u64>,
     leads: bool,
@@ -99,10 +99,10 @@ struct Outline {
     places: [Option<u64>; 4],
 }
 
-impl Outline {
-    fn of(metrics: &RaftMetrics<Types>) -> Outline {
+impl RaftSummary {
+    fn of(metrics: &RaftMetrics<Types>) -> RaftSummary {
         let index = |membership: &StoredMembershipOf<Types>| membership.log_id().map(|id| id.index);
-        Outline {
+        RaftSummary {
             term: metrics.current_term,
             leader: metrics.current_leader,
             leads: metrics.state.is_leader(),
@@ -118,7 +118,12 @@ impl Outline {
     }
 }
 
-fn read(metrics: &RaftMetrics<Types>, before: &Standing, promise: &Promise, clock: &Clock) -> Standing {
+fn read(
+    metrics: &RaftMetrics<Types>,
+    before: &Standing,
+    promise: &VotePromise,
+    clock: &ClockConverter,
+) -> Standing {
     let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
     let leads = metrics.state.is_leader() && failed.is_none();
     let leader = metrics.current_leader.map(NodeId).filter(|_| failed.is_none());
@@ -154,7 +159,7 @@ fn read(metrics: &RaftMetrics<Types>, before: &Standing, promise: &Promise, cloc
     }
 }
 
-/// When the last heartbeat that a quorum answered was sent.
+/// Returns the send time of the last heartbeat that a quorum answered.
 fn quorum_acked(metrics: &RaftMetrics<Types>) -> Option<Instant> {
     if is_only_voter(metrics) {
         // A quorum of one agrees with itself; openraft tells of answers only.
@@ -163,7 +168,7 @@ fn quorum_acked(metrics: &RaftMetrics<Types>) -> Option<Instant> {
     Instant::now().checked_sub(metrics.last_quorum_acked?.elapsed())
 }
 
-fn answered(metrics: &RaftMetrics<Types>, clock: &Clock) -> Option<BTreeMap<NodeId, Time>> {
+fn answered(metrics: &RaftMetrics<Types>, clock: &ClockConverter) -> Option<BTreeMap<NodeId, Time>> {
     let of = |(node, at): (&u64, &Option<_>)| {
         let at: &SerdeInstantOf<Types> = at.as_ref()?;
         Some((NodeId(*node), clock.time_of(Instant::now().checked_sub(at.elapsed())?)))

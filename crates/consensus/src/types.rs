@@ -1,29 +1,29 @@
-//! What openraft is told about our types: node ids are numbers, entries and their outcomes are bytes of the codec. What they
-//! mean is known to [`Facts`] alone.
+//! The type configuration for openraft: node ids are numbers, entries and outcomes are encoded bytes. Only [`Facts`]
+//! interprets them.
 
 use super::codec::{self, CodecError, RecordKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fmt;
 
-/// What all nodes agree on: a state that changes only by entries of the log, the same way on every node.
+/// State replicated by Raft. It changes only through log entries, identically on every node.
 pub trait Facts: Clone + Default + fmt::Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// An entry of the log.
+    /// The command that an entry of the Raft log carries.
     type Entry: fmt::Debug + Serialize + DeserializeOwned + Send + Sync + 'static;
-    /// What came of an entry: what it changed, or why it changed nothing.
+    /// The result of applying an entry: the change made, or the reason why there was none.
     type Outcome: fmt::Debug + Clone + Serialize + DeserializeOwned + Send + Sync + 'static;
 
     /// Applies a committed entry. The outcome depends on the facts and the entry alone.
     fn apply(&mut self, entry: &Self::Entry) -> Self::Outcome;
 }
 
-/// Where a member of the Raft group was when it was made one. It may have moved since: who it is is told by the handshake.
+/// The address that a Raft member had when it joined. It may have moved since; the handshake establishes identity.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct MemberAddress {
     /// `host:port` of its Raft port.
     pub(super) address: String,
 }
 
-/// An entry as openraft sees it.
+/// The encoded payload of a Raft entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proposal(Vec<u8>);
 
@@ -43,15 +43,15 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// An outcome as openraft sees it; nothing for entries that are its own.
+/// The encoded outcome of a Raft entry; `None` for openraft's own entries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Reply(Option<Vec<u8>>);
+pub(super) struct EncodedOutcome(Option<Vec<u8>>);
 
-impl Reply {
-    pub(super) const NONE: Reply = Reply(None);
+impl EncodedOutcome {
+    pub(super) const NONE: EncodedOutcome = EncodedOutcome(None);
 
-    pub(super) fn new<O: Serialize>(outcome: &O) -> Result<Reply, CodecError> {
-        codec::encode(RecordKind::Outcome, outcome).map(|bytes| Reply(Some(bytes)))
+    pub(super) fn new<O: Serialize>(outcome: &O) -> Result<EncodedOutcome, CodecError> {
+        codec::encode(RecordKind::Outcome, outcome).map(|bytes| EncodedOutcome(Some(bytes)))
     }
 
     pub(super) fn outcome<O: DeserializeOwned>(&self) -> Result<Option<O>, CodecError> {
@@ -61,14 +61,14 @@ impl Reply {
 
 openraft::declare_raft_types!(
     /// openraft's view of our types.
-    pub(super) Types: D = Proposal, R = Reply, NodeId = u64, Node = Place
+    pub(super) Types: D = Proposal, R = EncodedOutcome, NodeId = u64, Node = MemberAddress
 );
 
 pub(super) type LogId = openraft::type_config::alias::LogIdOf<Types>;
 pub(super) type Vote = openraft::type_config::alias::VoteOf<Types>;
-pub(super) type Entry = openraft::type_config::alias::EntryOf<Types>;
-pub(super) type Membership = openraft::type_config::alias::StoredMembershipOf<Types>;
+pub(super) type RaftLogEntry = openraft::type_config::alias::EntryOf<Types>;
+pub(super) type RaftMembers = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(super) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
-/// A snapshot is the facts, encoded.
+/// A Raft snapshot: the encoded state of the state machine.
 pub(super) type SnapshotBytes = std::sync::Arc<Vec<u8>>;
-pub(super) type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotBytes>;
+pub(super) type RaftSnapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotBytes>;

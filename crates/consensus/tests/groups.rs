@@ -7,10 +7,10 @@ mod fixtures;
 #[path = "../src/scratch.rs"]
 mod scratch;
 
-use fixtures::{EIO, Failing, Sum};
+use fixtures::{EIO, FailingDisk, Sum};
 use redoubt_consensus::{Driver, Facts, GroupError, Inbox, ProposeError, Secret, Settings, Standing, now};
-use redoubt_ha::{NodeId, Process, Span, Time, Timing};
-use scratch::Scratch;
+use redoubt_ha::{NodeId, Process, Time, TimeSpan, Timing};
+use scratch::ScratchDir;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener as StdListener;
 use std::path::Path;
@@ -24,24 +24,24 @@ use tokio::time::{sleep, timeout};
 
 /// Twice the default: the machines tests run on are busy.
 fn timing() -> Timing {
-    Timing::new(Span::millis(1000))
+    Timing::new(TimeSpan::millis(1000))
 }
 
 /// Longer than anything may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-struct Node {
+struct TestRaftNode {
     driver: Driver<Sum>,
     inbox: Inbox<Sum>,
     address: String,
 }
 
-impl Node {
-    async fn start(directory: &Path) -> Node {
+impl TestRaftNode {
+    async fn start(directory: &Path) -> TestRaftNode {
         let listener = StdListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (driver, inbox) = Driver::start(settings(directory, listener, "secret")).await.unwrap();
-        Node { driver, inbox, address }
+        TestRaftNode { driver, inbox, address }
     }
 
     fn id(&self) -> NodeId {
@@ -84,24 +84,24 @@ fn settings(directory: &Path, listener: StdListener, password: &str) -> Settings
     }
 }
 
-struct Group {
-    scratch: Vec<Scratch>,
-    nodes: Vec<Node>,
+struct TestRaftGroup {
+    scratch: Vec<ScratchDir>,
+    nodes: Vec<TestRaftNode>,
 }
 
-impl Group {
+impl TestRaftGroup {
     /// Nodes that know nothing of each other.
-    async fn started(count: usize) -> Group {
-        let scratch: Vec<Scratch> = (0..count).map(|_| Scratch::new("raft-node")).collect();
+    async fn started(count: usize) -> TestRaftGroup {
+        let scratch: Vec<ScratchDir> = (0..count).map(|_| ScratchDir::new("raft-node")).collect();
         let mut nodes = Vec::new();
         for scratch in &scratch {
-            nodes.push(Node::start(scratch.path()).await);
+            nodes.push(TestRaftNode::start(scratch.path()).await);
         }
-        Group { scratch, nodes }
+        TestRaftGroup { scratch, nodes }
     }
 
-    async fn new(count: usize) -> Group {
-        let group = Group::started(count).await;
+    async fn new(count: usize) -> TestRaftGroup {
+        let group = TestRaftGroup::started(count).await;
         group.initialise().await;
         group
     }
@@ -115,7 +115,7 @@ impl Group {
     async fn leader(&self) -> usize {
         let agreed = async {
             loop {
-                let standings: Vec<Standing> = self.nodes.iter().map(Node::standing).collect();
+                let standings: Vec<Standing> = self.nodes.iter().map(TestRaftNode::standing).collect();
                 let leader = standings.iter().position(|one| one.leads && one.quorum.is_some());
                 if let Some(leader) = leader
                     && standings.iter().all(|one| one.leader == Some(self.nodes[leader].id()))
@@ -126,7 +126,7 @@ impl Group {
             }
         };
         timeout(LIMIT, agreed).await.unwrap_or_else(|_| {
-            panic!("no leader: {:?}", self.nodes.iter().map(Node::standing).collect::<Vec<_>>())
+            panic!("no leader: {:?}", self.nodes.iter().map(TestRaftNode::standing).collect::<Vec<_>>())
         })
     }
 
@@ -138,7 +138,7 @@ impl Group {
 }
 
 /// Proposes through any node until it is known to be applied.
-async fn add(node: &Node, number: u64) -> u64 {
+async fn add(node: &TestRaftNode, number: u64) -> u64 {
     let done = async {
         loop {
             match node.driver.propose_anywhere(&number).await {
@@ -153,7 +153,7 @@ async fn add(node: &Node, number: u64) -> u64 {
 
 #[tokio::test]
 async fn three_nodes_elect_and_agree() {
-    let mut group = Group::new(3).await;
+    let mut group = TestRaftGroup::new(3).await;
     let leader = group.leader().await;
     let other = (leader + 1) % 3;
     assert_eq!(group.nodes[leader].driver.propose(&5).await.unwrap().1, 0);
@@ -173,7 +173,7 @@ async fn three_nodes_elect_and_agree() {
 
 #[tokio::test]
 async fn a_group_of_one_agrees_with_itself() {
-    let mut group = Group::new(1).await;
+    let mut group = TestRaftGroup::new(1).await;
     group.leader().await;
     add(&group.nodes[0], 3).await;
     group.nodes[0].until_sum(3).await;
@@ -187,7 +187,7 @@ async fn a_group_of_one_agrees_with_itself() {
 
 #[tokio::test]
 async fn a_node_returns_with_its_directory_at_another_address() {
-    let mut group = Group::new(3).await;
+    let mut group = TestRaftGroup::new(3).await;
     let leader = group.leader().await;
     let gone = (leader + 1) % 3;
     add(&group.nodes[leader], 1).await;
@@ -195,7 +195,7 @@ async fn a_node_returns_with_its_directory_at_another_address() {
     let before = group.nodes[gone].driver.me();
     group.nodes[gone].driver.stop().await;
     add(&group.nodes[leader], 2).await;
-    group.nodes[gone] = Node::start(group.scratch[gone].path()).await;
+    group.nodes[gone] = TestRaftNode::start(group.scratch[gone].path()).await;
     let me = group.nodes[gone].driver.me();
     assert!(me.node == before.node && me.incarnation > before.incarnation);
     // What the file says is there before anybody is heard; what came meanwhile, once the node has told where it is.
@@ -210,18 +210,18 @@ async fn a_node_returns_with_its_directory_at_another_address() {
 
 #[tokio::test]
 async fn a_node_without_its_disk_joins_as_another() {
-    let mut group = Group::new(3).await;
+    let mut group = TestRaftGroup::new(3).await;
     let leader = group.leader().await;
     let lost = (leader + 1) % 3;
     add(&group.nodes[leader], 1).await;
     let old = group.nodes[lost].id();
     group.nodes[lost].driver.stop().await;
-    group.scratch[lost] = Scratch::new("raft-wiped");
-    group.nodes[lost] = Node::start(group.scratch[lost].path()).await;
+    group.scratch[lost] = ScratchDir::new("raft-wiped");
+    group.nodes[lost] = TestRaftNode::start(group.scratch[lost].path()).await;
     let new = group.nodes[lost].id();
     assert_ne!(old, new);
     let boss = &group.nodes[leader];
-    let not_yet: BTreeSet<NodeId> = group.nodes.iter().map(Node::id).collect();
+    let not_yet: BTreeSet<NodeId> = group.nodes.iter().map(TestRaftNode::id).collect();
     assert_eq!(boss.driver.change_voters(not_yet.clone()).await, Err(GroupError::NotALearner(new)));
     boss.driver.add_learner(new, &group.nodes[lost].address).await.unwrap();
     let standing = boss
@@ -243,7 +243,7 @@ async fn a_node_without_its_disk_joins_as_another() {
 
 #[tokio::test]
 async fn a_change_that_was_left_half_done_is_ended() {
-    let group = Group::new(3).await;
+    let group = TestRaftGroup::new(3).await;
     let leader = group.leader().await;
     let boss = &group.nodes[leader];
     let all: BTreeSet<u64> = group.nodes.iter().map(|node| node.id().0).collect();
@@ -267,7 +267,7 @@ async fn a_change_that_was_left_half_done_is_ended() {
 
 #[tokio::test]
 async fn a_learner_gets_a_snapshot() {
-    let mut group = Group::new(1).await;
+    let mut group = TestRaftGroup::new(1).await;
     group.leader().await;
     let mut proposals = JoinSet::new();
     for _ in 0..1500 {
@@ -276,8 +276,8 @@ async fn a_learner_gets_a_snapshot() {
     }
     timeout(LIMIT, proposals.join_all()).await.unwrap();
     group.nodes[0].until_sum(1500).await;
-    let scratch = Scratch::new("raft-learner");
-    let mut learner = Node::start(scratch.path()).await;
+    let scratch = ScratchDir::new("raft-learner");
+    let mut learner = TestRaftNode::start(scratch.path()).await;
     group.nodes[0].driver.add_learner(learner.id(), &learner.address).await.unwrap();
     let first = timeout(LIMIT, learner.inbox.applied.recv()).await.unwrap().unwrap();
     assert!(first.outcome.is_none() && first.facts.0 >= 1000, "{first:?}");
@@ -286,21 +286,21 @@ async fn a_learner_gets_a_snapshot() {
     }
     // Both start again from their snapshots.
     learner.driver.stop().await;
-    let mut again = Node::start(scratch.path()).await;
+    let mut again = TestRaftNode::start(scratch.path()).await;
     let first = timeout(LIMIT, again.inbox.applied.recv()).await.unwrap().unwrap();
     assert!(first.outcome.is_none() && first.facts.0 >= 1000, "{first:?}");
     again.driver.stop().await;
     group.stop().await;
 }
 
-/// Where one node reaches another, until it is cut.
-struct Way {
+/// A TCP proxy from one node to another that a test can cut.
+struct CuttableLink {
     address: String,
     cut: Arc<AtomicBool>,
 }
 
 /// Relays every connection; while it is cut, what is sent goes nowhere and nothing is closed.
-async fn way(to: String) -> Way {
+async fn way(to: String) -> CuttableLink {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let cut = Arc::new(AtomicBool::new(false));
@@ -313,7 +313,7 @@ async fn way(to: String) -> Way {
             tokio::spawn(relay(far.0, near.1, Arc::clone(&is_cut)));
         }
     });
-    Way { address, cut }
+    CuttableLink { address, cut }
 }
 
 async fn relay(
@@ -332,8 +332,8 @@ async fn relay(
     }
 }
 
-/// Makes the nodes reach each other through ways that can be cut, by who calls whom.
-async fn through_ways(group: &Group) -> BTreeMap<(usize, usize), Way> {
+/// Connects the nodes through links that can be cut. Returns them by caller and callee.
+async fn through_ways(group: &TestRaftGroup) -> BTreeMap<(usize, usize), CuttableLink> {
     let mut ways = BTreeMap::new();
     for (from, node) in group.nodes.iter().enumerate() {
         for (to, other) in group.nodes.iter().enumerate().filter(|(to, _)| *to != from) {
@@ -346,7 +346,7 @@ async fn through_ways(group: &Group) -> BTreeMap<(usize, usize), Way> {
     ways
 }
 
-fn isolate(ways: &BTreeMap<(usize, usize), Way>, node: usize, cut: bool) {
+fn isolate(ways: &BTreeMap<(usize, usize), CuttableLink>, node: usize, cut: bool) {
     for (_, way) in ways.iter().filter(|((from, to), _)| *from == node || *to == node) {
         way.cut.store(cut, Relaxed);
     }
@@ -354,7 +354,7 @@ fn isolate(ways: &BTreeMap<(usize, usize), Way>, node: usize, cut: bool) {
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_is_replaced_after_its_lease() {
-    let mut group = Group::started(3).await;
+    let mut group = TestRaftGroup::started(3).await;
     let ways = through_ways(&group).await;
     group.initialise().await;
     let old = group.leader().await;
@@ -390,7 +390,7 @@ async fn a_leader_that_is_cut_off_is_replaced_after_its_lease() {
 /// openraft's voters would vote 6T/10 after they heard the leader: the one that waits has waited long enough by then.
 #[tokio::test]
 async fn who_missed_the_leader_for_long_waits_for_the_lease_all_the_same() {
-    let group = Group::started(3).await;
+    let group = TestRaftGroup::started(3).await;
     let ways = through_ways(&group).await;
     group.initialise().await;
     let leader = group.leader().await;
@@ -423,7 +423,7 @@ async fn who_missed_the_leader_for_long_waits_for_the_lease_all_the_same() {
 
 #[tokio::test]
 async fn a_follower_that_is_cut_off_disturbs_nobody() {
-    let mut group = Group::started(3).await;
+    let mut group = TestRaftGroup::started(3).await;
     let ways = through_ways(&group).await;
     group.initialise().await;
     let leader = group.leader().await;
@@ -439,7 +439,8 @@ async fn a_follower_that_is_cut_off_disturbs_nobody() {
         sleep(Duration::from_millis(10)).await;
     }
     assert!(group.nodes[cut].standing().applied < group.nodes[leader].standing().applied);
-    let heard = |node: &Node| redoubt_ha::Span(node.driver.leader_heard().unwrap().as_micros() as u64);
+    let heard =
+        |node: &TestRaftNode| redoubt_ha::TimeSpan(node.driver.leader_heard().unwrap().as_micros() as u64);
     assert!(
         heard(&group.nodes[cut]) > timing().lease.times(2) && heard(&group.nodes[leader]) < timing().lease
     );
@@ -452,7 +453,7 @@ async fn a_follower_that_is_cut_off_disturbs_nobody() {
 
 #[tokio::test]
 async fn a_leader_hands_over() {
-    let group = Group::new(3).await;
+    let group = TestRaftGroup::new(3).await;
     let old = group.leader().await;
     add(&group.nodes[old], 1).await;
     let new = (old + 1) % 3;
@@ -467,7 +468,7 @@ async fn a_leader_hands_over() {
 
 #[tokio::test]
 async fn all_restart_and_remember() {
-    let mut group = Group::new(3).await;
+    let mut group = TestRaftGroup::new(3).await;
     group.leader().await;
     add(&group.nodes[0], 4).await;
     for node in &mut group.nodes {
@@ -479,7 +480,7 @@ async fn all_restart_and_remember() {
     }
     let mut nodes = Vec::new();
     for scratch in &group.scratch {
-        nodes.push(Node::start(scratch.path()).await);
+        nodes.push(TestRaftNode::start(scratch.path()).await);
     }
     let started = now();
     group.nodes = nodes;
@@ -502,15 +503,15 @@ async fn all_restart_and_remember() {
 
 #[tokio::test]
 async fn strangers_get_nothing_and_give_nothing() {
-    let mut group = Group::new(1).await;
+    let mut group = TestRaftGroup::new(1).await;
     group.leader().await;
-    let scratch = Scratch::new("raft-stranger");
+    let scratch = ScratchDir::new("raft-stranger");
     let listener = StdListener::bind("127.0.0.1:0").unwrap();
     let settings = settings(scratch.path(), listener, "another secret");
     let address = settings.address.clone();
     let (stranger, mut inbox): (Driver<Sum>, Inbox<Sum>) = Driver::start(settings).await.unwrap();
     // The same secret, but a deployment of its own.
-    let neighbour = Group::started(1).await;
+    let neighbour = TestRaftGroup::started(1).await;
     let it = &neighbour.nodes[0];
     it.driver.initialise(8, [(it.id(), it.address.clone())].into()).await.unwrap();
     neighbour.leader().await;
@@ -536,7 +537,7 @@ async fn strangers_get_nothing_and_give_nothing() {
 
 #[tokio::test]
 async fn a_failing_disk_fences_the_node() {
-    let (disk, fails) = Failing::new(EIO);
+    let (disk, fails) = FailingDisk::new(EIO);
     let listener = StdListener::bind("127.0.0.1:0").unwrap();
     let settings = settings(Path::new("."), listener, "secret");
     let address = settings.address.clone();

@@ -2,9 +2,9 @@
 
 mod admit;
 pub mod cluster;
-mod facts;
 pub mod forward;
 pub mod ha;
+mod info;
 mod placement;
 mod role;
 mod secrets;
@@ -13,12 +13,12 @@ pub mod settings;
 pub mod users;
 
 pub use admit::{admit, down};
-pub use facts::print;
+pub use info::print;
 pub use role::reported_role;
 pub use secrets::SecretFiles;
 pub use secrets::follow as follow_secrets;
 
-use cluster::{Broadcast, Jobs, ShardLinks, Spares};
+use cluster::{Broadcast, Migrations, ReplicaMigration, ShardLinks};
 use forward::Figures;
 use ha::Ha;
 use redoubt_config::{Config, Values};
@@ -27,7 +27,7 @@ use redoubt_engine::rates::Totals;
 use redoubt_files::Storage;
 use redoubt_links::{Replicated, Replication};
 use redoubt_store::{EvictionPolicy, Garbage};
-use redoubt_system::listen::Control;
+use redoubt_system::listen::RebindSender;
 use redoubt_system::worker_activity::Activities;
 use sentinel::Sentinel;
 use std::ops::Deref;
@@ -39,7 +39,7 @@ use users::AgreedUsers;
 pub struct Shared {
     replicated: Arc<Replicated>,
     /// Asks the control thread to listen on other addresses.
-    pub control: Control,
+    pub control: RebindSender,
     /// Clients relayed to the primary.
     pub forward: Figures,
     /// Failover, where it is switched on.
@@ -49,14 +49,14 @@ pub struct Shared {
     /// The way of messages to the other nodes of a cluster.
     pub broadcast: Broadcast,
     /// Slots of a cluster that move.
-    pub jobs: Jobs,
+    pub jobs: Migrations,
     /// Copies of shards that can be spared.
-    pub(crate) spares: Spares,
+    pub(crate) spares: ReplicaMigration,
     /// Idle connections for searches of a cluster.
     pub(crate) shard_links: ShardLinks,
     /// Users that the deployment has agreed on.
     pub(crate) users: AgreedUsers,
-    /// What the workers do.
+    /// Activity statistics of the workers.
     pub activities: Activities,
 }
 
@@ -85,20 +85,20 @@ impl Shared {
         let storage = Storage::new(core, Arc::clone(&replication) as _);
         Shared {
             replicated: Replicated::new(storage, replication),
-            control: Control::default(),
+            control: RebindSender::default(),
             forward: Figures::default(),
             ha,
             sentinel,
             broadcast: Broadcast::default(),
-            jobs: Jobs::default(),
-            spares: Spares::default(),
+            jobs: Migrations::default(),
+            spares: ReplicaMigration::default(),
             shard_links: ShardLinks::default(),
             users: AgreedUsers::default(),
             activities: Activities::default(),
         }
     }
 
-    /// Which keys may go when memory is short.
+    /// Returns the eviction policy (`maxmemory-policy`).
     pub fn eviction_policy(values: &Values) -> EvictionPolicy {
         Core::eviction_policy(values)
     }

@@ -1,18 +1,18 @@
-//! Which role this server has, by what it knows of its deployment.
+//! The role that this server reports, derived from its view of the deployment.
 
 use super::Shared;
 use super::ha::{Role, View};
-use redoubt_ha::Span;
+use redoubt_ha::TimeSpan;
 use redoubt_links::ReportedRole;
 
-/// What this server says of its role now.
+/// Returns the role that this server currently reports.
 pub fn reported_role(shared: &Shared) -> ReportedRole {
     let linked = || shared.replication.is_linked();
     match &shared.ha {
         None if shared.follows() => ReportedRole::Replica,
         None => ReportedRole::Primary,
         // A lease may be over before anybody has drawn the consequences.
-        Some(ha) => in_deployment(&ha.view(), ha.gate.lease_left() > Span(0), linked()),
+        Some(ha) => in_deployment(&ha.view(), ha.gate.lease_left() > TimeSpan(0), linked()),
     }
 }
 

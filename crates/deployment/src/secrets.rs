@@ -6,7 +6,7 @@
 //!   by ACL SETUSER stays.
 
 use super::Shared;
-use super::users::{Change, agree};
+use super::users::{UserChange, agree};
 use crate::settings::change;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_config::{decode_text, split_words};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// Between two looks at the files.
 const EVERY: Duration = Duration::from_secs(1);
-/// How long clients may go on with the former password.
+/// Grace period during which the previous password is still accepted.
 const FORMER_FOR: Duration = Duration::from_secs(600);
 /// The settings that have a password which others use, too.
 const PASSWORDS: [&str; 2] = ["requirepass", "masterauth"];
@@ -34,8 +34,8 @@ pub struct SecretFiles {
     pub users: Option<PathBuf>,
 }
 
-/// What is known of the files.
-struct Follower {
+/// State of the thread that reloads the secret files.
+struct SecretsWatcher {
     files: SecretFiles,
     /// The last text of each.
     password: String,
@@ -56,7 +56,7 @@ pub fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Result<()> {
     let has_it = |name: &&str| config.get(&[*name]).iter().any(|(_, value)| *value == password);
     let settings = PASSWORDS.into_iter().filter(has_it).collect();
     drop(config);
-    let mut follower = Follower { files, password, users: None, settings, former: None };
+    let mut follower = SecretsWatcher { files, password, users: None, settings, former: None };
     let shared = Arc::clone(shared);
     std::thread::Builder::new().name("secrets".into()).spawn(move || {
         while !*shared.stop.borrow() {
@@ -74,7 +74,7 @@ fn read_password(path: &Path) -> Option<String> {
     Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.is_empty())
 }
 
-impl Follower {
+impl SecretsWatcher {
     fn look_at_password(&mut self, shared: &Arc<Shared>) {
         if let Some((former, _)) = self.former.take_if(|(_, since)| since.elapsed() > FORMER_FOR) {
             change_default(shared, &format!("<{former}"));
@@ -111,8 +111,8 @@ impl Follower {
                 }
                 self.users = Some(text);
             }
-            Err(Problem::Later) => {}
-            Err(Problem::File(why)) => {
+            Err(UsersReloadError::Later) => {}
+            Err(UsersReloadError::File(why)) => {
                 tracing::warn!("{}: {why}. The users are what they were", path.display());
                 self.users = Some(text);
             }
@@ -131,7 +131,7 @@ fn change_default(shared: &Shared, rule: &str) {
     });
 }
 
-enum Problem {
+enum UsersReloadError {
     /// The file is wrong.
     File(String),
     /// The deployment cannot agree on anything yet.
@@ -139,21 +139,22 @@ enum Problem {
 }
 
 /// Changes the users whose lines are others than this node has read before. Returns their names.
-fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, Problem> {
+fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadError> {
     let all_channels = shared.config.read().all_channels_by_default();
-    let wanted = parse(text, all_channels).map_err(Problem::File)?;
+    let wanted = parse(text, all_channels).map_err(UsersReloadError::File)?;
     let record = shared.place().join(KNOWN);
     let known = std::fs::read_to_string(&record).unwrap_or_default();
     let known: BTreeMap<&str, &str> = known.lines().filter_map(|line| line.split_once(' ')).collect();
     let digests: BTreeMap<String, String> =
         wanted.iter().map(|(name, user)| (name.clone(), digest(user))).collect();
     let gone = known.keys().filter(|name| !digests.contains_key(**name));
-    let mut changes: Vec<Change> = gone.map(|name| Change::Remove(name.as_bytes().to_vec())).collect();
+    let mut changes: Vec<UserChange> =
+        gone.map(|name| UserChange::Remove(name.as_bytes().to_vec())).collect();
     let mut changed: Vec<String> =
         known.keys().filter(|name| !digests.contains_key(**name)).map(ToString::to_string).collect();
     for (name, user) in wanted {
         if known.get(&*name) != Some(&&*digests[&name]) {
-            changes.push(Change::Set(user));
+            changes.push(UserChange::Set(user));
             changed.push(name);
         }
     }
@@ -161,9 +162,9 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, Problem> {
         return Ok(changed);
     }
     if shared.ha.is_some() {
-        let entries = changes.iter().map(Change::entry).collect::<Result<Vec<_>, _>>();
-        let entries = entries.map_err(|error| Problem::File(error.to_string()))?;
-        agree(shared, entries).map_err(|_| Problem::Later)?;
+        let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>();
+        let entries = entries.map_err(|error| UsersReloadError::File(error.to_string()))?;
+        agree(shared, entries).map_err(|_| UsersReloadError::Later)?;
     } else {
         shared.change_users(None, |users| changes.into_iter().for_each(|change| change.apply(users)));
     }

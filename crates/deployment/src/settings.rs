@@ -1,11 +1,11 @@
-//! Settings that change while the server runs: what has to be done beside reading them again.
+//! Applies settings that change at runtime and need more than being read again.
 
 use redoubt_config::{Changed, Config, ConfigError, Values, os_reason};
 use redoubt_files::Storage;
 use redoubt_files::aof::rewrite;
 use redoubt_files::disk::DiskFolder;
 use redoubt_persistence::aof::Directory;
-use redoubt_system::listen::{self, Control};
+use redoubt_system::listen::{self, RebindSender};
 use redoubt_system::{logging, process};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Changes settings of this server, all or none.
 pub fn change(
     shared: &Arc<Storage>,
-    control: &Control,
+    control: &RebindSender,
     pairs: &[(&str, &str)],
     local: bool,
 ) -> Result<(), ConfigError> {
@@ -38,7 +38,7 @@ pub fn change(
 /// Acts on changes that reading the settings again does not cover; what can fail comes first.
 fn apply(
     shared: &Arc<Storage>,
-    control: &Control,
+    control: &RebindSender,
     config: &Config,
     changed: &Changed,
 ) -> Result<(), ConfigError> {
@@ -109,7 +109,7 @@ fn switch_append_only(shared: &Arc<Storage>, on: bool) -> Result<(), ConfigError
 const LISTEN_WITHIN: Duration = Duration::from_secs(5);
 
 /// Has the control thread listen on the addresses of `values`; logs why it cannot.
-fn listen_again(control: &Control, values: &Values) -> Result<(), ()> {
+fn listen_again(control: &RebindSender, values: &Values) -> Result<(), ()> {
     let control = control.get().ok_or(())?;
     listen::listen_again(&control, values, LISTEN_WITHIN).map_err(|error| tracing::warn!("{error}"))
 }
@@ -139,15 +139,15 @@ fn fit_open_files(values: &Values) -> Result<(), ConfigError> {
 mod tests {
     use super::*;
     use redoubt_engine::core::Core;
-    use redoubt_files::Lineage;
+    use redoubt_files::ReplicationMetadata;
     use redoubt_replication::ReplId;
     use std::io;
     use std::sync::mpsc::channel;
 
-    /// Of a server that follows nobody, and that nobody follows.
+    /// Stub for a server without a primary or replicas.
     struct Alone;
 
-    impl Lineage for Alone {
+    impl ReplicationMetadata for Alone {
         fn is_whole(&self, _: &Core) -> bool {
             true
         }
@@ -168,7 +168,7 @@ mod tests {
     fn settings_can_be_read_and_noted_while_sockets_move() {
         let core = Arc::new(Core::new(Config::new(), channel().0, 1, None));
         let shared = Storage::new(core, Arc::new(Alone));
-        let to_control = Control::default();
+        let to_control = RebindSender::default();
         let (control, mut requests) = tokio::sync::mpsc::unbounded_channel();
         to_control.begin(control);
         for (port, outcome) in [("7001", Ok(())), ("7002", Err(io::ErrorKind::AddrInUse.into()))] {

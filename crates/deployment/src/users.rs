@@ -4,43 +4,44 @@ use super::Shared;
 use parking_lot::Mutex;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long this node may take to live by what was agreed on.
+/// Timeout for this node to apply a committed change.
 const TAKE_OVER: Duration = Duration::from_secs(5);
 
 /// Between two times that the others are told of a user.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
 
-/// A change of one user.
-pub enum Change {
-    /// He is there, and may do this.
+/// A change of one ACL user: set or remove.
+pub enum UserChange {
+    /// Creates or replaces the user.
     Set(User),
-    /// There is none of this name.
+    /// Removes the user of this name.
     Remove(Vec<u8>),
 }
 
-impl Change {
+impl UserChange {
     /// Applies the change to `users`.
     pub fn apply(self, users: &mut Users) {
         match self {
-            Change::Set(user) => users.set(user),
-            Change::Remove(name) => drop(users.remove(&name)),
+            UserChange::Set(user) => users.set(user),
+            UserChange::Remove(name) => drop(users.remove(&name)),
         }
     }
 
-    /// What the nodes agree on. A user that was removed stays known as such: files of nodes may still name him.
-    pub fn entry(&self) -> Result<Entry, CommandError> {
+    /// Returns the Raft entry for the change. A removed user leaves a tombstone, since the files of nodes may still
+    /// define it.
+    pub fn entry(&self) -> Result<TopologyEntry, CommandError> {
         const NOT_TEXT: CommandError =
             CommandError::text("ERR in a deployment, names and rules of users have to be UTF-8 text");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| NOT_TEXT);
         Ok(match self {
-            Change::Set(user) => {
-                Entry::User { name: text(user.name())?, rules: Some(text(&user.describe())?) }
+            UserChange::Set(user) => {
+                TopologyEntry::User { name: text(user.name())?, rules: Some(text(&user.describe())?) }
             }
-            Change::Remove(name) => Entry::User { name: text(name)?, rules: Some(String::new()) },
+            UserChange::Remove(name) => TopologyEntry::User { name: text(name)?, rules: Some(String::new()) },
         })
     }
 }
@@ -49,7 +50,7 @@ impl Change {
 ///
 /// # Errors
 /// Why they do not.
-pub fn agree(shared: &Shared, entries: Vec<Entry>) -> Result<(), String> {
+pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Ok(()) };
     let mut last = 0;
     for entry in entries {
@@ -66,17 +67,17 @@ pub fn agree(shared: &Shared, entries: Vec<Entry>) -> Result<(), String> {
     Ok(())
 }
 
-/// What a node of a deployment knows of its users.
+/// The ACL users replicated through Raft, as this node knows them.
 #[derive(Default)]
-pub(crate) struct AgreedUsers(Mutex<Known>);
+pub(crate) struct AgreedUsers(Mutex<AgreedUsersState>);
 
 #[derive(Default)]
-struct Known {
+struct AgreedUsersState {
     /// By name, with their rules; without rules: removed.
     facts: BTreeMap<String, String>,
     /// Users of this node's files that the others may not know yet; nothing before that was looked at.
     own: Option<Vec<User>>,
-    /// When the others were told last.
+    /// Time at which this node last proposed its own users.
     told: Option<Instant>,
 }
 
@@ -88,22 +89,22 @@ impl AgreedUsers {
             return;
         }
         let changed = facts.iter().filter(|(name, rules)| known.facts.get(*name) != Some(rules));
-        let changes: Vec<Change> = changed.filter_map(|(name, rules)| read(name, rules)).collect();
+        let changes: Vec<UserChange> = changed.filter_map(|(name, rules)| read(name, rules)).collect();
         shared.change_users(None, |users| changes.into_iter().for_each(|change| change.apply(users)));
         known.facts.clone_from(facts);
     }
 
     /// Users of this node's files that the deployment has never heard of: it is to know them. They are told again until it does.
-    pub(crate) fn unknown(&self, shared: &Shared) -> Vec<Entry> {
+    pub(crate) fn unknown(&self, shared: &Shared) -> Vec<TopologyEntry> {
         let mut known = self.0.lock();
-        let Known { facts, own, told } = &mut *known;
+        let AgreedUsersState { facts, own, told } = &mut *known;
         let own = own.get_or_insert_with(|| of_files(shared));
         own.retain(|user| !facts.contains_key(&*String::from_utf8_lossy(user.name())));
         if own.is_empty() || told.is_some_and(|told| told.elapsed() < TELL_AGAIN) {
             return Vec::new();
         }
         *told = Some(Instant::now());
-        own.iter().filter_map(|user| Change::Set(user.clone()).entry().ok()).collect()
+        own.iter().filter_map(|user| UserChange::Set(user.clone()).entry().ok()).collect()
     }
 }
 
@@ -115,17 +116,17 @@ fn of_files(shared: &Shared) -> Vec<User> {
     users.iter().filter(|user| !is_plain(user)).map(|user| User::clone(user)).collect()
 }
 
-fn read(name: &str, rules: &str) -> Option<Change> {
+fn read(name: &str, rules: &str) -> Option<UserChange> {
     if rules.is_empty() {
-        return Some(Change::Remove(name.into()));
+        return Some(UserChange::Remove(name.into()));
     }
     let words: Vec<&str> = rules.split(' ').collect();
     match Users::made_of(name.as_bytes(), &words, false) {
-        Ok(user) => Some(Change::Set(user)),
+        Ok(user) => Some(UserChange::Set(user)),
         Err(why) => {
             // A newer node may know more commands. He may do nothing here rather than too much.
             tracing::warn!("The user {name} may do nothing through this node: {why}");
-            Some(Change::Set(User::new(name.as_bytes(), false)))
+            Some(UserChange::Set(User::new(name.as_bytes(), false)))
         }
     }
 }

@@ -1,16 +1,16 @@
-//! The users of this server, and what was refused to them.
+//! The ACL users of this server, with the log and counters of denials.
 
 use crate::client::Client;
 use crate::client_line::describe;
 use parking_lot::{Mutex, RwLock};
-use redoubt_acl::{Context, DenialLog, Entry, Users};
+use redoubt_acl::{AclLogEntry, DenialContext, DenialLog, Users};
 use redoubt_clock::unix_ms;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// What was refused, as INFO counts it.
+/// Counters of ACL denials, for INFO.
 #[derive(Debug, Default)]
-pub struct Refusals {
+pub struct AclDenialCounts {
     /// Wrong names or passwords.
     pub logins: AtomicU64,
     /// Commands.
@@ -25,7 +25,7 @@ pub struct Refusals {
     pub certificates: AtomicU64,
 }
 
-/// The users, and what was refused to them.
+/// The ACL users, with the log and counters of denials.
 pub struct Acl {
     users: RwLock<Arc<Users>>,
     /// The `requirepass` that the default user was given last.
@@ -34,18 +34,18 @@ pub struct Acl {
     /// `acllog-max-len`.
     log_max: AtomicUsize,
     /// Counted since the start, or since CONFIG RESETSTAT.
-    refusals: Refusals,
+    refusals: AclDenialCounts,
 }
 
 impl Acl {
-    /// With the default user alone.
+    /// Creates the ACL state with only the default user.
     pub(crate) fn new(password: &str) -> Acl {
         Acl {
             users: RwLock::new(Arc::new(Users::new(password))),
             password: Mutex::new(password.to_owned()),
             log: Mutex::default(),
             log_max: AtomicUsize::new(128),
-            refusals: Refusals::default(),
+            refusals: AclDenialCounts::default(),
         }
     }
 
@@ -60,7 +60,7 @@ impl Acl {
         change(Arc::make_mut(&mut self.users.write()))
     }
 
-    /// Takes over `requirepass` where it has changed: the only password of the default user, whatever he had before.
+    /// If `requirepass` has changed, makes it the only password of the default user.
     pub(crate) fn follow_password(&self, password: &str) {
         let mut last = self.password.lock();
         if *last != password {
@@ -69,7 +69,7 @@ impl Acl {
         }
     }
 
-    /// Whether everybody who connects may do everything at once.
+    /// True if the default user is enabled and needs no password.
     pub fn is_open(&self) -> bool {
         let users = self.users.read();
         let default = users.default_user();
@@ -81,7 +81,7 @@ impl Acl {
     pub fn refused(
         &self,
         client: &Client,
-        (reason, context): (&'static str, Context),
+        (reason, context): (&'static str, DenialContext),
         object: &[u8],
         user: &[u8],
     ) {
@@ -95,7 +95,7 @@ impl Acl {
         };
         count.fetch_add(1, Relaxed);
         let now = unix_ms();
-        let entry = Entry {
+        let entry = AclLogEntry {
             id: 0,
             count: 0,
             reason,
@@ -109,8 +109,8 @@ impl Acl {
         self.log.lock().add(entry, self.log_max.load(Relaxed));
     }
 
-    /// How much was refused since the start, or since CONFIG RESETSTAT.
-    pub fn refusals(&self) -> &Refusals {
+    /// Returns the counts of denials since the start, or since CONFIG RESETSTAT.
+    pub fn refusals(&self) -> &AclDenialCounts {
         &self.refusals
     }
 
@@ -119,14 +119,14 @@ impl Acl {
         self.log_max.store(entries, Relaxed);
     }
 
-    /// What was refused lately.
+    /// Locks and returns the log of recent denials.
     pub fn log(&self) -> parking_lot::MutexGuard<'_, DenialLog> {
         self.log.lock()
     }
 
-    /// Counts anew (CONFIG RESETSTAT).
+    /// Resets the counts of denials (CONFIG RESETSTAT).
     pub fn reset_counts(&self) {
-        let Refusals { logins, commands, keys, channels, databases, certificates } = &self.refusals;
+        let AclDenialCounts { logins, commands, keys, channels, databases, certificates } = &self.refusals;
         [logins, commands, keys, channels, databases, certificates]
             .iter()
             .for_each(|count| count.store(0, Relaxed));

@@ -9,7 +9,7 @@ use redoubt_commands::needs::Needs;
 
 /// Decision about a call: to run, to be refused with an error, or to wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AdmissionVerdict {
     /// Run the call.
     Run,
     /// Refuse the call with this error.
@@ -27,30 +27,40 @@ pub enum Verdict {
 }
 
 /// Rule of admission: while any of these conditions holds, calls with any of these preconditions get this verdict.
-struct Rule(Situation, Needs, Verdict);
+struct AdmissionRule(Situation, Needs, AdmissionVerdict);
 
 /// All rules, in Redis's order. The first that applies decides.
-static RULES: [Rule; 14] = [
-    Rule(Situation::FULL, Needs::MEMORY, Verdict::Refuse(OOM)),
-    Rule(Situation::DISK_REFUSES, Needs::WRITE.union(Needs::HEALTH), Verdict::RefuseForDisk),
-    Rule(Situation::FEW_REPLICAS, Needs::WRITE, Verdict::Refuse(NO_REPLICAS)),
-    Rule(Situation::READ_ONLY, Needs::WRITE, Verdict::Refuse(READ_ONLY)),
-    Rule(Situation::UNLED, Needs::LOG.union(Needs::READ), Verdict::Refuse(UNSERVED)),
-    Rule(Situation::SUBSCRIBED, Needs::REPLY, Verdict::RefuseSubscriber),
-    Rule(Situation::STALE, Needs::FRESH, Verdict::Refuse(MASTERDOWN)),
-    Rule(Situation::LOADING.union(Situation::PARTIAL), Needs::LOADED, Verdict::Refuse(LOADING)),
-    Rule(Situation::BUSY, Needs::ANY, Verdict::Refuse(BUSY)),
-    Rule(Situation::OBSERVER, Needs::LOG.union(Needs::READ), Verdict::Refuse(OBSERVES)),
-    Rule(Situation::HANDOVER, Needs::LOG, Verdict::AwaitHandover),
-    Rule(Situation::PAUSED, Needs::ANY, Verdict::AwaitPause),
-    Rule(Situation::WRITES_PAUSED, Needs::LOG, Verdict::AwaitPause),
-    Rule(Situation::OCCUPIED, Needs::ANY, Verdict::AwaitScript),
+static RULES: [AdmissionRule; 14] = [
+    AdmissionRule(Situation::FULL, Needs::MEMORY, AdmissionVerdict::Refuse(OOM)),
+    AdmissionRule(
+        Situation::DISK_REFUSES,
+        Needs::WRITE.union(Needs::HEALTH),
+        AdmissionVerdict::RefuseForDisk,
+    ),
+    AdmissionRule(Situation::FEW_REPLICAS, Needs::WRITE, AdmissionVerdict::Refuse(NO_REPLICAS)),
+    AdmissionRule(Situation::READ_ONLY, Needs::WRITE, AdmissionVerdict::Refuse(READ_ONLY)),
+    AdmissionRule(Situation::UNLED, Needs::LOG.union(Needs::READ), AdmissionVerdict::Refuse(UNSERVED)),
+    AdmissionRule(Situation::SUBSCRIBED, Needs::REPLY, AdmissionVerdict::RefuseSubscriber),
+    AdmissionRule(Situation::STALE, Needs::FRESH, AdmissionVerdict::Refuse(MASTERDOWN)),
+    AdmissionRule(
+        Situation::LOADING.union(Situation::PARTIAL),
+        Needs::LOADED,
+        AdmissionVerdict::Refuse(LOADING),
+    ),
+    AdmissionRule(Situation::BUSY, Needs::ANY, AdmissionVerdict::Refuse(BUSY)),
+    AdmissionRule(Situation::OBSERVER, Needs::LOG.union(Needs::READ), AdmissionVerdict::Refuse(OBSERVES)),
+    AdmissionRule(Situation::HANDOVER, Needs::LOG, AdmissionVerdict::AwaitHandover),
+    AdmissionRule(Situation::PAUSED, Needs::ANY, AdmissionVerdict::AwaitPause),
+    AdmissionRule(Situation::WRITES_PAUSED, Needs::LOG, AdmissionVerdict::AwaitPause),
+    AdmissionRule(Situation::OCCUPIED, Needs::ANY, AdmissionVerdict::AwaitScript),
 ];
 
 /// Applies the rules to a call.
-pub fn decide(needs: Needs, situation: Situation) -> &'static Verdict {
-    let applies = |Rule(when, whose, _): &&Rule| situation.intersects(*when) && needs.intersects(*whose);
-    RULES.iter().find(applies).map_or(&Verdict::Run, |Rule(_, _, verdict)| verdict)
+pub fn decide(needs: Needs, situation: Situation) -> &'static AdmissionVerdict {
+    let applies = |AdmissionRule(when, whose, _): &&AdmissionRule| {
+        situation.intersects(*when) && needs.intersects(*whose)
+    };
+    RULES.iter().find(applies).map_or(&AdmissionVerdict::Run, |AdmissionRule(_, _, verdict)| verdict)
 }
 
 #[cfg(test)]
@@ -78,11 +88,12 @@ mod tests {
     fn more_reasons_and_more_needs_never_let_a_call_run_that_did_not() {
         for situation in situations() {
             for needs in all_needs() {
-                let runs = *decide(needs, situation) == Verdict::Run;
-                let runs_alone = situation.iter().all(|reason| *decide(needs, reason) == Verdict::Run);
+                let runs = *decide(needs, situation) == AdmissionVerdict::Run;
+                let runs_alone =
+                    situation.iter().all(|reason| *decide(needs, reason) == AdmissionVerdict::Run);
                 assert_eq!(runs, runs_alone, "{needs:?} in {situation:?}");
                 if runs {
-                    let fewer = |need| *decide(needs - need, situation) == Verdict::Run;
+                    let fewer = |need| *decide(needs - need, situation) == AdmissionVerdict::Run;
                     assert!(needs.iter().all(fewer));
                 }
             }
@@ -91,14 +102,22 @@ mod tests {
 
     #[test]
     fn a_refusal_comes_before_any_wait() {
-        let waits = |verdict: &Verdict| {
-            matches!(verdict, Verdict::AwaitHandover | Verdict::AwaitPause | Verdict::AwaitScript)
+        let waits = |verdict: &AdmissionVerdict| {
+            matches!(
+                verdict,
+                AdmissionVerdict::AwaitHandover
+                    | AdmissionVerdict::AwaitPause
+                    | AdmissionVerdict::AwaitScript
+            )
         };
         for situation in situations() {
             for needs in all_needs().filter(|needs| waits(decide(*needs, situation))) {
                 for reason in situation {
                     let alone = decide(needs, reason);
-                    assert!(waits(alone) || *alone == Verdict::Run, "{needs:?}: {reason:?} in {situation:?}");
+                    assert!(
+                        waits(alone) || *alone == AdmissionVerdict::Run,
+                        "{needs:?}: {reason:?} in {situation:?}"
+                    );
                 }
             }
         }
@@ -119,10 +138,10 @@ mod tests {
         for name in ["info", "config", "client", "auth", "multi", "subscribe", "shutdown"] {
             let command =
                 table().seen_by(Audience::Server).lookup(name.as_bytes()).expect("it is in the table");
-            assert_eq!(*decide(command.needs, all), Verdict::Run, "{name}");
+            assert_eq!(*decide(command.needs, all), AdmissionVerdict::Run, "{name}");
         }
         let ping = table().seen_by(Audience::Server).lookup(b"ping").expect("it is in the table");
-        assert_eq!(*decide(ping.needs, all), Verdict::RefuseForDisk);
-        assert_eq!(*decide(ping.needs, all - Situation::DISK_REFUSES), Verdict::Run);
+        assert_eq!(*decide(ping.needs, all), AdmissionVerdict::RefuseForDisk);
+        assert_eq!(*decide(ping.needs, all - Situation::DISK_REFUSES), AdmissionVerdict::Run);
     }
 }

@@ -1,4 +1,4 @@
-//! What other threads may know of a connection, and how they reach it.
+//! The state of a connection that other threads can read, and its mailbox.
 
 use crate::inbox::Inbox;
 use atomic_waker::AtomicWaker;
@@ -32,9 +32,9 @@ pub enum Mail {
 
 /// A blocking call that waits for keys, as INFO counts it.
 pub trait Blocked: Send + Sync {
-    /// Whether it runs again also when a stream it names goes away.
+    /// True if the call also runs again when a stream that it names is deleted.
     fn needs_keys(&self) -> bool;
-    /// Whether it gives up at some time.
+    /// True if the call has a timeout.
     fn has_deadline(&self) -> bool;
     /// Database and name of the keys it waits for.
     fn named_keys(&self) -> Vec<(usize, Box<[u8]>)>;
@@ -55,7 +55,7 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Makes the task look around.
+    /// Wakes the connection's task.
     pub fn wake(&self) {
         self.woken.store(true, Release);
         self.waker.wake();
@@ -80,8 +80,8 @@ pub mod flag {
     macro_rules! flags {
         ($($(#[$doc:meta])* $name:ident,)*) => {
             #[allow(non_camel_case_types, clippy::upper_case_acronyms)]
-            enum Position { $($name),* }
-            $($(#[$doc])* pub const $name: u32 = 1 << Position::$name as u32;)*
+            enum FlagBit { $($name),* }
+            $($(#[$doc])* pub const $name: u32 = 1 << FlagBit::$name as u32;)*
         };
     }
 
@@ -151,17 +151,17 @@ pub struct Client {
     pub laddr: String,
     /// File descriptor, for CLIENT LIST.
     pub fd: i32,
-    /// When it connected, Unix ms.
+    /// Time of connecting, Unix ms.
     pub created_ms: i64,
     /// Messages to its task.
     pub mailbox: Mailbox,
-    /// What others have to send to it.
+    /// Messages from other connections, waiting to be sent to this client.
     pub inbox: Inbox,
     /// Channels, patterns and sharded channels it listens to.
     pub subscriptions: [AtomicUsize; 3],
     /// CLIENT SETNAME.
     pub name: Mutex<Vec<u8>>,
-    /// Whose rights it has.
+    /// Name of the ACL user.
     pub user: Mutex<Vec<u8>>,
     /// CLIENT SETINFO LIB-NAME.
     pub lib_name: Mutex<Vec<u8>>,
@@ -181,7 +181,7 @@ pub struct Client {
     pub multi: AtomicI64,
     /// WATCHed keys.
     pub watch: AtomicUsize,
-    /// Who is told of changes in its place; 0: it is told itself; -1: nobody is.
+    /// Id of the client that gets this client's invalidation messages; 0: itself; -1: tracking is off.
     pub redirect: AtomicI64,
     /// Unparsed bytes in the query buffer.
     pub query_bytes: AtomicUsize,
@@ -203,7 +203,7 @@ pub struct Client {
     pub commands: AtomicU64,
     /// The call it is parked in.
     pub parked: Mutex<Option<Arc<dyn Blocked>>>,
-    /// What ends a connection that has no task of its own.
+    /// Callback that closes a connection that has no task of its own.
     cutter: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -245,7 +245,7 @@ impl Client {
         }
     }
 
-    /// Says what ends the connection, where no task reads its mail.
+    /// Sets the callback that closes the connection if no task reads its mailbox.
     pub fn set_cutter(&self, cut: impl Fn() + Send + Sync + 'static) {
         let _ = self.cutter.set(Box::new(cut));
     }
@@ -257,12 +257,12 @@ impl Client {
         }
     }
 
-    /// Memory it takes, what others have sent to it included, bytes.
+    /// Returns the client's memory use in bytes, including its inbox.
     pub fn memory_bytes(&self) -> usize {
         self.memory.load(Relaxed) + self.inbox.memory()
     }
 
-    /// Whether a flag is set.
+    /// True if the flag is set.
     #[inline]
     pub fn has(&self, flag: u32) -> bool {
         self.flags.load(Relaxed) & flag != 0

@@ -1,4 +1,5 @@
-//! What a change sets off while its partitions are held: the log, keyspace events, clients that wait for keys.
+//! Commits a change while its partitions are locked: appends to the log, publishes keyspace events, wakes blocked
+//! clients.
 
 use crate::core::Core;
 use crate::parked::post_rechecks;
@@ -16,9 +17,8 @@ pub(crate) fn append(core: &Core, txn: &mut Txn<'_>) -> Option<u64> {
     Some(end)
 }
 
-/// Hands the keyspace events to their subscribers. They tell of writes, so they wait for the log as replies do; of a
-/// transaction that has not been appended yet, for whatever its next byte will be.
-/// `by`: the client that has made the changes; 0: nobody.
+/// Publishes the keyspace events. Like replies, they are held until the log releases their writes; if the transaction
+/// is not yet appended, until it releases its next byte. `by`: id of the client that made the changes; 0: the server.
 pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Delivery, by: u64) {
     if txn.events.is_empty() {
         return;
@@ -30,8 +30,8 @@ pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Deliver
     txn.events.clear();
 }
 
-/// Ends what the server did by itself, and lets the partitions go. Clients that need what has gone run their calls again, each in
-/// its own session.
+/// Commits a change made by the server itself and unlocks the partitions. Blocked clients that need a removed key rerun
+/// their calls in their own sessions.
 pub(crate) fn by_server(core: &Core, txn: &mut Txn<'_>) {
     append(core, txn);
     let mut delivery = Delivery::default();

@@ -1,15 +1,15 @@
-//! What all threads of a server share, as far as the way of a request goes: the data, the log, settings, clients, figures.
+//! State that all threads share to run requests: data, log, settings, clients and statistics.
 
 use crate::acl::Acl;
 use crate::client::{Client, Mail, flag};
-use crate::garbage::{Bin, LazyFreed};
+use crate::garbage::{LazyFreeQueue, LazyFreed};
 use crate::gate::Gate;
 use crate::hotkeys::HotKeys;
 use crate::latency::LatencyMonitor;
 use crate::loading::Loading;
+use crate::local_expiries::LocalExpiries;
 use crate::log::Log;
 use crate::memory::{self, Memory};
-use crate::own_keys::OwnKeys;
 use crate::pause::Pause;
 use crate::pubsub::{Delivery, Hub, Tracking};
 use crate::rates::Rates;
@@ -17,7 +17,7 @@ use crate::refusal::Refusal;
 use crate::renames::Renames;
 use crate::scripts::Scripts;
 use crate::situation::{SharedSituation, Situation};
-use crate::slots::Slots;
+use crate::slots::OwnedSlots;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
 use dashmap::DashMap;
@@ -35,21 +35,21 @@ use tokio::sync::{mpsc, oneshot, watch};
 const PARTITIONS: usize = 64;
 
 /// A function that is called with the new settings before anybody else sees them.
-type SettingsFollower = Box<dyn Fn(&Values) + Send + Sync>;
+type SettingsCallback = Box<dyn Fn(&Values) + Send + Sync>;
 
 /// A channel to a worker. The worker answers when it is between two batches.
 pub type Barrier = mpsc::UnboundedSender<oneshot::Sender<()>>;
 
-/// When clients were last looked at because `maxmemory` was exceeded.
+/// Time and memory use at the last check for clients to evict because `maxmemory` was exceeded.
 #[derive(Debug, Default)]
-pub(crate) struct Looked {
+pub(crate) struct ClientEvictionCheck {
     /// By `steady_ms`.
     pub(crate) at_ms: AtomicI64,
     /// Bytes in use then.
     pub(crate) used: AtomicU64,
 }
 
-/// Everything that the way of a request needs and all threads share.
+/// State that all threads share to run requests.
 pub struct Core {
     /// The data.
     pub keyspace: Keyspace,
@@ -59,7 +59,7 @@ pub struct Core {
     /// lock.
     pub changing: Mutex<()>,
     values: RwLock<Arc<Values>>,
-    followers: RwLock<Vec<SettingsFollower>>,
+    followers: RwLock<Vec<SettingsCallback>>,
     /// Rises whenever running batches must end early (`renew`).
     pub generation: AtomicU64,
     /// The replication log: all changes in the order of their commits.
@@ -69,15 +69,15 @@ pub struct Core {
     /// The lease without which no reply may leave; none where failover is switched off.
     pub gate: Option<Arc<Gate>>,
     /// The hash slots that this server has; none where it is no part of a cluster.
-    pub slots: Option<Slots>,
-    /// Why writes are refused, if they are.
+    pub slots: Option<OwnedSlots>,
+    /// Disk errors because of which writes are refused, if any.
     pub refusal: Refusal,
-    /// Whether data is being loaded.
+    /// State and progress of loading data.
     pub loading: Loading,
     /// Connections by id.
     pub clients: DashMap<u64, Arc<Client>>,
-    /// When clients were last looked at because `maxmemory` was exceeded.
-    pub(crate) clients_looked_at: Looked,
+    /// The last check for clients to evict because `maxmemory` was exceeded.
+    pub(crate) clients_looked_at: ClientEvictionCheck,
     /// Keys that go next if `maxmemory` is exceeded.
     pub(crate) evictable: Mutex<EvictionPool>,
     /// Port that clients come to; 0: none.
@@ -94,13 +94,13 @@ pub struct Core {
     pub memory: Memory,
     /// Lua scripts.
     pub scripts: Scripts,
-    bin: Bin,
-    /// How many values wait for the background thread to drop them, and were dropped by it.
+    bin: LazyFreeQueue,
+    /// Counts of the values that the lazy-free thread has yet to drop, and has dropped.
     pub lazy_freed: Arc<LazyFreed>,
     /// Average time to live of the keys that expire, milliseconds, by database; an estimate from samples.
     pub average_ttl: Box<[AtomicI64]>,
     /// Keys that expire here although this server is a replica.
-    pub own_keys: OwnKeys,
+    pub own_keys: LocalExpiries,
     /// Operations and bytes per second of the last moments.
     pub rates: Rates,
     /// Statistics.
@@ -115,11 +115,11 @@ pub struct Core {
     pub latency: LatencyMonitor,
     /// 40 hex digits, new for every start (`run_id`).
     pub run_id: String,
-    /// When the server started.
+    /// Start time of the server.
     pub started: SystemTime,
     /// Tells the control thread to stop.
     pub stop: watch::Sender<bool>,
-    /// Why the server ends by itself.
+    /// The fatal error that stops the server, if any.
     failure: OnceLock<String>,
     /// Active expiry may be switched off by DEBUG.
     pub active_expire: AtomicBool,
@@ -145,8 +145,8 @@ impl Core {
         let mut rng = fastrand::Rng::new();
         let run_id = (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect();
         let databases = values.databases;
-        let slots = values.ha.cluster.enabled.then(Slots::default);
-        let bin = Bin::new(garbage);
+        let slots = values.ha.cluster.enabled.then(OwnedSlots::default);
+        let bin = LazyFreeQueue::new(garbage);
         let keyspace = Keyspace::new(databases, PARTITIONS, rng.u64(..));
         if gate.is_some() {
             keyspace.let_grow();
@@ -166,7 +166,7 @@ impl Core {
             refusal: Refusal::default(),
             loading: Loading::default(),
             clients: DashMap::new(),
-            clients_looked_at: Looked::default(),
+            clients_looked_at: ClientEvictionCheck::default(),
             evictable: Mutex::default(),
             port: AtomicUsize::new(0),
             connected: AtomicUsize::new(0),
@@ -179,7 +179,7 @@ impl Core {
             lazy_freed: Arc::clone(bin.freed()),
             bin,
             average_ttl: (0..databases).map(|_| AtomicI64::new(0)).collect(),
-            own_keys: OwnKeys::default(),
+            own_keys: LocalExpiries::default(),
             rates: Rates::default(),
             stats: Stats::new(workers),
             slowlog: SlowLog::default(),
@@ -197,7 +197,7 @@ impl Core {
         }
     }
 
-    /// Whether a hash slot is this server's. Outside of a cluster all are.
+    /// True if this server owns the hash slot. Always true outside a cluster.
     #[inline]
     pub fn has_slot(&self, slot: u16) -> bool {
         self.slots.as_ref().is_none_or(|slots| slots.has(slot))
@@ -247,8 +247,8 @@ impl Core {
         }
     }
 
-    /// Changes the users. What they may do holds from the next request on; whoever was removed is disconnected, and so is whoever
-    /// listens to what he must not hear any more. `own`: the client that has asked for it, which is told first.
+    /// Changes the users, effective from the next request. Disconnects clients whose user was removed or has lost
+    /// access to a subscribed channel. `own`: the requesting client, which gets its reply first.
     pub fn change_users<R>(&self, own: Option<u64>, change: impl FnOnce(&mut Users) -> R) -> R {
         let outcome = self.acl.change(change);
         self.renew();
@@ -264,7 +264,7 @@ impl Core {
         outcome
     }
 
-    /// Keeps `tracking-table-max-keys`.
+    /// Enforces `tracking-table-max-keys`.
     pub fn limit_tracking(&self, keys: usize) {
         let mut delivery = Delivery::default();
         self.tracking.keep_within(&mut delivery, &self.clients, keys);
@@ -304,13 +304,13 @@ impl Core {
         (net_in, net_out)
     }
 
-    /// Whether this server is a replica: its data expire when its primary says so.
+    /// True if this server is a replica, whose keys expire only on the primary's command.
     #[inline]
     pub fn follows(&self) -> bool {
         self.situation.any(Situation::FOLLOWS)
     }
 
-    /// Whether data are being loaded, from the disk or from a primary.
+    /// True while data is being loaded from disk or from a primary.
     pub fn is_loading(&self) -> bool {
         self.loading.is_on() || self.situation.any(Situation::LOADING)
     }
@@ -322,7 +322,7 @@ impl Core {
         self.bin.add(garbage);
     }
 
-    /// Looks at a slot while its partition is locked. What has expired there stays, and is not shown.
+    /// Calls `look` with the slot's partition locked. Expired keys are hidden but not removed.
     pub fn look_at<T>(&self, slot: u16, db: usize, look: impl FnOnce(&mut Txn<'_>) -> T) -> T {
         let mut txn = Txn::new(&self.keyspace, unix_ms(), fastrand::Rng::new());
         txn.keep_expired = true;
@@ -331,7 +331,7 @@ impl Core {
         look(&mut txn)
     }
 
-    /// How many keys there are, in all databases.
+    /// Returns the number of keys in all databases.
     pub fn count_keys(&self) -> usize {
         let databases = self.keyspace.databases();
         self.while_all_held(|txn| (0..databases).map(|db| txn.len(db)).sum())
@@ -412,7 +412,7 @@ impl Core {
         self.next_client.fetch_add(1, Relaxed)
     }
 
-    /// A new place in the queues of parked clients.
+    /// Returns the next sequence number for ordering blocked clients.
     pub fn next_order(&self) -> u64 {
         self.next_order.fetch_add(1, Relaxed)
     }
@@ -446,7 +446,7 @@ impl Core {
         self.request_stop();
     }
 
-    /// Why the server has ended, if nobody had told it to.
+    /// Returns the fatal error that stopped the server, if any.
     pub fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }

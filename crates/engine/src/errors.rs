@@ -3,7 +3,7 @@
 
 use redoubt_commands::CommandError;
 
-/// No password was said.
+/// The client has not authenticated.
 pub const NOAUTH: CommandError = CommandError::text("NOAUTH Authentication required.");
 /// `maxclients` is reached.
 pub const TOO_MANY: CommandError = CommandError::text("ERR max number of clients reached");
@@ -23,7 +23,7 @@ pub const UNCONFIRMED: CommandError = CommandError::text(
 /// A replica without its primary that must not answer with what it has.
 pub const MASTERDOWN: CommandError =
     CommandError::text("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
-/// What a transaction cannot have in it.
+/// A command that is not allowed inside MULTI.
 pub const NO_MULTI: CommandError = CommandError::text("ERR Command not allowed inside a transaction");
 /// Nobody leads the deployment.
 pub const UNSERVED: CommandError =
@@ -34,7 +34,7 @@ pub const CROSS_SLOT: CommandError =
 /// A script's call on a key that another server of the cluster has.
 pub const FOREIGN_KEY: CommandError =
     CommandError::text("ERR Script attempted to access a non local key in a cluster node");
-/// A script keeps what the command needs.
+/// A running script holds locks that the command needs.
 pub const BUSY: CommandError = CommandError::text(
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
 );
@@ -47,9 +47,9 @@ pub const DEMOTED: CommandError = CommandError::text(
 );
 /// A client that CLIENT UNBLOCK was about.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-/// A command on data of a client that follows everything that happens here.
+/// A data command from a replica or a MONITOR client.
 pub const OBSERVES: CommandError = CommandError::text("ERR Replica can't interact with the keyspace");
-/// The call of a client that waits for messages.
+/// Returns the error for a command that is not allowed while subscribed.
 pub(crate) fn subscribers_only(command: &str) -> CommandError {
     CommandError::owned(format!(
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"

@@ -70,8 +70,8 @@ pub fn make_room_idle(core: &Core, values: &Values) {
     core.log.wake_reader();
 }
 
-/// As `evict_clients`, for when `maxmemory` is exceeded: clients that take more than they may cost no keys. Looking at all of
-/// them takes a while, so it is done again once some time has passed or memory has grown.
+/// Like `evict_clients`, for when `maxmemory` is exceeded, so that oversized clients cause no eviction of keys.
+/// Scanning all clients is slow, so it is repeated only after some time or growth in memory.
 pub fn evict_clients_first(core: &Core, limit: u64) {
     const LOOK_EVERY_MS: i64 = 10;
     if limit == 0 {

@@ -1,4 +1,4 @@
-//! Keys that are due are removed although nobody asks for them. Each step holds one partition, and not for long.
+//! Active expiry: removes expired keys that no client accesses. Each step locks one partition briefly.
 
 use crate::commit;
 use crate::core::Core;
@@ -37,9 +37,9 @@ pub fn sample_ttls(core: &Core) {
     unknown.for_each(|ttl| ttl.store(0, Relaxed));
 }
 
-/// What a step of the removal came to.
+/// Result of one step of active expiry.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Expired {
+pub struct ExpiryStep {
     /// Keys and fields that were due.
     pub removed: usize,
     /// Keys of the partition that had an expiry.
@@ -51,13 +51,13 @@ pub struct Expired {
 }
 
 /// Removes due keys of one partition, not many at once.
-pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastrand::Rng) -> Expired {
+pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastrand::Rng) -> ExpiryStep {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), rng);
     txn.lazy = values.lazy();
     txn.acquire_one(partition);
     // DEBUG SET-ACTIVE-EXPIRE may have come while the lock was waited for.
     if core.follows() || !core.active_expire.load(Relaxed) {
-        return Expired::default();
+        return ExpiryStep::default();
     }
     txn.effects.enable(core.log.is_active());
     let databases = || 0..core.keyspace.databases();
@@ -68,7 +68,7 @@ pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastran
     let (removed, more) = txn.expire_partition(partition, EXPIRE_SLICE);
     settle(core, txn);
     core.note_latency("expire-cycle", started);
-    Expired { removed, volatile, waits, more }
+    ExpiryStep { removed, volatile, waits, more }
 }
 
 /// Removes the next key that a replica's own clients have given an expiry, if it is due. False if none may be due.
@@ -97,7 +97,7 @@ fn expire_if_due(core: &Core, values: &Values, db: usize, name: &[u8]) -> Option
     later
 }
 
-/// Tells what has expired, lets the partition go, and has what is left dropped.
+/// Commits the expirations, unlocks the partition, and frees the removed values.
 pub(crate) fn settle(core: &Core, mut txn: Txn<'_>) {
     commit::by_server(core, &mut txn);
     core.log.wake_reader();

@@ -1,4 +1,4 @@
-//! Keys that are another server's: those of slots that have moved, or whose move came to nothing, and those that were sent there.
+//! Removes keys that belong to another server: keys of migrated slots, of aborted migrations, and keys sent there.
 
 use crate::core::Core;
 use crate::expiry::settle;
@@ -8,7 +8,7 @@ use redoubt_store::{Class, Key, Txn};
 /// Keys a partition may lose before its lock is let go.
 const SLICE: usize = 256;
 
-/// Slots of these in which there are keys.
+/// Returns the slots that contain keys, among those that `wanted` accepts.
 pub fn filled_slots(core: &Core, mut wanted: impl FnMut(u16) -> bool) -> Vec<u16> {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
     let mut found = Vec::new();
@@ -54,7 +54,8 @@ pub fn remove_slice(core: &Core, slot: u16) -> bool {
     false
 }
 
-/// Removes a key if it may go, and tells the replicas. Nobody changes it while that is asked. Returns the answer.
+/// Removes a key if `may_go` returns true, and replicates the removal. The key is locked meanwhile. Returns the result
+/// of `may_go`.
 pub fn remove_if(
     core: &Core,
     db: usize,

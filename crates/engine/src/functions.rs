@@ -8,16 +8,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// Removals that are remembered: interpreters that have missed more begin anew.
 const GONE_MAX: usize = 1000;
 
-/// The code of the libraries of functions.
+/// Source code of the libraries loaded with FUNCTION LOAD.
 #[derive(Debug, Default)]
 pub struct Functions {
-    libraries: Mutex<Libraries>,
+    libraries: Mutex<LibrarySources>,
     /// Number of the last change.
     version: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Libraries {
+struct LibrarySources {
     /// By the version in which they came.
     codes: BTreeMap<u64, Arc<[u8]>>,
     /// The version in which each came.
@@ -28,9 +28,9 @@ struct Libraries {
     gone_after: u64,
 }
 
-/// Difference between two versions of the libraries.
+/// The function libraries that were removed and added since an earlier version.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Changes {
+pub(crate) struct LibraryChanges {
     /// The present version.
     pub(crate) version: u64,
     /// True if all earlier libraries are gone.
@@ -48,7 +48,7 @@ pub(crate) fn library_name(library: &[u8]) -> &[u8] {
     words.find_map(|word| word.strip_prefix(b"name=")).unwrap_or_default()
 }
 
-impl Libraries {
+impl LibrarySources {
     fn add(&mut self, version: u64, code: Vec<u8>) {
         let replaced = self.names.insert(library_name(&code).to_vec(), version);
         replaced.map(|version| self.codes.remove(&version));
@@ -62,10 +62,10 @@ impl Functions {
         self.version.load(Relaxed)
     }
 
-    /// Has these libraries in place of all others.
+    /// Replaces all libraries with these.
     pub fn set(&self, codes: Vec<Vec<u8>>) {
         let mut libraries = self.libraries.lock();
-        *libraries = Libraries { gone_after: self.next(), ..Libraries::default() };
+        *libraries = LibrarySources { gone_after: self.next(), ..LibrarySources::default() };
         codes.into_iter().for_each(|code| libraries.add(self.next(), code));
     }
 
@@ -89,7 +89,7 @@ impl Functions {
         true
     }
 
-    /// Called with the lock held.
+    /// Increments and returns the version. The caller holds the lock.
     fn next(&self) -> u64 {
         self.version.fetch_add(1, Relaxed) + 1
     }
@@ -100,7 +100,7 @@ impl Functions {
         libraries.codes.get(libraries.names.get(name)?).cloned()
     }
 
-    /// The code of all, in the order in which they came.
+    /// Returns the code of all libraries, in the order of loading.
     pub fn all(&self) -> Vec<Vec<u8>> {
         self.libraries.lock().codes.values().map(|code| code.to_vec()).collect()
     }
@@ -112,12 +112,12 @@ impl Functions {
     }
 
     /// Returns the changes since this version; without a version, all libraries.
-    pub(crate) fn changes(&self, since: Option<u64>) -> Changes {
+    pub(crate) fn changes(&self, since: Option<u64>) -> LibraryChanges {
         let libraries = self.libraries.lock();
         let known = since.filter(|since| *since >= libraries.gone_after);
         let since = known.unwrap_or(0);
         let gone = libraries.gone.iter().rev().take_while(|(version, _)| *version > since);
-        Changes {
+        LibraryChanges {
             version: self.version(),
             replaces_all: known.is_none(),
             gone: gone.map(|(_, name)| name.clone()).collect(),
@@ -154,7 +154,7 @@ mod tests {
         );
         assert_eq!(
             functions.changes(Some(some.version)),
-            Changes { version: some.version, ..Changes::default() }
+            LibraryChanges { version: some.version, ..LibraryChanges::default() }
         );
         assert_eq!(functions.get(b"a").as_deref(), Some(&*code("a", "2")));
         assert_eq!(functions.figures(), (2, 2 * code("a", "2").len()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::Release};
 use std::sync::mpsc::Sender;
 
-/// Values dropped by the background thread.
+/// Counters of the lazy-free thread.
 #[derive(Debug, Default)]
 pub struct LazyFreed {
     /// Objects waiting for it.
@@ -18,7 +18,7 @@ pub struct LazyFreed {
 }
 
 impl LazyFreed {
-    /// Drops it.
+    /// Drops the garbage and updates the counters.
     pub fn free(&self, garbage: Garbage) {
         self.free_by(garbage, drop);
     }
@@ -41,19 +41,19 @@ fn databases_in(garbage: &Garbage) -> u64 {
     u64::from(matches!(garbage, Garbage::Tables(_)))
 }
 
-/// Where values go that the background thread is to drop.
+/// Queue of values for the lazy-free thread to drop.
 #[derive(Debug)]
-pub(crate) struct Bin {
+pub(crate) struct LazyFreeQueue {
     thread: Sender<Garbage>,
     freed: Arc<LazyFreed>,
 }
 
-impl Bin {
-    pub(crate) fn new(thread: Sender<Garbage>) -> Bin {
-        Bin { thread, freed: Arc::default() }
+impl LazyFreeQueue {
+    pub(crate) fn new(thread: Sender<Garbage>) -> LazyFreeQueue {
+        LazyFreeQueue { thread, freed: Arc::default() }
     }
 
-    /// What the thread has freed, for INFO.
+    /// Returns the counters of the lazy-free thread, for INFO.
     pub(crate) fn freed(&self) -> &Arc<LazyFreed> {
         &self.freed
     }

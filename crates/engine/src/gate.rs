@@ -1,4 +1,4 @@
-//! Whether replies may leave that need a lease. Looked at by the threads that serve clients, set by whoever has the lease.
+//! Decides if the lease allows replies to be sent. Read by the worker threads, updated by the failover driver.
 //!
 //! A reply may leave once there was a moment, after its command was executed, at which everything it could have seen was
 //! committed and the lease was live. So a thread looks at the clock after executing. What is not committed then, or was
@@ -6,12 +6,13 @@
 //! for a fence, which makes void what waits there.
 
 use crate::situation::Situation;
-use redoubt_ha::agent::Writes;
-use redoubt_ha::{Span, Time};
+use redoubt_ha::agent::WriteAdmission;
+use redoubt_ha::{Time, TimeSpan};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
 
-/// A time of serving, from a grant of the first lease to the next fence, and the lease in it. Replies belong to one.
+/// Identifies the serving period (from the first lease to the next fence) and the lease under which commands were
+/// executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
     fences: u64,
@@ -19,14 +20,14 @@ pub struct Tenure {
     serves: bool,
 }
 
-/// What replies need to leave, as far as the lease is concerned.
+/// Result of checking replies against the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Confirmation {
-    /// Nothing more.
+pub enum LeaseCheck {
+    /// The replies may be sent.
     Sound,
-    /// The lease of this number: the last one ended before they were executed.
+    /// The replies wait for the lease with this number: the previous one ended before they were executed.
     ByLease(u64),
-    /// They never leave.
+    /// The replies must never be sent.
     Void,
 }
 
@@ -37,7 +38,7 @@ pub struct Gate {
     state: AtomicU64,
     /// The end of the lease, microseconds of the clock of leases.
     until: AtomicU64,
-    /// How many leases there were.
+    /// Number of leases granted so far.
     leases: AtomicU64,
 }
 
@@ -62,60 +63,60 @@ impl Gate {
         self.state.load(Acquire) & bits == values
     }
 
-    /// The lease lasts until then. Says whether there was one before.
+    /// Starts or extends the lease to `until`. Returns true if the server was already serving.
     pub fn serve(&self, until: Time) -> bool {
         self.until.store(until.0, Release);
         self.leases.fetch_add(1, AcqRel);
         self.change(LAPSED, SERVES) & SERVES != 0
     }
 
-    /// How many leases there were.
+    /// Returns the number of leases granted so far.
     pub fn leases(&self) -> u64 {
         self.leases.load(Acquire)
     }
 
-    /// The lease is over. Nothing begins before the next, and what was executed waits for it.
+    /// Marks the lease as expired. New commands, and the replies of executed ones, wait for the next lease.
     pub fn lapse(&self) {
         self.change(SERVES, LAPSED);
     }
 
-    /// Nothing that is executed from now on is answered.
+    /// Fences the server: commands executed from now on get no reply.
     pub fn fence(&self) {
         let fenced = |state: u64| Some((state & !(SERVES | LAPSED)).wrapping_add(FENCE));
         let _ = self.state.fetch_update(AcqRel, Acquire, fenced);
     }
 
-    /// What becomes of new writes, while this node serves.
-    pub fn set_writes(&self, writes: Writes) {
+    /// Sets whether new writes are allowed, held or refused while this node serves.
+    pub fn set_writes(&self, writes: WriteAdmission) {
         let bits = match writes {
-            Writes::Allowed => 0,
-            Writes::ReplyWait => HOLDS_WRITES,
-            Writes::Refused => REFUSES_WRITES,
+            WriteAdmission::Allowed => 0,
+            WriteAdmission::ReplyWait => HOLDS_WRITES,
+            WriteAdmission::Refused => REFUSES_WRITES,
         };
         self.change(HOLDS_WRITES | REFUSES_WRITES, bits);
     }
 
-    /// Whether another server is known to lead, whose data this one has.
+    /// Records whether this server has the data of another server that is known to be the primary.
     pub fn set_follows(&self, on: bool) {
         self.change(FOLLOWS, if on { FOLLOWS } else { 0 });
     }
 
-    /// Whether this server may answer as a replica does while it does not serve.
+    /// True if this server may answer as a replica while it does not serve.
     pub fn follows(&self) -> bool {
         self.has(FOLLOWS, FOLLOWS)
     }
 
-    /// Whether nothing has to be looked at more closely.
+    /// True if this node serves and neither holds nor refuses writes, so that no further check is needed.
     pub fn is_open(&self) -> bool {
         self.has(SERVES | HOLDS_WRITES | REFUSES_WRITES, SERVES)
     }
 
-    /// Whether writes wait for the end of a handover.
+    /// True if writes wait for the end of a handover.
     pub fn holds_writes(&self) -> bool {
         self.has(SERVES | HOLDS_WRITES, SERVES | HOLDS_WRITES)
     }
 
-    /// Whether writes are refused: rule 7, too few copies.
+    /// True if writes are refused because there are too few copies (rule 7).
     pub fn refuses_writes(&self) -> bool {
         self.has(SERVES | REFUSES_WRITES, SERVES | REFUSES_WRITES)
     }
@@ -134,28 +135,28 @@ impl Gate {
         }
     }
 
-    /// Whether commands on data may be executed here, as far as is known without looking at the clock.
+    /// True if data commands may be executed here. Does not check the lease against the clock.
     #[inline]
     pub fn is_serving(&self) -> bool {
         self.state.load(Acquire) & SERVES != 0
     }
 
-    /// Whether this server is the primary of its epoch: it serves, or did and waits for its next lease.
+    /// True if this server is the primary of its epoch: it serves, or did and waits for its next lease.
     #[inline]
     pub fn leads(&self) -> bool {
         self.state.load(Acquire) & (SERVES | LAPSED) != 0
     }
 
-    /// How long the lease lasts.
-    pub fn lease_left(&self) -> Span {
+    /// Returns the remaining time of the lease.
+    pub fn lease_left(&self) -> TimeSpan {
         if self.is_serving() {
             Time(self.until.load(Acquire)).since(redoubt_clock::lease_now())
         } else {
-            Span(0)
+            TimeSpan(0)
         }
     }
 
-    /// To be noted before commands are executed.
+    /// Returns the current serving period and lease. Call it before executing commands.
     #[inline]
     pub fn tenure(&self) -> Tenure {
         let leases = self.leases.load(Acquire);
@@ -163,10 +164,10 @@ impl Gate {
         Tenure { fences: state / FENCE, leases, serves: state & SERVES != 0 }
     }
 
-    /// What replies need to leave that were executed since the tenure was noted, until now: nothing if no fence fell, and
-    /// where this node serves, the lease lasts. Looks at the clock.
+    /// Checks the replies of commands executed since `tenure` was taken. They may be sent if there was no fence and, if
+    /// this node serves, the lease is still valid. Reads the clock.
     #[inline]
-    pub fn confirm(&self, tenure: Tenure) -> Confirmation {
+    pub fn confirm(&self, tenure: Tenure) -> LeaseCheck {
         // First: what is granted after this is granted after the execution.
         let leases = self.leases.load(Acquire);
         let until = self.until.load(Acquire);
@@ -179,15 +180,15 @@ impl Gate {
         );
         let needs_none = !serves && !tenure.serves && tenure.leases == leases;
         match () {
-            () if tenure.fences != state / FENCE => Confirmation::Void,
-            () if needs_none || (serves && redoubt_clock::lease_now() < Time(until)) => Confirmation::Sound,
-            () => Confirmation::ByLease(leases + 1),
+            () if tenure.fences != state / FENCE => LeaseCheck::Void,
+            () if needs_none || (serves && redoubt_clock::lease_now() < Time(until)) => LeaseCheck::Sound,
+            () => LeaseCheck::ByLease(leases + 1),
         }
     }
 
-    /// Whether what was executed since the tenure was noted, until now, may be answered as far as it is committed.
+    /// True if commands executed since `tenure` was taken may be answered once they are committed.
     pub fn is_sound(&self, tenure: Tenure) -> bool {
-        self.confirm(tenure) == Confirmation::Sound
+        self.confirm(tenure) == LeaseCheck::Sound
     }
 }
 
@@ -196,7 +197,7 @@ mod tests {
     use super::*;
 
     fn soon() -> Time {
-        redoubt_clock::lease_now().plus(Span::millis(60_000))
+        redoubt_clock::lease_now().plus(TimeSpan::millis(60_000))
     }
 
     #[test]
@@ -231,18 +232,18 @@ mod tests {
         gate.lapse();
         assert!(!gate.is_serving() && gate.leads());
         let unserved = gate.tenure();
-        assert_eq!(gate.confirm(unserved), Confirmation::Sound, "what needs no lease");
-        assert_eq!(gate.confirm(tenure), Confirmation::ByLease(2));
+        assert_eq!(gate.confirm(unserved), LeaseCheck::Sound, "what needs no lease");
+        assert_eq!(gate.confirm(tenure), LeaseCheck::ByLease(2));
         gate.serve(soon());
-        assert_eq!((gate.leases(), gate.confirm(tenure)), (2, Confirmation::Sound));
+        assert_eq!((gate.leases(), gate.confirm(tenure)), (2, LeaseCheck::Sound));
         gate.lapse();
         assert_eq!(
             gate.confirm(unserved),
-            Confirmation::ByLease(3),
+            LeaseCheck::ByLease(3),
             "it may have been executed under the second"
         );
         gate.fence();
-        assert!(gate.confirm(tenure) == Confirmation::Void && !gate.leads());
+        assert!(gate.confirm(tenure) == LeaseCheck::Void && !gate.leads());
     }
 
     #[test]
@@ -271,17 +272,17 @@ mod tests {
     #[test]
     fn writes_wait_or_are_refused_only_while_serving() {
         let gate = Gate::default();
-        gate.set_writes(Writes::ReplyWait);
+        gate.set_writes(WriteAdmission::ReplyWait);
         assert!(!gate.holds_writes() && gate.situation() == Situation::UNLED);
         gate.set_follows(true);
         assert_eq!(gate.situation(), Situation::READ_ONLY);
         gate.serve(soon());
         assert!(gate.holds_writes() && !gate.is_open() && !gate.refuses_writes());
         assert_eq!(gate.situation(), Situation::HANDOVER);
-        gate.set_writes(Writes::Refused);
+        gate.set_writes(WriteAdmission::Refused);
         assert!(gate.refuses_writes() && !gate.holds_writes());
         assert_eq!(gate.situation(), Situation::FEW_REPLICAS);
-        gate.set_writes(Writes::Allowed);
+        gate.set_writes(WriteAdmission::Allowed);
         assert!(gate.is_open() && gate.situation().is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Which keys take the most time and the most traffic: HOTKEYS. <https://redis.io/docs/latest/commands/hotkeys/>
+//! HOTKEYS: finds the keys that take the most time and traffic. <https://redis.io/docs/latest/commands/hotkeys/>
 
 use parking_lot::Mutex;
 use redoubt_store::slot_of;
@@ -14,7 +14,7 @@ pub type CpuClock = fn() -> [u64; 2];
 
 /// Options of HOTKEYS START.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct HotKeysOptions {
     /// By the time that calls on them take.
     pub by_time: bool,
     /// By the bytes of the calls and their replies.
@@ -29,16 +29,16 @@ pub struct Options {
     pub slots: Vec<u16>,
 }
 
-/// Sums over calls: nanoseconds and bytes.
+/// Total time and network bytes of some calls, for HOTKEYS.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sums {
+pub struct CallCost {
     /// Time they took.
     pub nanos: u64,
     /// Bytes of calls and replies.
     pub bytes: u64,
 }
 
-impl Sums {
+impl CallCost {
     fn add(&mut self, nanos: u64, bytes: u64) {
         self.nanos += nanos;
         self.bytes += bytes;
@@ -48,14 +48,14 @@ impl Sums {
 /// Keys with the largest sums, as far as a limited number of places can tell: a new key takes the place of the least one, and
 /// its sum.
 #[derive(Debug)]
-struct Top {
+struct TopKeys {
     sums: HashMap<Box<[u8]>, u64, foldhash::quality::RandomState>,
     places: usize,
 }
 
-impl Top {
-    fn new(places: usize) -> Top {
-        Top { sums: HashMap::default(), places }
+impl TopKeys {
+    fn new(places: usize) -> TopKeys {
+        TopKeys { sums: HashMap::default(), places }
     }
 
     fn add(&mut self, key: &[u8], amount: u64) {
@@ -74,7 +74,7 @@ impl Top {
         self.sums.insert(key.into(), taken + amount);
     }
 
-    /// The largest first.
+    /// Returns up to `count` keys with their sums, largest first.
     fn largest(&self, count: usize) -> Vec<(Box<[u8]>, u64)> {
         let mut all: Vec<(Box<[u8]>, u64)> = self.sums.iter().map(|(key, sum)| (key.clone(), *sum)).collect();
         all.sort_unstable_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
@@ -83,28 +83,28 @@ impl Top {
     }
 }
 
-struct Session {
-    options: Options,
+struct HotKeysSession {
+    options: HotKeysOptions,
     cpu: CpuClock,
     started_ms: i64,
     cpu_before: [u64; 2],
-    /// When it ended, and the processor time by then.
+    /// End time of the collection, and the processor time at that point.
     ended: Option<(i64, [u64; 2])>,
-    all: Sums,
-    selected: Sums,
-    sampled: Sums,
+    all: CallCost,
+    selected: CallCost,
+    sampled: CallCost,
     calls: u64,
-    by_time: Top,
-    by_bytes: Top,
+    by_time: TopKeys,
+    by_bytes: TopKeys,
 }
 
 /// Reply to HOTKEYS GET.
 #[derive(Debug)]
-pub struct Report {
+pub struct HotKeysReport {
     /// True while collection runs.
     pub is_active: bool,
     /// Options that the collection was started with.
-    pub options: Options,
+    pub options: HotKeysOptions,
     /// Unix ms.
     pub started_ms: i64,
     /// Milliseconds.
@@ -112,22 +112,22 @@ pub struct Report {
     /// Processor time since the start: in the server's own code and in the system's, milliseconds.
     pub cpu_ms: [u64; 2],
     /// Of all calls.
-    pub all: Sums,
+    pub all: CallCost,
     /// Of calls on keys of the slots asked for.
-    pub selected: Sums,
+    pub selected: CallCost,
     /// Of those that were looked at.
-    pub sampled: Sums,
+    pub sampled: CallCost,
     /// Keys with their nanoseconds, the largest first.
     pub by_time: Vec<(Box<[u8]>, u64)>,
     /// Keys with their bytes, the largest first.
     pub by_bytes: Vec<(Box<[u8]>, u64)>,
 }
 
-/// The search for hot keys, if there is or was one.
+/// The current or most recent HOTKEYS collection.
 #[derive(Default)]
 pub struct HotKeys {
     active: AtomicBool,
-    session: Mutex<Option<Session>>,
+    session: Mutex<Option<HotKeysSession>>,
 }
 
 impl HotKeys {
@@ -137,32 +137,32 @@ impl HotKeys {
         self.active.load(Relaxed)
     }
 
-    /// Begins anew. False if a search is on its way.
-    pub fn start(&self, options: Options, now_ms: i64, cpu: CpuClock) -> bool {
+    /// Starts a new collection. False if one is running.
+    pub fn start(&self, options: HotKeysOptions, now_ms: i64, cpu: CpuClock) -> bool {
         let mut session = self.session.lock();
         self.end_in_time(&mut session, now_ms);
         if session.as_ref().is_some_and(|session| session.ended.is_none()) {
             return false;
         }
         let places = WATCHED_MIN.max(options.count * WATCHED_EACH);
-        *session = Some(Session {
+        *session = Some(HotKeysSession {
             options,
             cpu,
             started_ms: now_ms,
             cpu_before: cpu(),
             ended: None,
-            all: Sums::default(),
-            selected: Sums::default(),
-            sampled: Sums::default(),
+            all: CallCost::default(),
+            selected: CallCost::default(),
+            sampled: CallCost::default(),
             calls: 0,
-            by_time: Top::new(places),
-            by_bytes: Top::new(places),
+            by_time: TopKeys::new(places),
+            by_bytes: TopKeys::new(places),
         });
         self.active.store(true, Relaxed);
         true
     }
 
-    /// Ends the search. False if there is none on its way.
+    /// Stops the collection. False if none is running.
     pub fn stop(&self, now_ms: i64) -> bool {
         let mut session = self.session.lock();
         self.end_in_time(&mut session, now_ms);
@@ -176,7 +176,7 @@ impl HotKeys {
         }
     }
 
-    /// Forgets what was found. False if the search is still on its way.
+    /// Discards the results. False if the collection is still running.
     pub fn reset(&self, now_ms: i64) -> bool {
         let mut session = self.session.lock();
         self.end_in_time(&mut session, now_ms);
@@ -187,7 +187,7 @@ impl HotKeys {
         ended
     }
 
-    fn end_in_time(&self, session: &mut Option<Session>, now_ms: i64) {
+    fn end_in_time(&self, session: &mut Option<HotKeysSession>, now_ms: i64) {
         if let Some(session) = session
             && session.ended.is_none()
             && let Some(end) = session.options.duration_ms.map(|duration| session.started_ms + duration)
@@ -199,7 +199,7 @@ impl HotKeys {
     }
 
     /// Notes a call on these keys, each of which gets an equal share of it.
-    pub fn note(&self, keys: &[&[u8]], cost: Sums, now_ms: i64) {
+    pub fn note(&self, keys: &[&[u8]], cost: CallCost, now_ms: i64) {
         let mut session = self.session.lock();
         self.end_in_time(&mut session, now_ms);
         let Some(session) = session.as_mut().filter(|session| session.ended.is_none()) else { return };
@@ -228,13 +228,13 @@ impl HotKeys {
     }
 
     /// Returns the collected keys; `None` if collection was never started.
-    pub fn report(&self, now_ms: i64) -> Option<Report> {
+    pub fn report(&self, now_ms: i64) -> Option<HotKeysReport> {
         let mut session = self.session.lock();
         self.end_in_time(&mut session, now_ms);
         let session = session.as_ref()?;
         let (until_ms, cpu) = session.ended.unwrap_or_else(|| (now_ms, (session.cpu)()));
         let count = session.options.count;
-        Some(Report {
+        Some(HotKeysReport {
             is_active: session.ended.is_none(),
             options: session.options.clone(),
             started_ms: session.started_ms,
@@ -253,8 +253,15 @@ impl HotKeys {
 mod tests {
     use super::*;
 
-    fn options() -> Options {
-        Options { by_time: true, by_bytes: true, count: 2, duration_ms: None, sample: 1, slots: Vec::new() }
+    fn options() -> HotKeysOptions {
+        HotKeysOptions {
+            by_time: true,
+            by_bytes: true,
+            count: 2,
+            duration_ms: None,
+            sample: 1,
+            slots: Vec::new(),
+        }
     }
 
     #[test]
@@ -263,13 +270,13 @@ mod tests {
         assert!(hot.start(options(), 1000, || [0, 0]) && !hot.start(options(), 1000, || [0, 0]));
         for round in 0..5000u64 {
             let cold = round.to_string();
-            hot.note(&[cold.as_bytes()], Sums { nanos: 10, bytes: 1 }, 1001);
-            hot.note(&[b"slow"], Sums { nanos: 1000, bytes: 1 }, 1001);
-            hot.note(&[b"large", b"larger"], Sums { nanos: 2, bytes: 9000 }, 1001);
-            hot.note(&[b"larger"], Sums { nanos: 2, bytes: 100 }, 1001);
+            hot.note(&[cold.as_bytes()], CallCost { nanos: 10, bytes: 1 }, 1001);
+            hot.note(&[b"slow"], CallCost { nanos: 1000, bytes: 1 }, 1001);
+            hot.note(&[b"large", b"larger"], CallCost { nanos: 2, bytes: 9000 }, 1001);
+            hot.note(&[b"larger"], CallCost { nanos: 2, bytes: 100 }, 1001);
         }
         assert!(!hot.reset(1010) && hot.stop(1010) && !hot.stop(1020));
-        hot.note(&[b"late"], Sums { nanos: 1 << 40, bytes: 0 }, 1020);
+        hot.note(&[b"late"], CallCost { nanos: 1 << 40, bytes: 0 }, 1020);
         let report = hot.report(2000).expect("it has run");
         assert_eq!((report.is_active, report.duration_ms), (false, 10));
         assert_eq!(&*report.by_time[0].0, b"slow");
@@ -282,12 +289,12 @@ mod tests {
     fn slots_samples_and_time_limit_what_is_noted() {
         let hot = HotKeys::default();
         let slots = vec![slot_of(b"a")];
-        hot.start(Options { sample: 10, duration_ms: Some(50), slots, ..options() }, 1000, || [0, 0]);
+        hot.start(HotKeysOptions { sample: 10, duration_ms: Some(50), slots, ..options() }, 1000, || [0, 0]);
         for _ in 0..100 {
-            hot.note(&[b"a"], Sums { nanos: 1, bytes: 2 }, 1049);
-            hot.note(&[b"b"], Sums { nanos: 1, bytes: 2 }, 1049);
+            hot.note(&[b"a"], CallCost { nanos: 1, bytes: 2 }, 1049);
+            hot.note(&[b"b"], CallCost { nanos: 1, bytes: 2 }, 1049);
         }
-        hot.note(&[b"a"], Sums { nanos: 1, bytes: 2 }, 1050);
+        hot.note(&[b"a"], CallCost { nanos: 1, bytes: 2 }, 1050);
         assert!(!hot.is_active());
         let report = hot.report(1060).expect("it has run");
         assert_eq!((report.all.nanos, report.selected.nanos, report.sampled.nanos), (200, 100, 10));

@@ -1,5 +1,5 @@
-//! What other connections have for one: pushed messages, lines of MONITOR and the reply of a parked call, in the order
-//! they came, until the connection's own task takes them all at once.
+//! Queue of output from other connections to one client: push messages, MONITOR lines and the reply of a blocked call.
+//! They stay in order until the client's task takes them all at once.
 
 use crate::output::Output;
 use bytes::Bytes;
@@ -32,12 +32,12 @@ impl Message {
         debug_assert!(!self.frame.is_empty());
     }
 
-    /// Its size on the wire, bytes.
+    /// Returns the size of the encoded message, in bytes.
     pub fn len(&self) -> usize {
         self.frame.len()
     }
 
-    /// Whether nothing was encoded yet.
+    /// True if nothing has been encoded yet.
     pub fn is_empty(&self) -> bool {
         self.frame.is_empty()
     }
@@ -71,14 +71,14 @@ impl Message {
 }
 
 #[derive(Default)]
-struct Inner {
+struct InboxState {
     frames: Vec<u8>,
     /// Large messages, and the positions in `frames` they stand before.
     shared: Vec<(usize, Bytes)>,
     shared_bytes: usize,
     /// The receiver speaks RESP3.
     resp3: bool,
-    /// What must be released before any of it may leave.
+    /// Condition that must be met before any of the frames may be sent.
     hold: ReplyWait,
     /// The reply of the parked call is among it.
     served: bool,
@@ -91,10 +91,10 @@ struct Inner {
 pub struct Inbox {
     /// Something is in it, and somebody has undertaken to wake the task.
     filled: AtomicBool,
-    inner: Mutex<Inner>,
+    inner: Mutex<InboxState>,
 }
 
-/// What a look into the inbox brought beside frames.
+/// Flags returned when the inbox is drained.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     /// The reply of the parked call is among the frames.
@@ -116,7 +116,12 @@ impl Inbox {
         }
         let size = message.len();
         if limit != 0 && unsent + inner.frames.len() + inner.shared_bytes + size > limit {
-            *inner = Inner { overflown: true, resp3: inner.resp3, served: inner.served, ..Inner::default() };
+            *inner = InboxState {
+                overflown: true,
+                resp3: inner.resp3,
+                served: inner.served,
+                ..InboxState::default()
+            };
         } else if size <= COPIED_BYTES_MAX {
             message.append_to(&mut inner.frames, inner.resp3);
         } else {
@@ -136,19 +141,19 @@ impl Inbox {
         !self.filled.swap(true, Release)
     }
 
-    /// Whether there is something to take.
+    /// True if the inbox is not empty.
     #[inline]
     pub fn is_filled(&self) -> bool {
         self.filled.load(Acquire)
     }
 
-    /// Bytes that wait in it.
+    /// Returns the number of queued bytes.
     pub fn waiting_bytes(&self) -> usize {
         let inner = self.inner.lock();
         inner.frames.len() + inner.shared_bytes
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the memory used by the inbox, bytes.
     pub fn memory(&self) -> usize {
         let inner = self.inner.lock();
         inner.frames.capacity() + inner.shared_bytes
@@ -178,7 +183,7 @@ impl Inbox {
         Taken { served: std::mem::take(&mut inner.served), overflown: inner.overflown }
     }
 
-    fn drain_inner(inner: &mut Inner, output: &mut Output, mut shared: impl FnMut(&mut Output, Bytes)) {
+    fn drain_inner(inner: &mut InboxState, output: &mut Output, mut shared: impl FnMut(&mut Output, Bytes)) {
         if !inner.hold.is_nothing() {
             output.hold(output.buffer.len(), std::mem::take(&mut inner.hold));
         }

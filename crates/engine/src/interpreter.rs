@@ -1,13 +1,13 @@
 //! Each thread's interpreter of Lua: it has the present libraries of functions, and the scripts that were compiled here.
 
 use crate::core::Core;
-use crate::functions::{Changes, library_name};
-use crate::scripts::{Activity, Script, Scripts};
+use crate::functions::{LibraryChanges, library_name};
+use crate::scripts::{InterpreterActivity, Script, Scripts};
 use crate::version::REDIS_VERSION;
-use crate::vm_memory::Usage;
+use crate::vm_memory::VmUsage;
 use redoubt_commands::spec::{BeginSearch, FindKeys, Run, internal};
 use redoubt_commands::table;
-use redoubt_script::{Argument, Engine, Host};
+use redoubt_script::{ArgumentRole, Engine, ScriptHost};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ thread_local! {
 
 pub(crate) struct Interpreter {
     pub(crate) engine: Engine,
-    pub(crate) activity: Arc<Activity>,
-    pub(crate) usage: Arc<Usage>,
-    /// Of the libraries of functions that it has.
+    pub(crate) activity: Arc<InterpreterActivity>,
+    pub(crate) usage: Arc<VmUsage>,
+    /// Version of the function libraries that are loaded.
     pub(crate) functions: Option<u64>,
-    /// Of the scripts that are compiled.
+    /// Generation of the script cache that the compiled scripts belong to.
     pub(crate) generation: u64,
 }
 
@@ -56,11 +56,11 @@ pub fn with_functions<R>(
 }
 
 /// Host of a library that is being loaded: it can only log, and only on the first thread that loads it.
-pub(crate) struct Loader {
+pub(crate) struct LibraryLoadHost {
     pub(crate) is_first: bool,
 }
 
-impl Host for Loader {
+impl ScriptHost for LibraryLoadHost {
     fn call(&mut self, _: &[&[u8]], _: bool, answer: &mut Vec<u8>) {
         answer.extend_from_slice(b"-ERR no command runs while a library is loaded\r\n");
     }
@@ -83,7 +83,7 @@ pub(crate) fn log_line(level: u8, text: &[u8]) {
     }
 }
 
-fn update_libraries(engine: &mut Engine, changes: &Changes) {
+fn update_libraries(engine: &mut Engine, changes: &LibraryChanges) {
     if changes.replaces_all {
         engine.remove_libraries();
     }
@@ -92,7 +92,7 @@ fn update_libraries(engine: &mut Engine, changes: &Changes) {
         changes.gone.iter().map(Vec::as_slice).chain(changes.came.iter().map(|code| library_name(code)));
     old.for_each(|name| engine.remove_library(&String::from_utf8_lossy(name)));
     for code in &changes.came {
-        if let Err(error) = engine.add_library(code, &mut Loader { is_first: false }) {
+        if let Err(error) = engine.add_library(code, &mut LibraryLoadHost { is_first: false }) {
             tracing::warn!("a library of functions cannot be used: {error}");
         }
     }
@@ -121,14 +121,14 @@ pub(crate) fn with_interpreter<R>(
     })
 }
 
-/// What an argument of a command is to a script that wants to keep to its keys.
-fn role(name: &str, at: usize) -> Argument {
+/// Classifies a command's argument for the check that a script uses only its declared keys.
+fn role(name: &str, at: usize) -> ArgumentRole {
     let Some(command) = table::table().seen_by(table::Audience::Server).lookup(name.as_bytes()) else {
-        return Argument::Unknown;
+        return ArgumentRole::Unknown;
     };
     let is_plain = matches!(command.spec.run, Run::Data(_)) && command.subcommands.is_empty();
     if !is_plain || command.spec.flags.any(internal::ALL_PARTITIONS.with(internal::WALKS)) {
-        return Argument::Unknown;
+        return ArgumentRole::Unknown;
     }
     let is_key = match command.spec.keys {
         _ if command.single_key > 0 => at == command.single_key,
@@ -136,21 +136,21 @@ fn role(name: &str, at: usize) -> Argument {
             (BeginSearch::Index(from), FindKeys::Range { last: -1, step, limit: 0 }) => {
                 at as i32 >= from && (at as i32 - from) % step.max(1) == 0
             }
-            _ => return Argument::Unknown,
+            _ => return ArgumentRole::Unknown,
         },
-        _ => return Argument::Unknown,
+        _ => return ArgumentRole::Unknown,
     };
-    if is_key { Argument::Key } else { Argument::Other }
+    if is_key { ArgumentRole::Key } else { ArgumentRole::Other }
 }
 
-/// What a script says of itself.
+/// Parses a script's flags and checks whether it uses only its declared keys.
 fn read_script(body: &[u8], loaded: bool) -> Result<Script, String> {
     let (flags, from) = redoubt_script::read_flags(body)?;
     let keeps_to_keys = redoubt_script::keeps_to_declared_keys(&body[from..], role);
     Ok(Script::new(body, flags, keeps_to_keys, loaded))
 }
 
-/// The same, of one that compiles.
+/// Like `read_script`, but compiles the script first.
 ///
 /// # Errors
 /// When it does not.
@@ -164,14 +164,14 @@ pub(crate) fn compile_script(
     read_script(body, loaded)
 }
 
-/// Has the server know a script that another one knew.
+/// Adds a script from another server to the script cache.
 pub fn remember_script(core: &Core, body: &[u8]) {
     if let Ok(script) = read_script(body, true) {
         core.scripts.add(&redoubt_script::sha1_hex(body), script);
     }
 }
 
-/// Gives this thread's interpreter up: a script was ended in the middle.
+/// Discards this thread's interpreter after a script was aborted.
 pub(crate) fn discard_interpreter() {
     INTERPRETER.set(None);
 }

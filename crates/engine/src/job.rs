@@ -1,23 +1,23 @@
-//! Work that somebody else does for a client's command, which runs again when it is done.
+//! Background work for a client's command. The command runs again when the work is done.
 
 use crate::client::Client;
 use redoubt_commands::CommandError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
-/// Work for a client, and how it went.
+/// Background work for a client, and its result.
 pub struct BackgroundJob {
     client: Arc<Client>,
     outcome: OnceLock<Result<(), CommandError>>,
 }
 
 impl BackgroundJob {
-    /// Work that whoever does it ends with `finish`.
+    /// Creates a job that must be completed with `finish`.
     pub fn new(client: &Arc<Client>) -> Arc<BackgroundJob> {
         Arc::new(BackgroundJob { client: Arc::clone(client), outcome: OnceLock::new() })
     }
 
-    /// Has a thread do it.
+    /// Runs `work` on a new thread.
     pub fn start(
         client: &Arc<Client>,
         name: &str,
@@ -36,13 +36,13 @@ impl BackgroundJob {
         job
     }
 
-    /// It is done. Wakes the client.
+    /// Stores the result and wakes the client.
     pub fn finish(&self, outcome: Result<(), CommandError>) {
         let _ = self.outcome.set(outcome);
         self.client.mailbox.wake();
     }
 
-    /// How it went, once it is done.
+    /// Returns the result, once the job has finished.
     pub fn outcome(&self) -> Option<&Result<(), CommandError>> {
         self.outcome.get()
     }

@@ -14,7 +14,7 @@ const GRAPH_ROWS: usize = 4;
 /// Steps within one row of the chart.
 const GRAPH_STEPS: [char; 3] = ['_', 'o', '#'];
 
-/// A spike: the worst of one second.
+/// One sample of the latency monitor: the worst spike within a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
     /// Unix time in seconds.
@@ -23,7 +23,7 @@ pub struct Sample {
     pub millis: u64,
 }
 
-/// Spikes of one event.
+/// The latency monitor's history of one event.
 #[derive(Clone, Debug, Default)]
 pub struct Series {
     samples: VecDeque<Sample>,
@@ -155,7 +155,7 @@ fn age(seconds: i64) -> String {
     }
 }
 
-/// Settings that the diagnosis refers to.
+/// The settings that LATENCY DOCTOR refers to.
 #[derive(Clone, Copy, Debug)]
 pub struct DoctorSettings {
     /// `latency-monitor-threshold`, milliseconds.

@@ -1,5 +1,5 @@
-//! The way of a request over the data: planned, admitted, run, committed. Here are the data and their log, settings, clients,
-//! subscribers and figures ([`core::Core`]), and what each client's commands know of it ([`session::Session`]).
+//! Request execution: planning, admission, running and commit. This crate has the data and its log, settings, clients,
+//! subscribers and statistics ([`core::Core`]), and the state of each client ([`session::Session`]).
 //!
 //! There are no sockets and no files here, and nobody else's protocol: a server stands above, which [`session::Host`] is the way to.
 
@@ -26,10 +26,10 @@ pub mod job;
 pub mod latency;
 pub mod loading;
 pub mod local;
+pub mod local_expiries;
 pub mod log;
 pub mod memory;
 pub mod output;
-pub mod own_keys;
 mod parked;
 pub mod pause;
 pub mod pubsub;

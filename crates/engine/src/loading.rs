@@ -1,4 +1,4 @@
-//! Whether data is being loaded, how far that is, and what came of it.
+//! State, progress and result of loading data.
 
 use crate::functions::Functions;
 use parking_lot::Mutex;
@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How often the log tells how far it is.
+/// Interval between progress messages in the server log.
 const TOLD_EVERY: Duration = Duration::from_secs(5);
 
 /// Keys that the log names of those that are left out.
 const UNKNOWN_NAMED: u64 = 100;
 
-/// What a file had.
+/// Summary of a loaded file: key counts, auxiliary fields and functions.
 #[derive(Debug, Default)]
 pub struct Loaded {
     /// Keys that are there now.
@@ -69,17 +69,17 @@ impl Loaded {
     }
 }
 
-/// Whether data is being loaded: looked at by every command, so that is one load.
+/// State of loading data. Every command checks it, with a single atomic load.
 #[derive(Debug, Default)]
 pub struct Loading {
     on: AtomicBool,
-    /// The same, for those who wait.
+    /// Copy of `on` that tasks can await.
     told_on: watch::Sender<bool>,
     /// Unix seconds.
     started: AtomicI64,
     total: AtomicU64,
     loaded: AtomicU64,
-    /// What the file says its data took in memory.
+    /// Memory use of the data as recorded in the file, bytes.
     used_mem: AtomicU64,
     keys_loaded: AtomicU64,
     keys_expired: AtomicU64,
@@ -88,7 +88,7 @@ pub struct Loading {
     functions: Functions,
 }
 
-/// How far it is.
+/// Progress of loading data, for INFO.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Progress {
     /// Unix seconds.
@@ -99,20 +99,20 @@ pub struct Progress {
     pub loaded: u64,
     /// Bytes that the data took in memory when the file was written, if it says.
     pub used_mem: u64,
-    /// Of a hundred.
+    /// Share of the bytes read, percent.
     pub percent: f64,
     /// Seconds that are left, as it seems.
     pub eta: i64,
 }
 
 impl Loading {
-    /// Whether commands on data must wait.
+    /// True while data is being loaded, so that data commands cannot run.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.on.load(Relaxed)
     }
 
-    /// From now on data is loaded: so many bytes.
+    /// Marks the start of loading `total` bytes.
     pub fn begin(&self, total: u64) {
         self.started.store(unix_ms() / 1000, Relaxed);
         self.total.store(total, Relaxed);
@@ -123,18 +123,18 @@ impl Loading {
         self.told_on.send_replace(true);
     }
 
-    /// Tells when that begins and ends.
+    /// Returns a receiver that is notified when loading starts and ends.
     pub fn watch(&self) -> watch::Receiver<bool> {
         self.told_on.subscribe()
     }
 
-    /// The data is there.
+    /// Marks the end of loading.
     pub fn end(&self) {
         self.on.store(false, Relaxed);
         self.told_on.send_replace(false);
     }
 
-    /// So many bytes were read so far.
+    /// Records the number of bytes read so far.
     pub fn advance(&self, loaded: u64) {
         self.loaded.store(loaded, Relaxed);
         let mut told = self.told.lock();
@@ -145,12 +145,12 @@ impl Loading {
         }
     }
 
-    /// What the data took in memory when the file was written.
+    /// Records the memory use of the data at the time the file was written.
     pub fn set_used_mem(&self, bytes: u64) {
         self.used_mem.store(bytes, Relaxed);
     }
 
-    /// How far it is.
+    /// Returns the progress of loading.
     pub fn progress(&self) -> Progress {
         let (total, loaded) = (self.total.load(Relaxed), self.loaded.load(Relaxed));
         let started = self.started.load(Relaxed);
@@ -167,7 +167,7 @@ impl Loading {
         }
     }
 
-    /// Keeps what a file says beside its keys.
+    /// Stores the key counts and metadata of a loaded file.
     pub fn keep(&self, loaded: Loaded) {
         self.keys_loaded.store(loaded.keys, Relaxed);
         self.keys_expired.store(loaded.expired, Relaxed);

@@ -1,4 +1,4 @@
-//! What a thread that runs requests keeps between batches.
+//! Per-thread state that is kept between batches of requests.
 
 use crate::core::Core;
 use bytes::Bytes;
@@ -12,21 +12,21 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Requests parsed ahead, so that their memory can be fetched while others run.
 pub const BATCH: usize = 32;
 
-/// A request of a batch with what was found out before anything runs.
-pub struct Plan<'a> {
+/// A request of a batch, with its command and key looked up before the batch runs.
+pub struct PlannedRequest<'a> {
     pub(crate) args: Args<'a>,
     pub(crate) command: Option<&'static Command>,
     /// The key of a single-key command.
     pub(crate) key: Option<Key<'a>>,
 }
 
-/// What the sessions of one thread share without locks.
-pub struct Local {
+/// State that the sessions of one thread share without locks.
+pub struct WorkerLocal {
     /// Number of the worker.
     pub index: usize,
     /// Settings as of `generation`.
     pub values: Arc<Values>,
-    /// Of what the requests of a batch go by, see `Core::renew`.
+    /// Value of `Core::generation` at the last refresh; see `Core::renew`.
     pub(crate) generation: u64,
     pub(crate) rng: fastrand::Rng,
     /// Memory of the argument vector, kept between batches; always empty here.
@@ -34,20 +34,20 @@ pub struct Local {
     /// The request that is about to run, if it is a long one: the value of a string may stay in its buffer.
     pub request: Option<Bytes>,
     /// The same for the plans of a batch.
-    pub(crate) plans: Vec<Plan<'static>>,
+    pub(crate) plans: Vec<PlannedRequest<'static>>,
     /// Reads the processor's time stamp counter where it can.
     pub clock: quanta::Clock,
     /// Its ticks in a millisecond.
     pub(crate) millisecond: u64,
 }
 
-impl Local {
-    /// Of the worker, or whatever counts as one, of this number.
-    pub fn new(index: usize, core: &Core) -> Local {
+impl WorkerLocal {
+    /// Creates the state for the worker, or other thread that runs requests, with this index.
+    pub fn new(index: usize, core: &Core) -> WorkerLocal {
         let clock = quanta::Clock::new();
         let ticks = 1 << 40;
         let millisecond = u128::from(ticks) * 1_000_000 / u128::from(clock.delta_as_nanos(0, ticks).max(1));
-        Local {
+        WorkerLocal {
             index,
             values: core.values(),
             generation: core.generation.load(Relaxed),
@@ -71,7 +71,7 @@ impl Local {
     }
 }
 
-/// The memory of a vector, for elements of the same size whose references live elsewhere.
+/// Clears a vector and reuses its allocation for elements of the same size with another lifetime.
 pub fn recycled<A, B>(mut vec: Vec<A>) -> Vec<B> {
     vec.clear();
     vec.into_iter().map(|_| unreachable!("it was cleared")).collect()

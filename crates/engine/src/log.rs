@@ -16,7 +16,7 @@ pub use redoubt_ha::release::Released;
 use crate::client::Client;
 use hold::ReleaseGates;
 use parking_lot::Mutex;
-use redoubt_ha::release::Keeper;
+use redoubt_ha::release::ReleaseSource;
 use redoubt_store::Effects;
 use std::sync::atomic::{
     AtomicBool, AtomicU64, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release,
@@ -39,14 +39,13 @@ pub trait Consumer: Send + Sync {
     /// `run`.
     fn restarted(&self, _run: u64) {}
 
-    /// Whether the consumer wants the changes that this server makes by itself while the log is the stream of another
-    /// server.
+    /// True if the consumer wants this server's local changes while the log is another server's replication stream.
     fn takes_asides(&self) -> bool {
         false
     }
 
-    /// This server made the changes `frames` by itself. They are no part of the stream, whose offset is `offset`, and
-    /// they begin and end with the database that the stream has selected.
+    /// Receives local changes as `frames`. They are not part of the replication stream, whose offset is `offset`, and
+    /// they begin and end in the database that the stream has selected.
     fn aside(&self, _offset: u64, _frames: &[u8]) {}
 }
 
@@ -57,7 +56,7 @@ pub trait Reader: Send + Sync {
 }
 
 #[derive(Default)]
-struct Inner {
+struct LogAppendState {
     attached: Vec<Arc<dyn Consumer>>,
     /// Database the last frame was for.
     db: Option<usize>,
@@ -70,7 +69,7 @@ struct Inner {
     epochs: Vec<(u64, u64)>,
 }
 
-impl Inner {
+impl LogAppendState {
     /// Appends commands that need SELECT, MULTI and EXEC around them. Returns how many bytes that makes.
     fn compose_and_append(&mut self, start: u64, effects: &Effects) -> usize {
         let several = effects.is_whole();
@@ -129,11 +128,11 @@ pub struct Log {
     end: AtomicU64,
     /// The last epoch that began.
     epoch: AtomicU64,
-    /// Counts the beginnings and the ends of changes of both to another place.
+    /// Sequence lock for `end` and `epoch`: odd while both are being reset.
     moves: AtomicU64,
-    /// Where the log ended when the reader was woken last.
+    /// End offset of the log when the reader was last woken.
     woken_at: AtomicU64,
-    inner: Mutex<Inner>,
+    inner: Mutex<LogAppendState>,
     holds: Arc<ReleaseGates>,
     reader: OnceLock<Arc<dyn Reader>>,
     /// The reader wants to be woken, and also wants commands that change no data (PUBLISH).
@@ -151,13 +150,13 @@ impl Log {
         self.is_read.store(on, Release);
     }
 
-    /// Whether commands that change no data (PUBLISH) belong into the log, too.
+    /// True if the reader is switched on, so that commands that change no data (PUBLISH) are logged too.
     #[inline]
     pub fn is_read(&self) -> bool {
         self.is_read.load(Relaxed)
     }
 
-    /// A batch is over, which may have written.
+    /// Wakes the reader if the log has grown. Called after each batch.
     #[inline]
     pub fn wake_reader(&self) {
         // Who only reads wakes nobody: in a deployment that costs as much as the read.
@@ -172,13 +171,13 @@ impl Log {
         }
     }
 
-    /// Whether any consumer wants the changes that this server makes by itself. If not, they are not recorded.
+    /// True if any consumer wants this server's own changes. If not, they are not recorded.
     #[inline]
     pub fn is_active(&self) -> bool {
         self.active.load(Acquire)
     }
 
-    /// Whether replies wait for the disk or for replicas.
+    /// True if replies wait for the disk or for replicas.
     #[inline]
     pub fn holds_replies(&self) -> bool {
         self.holds.any()
@@ -201,7 +200,7 @@ impl Log {
     }
 
     /// Updates the flags that depend on who reads the log.
-    fn note_listeners(&self, inner: &Inner) {
+    fn note_listeners(&self, inner: &LogAppendState) {
         let listens = |consumer: &Arc<dyn Consumer>| !inner.foreign || consumer.takes_asides();
         self.active.store(inner.attached.iter().any(listens), Release);
     }
@@ -230,15 +229,15 @@ impl Log {
         hold
     }
 
-    /// As `hold`, but the gate is switched off at first.
+    /// Adds the gate that holds replies until the in-sync replicas have the change. It starts switched off.
     pub fn copies_hold(&self) -> ReleaseGate {
-        self.holds.add(Keeper::Copies)
+        self.holds.add(ReleaseSource::Copies)
     }
 
     /// Creates the gate of the local disk, switched off at first. Reads do not wait for it while writes are refused
     /// because of the disk.
     pub fn local_hold(&self) -> ReleaseGate {
-        self.holds.add(Keeper::Disk)
+        self.holds.add(ReleaseSource::Disk)
     }
 
     /// Switches a gate on or off for replies that are written from now on. Replies that wait already go on waiting.
@@ -328,7 +327,7 @@ impl Log {
         }
     }
 
-    fn append_frames_to(&self, inner: &mut Inner, frames: &[u8], db: Option<usize>) -> u64 {
+    fn append_frames_to(&self, inner: &mut LogAppendState, frames: &[u8], db: Option<usize>) -> u64 {
         if let Some(after) = db {
             let before = inner.db.replace(after).unwrap_or(0);
             if std::mem::take(&mut inner.fresh) {
@@ -350,7 +349,7 @@ impl Log {
         end
     }
 
-    fn note_epoch(&self, inner: &mut Inner, end: u64, epoch: u64) {
+    fn note_epoch(&self, inner: &mut LogAppendState, end: u64, epoch: u64) {
         const KEPT: usize = 4;
         if inner.epochs.len() == KEPT {
             inner.epochs.remove(0);
@@ -359,8 +358,8 @@ impl Log {
         self.epoch.store(epoch, Release);
     }
 
-    /// The last epoch that began in the log (0: none), and the offset after its last byte. Waits for nobody who appends: that
-    /// takes long for a large value, and a node tells others all the time what it holds.
+    /// Returns the last epoch begun in the log (0: none) and the end offset. Takes no lock: appending a large value is
+    /// slow, and a node reports its position all the time.
     pub fn position(&self) -> (u64, u64) {
         loop {
             let moves = self.moves.load(Acquire);
@@ -378,9 +377,9 @@ impl Log {
         inner.epochs.iter().rev().find(|(end, _)| *end <= offset).map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// The next byte is the one at `offset`, and what comes before it was written up to `epoch`: the data became another's,
-    /// whose stream is at that place. What waits to tell of the data before never leaves, and what was handed to
-    /// consumers before releases nothing any more. All partitions are held.
+    /// Restarts the log at `offset` in `epoch`, after the data was replaced by another server's. Replies held for the
+    /// old data are never sent, and bytes given to consumers earlier release nothing any more. All partitions must be
+    /// locked.
     pub fn restart(&self, offset: u64, epoch: u64) {
         let mut inner = self.inner.lock();
         (inner.db, inner.fresh) = (None, true);
@@ -399,7 +398,7 @@ impl Log {
         self.note_epoch(&mut self.inner.lock(), offset, epoch);
     }
 
-    /// How often the log was restarted.
+    /// Returns the number of the current run: how often the log was restarted.
     pub fn run(&self) -> u64 {
         self.holds.run()
     }
@@ -420,24 +419,25 @@ impl Log {
         self.end.load(Acquire)
     }
 
-    /// How far the log has been released.
+    /// Returns the offsets up to which the log has been released.
     #[inline]
     pub fn released(&self) -> Released {
         self.holds.released()
     }
 
-    /// What a reply must wait for if it tells of changes up to `offset`. The partitions of those changes must be locked.
+    /// Returns the wait condition for a reply that shows changes up to `offset`. The partitions of those changes must
+    /// be locked.
     pub fn held(&self, offset: u64) -> ReplyWait {
         self.holds.held(offset)
     }
 
-    /// The life of what waits: a number that changes when it becomes void.
+    /// Returns the generation of held replies, which changes whenever they are voided.
     #[inline]
     pub fn life(&self) -> u64 {
         self.holds.life()
     }
 
-    /// This server was granted its lease of this number (`Gate::leases`): what waits for it may leave.
+    /// Releases the replies that wait for the lease with this number (`Gate::leases`), which was just granted.
     pub fn leased(&self, number: u64) {
         self.holds.leased(number);
     }
@@ -469,9 +469,9 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Woken(AtomicU64);
+    struct WakeCounter(AtomicU64);
 
-    impl Reader for Woken {
+    impl Reader for WakeCounter {
         fn wake(&self) {
             self.0.fetch_add(1, Relaxed);
         }
@@ -479,7 +479,7 @@ mod tests {
 
     #[test]
     fn who_has_written_nothing_wakes_nobody() {
-        let (log, reader) = (Log::default(), Arc::new(Woken::default()));
+        let (log, reader) = (Log::default(), Arc::new(WakeCounter::default()));
         log.set_reader(Arc::clone(&reader) as _);
         let mut woken = Vec::new();
         for writes in [false, true, false, true] {

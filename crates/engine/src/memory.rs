@@ -9,20 +9,20 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering:
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-/// Memory of buffers that `maxmemory` does not count, as in Redis: what waits there goes when somebody takes it, not when keys
-/// are removed. Whoever has such a buffer says here what it takes, bytes.
+/// Sizes in bytes of the buffers that `maxmemory` does not count, as in Redis: they shrink when drained, not when keys
+/// are evicted. Each buffer's owner reports its size here.
 #[derive(Debug, Default)]
 pub struct Buffers {
-    /// What the backlog holds beyond `repl-backlog-size`, for replicas that have not read it yet.
+    /// Bytes in the backlog beyond `repl-backlog-size`, kept for replicas that have not read them.
     pub replicas: AtomicUsize,
-    /// What waits for the append-only file.
+    /// Bytes queued for the append-only file.
     pub append_only: AtomicUsize,
-    /// What a snapshot has saved and not written yet.
+    /// Bytes that a snapshot has saved and not yet written.
     pub snapshot: AtomicUsize,
 }
 
 impl Buffers {
-    /// Notes what one of them takes. Most calls find it noted already, and write nothing.
+    /// Records the size of one buffer. Skips the store if it is unchanged, as it mostly is.
     #[inline]
     pub fn note(place: &AtomicUsize, bytes: usize) {
         if place.load(Relaxed) != bytes {
@@ -38,32 +38,32 @@ impl Buffers {
 /// Room for data that `maxmemory` leaves in any case, if it is not itself lower, bytes.
 const DATA_MIN: u64 = 4 << 20;
 
-/// Bytes in use and the limit.
+/// Tracks the server's memory use against `maxmemory`.
 #[derive(Debug, Default)]
 pub struct Memory {
     used: AtomicI64,
     peak: AtomicI64,
     /// By how much the sum was found to be too low at the last calibration.
     off: AtomicI64,
-    /// How often the sum was replaced by the allocator's own figure.
+    /// Number of times the sum was replaced by the allocator's own figure.
     readings: AtomicU64,
     startup: AtomicU64,
-    /// What it does not count.
+    /// Buffers that `maxmemory` does not count.
     pub buffers: Arc<Buffers>,
     /// `maxmemory`, bytes; 0 = none.
     pub limit: AtomicU64,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
-    /// When `maxmemory` came to be exceeded, in `micros`; 0 = it is not.
+    /// Time since which `maxmemory` has been exceeded, by `micros`; 0 = not exceeded.
     exceeded_since: AtomicU64,
-    /// How long it was exceeded before, microseconds.
+    /// Total length of earlier periods above `maxmemory`, microseconds.
     exceeded: AtomicU64,
     /// True if the last eviction found no key that may go.
     exhausted: AtomicBool,
 }
 
 thread_local! {
-    /// What this thread had allocated less freed when it last reported, and `readings` then.
+    /// This thread's allocated minus freed bytes at its last report, and `readings` at that time.
     static REPORTED: Cell<(i64, u64)> = const { Cell::new((0, 0)) };
 }
 
@@ -86,7 +86,7 @@ fn thread_balance() -> i64 {
     })
 }
 
-/// Whether the program allocates with jemalloc. With another allocator nobody knows what is in use: `maxmemory` does nothing.
+/// True if the program allocates with jemalloc. Otherwise memory use is unknown and `maxmemory` has no effect.
 pub fn is_measured() -> bool {
     static IS_MEASURED: LazyLock<bool> = LazyLock::new(|| {
         let before = thread_balance();
@@ -111,7 +111,7 @@ impl Memory {
         }
     }
 
-    /// As `report`, where there is a limit that somebody could find exceeded without.
+    /// Calls `report` only if `maxmemory` is set.
     #[inline]
     pub fn report_if_limited(&self) {
         if self.limit.load(Relaxed) != 0 {
@@ -167,8 +167,9 @@ impl Memory {
         self.used.store(self.measured() as i64, Relaxed);
     }
 
-    /// Brings the sum nearer to the allocator's own figure. That has in it what threads will yet report, and both copies of a
-    /// buffer that grows: such a moment must not cost keys, so only what two calls find one after the other is made up for.
+    /// Corrects the sum toward the allocator's own figure. That figure includes unreported allocations and both copies
+    /// of a growing buffer. Such spikes must not evict keys, so only a difference seen by two consecutive calls is
+    /// applied.
     pub fn calibrate(&self) {
         if self.limit.load(Relaxed) == 0 {
             return self.recalibrate();
@@ -186,7 +187,7 @@ impl Memory {
         allowance + self.buffers.bytes() as u64
     }
 
-    /// Whether more is in use than `maxmemory` allows.
+    /// True if memory use exceeds `maxmemory`.
     #[inline]
     pub fn is_over(&self) -> bool {
         let limit = self.limit.load(Relaxed);
@@ -197,7 +198,7 @@ impl Memory {
             && used > self.taken_over.load(Relaxed)
     }
 
-    /// The limit is another.
+    /// Sets `maxmemory` and returns the previous limit.
     pub fn set_limit(&self, limit: u64) -> u64 {
         let before = self.limit.swap(limit, Relaxed);
         if before != limit {
@@ -206,8 +207,8 @@ impl Memory {
         before
     }
 
-    /// This server takes over from another that had the same data. If its own limit is much lower, what is there stays: it says how many
-    /// bytes that are.
+    /// Called when this server takes over as primary. If the data far exceeds its own `maxmemory`, exempts the current
+    /// use from eviction and returns it in bytes.
     pub fn take_over(&self) -> Option<u64> {
         let (used, limit) = (self.measured(), self.limit.load(Relaxed));
         // Copies of the same data take a little more or less.
@@ -251,7 +252,7 @@ impl Memory {
         }
     }
 
-    /// How long `maxmemory` was exceeded (in all, up to now this time), microseconds.
+    /// Returns the time above `maxmemory` (total, current period), microseconds.
     pub fn exceeded_micros(&self) -> (u64, u64) {
         let now = match self.exceeded_since.load(Relaxed) {
             0 => 0,
@@ -260,14 +261,14 @@ impl Memory {
         (self.exceeded.load(Relaxed) + now, now)
     }
 
-    /// Forgets how long it was exceeded (CONFIG RESETSTAT).
+    /// Resets the time above `maxmemory` (CONFIG RESETSTAT).
     pub fn reset_exceeded(&self) {
         self.exceeded.store(0, Relaxed);
         self.exceeded_since.store(0, Relaxed);
     }
 }
 
-/// What both have in common: the smaller one, or nothing if they point in different directions.
+/// Returns the value closer to zero, or 0 if the signs differ.
 fn lasting(before: i64, now: i64) -> i64 {
     match before.signum() == now.signum() {
         true => before.abs().min(now.abs()) * now.signum(),

@@ -28,7 +28,7 @@ pub fn empty<T>(buffer: &mut Vec<T>) {
 /// The bytes that one connection has yet to send.
 #[derive(Default)]
 pub struct Output {
-    /// What goes out before `buffer`. Usually empty.
+    /// Chunks that are sent before `buffer`. Usually empty.
     front: VecDeque<Bytes>,
     /// Unsent bytes, from `sent` on.
     pub buffer: Vec<u8>,
@@ -48,12 +48,12 @@ impl Output {
         self.front_bytes + self.buffer.len() - self.sent
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the memory used by the output, bytes.
     pub fn memory(&self) -> usize {
         self.front_bytes + self.buffer.capacity()
     }
 
-    /// What is written from `position` of `buffer` on waits until the log has released this.
+    /// Holds back the bytes from `position` of `buffer` on until the log has released `held`.
     pub fn hold(&mut self, position: usize, held: ReplyWait) {
         debug_assert!(
             (self.sent..=self.buffer.len()).contains(&position),
@@ -65,7 +65,7 @@ impl Output {
         }
     }
 
-    /// What was written since the end was there waits for this, too.
+    /// Makes the bytes written after position `end` also wait for `held`.
     pub fn hold_since(&mut self, end: u64, held: ReplyWait) {
         if self.end() > end {
             debug_assert!(end >= self.next, "a reply is held before any of it is sent");
@@ -74,12 +74,12 @@ impl Output {
         }
     }
 
-    /// The place after everything in it.
+    /// Returns the position after the last byte, counted over everything the connection has sent.
     pub fn end(&self) -> u64 {
         self.next + self.pending() as u64
     }
 
-    /// Takes back what was written since the end was there. False if some of it may have gone.
+    /// Discards the bytes written after position `end`. False if some may already have been sent.
     pub fn revoke(&mut self, end: u64) -> bool {
         let extra = (self.end() - end) as usize;
         if extra > self.buffer.len() - self.sent {
@@ -107,7 +107,7 @@ impl Output {
         *self = Output { buffer, ..Output::default() };
     }
 
-    /// Gives the memory back, if nothing is left to be sent: what comes next brings its own. Says whether there was any.
+    /// Frees the buffer if it is empty; later output allocates anew. Returns true if memory was freed.
     pub fn give_back(&mut self) -> bool {
         let gives = self.buffer.is_empty() && self.buffer.capacity() > 0;
         if gives {
@@ -130,7 +130,7 @@ impl Output {
         self.front.push_back(bytes);
     }
 
-    /// Whether what is to be sent lies in several places: then `parts` has them, `sendable` only the first.
+    /// True if the pending bytes are in several chunks. `parts` then returns all, `sendable` only the first.
     #[inline]
     pub fn is_split(&self) -> bool {
         !self.front.is_empty()
@@ -163,7 +163,7 @@ impl Output {
         filled
     }
 
-    /// How many of the next bytes the log does not hold back.
+    /// Returns how many of the next bytes the log does not hold back.
     fn free(&mut self, released: Released) -> usize {
         while self.holds.front().is_some_and(|(_, held)| released.frees(*held)) {
             self.holds.pop_front();
@@ -178,7 +178,7 @@ impl Output {
         self.holds.iter().map(|(_, held)| *held).collect()
     }
 
-    /// What the first held byte waits for.
+    /// Returns the wait condition of the first held byte.
     #[inline]
     pub fn waits_for(&self) -> Option<ReplyWait> {
         self.holds.front().map(|(_, held)| *held)

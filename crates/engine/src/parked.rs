@@ -25,18 +25,18 @@ pub(crate) struct ParkedCall {
     pub(crate) user: Option<Box<[u8]>>,
     /// Place in the queues of its keys.
     pub(crate) order: u64,
-    /// When it gives up, by `steady_ms`; none: never.
+    /// Deadline of the call, by `steady_ms`; `None`: no timeout.
     pub(crate) deadline_ms: Option<i64>,
     /// Runs again also when a stream it names goes away.
     pub(crate) needs_keys: bool,
-    /// When its client runs it again by itself, Unix milliseconds; the greatest number: never.
+    /// Time at which the client reruns the call by itself, Unix milliseconds; `i64::MAX`: never.
     pub(crate) again_ms: AtomicI64,
     pub(crate) state: CallState,
     /// The error it was served with.
     pub(crate) failed: OnceLock<String>,
 }
 
-/// Who may answer a parked call: one of those who try.
+/// Atomic state of a parked call, which lets only one thread answer it.
 #[derive(Default)]
 pub(crate) struct CallState(AtomicU8);
 
@@ -58,12 +58,12 @@ impl CallState {
         }
     }
 
-    /// It ran and found nothing after all: it waits on.
+    /// Returns the call to waiting after it ran and found nothing.
     pub(crate) fn wait_on(&self) {
         self.0.store(WAITING, Release);
     }
 
-    /// It was answered.
+    /// Marks the call as answered.
     pub(crate) fn end(&self) {
         self.0.store(ENDED, Release);
     }
@@ -118,7 +118,7 @@ impl ParkedCall {
     }
 }
 
-/// A deadline of a handler, which knows the Unix time only, on the clock that waiting goes by.
+/// Converts a handler's deadline from Unix time to `steady_ms`.
 pub(crate) fn steady_deadline(deadline: Deadline, unix_ms: i64, steady_ms: i64) -> Option<i64> {
     match deadline {
         Deadline::Forever => None,

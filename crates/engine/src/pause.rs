@@ -3,17 +3,17 @@
 use redoubt_clock::steady_ms;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// CLIENT PAUSE as it stands.
+/// State of CLIENT PAUSE.
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// When it ends, by `steady_ms`; 0 = no pause.
+    /// End of the pause, by `steady_ms`; 0 = no pause.
     pub until_ms: AtomicI64,
     /// Only writes wait.
     pub writes_only: AtomicBool,
 }
 
 impl Pause {
-    /// Whether it lasts. One that is over is forgotten, so that nobody reads the clock for it again.
+    /// True while the pause lasts. An expired pause is cleared, so that later checks need not read the clock.
     #[inline]
     pub fn is_on(&self) -> bool {
         let until = self.until_ms.load(Relaxed);
@@ -27,7 +27,7 @@ impl Pause {
         self.until_ms.store(steady_ms() + 365 * 24 * 3600 * 1000, Relaxed);
     }
 
-    /// Always false: the pause that ended at `until` is none any more.
+    /// Clears the pause that ended at `until`. Always returns false.
     #[cold]
     fn end(&self, until: i64) -> bool {
         // A new pause that began meanwhile stays; the next look finds it.

@@ -9,7 +9,7 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 /// Samples a rate is averaged over.
 const SAMPLES: usize = 16;
 
-/// Running totals at one moment.
+/// Cumulative counts of commands and network bytes, from which INFO's rates are computed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Commands processed.
@@ -22,13 +22,13 @@ pub struct Totals {
     pub repl_in: u64,
     /// Of those written, to replicas.
     pub repl_out: u64,
-    /// How often workers had nothing more to do.
+    /// Number of times that workers became idle.
     pub cycles: u64,
     /// Time that they were busy, microseconds.
     pub busy_micros: u64,
 }
 
-/// Averages per second.
+/// Commands and network bytes per second, for INFO's `instantaneous_*` fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PerSecond {
     /// Commands.
@@ -41,13 +41,13 @@ pub struct PerSecond {
     pub repl_in: f64,
     /// Bytes written to replicas.
     pub repl_out: f64,
-    /// How often workers had nothing more to do.
+    /// Number of times that workers became idle.
     pub cycles: f64,
     /// Time that they were busy, microseconds.
     pub busy_micros: f64,
 }
 
-/// Samples of the last 1.6 seconds.
+/// Samples of `Totals` from the last 1.6 seconds, for computing rates.
 #[derive(Debug, Default)]
 pub struct Rates {
     samples: Mutex<VecDeque<(Instant, Totals)>>,

@@ -1,4 +1,4 @@
-//! Why writes are refused: the disk does not take snapshots, or not the append-only file.
+//! Disk errors that make the server refuse writes: failed snapshots, or an unwritable append-only file.
 
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 const SNAPSHOT: u8 = 1;
 const APPEND: u8 = 2;
 
-/// Why this server refuses writes, if it does. Looked at by every command, so that is one load.
+/// The disk errors, if any, because of which writes are refused. Every command checks this, with a single atomic load.
 #[derive(Debug, Default)]
 pub struct Refusal {
     reasons: AtomicU8,
@@ -15,13 +15,13 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Whether there is a reason.
+    /// True if writes are refused.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.reasons.load(Relaxed) != 0
     }
 
-    /// Whether the append-only file cannot be written.
+    /// True if the append-only file cannot be written.
     #[inline]
     pub fn append_fails(&self) -> bool {
         self.reasons.load(Relaxed) & APPEND != 0
@@ -48,7 +48,7 @@ impl Refusal {
         }
     }
 
-    /// The answer to a write.
+    /// Returns the error for writes, if they are refused.
     #[cold]
     pub fn error(&self) -> Option<CommandError> {
         let reasons = self.reasons.load(Relaxed);

@@ -3,7 +3,7 @@
 use crate::vm_memory::VmMemory;
 use dashmap::{DashMap, Entry};
 use parking_lot::Mutex;
-use redoubt_script::{Ending, Flags};
+use redoubt_script::{AbortReason, ScriptFlags};
 use redoubt_store::PartitionSet;
 use std::collections::VecDeque;
 use std::sync::atomic::{
@@ -16,39 +16,40 @@ use std::time::{Duration, Instant};
 /// Scripts that are kept although nobody has loaded them: programs that make a new one for each call would fill the memory.
 const PASSING_MAX: usize = 500;
 
-/// A script that compiles.
+/// A Lua script in the script cache: its source and flags.
 #[derive(Debug)]
 pub struct Script {
     /// Its text.
     pub body: Box<[u8]>,
-    pub(crate) flags: Flags,
-    /// It can touch only the keys it is given.
+    pub(crate) flags: ScriptFlags,
+    /// True if the script can touch only its declared keys.
     pub(crate) keeps_to_keys: bool,
-    /// It takes long: it runs on a thread of its own, so that others are served meanwhile.
+    /// True if the script is known to be slow. It then runs on its own thread, so that other clients are served
+    /// meanwhile.
     pub(crate) is_slow: AtomicBool,
     /// SCRIPT LOAD has brought it: it stays.
     pub(crate) loaded: AtomicBool,
 }
 
-/// What the interpreter of one thread does: one of the states below.
+/// State of one thread's interpreter: one of the constants below.
 #[derive(Debug, Default)]
-pub(crate) struct Activity(AtomicU8);
+pub(crate) struct InterpreterActivity(AtomicU8);
 
 const IDLE: u8 = 0;
 const READS: u8 = 1;
 /// Reads only so far, as part of a transaction, which cannot begin again on another node.
 const READS_HERE: u8 = 2;
-/// It has called a command that writes: what it has begun is for it to finish.
+/// The script has called a write command, so it must run to its end.
 const WRITES: u8 = 3;
 /// Has to end because of SCRIPT KILL.
 const KILLED: u8 = 4;
 /// Has to end and to begin again on the node that gets its keys.
 const LEAVES: u8 = 5;
 
-/// A script that runs now.
-pub(crate) struct ScriptRun<'a>(&'a Activity);
+/// Guard that marks an interpreter as running a script.
+pub(crate) struct ScriptRun<'a>(&'a InterpreterActivity);
 
-impl Activity {
+impl InterpreterActivity {
     /// A script begins. `is_part`: of a transaction.
     pub(crate) fn begin(&self, is_part: bool) -> ScriptRun<'_> {
         self.0.store(if is_part { READS_HERE } else { READS }, Relaxed);
@@ -56,10 +57,10 @@ impl Activity {
     }
 
     /// Ends the script that runs, unless it has written. None if none runs.
-    fn end(&self, ending: Ending) -> Option<bool> {
+    fn end(&self, ending: AbortReason) -> Option<bool> {
         let ended = |state| match (state, ending) {
-            (READS | READS_HERE, Ending::Killed) => Some(KILLED),
-            (READS, Ending::Moved) => Some(LEAVES),
+            (READS | READS_HERE, AbortReason::Killed) => Some(KILLED),
+            (READS, AbortReason::Moved) => Some(LEAVES),
             _ => None,
         };
         match self.0.fetch_update(AcqRel, Acquire, ended) {
@@ -78,10 +79,10 @@ impl ScriptRun<'_> {
     }
 
     /// Returns the reason if the script has to end.
-    pub(crate) fn ending(&self) -> Option<Ending> {
+    pub(crate) fn ending(&self) -> Option<AbortReason> {
         match self.0.0.load(Relaxed) {
-            KILLED => Some(Ending::Killed),
-            LEAVES => Some(Ending::Moved),
+            KILLED => Some(AbortReason::Killed),
+            LEAVES => Some(AbortReason::Moved),
             _ => None,
         }
     }
@@ -95,7 +96,7 @@ impl Drop for ScriptRun<'_> {
 
 /// Kind of call that holds partitions for long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occupant {
+pub(crate) enum LongCallKind {
     /// A script: after `busy-reply-threshold` others are refused instead of waiting.
     Script,
     /// A command that visits every element of large keys: others wait, as in Redis.
@@ -104,13 +105,13 @@ pub(crate) enum Occupant {
 
 /// Partitions that a long call holds, and since when.
 #[derive(Debug)]
-struct Occupied {
-    occupant: Occupant,
+struct LongCallLocks {
+    occupant: LongCallKind,
     partitions: PartitionSet,
     since: Instant,
 }
 
-/// What the server knows of scripts.
+/// The script cache, and the state of running scripts.
 #[derive(Debug, Default)]
 pub struct Scripts {
     /// By their hashes.
@@ -124,26 +125,26 @@ pub struct Scripts {
     /// Memory of the interpreters.
     pub memory: VmMemory,
     /// Of all threads that run scripts.
-    interpreters: Mutex<Vec<Weak<Activity>>>,
-    occupied: Mutex<Vec<Occupied>>,
-    /// How many of them there are.
+    interpreters: Mutex<Vec<Weak<InterpreterActivity>>>,
+    occupied: Mutex<Vec<LongCallLocks>>,
+    /// Number of entries in `occupied`.
     occupations: AtomicUsize,
 }
 
-impl Occupied {
+impl LongCallLocks {
     fn meets(&self, needed: &PartitionSet) -> bool {
         needed.iter().any(|partition| self.partitions.contains(partition))
     }
 }
 
 impl Script {
-    pub(crate) fn new(body: &[u8], flags: Flags, keeps_to_keys: bool, loaded: bool) -> Script {
+    pub(crate) fn new(body: &[u8], flags: ScriptFlags, keeps_to_keys: bool, loaded: bool) -> Script {
         let (is_slow, loaded) = (AtomicBool::new(false), AtomicBool::new(loaded));
         Script { body: body.into(), flags, keeps_to_keys, is_slow, loaded }
     }
 
-    /// What runs a function with these flags.
-    pub(crate) fn of_function(flags: Flags) -> Script {
+    /// Creates the stand-in script through which a function with these flags runs.
+    pub(crate) fn of_function(flags: ScriptFlags) -> Script {
         Script::new(b"", flags, false, false)
     }
 }
@@ -158,13 +159,13 @@ impl Scripts {
         self.known.get(sha).map(|script| Arc::clone(&script))
     }
 
-    /// Keeps one that is known until all are forgotten; false if it is not.
+    /// Pins a cached script until the cache is flushed. False if it is not cached.
     pub(crate) fn keep(&self, sha: &str) -> bool {
         // Looked up for as long as that takes: whoever evicts it meanwhile would not see this.
         self.known.get(sha).map(|script| script.loaded.store(true, Relaxed)).is_some()
     }
 
-    /// Adds one. Returns the one that is known from now on.
+    /// Adds a script to the cache. Returns the cached instance.
     pub(crate) fn add(&self, sha: &str, script: Script) -> Arc<Script> {
         let loaded = script.loaded.load(Relaxed);
         let script = match self.known.entry(sha.to_owned()) {
@@ -194,7 +195,7 @@ impl Scripts {
         }
     }
 
-    /// Forgets all.
+    /// Empties the script cache.
     pub(crate) fn flush(&self) {
         self.known.clear();
         self.passing.lock().clear();
@@ -203,12 +204,12 @@ impl Scripts {
     }
 
     /// A long call holds these partitions from now on.
-    pub(crate) fn occupy(&self, partitions: PartitionSet, occupant: Occupant) {
-        self.occupied.lock().push(Occupied { occupant, partitions, since: Instant::now() });
+    pub(crate) fn occupy(&self, partitions: PartitionSet, occupant: LongCallKind) {
+        self.occupied.lock().push(LongCallLocks { occupant, partitions, since: Instant::now() });
         self.occupations.fetch_add(1, SeqCst);
     }
 
-    /// They are free again.
+    /// Records that a long call no longer holds these partitions.
     pub(crate) fn vacate(&self, partitions: &PartitionSet) {
         let mut occupied = self.occupied.lock();
         if let Some(at) = occupied.iter().position(|one| one.partitions == *partitions) {
@@ -217,7 +218,7 @@ impl Scripts {
         }
     }
 
-    /// Whether any are occupied.
+    /// True if a long call holds any partition.
     #[inline]
     pub(crate) fn occupies(&self) -> bool {
         self.occupations.load(SeqCst) != 0
@@ -231,12 +232,12 @@ impl Scripts {
     /// Time for which a script has held any of these partitions; the longest if several do.
     pub(crate) fn longest_script(&self, needed: &PartitionSet) -> Option<Duration> {
         let occupied = self.occupied.lock();
-        let scripts = occupied.iter().filter(|one| one.occupant == Occupant::Script && one.meets(needed));
+        let scripts = occupied.iter().filter(|one| one.occupant == LongCallKind::Script && one.meets(needed));
         scripts.map(|one| one.since.elapsed()).max()
     }
 
-    /// What a thread that begins to run scripts tells of it.
-    pub(crate) fn interpreter(&self) -> Arc<Activity> {
+    /// Registers a thread's interpreter and returns the cell in which it reports its state.
+    pub(crate) fn interpreter(&self) -> Arc<InterpreterActivity> {
         let activity = Arc::default();
         let mut interpreters = self.interpreters.lock();
         interpreters.retain(|other| other.strong_count() > 0);
@@ -246,26 +247,26 @@ impl Scripts {
 
     /// Kills all scripts that have written nothing. Returns how many run, and how many of them end.
     pub fn end_harmless(&self) -> (usize, usize) {
-        self.end(Ending::Killed)
+        self.end(AbortReason::Killed)
     }
 
     /// Has all scripts that have written nothing begin again, where their keys are then: this server is about to hand some over.
     pub fn send_away(&self) {
-        self.end(Ending::Moved);
+        self.end(AbortReason::Moved);
     }
 
-    fn end(&self, ending: Ending) -> (usize, usize) {
+    fn end(&self, ending: AbortReason) -> (usize, usize) {
         let interpreters = self.interpreters.lock();
         let ends = interpreters.iter().filter_map(|one| one.upgrade()?.end(ending));
         ends.fold((0, 0), |(run, ended), ends| (run + 1, ended + usize::from(ends)))
     }
 
-    /// The bodies of all.
+    /// Returns all cached scripts.
     pub fn bodies(&self) -> Vec<Arc<Script>> {
         self.known.iter().map(|script| Arc::clone(&script)).collect()
     }
 
-    /// How many there are, the bytes of their bodies, and how many had to go.
+    /// Returns the number of cached scripts, the bytes of their bodies, and the number of evicted scripts.
     pub fn figures(&self) -> (usize, usize, u64) {
         (self.known.len(), self.bytes.load(Relaxed), self.evicted.load(Relaxed))
     }
@@ -281,7 +282,8 @@ mod tests {
         // Whether it is new.
         let add = |number: usize, loaded| {
             let known = scripts.get(&number.to_string());
-            let added = scripts.add(&number.to_string(), Script::new(b"x", Flags::default(), true, loaded));
+            let added =
+                scripts.add(&number.to_string(), Script::new(b"x", ScriptFlags::default(), true, loaded));
             !known.is_some_and(|known| Arc::ptr_eq(&known, &added))
         };
         assert!(add(0, true) && !add(0, false) && add(1, false) && !add(1, true));
@@ -302,16 +304,16 @@ mod tests {
         let writes = other.begin(false);
         assert!(writes.may_write());
         assert_eq!(scripts.end_harmless(), (2, 1));
-        assert!(run.ending() == Some(Ending::Killed) && !run.may_write());
+        assert!(run.ending() == Some(AbortReason::Killed) && !run.may_write());
         assert!(writes.ending().is_none() && writes.may_write());
         drop((run, writes));
         let (next, part) = (one.begin(false), other.begin(true));
         assert!(next.ending().is_none());
         scripts.send_away();
-        assert!(next.ending() == Some(Ending::Moved) && !next.may_write());
+        assert!(next.ending() == Some(AbortReason::Moved) && !next.may_write());
         assert!(part.ending().is_none(), "a transaction cannot begin again");
         assert_eq!(scripts.end_harmless(), (2, 2));
-        assert_eq!(part.ending(), Some(Ending::Killed));
+        assert_eq!(part.ending(), Some(AbortReason::Killed));
         drop((next, part));
         drop((one, other));
         assert_eq!(scripts.end_harmless(), (0, 0));

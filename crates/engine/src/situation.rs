@@ -57,7 +57,7 @@ impl Situation {
     }
 }
 
-/// The conditions that are the same for all clients.
+/// Atomic flags for the server-wide conditions that admission checks.
 #[derive(Debug, Default)]
 pub struct SharedSituation(AtomicU32);
 

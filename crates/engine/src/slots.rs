@@ -4,36 +4,36 @@ use parking_lot::Mutex;
 use redoubt_store::{SlotSet, SlotSnapshot};
 
 /// A range of slots: first and last.
-pub type SlotRange = (u16, u16);
+pub type SlotBounds = (u16, u16);
 
 /// Slots that this server's shard has, without those that are on their way to another.
 #[derive(Debug, Default)]
-pub struct Slots {
+pub struct OwnedSlots {
     open: SlotSet,
     /// They belong to somebody else within a moment, or not: their commands wait.
     held: SlotSet,
-    ranges: Mutex<Ranges>,
+    ranges: Mutex<OwnedRanges>,
 }
 
 #[derive(Debug, Default)]
-struct Ranges {
-    owned: Vec<SlotRange>,
-    held: Vec<SlotRange>,
+struct OwnedRanges {
+    owned: Vec<SlotBounds>,
+    held: Vec<SlotBounds>,
 }
 
-fn each(ranges: &[SlotRange]) -> impl Iterator<Item = u16> + '_ {
+fn each(ranges: &[SlotBounds]) -> impl Iterator<Item = u16> + '_ {
     ranges.iter().flat_map(|(first, last)| *first..=*last)
 }
 
-impl Slots {
-    /// Whether commands on keys of the slot run here.
+impl OwnedSlots {
+    /// True if commands on keys of the slot run here.
     #[inline]
     pub fn has(&self, slot: u16) -> bool {
         self.open.has(slot)
     }
 
-    /// The slots of what runs now. What was admitted a moment ago also has those that are held since then: whoever holds them waits
-    /// for its end. `was_admitted` says so; on other threads nobody is waited for.
+    /// Returns the slots that a running call may use. With `was_admitted`, these include slots held since its
+    /// admission, because a migration waits for such calls; it does not wait for calls on other threads.
     pub fn snapshot(&self, was_admitted: bool) -> SlotSnapshot {
         let mut slots = self.open.snapshot();
         if was_admitted {
@@ -42,18 +42,18 @@ impl Slots {
         slots
     }
 
-    /// Whether they wait.
+    /// True if commands on the slot wait for the end of its migration.
     pub fn is_held(&self, slot: u16) -> bool {
         self.held.has(slot)
     }
 
     /// These slots are this server's from now on, and no others.
-    pub fn set(&self, owned: Vec<SlotRange>) {
+    pub fn set(&self, owned: Vec<SlotBounds>) {
         self.change(|ranges| ranges.owned = owned);
     }
 
     /// Has commands on these slots wait. What was admitted before goes on.
-    pub fn hold(&self, held: Vec<SlotRange>) {
+    pub fn hold(&self, held: Vec<SlotBounds>) {
         self.change(|ranges| ranges.held = held);
     }
 
@@ -62,10 +62,10 @@ impl Slots {
         self.hold(Vec::new());
     }
 
-    fn change(&self, change: impl FnOnce(&mut Ranges)) {
+    fn change(&self, change: impl FnOnce(&mut OwnedRanges)) {
         let mut ranges = self.ranges.lock();
         change(&mut ranges);
-        let Ranges { owned, held } = &*ranges;
+        let OwnedRanges { owned, held } = &*ranges;
         // First: whoever finds a slot closed asks why.
         self.held.set(each(held));
         self.open.set(each(owned).filter(|slot| !self.held.has(*slot)));
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn what_is_held_is_closed_until_it_is_released() {
-        let slots = Slots::default();
+        let slots = OwnedSlots::default();
         slots.set(vec![(0, 9)]);
         slots.hold(vec![(5, 6)]);
         assert!(slots.snapshot(true).has(5) && !slots.snapshot(false).has(5));

@@ -10,14 +10,14 @@ const ARGS_MAX: usize = 32;
 /// Bytes kept of an argument.
 const ARG_LEN_MAX: usize = 128;
 
-/// One slow call.
+/// One entry of the slow log.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Unique and rising while the server runs; a reset does not restart it.
     pub id: u64,
     /// Unix time in seconds at which it was logged.
     pub time: i64,
-    /// How long it ran, microseconds; of a large call: its size, bytes.
+    /// Duration in microseconds; for a large call, its size in bytes.
     pub micros: u64,
     /// Its words, shortened.
     pub args: Vec<Vec<u8>>,
@@ -28,7 +28,7 @@ pub struct Entry {
 }
 
 #[derive(Default)]
-struct Ring {
+struct SlowLogRing {
     /// Newest first.
     entries: VecDeque<Arc<Entry>>,
     next_id: u64,
@@ -37,11 +37,11 @@ struct Ring {
 /// The newest slow calls.
 #[derive(Default)]
 pub struct SlowLog {
-    ring: Mutex<Ring>,
+    ring: Mutex<SlowLogRing>,
 }
 
 impl SlowLog {
-    /// Whether a call that took `micros` belongs here at this `slowlog-log-slower-than`; negative means never.
+    /// True if a call that took `micros` is logged under this `slowlog-log-slower-than`; negative means never.
     #[inline]
     pub fn is_slow(slower_than: i64, micros: u64) -> bool {
         slower_than >= 0 && micros >= slower_than as u64
@@ -70,7 +70,7 @@ impl SlowLog {
         self.ring.lock().entries.len()
     }
 
-    /// Whether there are no entries.
+    /// True if there are no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 /// Error codes told apart: a client could make up codes without end (scripts may answer any).
 const ERROR_CODES_MAX: usize = 128;
-/// Where errors of further codes are counted.
+/// Name under which all further error codes are counted.
 const ERRORS_OVERFLOW: &str = "ERRORSTATS_OVERFLOW";
 
 /// Counts of one command on one worker, on one cache line: each call writes there.
@@ -27,14 +27,14 @@ pub struct CommandStats {
     pub rejected: AtomicU64,
     /// Times it ran and answered with an error.
     pub failed: AtomicU64,
-    /// How long it took, from the first call on.
+    /// Latency histogram, allocated at the first call.
     times: OnceLock<Histogram>,
 }
 
 /// Counts of one worker, alone on its cache lines.
 #[repr(align(128))]
 #[derive(Default)]
-struct Worker {
+struct WorkerStats {
     commands: Vec<CommandStats>,
     hits: AtomicU64,
     misses: AtomicU64,
@@ -46,7 +46,7 @@ struct Worker {
 
 /// Counters of the whole server, one set for each worker.
 pub struct Stats {
-    workers: Vec<Worker>,
+    workers: Vec<WorkerStats>,
     /// Error replies by code ("ERR", "WRONGTYPE").
     pub errors: DashMap<String, u64>,
     /// `total_connections_received`.
@@ -59,7 +59,7 @@ pub struct Stats {
     pub output_buffer_disconnections: AtomicU64,
     /// `evicted_clients`.
     pub evicted_clients: AtomicU64,
-    /// How often the removal of expired keys was cut short, because its time was over.
+    /// Number of active expiry cycles that hit their time limit.
     pub expiry_cuts: AtomicU64,
     /// Time that the removal of expired keys took, microseconds.
     pub expiry_micros: AtomicU64,
@@ -91,7 +91,9 @@ impl Stats {
     pub fn new(workers: usize) -> Stats {
         let commands = || (0..table::table().len()).map(|_| CommandStats::default()).collect();
         Stats {
-            workers: (0..workers + 2).map(|_| Worker { commands: commands(), ..Worker::default() }).collect(),
+            workers: (0..workers + 2)
+                .map(|_| WorkerStats { commands: commands(), ..WorkerStats::default() })
+                .collect(),
             errors: DashMap::new(),
             connections: AtomicU64::new(0),
             rejected_connections: AtomicU64::new(0),
@@ -116,7 +118,7 @@ impl Stats {
         self.workers.len() - 1
     }
 
-    /// Number of the slot for whoever applies a stream of commands.
+    /// Returns the index of the slot for the thread that applies a command stream.
     pub fn stream(&self) -> usize {
         self.workers.len() - 2
     }
@@ -132,7 +134,7 @@ impl Stats {
         }
     }
 
-    /// How long a command took since the last reset.
+    /// Returns the latency distribution of a command since the last reset.
     pub fn latency(&self, command: usize) -> Distribution {
         let mut times = self.latency_ever(command);
         times.subtract(&self.times_before.lock()[command]);
@@ -247,7 +249,7 @@ impl Stats {
         self.blocked.fetch_add(delta, Relaxed);
     }
 
-    fn sum(&self, of: impl Fn(&Worker) -> u64) -> u64 {
+    fn sum(&self, of: impl Fn(&WorkerStats) -> u64) -> u64 {
         self.workers.iter().map(of).sum()
     }
 

@@ -1,17 +1,17 @@
-//! Threads and tasks without which a server lives and does not serve. When one of them panics the server ends, so that
-//! whoever supervises it starts another.
+//! Threads and tasks that a server cannot work without. If one panics, the server stops, so that its supervisor can
+//! restart it.
 
 use crate::core::Core;
 use std::sync::{Arc, Weak};
 
-/// A guard that such a thread or task keeps. If the thread panics, the guard ends the server.
+/// Guard held by an essential thread or task. Stops the server if the thread panics.
 pub struct VitalThread {
     core: Weak<Core>,
     name: &'static str,
 }
 
 impl VitalThread {
-    /// For the thread of this name, which keeps it.
+    /// Creates the guard for the thread of this name.
     pub fn new(core: &Arc<Core>, name: &'static str) -> VitalThread {
         VitalThread { core: Arc::downgrade(core), name }
     }

@@ -5,18 +5,18 @@ use redoubt_script::Engine;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-/// Memory of the interpreters of all threads.
+/// Memory use of the Lua interpreters of all threads.
 #[derive(Debug, Default)]
-pub struct VmMemory(Mutex<Vec<Weak<Usage>>>);
+pub struct VmMemory(Mutex<Vec<Weak<VmUsage>>>);
 
-/// Memory of one interpreter, bytes.
+/// Memory use of one Lua interpreter, in bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Usage {
+pub(crate) struct VmUsage {
     all: AtomicUsize,
     functions: AtomicUsize,
 }
 
-impl Usage {
+impl VmUsage {
     /// Notes what the interpreter takes now.
     pub(crate) fn note(&self, engine: &Engine) {
         self.all.store(engine.used_memory(), Relaxed);
@@ -25,8 +25,8 @@ impl Usage {
 }
 
 impl VmMemory {
-    /// For another interpreter.
-    pub(crate) fn usage(&self) -> Arc<Usage> {
+    /// Registers an interpreter and returns its memory counters.
+    pub(crate) fn usage(&self) -> Arc<VmUsage> {
         let usage = Arc::default();
         let mut all = self.0.lock();
         all.retain(|other| other.strong_count() > 0);

@@ -8,21 +8,21 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, Values};
 use redoubt_engine::client::Client;
 use redoubt_engine::core::Core;
-use redoubt_engine::local::Local;
+use redoubt_engine::local::WorkerLocal;
 use redoubt_engine::log::Consumer;
 use redoubt_engine::output::Output;
 use redoubt_engine::session::{
-    Admission, Batch, Flow, Host, Outcome, Rights, RunStatus, Session, SessionStart,
+    Admission, Batch, Flow, Host, OpResult, Rights, RunStatus, Session, SessionStart,
 };
 use redoubt_store::Value;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A server whose commands panic: LOLWUT at once, INFO after it has written a key, DEBUG while it holds all partitions.
-struct Panicking;
+struct PanickingHost;
 
-impl Host for Panicking {
-    fn run(&mut self, session: &mut Session, op: ServerOp, _: &Args<'_>, batch: &mut Batch<'_>) -> Outcome {
+impl Host for PanickingHost {
+    fn run(&mut self, session: &mut Session, op: ServerOp, _: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
         session.reply(batch).simple("half an answer");
         let all = session.core().keyspace.all_partitions();
         match op {
@@ -59,15 +59,15 @@ impl Host for Panicking {
     fn emptied(&self) {}
 
     fn another(&self) -> Box<dyn Host + Send> {
-        Box::new(Panicking)
+        Box::new(PanickingHost)
     }
 }
 
 /// Keeps what the log hands on.
 #[derive(Default)]
-struct Recorder(Mutex<Vec<u8>>);
+struct LogCapture(Mutex<Vec<u8>>);
 
-impl Consumer for Recorder {
+impl Consumer for LogCapture {
     fn append(&self, _: u64, frames: &[u8]) {
         self.0.lock().extend_from_slice(frames);
     }
@@ -95,7 +95,8 @@ fn run(core: &Arc<Core>, calls: &[&str]) -> (String, Flow) {
         ranges.push((from, words.len()));
     }
     let mut output = Output::default();
-    let (_, flow) = session.run(&mut Local::new(0, core), &words, &ranges, &mut output, &mut Panicking);
+    let (_, flow) =
+        session.run(&mut WorkerLocal::new(0, core), &words, &ranges, &mut output, &mut PanickingHost);
     session.close();
     (String::from_utf8(output.buffer).unwrap(), flow)
 }
@@ -115,7 +116,7 @@ fn a_panic_ends_its_own_client_only() {
 
 #[test]
 fn a_panic_leaves_no_change_that_is_not_in_the_log() {
-    let (core, recorder) = (core(), Arc::new(Recorder::default()));
+    let (core, recorder) = (core(), Arc::new(LogCapture::default()));
     core.log.attach(Arc::clone(&recorder) as _, None);
     assert_eq!(run(&core, &["INFO"]).1, Flow::Close);
     assert_eq!(run(&core, &["GET written"]).0, "$1\r\n1\r\n");
@@ -126,7 +127,7 @@ fn a_panic_leaves_no_change_that_is_not_in_the_log() {
 /// A panic inside a transaction: what the commands before it did is whole, and in the log.
 #[test]
 fn a_panic_in_a_transaction_ends_it() {
-    let (core, recorder) = (core(), Arc::new(Recorder::default()));
+    let (core, recorder) = (core(), Arc::new(LogCapture::default()));
     core.log.attach(Arc::clone(&recorder) as _, None);
     let calls = ["MULTI", "SET a 1", "LOLWUT", "SET b 1", "EXEC", "PING"];
     assert_eq!(run(&core, &calls).1, Flow::Close);

@@ -1,15 +1,15 @@
-//! What a server keeps on the disk: snapshots and the append-only file.
+//! Persistence of a server: snapshots and the append-only file.
 
 pub mod aof;
-mod beside;
+mod aof_position;
 pub mod disk;
-mod lineage;
 mod place;
+mod replication_metadata;
 pub mod snapshot;
 
-pub use beside::{AppendPosition, FIELD as BESIDE_FIELD};
-pub use lineage::Lineage;
+pub use aof_position::{AppendPosition, FIELD as BESIDE_FIELD};
 pub use place::{SOURCE_MARK, epoch_record, said_epoch};
+pub use replication_metadata::ReplicationMetadata;
 
 use aof::Aof;
 use disk::DiskFolder;
@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 /// The engine's state, and that of the files.
 pub struct Storage {
     core: Arc<Core>,
-    /// Where files go, if not to the file system.
+    /// Replacement for the file system, if any.
     disk: OnceLock<Arc<dyn Folder>>,
     /// The folder `dir`, once it was needed.
     home: Mutex<Option<Arc<DiskFolder>>>,
@@ -34,7 +34,7 @@ pub struct Storage {
     /// Snapshots of the data.
     pub snapshots: Snapshots,
     /// Knows whose data they are.
-    pub lineage: Arc<dyn Lineage>,
+    pub lineage: Arc<dyn ReplicationMetadata>,
     /// Certificates.
     pub tls: Arc<Tls>,
 }
@@ -50,7 +50,7 @@ impl Deref for Storage {
 
 impl Storage {
     /// Creates the state of the files, and subscribes it to changes of settings.
-    pub fn new(core: Arc<Core>, lineage: Arc<dyn Lineage>) -> Arc<Storage> {
+    pub fn new(core: Arc<Core>, lineage: Arc<dyn ReplicationMetadata>) -> Arc<Storage> {
         let storage = Arc::new(Storage {
             core,
             disk: OnceLock::new(),

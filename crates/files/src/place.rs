@@ -1,18 +1,17 @@
-//! Where data come from, said by commands at the end of a base file: what the fields of a snapshot say.
+//! Replication position written as commands at the end of a base file, equivalent to a snapshot's auxiliary fields.
 
-use super::lineage::Aux;
+use super::replication_metadata::Aux;
 use redoubt_engine::log::frame;
 use redoubt_persistence::aof::annotate_place;
 
-/// What the message of a PING begins with that says the epoch of what follows in the stream. Anybody else's replica
-/// takes it for a PING.
+/// Prefix of the PING message that announces a new epoch in the stream. Replicas that are not Redoubt see a plain PING.
 const EPOCH_MARK: &str = "redoubt-epoch:";
 
-/// What the message of a PING begins with that says whose stream follows, where a deployment follows a primary outside of it.
+/// Prefix of the PING message that names the source of the stream, in a deployment that follows an external primary.
 pub const SOURCE_MARK: &str = "redoubt-source:";
 
-/// What a base file of commands ends with, to say the same as the fields of a snapshot: the database of the stream, the
-/// record of its epoch, and the place. Nothing if the fields do not say where the data come from.
+/// Converts a snapshot's auxiliary fields to the commands that end a base file: the stream's database, its epoch
+/// record, and its position. Empty if the fields have no replication position.
 pub(super) fn place_as_commands(aux: &Aux) -> Vec<u8> {
     let said = |name: &str| aux.iter().find(|(field, _)| field == name).map(|(_, value)| value.as_str());
     let mut out = Vec::new();

@@ -4,37 +4,37 @@
 //! `ha-bootstrap-expect` must be more than half of the deployment.
 
 use crate::ids::NodeId;
-use crate::rules::{Rule, Rules};
+use crate::rules::{SafetyRule, SafetyRules};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One try of one node to initialise. The number is never used again by that node, and is kept on its disk.
+/// One node's attempt to initialise the Raft group. Its number is persisted and never reused by that node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Attempt {
-    /// Who tries.
+pub struct BootstrapAttempt {
+    /// The node that makes the attempt.
     pub by: NodeId,
     /// Its count of tries.
     pub number: u64,
 }
 
-/// What a node says of itself to all others, again and again, until it belongs to a group.
+/// The discovery message that a node keeps sending to all others until it belongs to a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Who.
+    /// The sender.
     pub node: NodeId,
     /// Grows with every hello of the node, over restarts too; an older one than the last is ignored.
     pub seq: u64,
-    /// Whether its Raft log was ever initialised.
+    /// True if the sender's Raft log was ever initialised.
     pub initialised: bool,
     /// Its own try, while it makes one.
     pub attempt: Option<u64>,
-    /// Whose try it will take part in.
-    pub promised: Option<Attempt>,
+    /// The attempt that the sender has promised to take part in.
+    pub promised: Option<BootstrapAttempt>,
 }
 
-/// What to do.
+/// The next step of a bootstrap: wait, initialise Raft, or join a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
+pub enum BootstrapDecision {
     /// Nothing yet: this many of the expected nodes were heard.
     Wait(usize),
     /// Initialise Raft with these voters.
@@ -48,37 +48,43 @@ pub enum Decision {
 pub struct Bootstrap {
     me: NodeId,
     expect: usize,
-    rules: Rules,
+    rules: SafetyRules,
     tries: u64,
     attempt: Option<u64>,
-    promised: Option<Attempt>,
+    promised: Option<BootstrapAttempt>,
     peers: BTreeMap<NodeId, Hello>,
     gone: BTreeSet<NodeId>,
 }
 
 impl Bootstrap {
-    /// `tries` and `promised` come from the disk, where [`Bootstrap::to_keep`] put them.
+    /// Creates the bootstrap state. `tries` and `promised` are the persisted values of [`Bootstrap::to_keep`].
     #[must_use]
-    pub fn new(me: NodeId, expect: usize, tries: u64, promised: Option<Attempt>, rules: Rules) -> Bootstrap {
+    pub fn new(
+        me: NodeId,
+        expect: usize,
+        tries: u64,
+        promised: Option<BootstrapAttempt>,
+        rules: SafetyRules,
+    ) -> Bootstrap {
         // A try of a former process is over: it did not get as far as initialising.
         let promised = promised.filter(|promise| promise.by != me);
         let (peers, gone) = (BTreeMap::new(), BTreeSet::new());
         Bootstrap { me, expect, rules, tries, attempt: None, promised, peers, gone }
     }
 
-    /// What must be on the disk before the next hello leaves.
+    /// Returns the state that must be persisted before the next hello is sent.
     #[must_use]
-    pub fn to_keep(&self) -> (u64, Option<Attempt>) {
+    pub fn to_keep(&self) -> (u64, Option<BootstrapAttempt>) {
         (self.tries, self.promised)
     }
 
-    /// What to tell the others; `seq` counts.
+    /// Returns the hello to send, with sequence number `seq`.
     #[must_use]
     pub fn hello(&self, seq: u64) -> Hello {
         Hello { node: self.me, seq, initialised: false, attempt: self.attempt, promised: self.promised }
     }
 
-    /// A hello came in.
+    /// Records a hello from another node.
     pub fn heard(&mut self, hello: Hello) {
         let is_old = self.peers.get(&hello.node).is_some_and(|last| last.seq >= hello.seq);
         if !is_old && hello.node != self.me {
@@ -87,12 +93,12 @@ impl Bootstrap {
         }
     }
 
-    /// The node has not been heard for a while: it does not count as reachable, its promise stands.
+    /// Marks a silent node as unreachable. Its promise remains valid.
     pub fn silent(&mut self, node: NodeId) {
         self.gone.insert(node);
     }
 
-    /// The node's address is used by another: it has lost its disk and will never be heard again.
+    /// Records that another node has taken this node's address: the old one has lost its disk and will not return.
     pub fn replaced(&mut self, node: NodeId) {
         self.peers.remove(&node);
         if self.promised.is_some_and(|promise| promise.by == node) {
@@ -104,47 +110,48 @@ impl Bootstrap {
         self.peers.values().filter(|hello| !self.gone.contains(&hello.node))
     }
 
-    /// What to do now. Changes what the next hello says.
-    pub fn decide(&mut self) -> Decision {
-        if !self.rules.hold(Rule::BootstrapOnce) {
+    /// Decides the next step. May change the content of the next hello.
+    pub fn decide(&mut self) -> BootstrapDecision {
+        if !self.rules.hold(SafetyRule::BootstrapOnce) {
             return self.decide_hastily();
         }
         if let Some(hello) = self.reachable().find(|hello| hello.initialised) {
-            return Decision::Join(hello.node);
+            return BootstrapDecision::Join(hello.node);
         }
         self.release();
         let heard = 1 + self.reachable().count();
         if heard < self.expect {
-            return Decision::Wait(heard);
+            return BootstrapDecision::Wait(heard);
         }
         let lowest = self.reachable().map(|hello| hello.node).chain([self.me]).min();
         if lowest == Some(self.me) {
             if self.promised.is_none() {
                 self.tries += 1;
                 self.attempt = Some(self.tries);
-                self.promised = Some(Attempt { by: self.me, number: self.tries });
+                self.promised = Some(BootstrapAttempt { by: self.me, number: self.tries });
             }
         } else if self.promised.is_none() {
             let others = self.reachable().find(|hello| Some(hello.node) == lowest);
             let attempt = others.and_then(|hello| Some((hello.node, hello.attempt?)));
-            self.promised = attempt.map(|(by, number)| Attempt { by, number });
+            self.promised = attempt.map(|(by, number)| BootstrapAttempt { by, number });
         }
         self.initialise_if_promised(heard)
     }
 
-    fn initialise_if_promised(&self, heard: usize) -> Decision {
-        let Some(mine) = self.attempt.map(|number| Attempt { by: self.me, number }) else {
-            return Decision::Wait(heard);
+    fn initialise_if_promised(&self, heard: usize) -> BootstrapDecision {
+        let Some(mine) = self.attempt.map(|number| BootstrapAttempt { by: self.me, number }) else {
+            return BootstrapDecision::Wait(heard);
         };
         let promised = self.peers.values().filter(|hello| hello.promised == Some(mine));
         let voters: BTreeSet<NodeId> = promised.map(|hello| hello.node).chain([self.me]).collect();
         if voters.len() < self.expect {
-            return Decision::Wait(heard);
+            return BootstrapDecision::Wait(heard);
         }
-        Decision::Initialise(voters)
+        BootstrapDecision::Initialise(voters)
     }
 
-    /// Ends promises that bind nobody any more: to a try that its maker has ended, and to an own try when a lower id makes one.
+    /// Releases obsolete promises: to an attempt that has ended, and to this node's own attempt when a lower id makes
+    /// one.
     fn release(&mut self) {
         let Some(promise) = self.promised else { return };
         if promise.by == self.me {
@@ -161,15 +168,17 @@ impl Bootstrap {
         }
     }
 
-    /// Rule 8 broken: the lowest id of whom it happens to reach initialises.
-    fn decide_hastily(&self) -> Decision {
+    /// Decides with rule 8 disabled: the lowest id among the reachable nodes initialises.
+    fn decide_hastily(&self) -> BootstrapDecision {
         let lowest = self.reachable().map(|hello| hello.node).chain([self.me]).min();
         if lowest == Some(self.me) {
-            return Decision::Initialise(self.reachable().map(|hello| hello.node).chain([self.me]).collect());
+            return BootstrapDecision::Initialise(
+                self.reachable().map(|hello| hello.node).chain([self.me]).collect(),
+            );
         }
         match self.reachable().find(|hello| hello.initialised) {
-            Some(hello) => Decision::Join(hello.node),
-            None => Decision::Wait(1),
+            Some(hello) => BootstrapDecision::Join(hello.node),
+            None => BootstrapDecision::Wait(1),
         }
     }
 }
@@ -179,12 +188,16 @@ mod tests {
     use super::*;
 
     fn nodes(count: u64, expect: usize) -> Vec<Bootstrap> {
-        let new = |id| Bootstrap::new(NodeId(id), expect, 0, None, Rules::default());
+        let new = |id| Bootstrap::new(NodeId(id), expect, 0, None, SafetyRules::default());
         (1..=count).map(new).collect()
     }
 
-    /// Everybody that `reaches` says hello to everybody, then decides.
-    fn round(nodes: &mut [Bootstrap], seq: u64, reaches: impl Fn(u64, u64) -> bool) -> Vec<Decision> {
+    /// Exchanges hellos between the nodes that `reaches` connects, and returns each node's decision.
+    fn round(
+        nodes: &mut [Bootstrap],
+        seq: u64,
+        reaches: impl Fn(u64, u64) -> bool,
+    ) -> Vec<BootstrapDecision> {
         let hellos: Vec<Hello> = nodes.iter().map(|node| node.hello(seq)).collect();
         for node in nodes.iter_mut() {
             let me = node.me.0;
@@ -199,7 +212,7 @@ mod tests {
         let mut found = BTreeSet::new();
         for seq in 1..20 {
             for (index, decision) in round(nodes, seq, reaches).into_iter().enumerate() {
-                if matches!(decision, Decision::Initialise(_)) {
+                if matches!(decision, BootstrapDecision::Initialise(_)) {
                     found.insert(index as u64 + 1);
                 }
             }
@@ -226,9 +239,9 @@ mod tests {
         let mut node = nodes(1, 3).remove(0);
         let hello = Hello { node: NodeId(9), seq: 1, initialised: true, attempt: None, promised: None };
         node.heard(hello);
-        assert_eq!(node.decide(), Decision::Join(NodeId(9)));
+        assert_eq!(node.decide(), BootstrapDecision::Join(NodeId(9)));
         node.silent(NodeId(9));
-        assert_eq!(node.decide(), Decision::Wait(1));
+        assert_eq!(node.decide(), BootstrapDecision::Wait(1));
     }
 
     #[test]
@@ -238,19 +251,19 @@ mod tests {
         let without_1 = |a: u64, b: u64| a != 1 && b != 1;
         round(&mut all, 1, without_1);
         round(&mut all, 2, without_1);
-        assert_eq!(all[2].promised, Some(Attempt { by: NodeId(2), number: 1 }));
+        assert_eq!(all[2].promised, Some(BootstrapAttempt { by: NodeId(2), number: 1 }));
         // 2 is gone: 3 keeps its promise, and nobody can do without it.
         for seq in 3..6 {
             let decisions = round(&mut all, seq, |a, b| a != 2 && b != 2);
-            assert!(!decisions.iter().any(|decision| matches!(decision, Decision::Initialise(_))));
+            assert!(!decisions.iter().any(|decision| matches!(decision, BootstrapDecision::Initialise(_))));
         }
         // 2 is back and has ended its try: 3 is free again, and the lowest does it.
-        all[1] = Bootstrap::new(NodeId(2), 2, 1, all[1].promised, Rules::default());
+        all[1] = Bootstrap::new(NodeId(2), 2, 1, all[1].promised, SafetyRules::default());
         let mut found = Vec::new();
         for seq in 6..10 {
             found.extend(round(&mut all, seq, |_, _| true));
         }
-        let everybody = |decision: &Decision| matches!(decision, Decision::Initialise(voters) if voters.contains(&NodeId(1)));
+        let everybody = |decision: &BootstrapDecision| matches!(decision, BootstrapDecision::Initialise(voters) if voters.contains(&NodeId(1)));
         assert!(found.iter().any(everybody));
     }
 

@@ -1,12 +1,12 @@
-//! Slots for which nobody answers, and who takes them.
+//! Assignment of slots that no shard serves.
 
-use crate::entry::Entry;
+use crate::entry::TopologyEntry;
 use crate::ids::ShardId;
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Topology {
-    /// The shard that answers for a slot: none if all nodes of the one that has it were forgotten.
+    /// Returns the shard that serves a slot; `None` if all nodes of its owner were forgotten.
     #[must_use]
     pub fn server_of(&self, slot: u16) -> Option<ShardId> {
         self.owner_of(slot).filter(|id| self.shards.get(id).is_some_and(|shard| !shard.replicas.is_empty()))
@@ -26,15 +26,15 @@ pub fn ranges(slots: impl IntoIterator<Item = u16>) -> Vec<(u16, u16)> {
     ranges
 }
 
-/// What gives slots to a shard, or to nobody, as far as they are free: no shard has them, or one without nodes, or one that
-/// `is_lost`.
+/// Returns the entries that assign the free ones among `slots` to `to`, or unassign them. A slot is free if it has no
+/// owner, or its owner has no nodes or `is_lost`.
 #[must_use]
 pub fn claims(
     topology: &Topology,
     slots: impl IntoIterator<Item = u16>,
     to: Option<ShardId>,
     is_lost: impl Fn(&Shard) -> bool,
-) -> Vec<Entry> {
+) -> Vec<TopologyEntry> {
     let mut free: BTreeMap<Option<ShardId>, BTreeSet<u16>> = BTreeMap::new();
     for slot in slots {
         let owner = topology.owner_of(slot);
@@ -48,7 +48,7 @@ pub fn claims(
         // Who is lost may have come back until it is agreed on, with another primary.
         let lost = from.filter(|id| !topology.shards[id].replicas.is_empty());
         let epochs = lost.map(|id| (id, topology.shards[&id].epoch)).into_iter().collect();
-        Entry::MoveSlots { ranges: ranges(slots), from, to, epochs }
+        TopologyEntry::MoveSlots { ranges: ranges(slots), from, to, epochs }
     };
     free.into_iter().map(entry).collect()
 }
@@ -56,10 +56,10 @@ pub fn claims(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::Cause;
+    use crate::event::FailoverCause;
     use crate::ids::{Epoch, Incarnation, NodeId, Process, SetVersion};
-    use crate::rules::Rules;
-    use crate::topology::{Announcement, Member, SlotRange};
+    use crate::rules::SafetyRules;
+    use crate::topology::{Announcement, SlotAssignment, TopologyMember};
 
     fn shard(nodes: &[u64]) -> Shard {
         Shard {
@@ -68,7 +68,7 @@ mod tests {
             primary: Process { node: NodeId(9), incarnation: Incarnation(1) },
             in_sync: BTreeMap::new(),
             replicas: nodes.iter().copied().map(NodeId).collect(),
-            cause: Cause::First,
+            cause: FailoverCause::First,
             recoveries: 0,
         }
     }
@@ -80,12 +80,12 @@ mod tests {
             shards: [(0, &[1][..]), (1, &[]), (2, &[2]), (3, &[3])]
                 .map(|(id, nodes)| (ShardId(id), shard(nodes)))
                 .into(),
-            slots: slots.map(|(first, last, id)| SlotRange { first, last, shard: ShardId(id) }).into(),
+            slots: slots.map(|(first, last, id)| SlotAssignment { first, last, shard: ShardId(id) }).into(),
             ..Topology::default()
         };
         let announcement =
             Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: String::new(), priority: 1 };
-        let member = Member { incarnation: Incarnation(1), announcement };
+        let member = TopologyMember { incarnation: Incarnation(1), announcement };
         topology.members = [1, 2, 3].map(|node| (NodeId(node), member.clone())).into();
         assert_eq!(
             [5, 15, 25, 35].map(|slot| topology.server_of(slot).map(|id| id.0)),
@@ -93,7 +93,7 @@ mod tests {
         );
         let is_lost = |shard: &Shard| shard.replicas.contains(&NodeId(2));
         let entries = claims(&topology, 8..42, Some(ShardId(0)), is_lost);
-        let moves = |from, first, last, epochs: &[u64]| Entry::MoveSlots {
+        let moves = |from, first, last, epochs: &[u64]| TopologyEntry::MoveSlots {
             ranges: vec![(first, last)],
             from,
             to: Some(ShardId(0)),
@@ -101,7 +101,7 @@ mod tests {
         };
         let (gone, lost) = (Some(ShardId(1)), Some(ShardId(2)));
         assert_eq!(entries, [moves(None, 30, 39, &[]), moves(gone, 10, 19, &[]), moves(lost, 20, 29, &[4])]);
-        entries.iter().for_each(|entry| drop(topology.apply(entry, Rules::default()).unwrap()));
+        entries.iter().for_each(|entry| drop(topology.apply(entry, SafetyRules::default()).unwrap()));
         assert_eq!(topology.owner_of(39), Some(ShardId(0)));
         assert!(claims(&topology, 8..42, Some(ShardId(0)), is_lost).is_empty());
     }

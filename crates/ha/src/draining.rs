@@ -1,10 +1,10 @@
-//! Nodes that are to leave a cluster for good (`cluster-drain`), and what has to go elsewhere first.
+//! Permanent removal of nodes from a cluster (`cluster-drain`), and the slots and replicas that must move first.
 
 use crate::ids::{NodeId, ShardId};
 use crate::topology::{Shard, Topology};
 use std::collections::BTreeSet;
 
-/// Setting that names them: ids, as CLUSTER NODES tells them.
+/// Name of the setting that lists the nodes to drain, by their CLUSTER NODES ids.
 pub const DRAIN: &str = "cluster-drain";
 
 /// The nodes that a value of the setting names; nothing if a word of it is no id.
@@ -18,9 +18,9 @@ pub fn named(value: &str) -> Option<BTreeSet<NodeId>> {
     value.split([' ', ',']).filter(|word| !word.is_empty()).map(id).collect()
 }
 
-/// What follows from the setting.
+/// The nodes and shards that `cluster-drain` removes from the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Draining {
+pub struct DrainPlan {
     /// Members that are to leave.
     pub nodes: BTreeSet<NodeId>,
     /// Shards that give away their slots, because too few nodes are left for all.
@@ -29,10 +29,10 @@ pub struct Draining {
     copies: usize,
 }
 
-impl Draining {
-    /// `wanted`: how many copies a shard is to have.
+impl DrainPlan {
+    /// Derives the plan from the topology. `wanted` is the desired number of copies per shard.
     #[must_use]
-    pub fn new(topology: &Topology, wanted: usize) -> Draining {
+    pub fn new(topology: &Topology, wanted: usize) -> DrainPlan {
         let named = topology.settings.get(DRAIN).and_then(|value| named(value)).unwrap_or_default();
         let nodes: BTreeSet<NodeId> =
             named.into_iter().filter(|node| topology.members.contains_key(node)).collect();
@@ -47,7 +47,7 @@ impl Draining {
             .map(|(&id, shard)| (stay(shard), slots(id), id))
             .partition(|one| one.1 > 0);
         if nodes.is_empty() || full.is_empty() {
-            return Draining::default();
+            return DrainPlan::default();
         }
         let left = topology.members.len() - nodes.len();
         let copies = wanted.min(topology.members.len() / full.len()).clamp(1, left.max(1));
@@ -57,11 +57,11 @@ impl Draining {
         let lost = full.iter().filter(|(staying, ..)| *staying == 0).count();
         let going = full.iter().take(surplus.max(lost).min(full.len() - 1));
         let shards = going.chain(&empty).map(|(_, _, id)| *id).collect();
-        Draining { nodes, shards, copies }
+        DrainPlan { nodes, shards, copies }
     }
 
-    /// Whom the primary of a shard hands over to: one that is to leave to one that stays, but where a shard has given up its slots the
-    /// other way round, so that who stays can go to another shard.
+    /// Returns the nodes that a shard's primary should hand over to. A leaving primary hands over to a staying node. In
+    /// a shard that has given up its slots it is the reverse, so that the staying node can join another shard.
     #[must_use]
     pub fn successors(&self, topology: &Topology, id: ShardId) -> Vec<NodeId> {
         let Some(shard) = topology.shards.get(&id) else { return Vec::new() };
@@ -74,7 +74,7 @@ impl Draining {
         others.filter(|node| leaves(node) == is_empty).collect()
     }
 
-    /// How many of the nodes cannot be stopped yet without a loss of keys or of copies.
+    /// Number of draining nodes that cannot be stopped yet without losing keys or copies.
     #[must_use]
     pub fn needed(&self, topology: &Topology) -> usize {
         let is_needed = |node: &&NodeId| {
@@ -91,26 +91,26 @@ impl Draining {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Entry, ShardChange};
-    use crate::event::Cause;
+    use crate::entry::{ShardChange, TopologyEntry};
+    use crate::event::FailoverCause;
     use crate::ids::{Epoch, Incarnation, Mandate, Process, SetVersion};
     use crate::placement::{even_out, slots, use_spare};
-    use crate::rules::Rules;
+    use crate::rules::SafetyRules;
     use crate::topology::Announcement;
 
     /// So many shards with a replica each: shard 0 has nodes 1 and 2, and so on.
     fn cluster(shards: u64) -> Topology {
         let mut topology = Topology::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
-        let mut apply = |entry: Entry| topology.apply(&entry, Rules::default()).unwrap();
+        let mut apply = |entry: TopologyEntry| topology.apply(&entry, SafetyRules::default()).unwrap();
         for node in 1..=2 * shards {
             let (clients, peers, zone) = (String::new(), format!("p{node}"), String::new());
             let announcement = Announcement { clients, peers, zone, priority: 100 };
-            apply(Entry::Announce { process: process(node), announcement });
+            apply(TopologyEntry::Announce { process: process(node), announcement });
         }
         for number in 0..shards {
             let (shard, first) = (ShardId(number), 2 * number + 1);
-            apply(Entry::CreateShard {
+            apply(TopologyEntry::CreateShard {
                 mandate: Mandate(0),
                 shard,
                 primary: process(first),
@@ -118,40 +118,43 @@ mod tests {
                 slots: vec![slots(shard, shards)],
             });
             let change = ShardChange::AddReplica(NodeId(first + 1));
-            apply(Entry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
+            apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
             let change = ShardChange::Grow { version: SetVersion(1), member: process(first + 1) };
-            apply(Entry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
+            apply(TopologyEntry::Change { mandate: Mandate(0), shard, epoch: Epoch(1), change });
         }
         topology
     }
 
     fn drain(topology: &mut Topology, nodes: &[u64]) {
         let ids: Vec<String> = nodes.iter().map(|node| format!("{node:016x}")).collect();
-        let entry = Entry::Set { name: DRAIN.into(), value: Some(ids.join(" ")) };
-        topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Set { name: DRAIN.into(), value: Some(ids.join(" ")) };
+        topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
-    /// Does what is decided until nothing is left to do.
+    /// Applies placement decisions until there are no more.
     fn settle(topology: &mut Topology, wanted: usize) {
         for _ in 0..100 {
-            let draining = Draining::new(topology, wanted);
+            let draining = DrainPlan::new(topology, wanted);
             let before = topology.clone();
             for (ranges, from, to) in even_out(topology, &draining.shards) {
                 assert!(!draining.shards.contains(&to));
-                let entry = Entry::MoveSlots { ranges, from: Some(from), to: Some(to), epochs: Vec::new() };
-                topology.apply(&entry, Rules::default()).unwrap();
+                let entry =
+                    TopologyEntry::MoveSlots { ranges, from: Some(from), to: Some(to), epochs: Vec::new() };
+                topology.apply(&entry, SafetyRules::default()).unwrap();
             }
             for (id, shard) in &before.shards {
                 if let Some(next) = draining.successors(&before, *id).first() {
                     let candidate = Process { node: *next, incarnation: Incarnation(1) };
-                    let change = ShardChange::Promote { candidate, old_leaves: false, cause: Cause::Planned };
-                    let entry = Entry::Change { mandate: Mandate(0), shard: *id, epoch: shard.epoch, change };
-                    topology.apply(&entry, Rules::default()).unwrap();
+                    let change =
+                        ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned };
+                    let entry =
+                        TopologyEntry::Change { mandate: Mandate(0), shard: *id, epoch: shard.epoch, change };
+                    topology.apply(&entry, SafetyRules::default()).unwrap();
                 }
             }
             if let Some((node, shard)) = use_spare(topology, |_| true, wanted, &draining) {
                 let process = Process { node, incarnation: topology.members[&node].incarnation };
-                topology.apply(&Entry::Resettle { process, shard }, Rules::default()).unwrap();
+                topology.apply(&TopologyEntry::Resettle { process, shard }, SafetyRules::default()).unwrap();
             }
             if *topology == before {
                 return;
@@ -191,12 +194,12 @@ mod tests {
     fn without_replicas_a_shard_goes_with_its_node() {
         let mut topology = cluster(2);
         drain(&mut topology, &[1]);
-        assert_eq!(Draining::new(&topology, 1).shards, [].into(), "its replica stays");
-        assert_eq!(Draining::new(&topology, 1).needed(&topology), 1, "it leads");
+        assert_eq!(DrainPlan::new(&topology, 1).shards, [].into(), "its replica stays");
+        assert_eq!(DrainPlan::new(&topology, 1).needed(&topology), 1, "it leads");
         drain(&mut topology, &[1, 2]);
-        assert_eq!(Draining::new(&topology, 1).shards, [ShardId(0)].into());
+        assert_eq!(DrainPlan::new(&topology, 1).shards, [ShardId(0)].into());
         drain(&mut topology, &[]);
-        assert_eq!(Draining::new(&topology, 1), Draining::default());
+        assert_eq!(DrainPlan::new(&topology, 1), DrainPlan::default());
     }
 
     #[test]

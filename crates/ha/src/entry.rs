@@ -1,55 +1,55 @@
 //! The entries of the replicated log, and what each does when it is applied. An entry is resolved then and not when it is
 //! proposed: it says under which mandate, epoch and version it was decided, and is void if they have moved.
 
-use crate::event::{Cause, Leave};
+use crate::event::{FailoverCause, LeaveReason};
 use crate::ids::{Epoch, Mandate, NodeId, Process, SetVersion, ShardId};
-use crate::rules::{Rule, Rules};
-use crate::topology::{Announcement, Holder, Member, SHARDS, Shard, SlotRange, Topology};
+use crate::rules::{SafetyRule, SafetyRules};
+use crate::topology::{Announcement, MandateHolder, SHARDS, Shard, SlotAssignment, Topology, TopologyMember};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// An entry of the log.
+/// An entry of the Raft log: one change to the topology.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Entry {
+pub enum TopologyEntry {
     /// A new controller takes office. What earlier ones decided and is not applied yet is void from here on.
     Mandate {
-        /// Who, and for which time.
-        holder: Holder,
+        /// The new controller and its tenure.
+        holder: MandateHolder,
     },
-    /// A process says that it is there, and where. Rule 6: it leaves the in-sync set in which its former life is.
+    /// Registers a process and its addresses. Rule 6: its previous incarnation leaves the in-sync set.
     Announce {
         /// The process.
         process: Process,
-        /// What it says of itself.
+        /// The node's addresses, zone and priority.
         announcement: Announcement,
     },
     /// A shard begins.
     CreateShard {
-        /// Under which it was decided.
+        /// The mandate under which this was decided.
         mandate: Mandate,
         /// Its number.
         shard: ShardId,
         /// Its first primary, in epoch 1.
         primary: Process,
-        /// Who is to hold copies.
+        /// The nodes that are to hold copies.
         replicas: BTreeSet<NodeId>,
         /// Its slots.
         slots: Vec<(u16, u16)>,
     },
     /// A shard changes.
     Change {
-        /// Under which it was decided.
+        /// The mandate under which this was decided.
         mandate: Mandate,
-        /// Which.
+        /// The shard to change.
         shard: ShardId,
         /// The epoch in which it was decided.
         epoch: Epoch,
-        /// What.
+        /// The change.
         change: ShardChange,
     },
     /// A node is no longer a member. Its id is never used again.
     Forget {
-        /// Under which it was decided.
+        /// The mandate under which this was decided.
         mandate: Mandate,
         /// The process; void if the node has another by now.
         process: Process,
@@ -74,14 +74,14 @@ pub enum Entry {
     MoveSlots {
         /// First and last slot of each range.
         ranges: Vec<(u16, u16)>,
-        /// Who has them; nothing: nobody.
+        /// The current owner; `None` if unassigned.
         from: Option<ShardId>,
-        /// Who gets them; nothing: nobody.
+        /// The new owner; `None` unassigns the slots.
         to: Option<ShardId>,
         /// Void if one of these shards has had another primary since.
         epochs: Vec<(ShardId, Epoch)>,
     },
-    /// A node gives up its copy of one shard for a copy of another, or begins the next one. By this it begins a new life, without data.
+    /// Moves a node to another shard or a new one. The node starts a new incarnation without data.
     Resettle {
         /// The process that asks for it.
         process: Process,
@@ -95,33 +95,33 @@ pub enum Entry {
 pub enum ShardChange {
     /// Rule 5: a member of the in-sync set leads from now on, in the next epoch.
     Promote {
-        /// Who.
+        /// The new primary.
         candidate: Process,
-        /// Whether the old primary leaves the set: it is dead, or is about to stop.
+        /// True if the old primary leaves the in-sync set, because it is dead or about to stop.
         old_leaves: bool,
-        /// Why.
-        cause: Cause,
+        /// The reason for the failover.
+        cause: FailoverCause,
     },
     /// Rule 6: every member of the in-sync set has restarted; the best recovered copy leads and is the set.
     Recover {
-        /// Who.
+        /// The new primary.
         candidate: Process,
     },
     /// Rule 4: a follower that the primary offered enters the in-sync set.
     Grow {
         /// The version under which it was offered.
         version: SetVersion,
-        /// Who.
+        /// The joining replica.
         member: Process,
     },
     /// Rule 4: a member leaves the in-sync set.
     Shrink {
         /// The version the decision saw.
         version: SetVersion,
-        /// Who.
+        /// The leaving replica.
         member: Process,
-        /// Why.
-        why: Leave,
+        /// The reason for the removal.
+        why: LeaveReason,
     },
     /// A node is to hold a copy.
     AddReplica(NodeId),
@@ -134,9 +134,9 @@ pub enum ShardChange {
     },
 }
 
-/// What an entry changed.
+/// The part of the topology that an applied entry changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Applied {
+pub enum TopologyChange {
     /// The mandate.
     Mandate,
     /// A member's process or addresses; the shards whose in-sync set it left by that.
@@ -155,9 +155,9 @@ pub enum Applied {
     Slots,
 }
 
-/// Why an entry changed nothing.
+/// The reason why an applied entry changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum Void {
+pub enum VoidReason {
     /// Another controller has taken office.
     #[error("decided under an older mandate")]
     OldMandate,
@@ -185,13 +185,13 @@ pub enum Void {
     /// A member of the set still has what was acknowledged.
     #[error("a member of the in-sync set has not restarted")]
     StillAlive,
-    /// What was acknowledged counts on it.
+    /// The node is in an in-sync set, so acknowledged writes depend on it.
     #[error("it is in the in-sync set")]
     InSync,
-    /// It leads, and somebody else could.
+    /// The node is a primary, and another node could take over.
     #[error("it is the primary")]
     IsPrimary,
-    /// It is so already.
+    /// The topology is already in the requested state.
     #[error("nothing to change")]
     NoChange,
     /// A slot has another owner than it had when this was decided.
@@ -203,11 +203,12 @@ pub enum Void {
 }
 
 impl Topology {
-    /// Applies one committed entry. Every node applies the same entries in the same order and comes to the same facts.
+    /// Applies one committed entry. Every node applies the same entries in the same order and reaches the same
+    /// topology.
     ///
     /// # Errors
     /// Why the entry is void; then nothing has changed.
-    pub fn apply(&mut self, entry: &Entry, rules: Rules) -> Result<Applied, Void> {
+    pub fn apply(&mut self, entry: &TopologyEntry, rules: SafetyRules) -> Result<TopologyChange, VoidReason> {
         // Debug builds only: an entry that ended the process would end every node, at every start.
         let before = cfg!(debug_assertions).then(|| self.clone());
         let outcome = self.resolve(entry, rules);
@@ -221,54 +222,56 @@ impl Topology {
         outcome
     }
 
-    fn resolve(&mut self, entry: &Entry, rules: Rules) -> Result<Applied, Void> {
+    fn resolve(&mut self, entry: &TopologyEntry, rules: SafetyRules) -> Result<TopologyChange, VoidReason> {
         match entry {
-            Entry::Mandate { holder } => {
+            TopologyEntry::Mandate { holder } => {
                 (self.mandate, self.controller) = (self.mandate.next(), Some(*holder));
-                Ok(Applied::Mandate)
+                Ok(TopologyChange::Mandate)
             }
-            Entry::Announce { process, announcement } => self.announce(*process, announcement, rules),
-            Entry::CreateShard { mandate, shard, primary, replicas, slots } => {
+            TopologyEntry::Announce { process, announcement } => self.announce(*process, announcement, rules),
+            TopologyEntry::CreateShard { mandate, shard, primary, replicas, slots } => {
                 self.check_mandate(*mandate, rules)?;
                 self.create_shard(*shard, *primary, replicas, slots)
             }
-            Entry::Change { mandate, shard, epoch, change } => {
+            TopologyEntry::Change { mandate, shard, epoch, change } => {
                 self.check_mandate(*mandate, rules)?;
                 let id = *shard;
-                let shard = self.shards.get(&id).ok_or(Void::Unknown)?;
+                let shard = self.shards.get(&id).ok_or(VoidReason::Unknown)?;
                 if shard.epoch != *epoch {
-                    return Err(Void::OldEpoch);
+                    return Err(VoidReason::OldEpoch);
                 }
                 self.change(id, change, rules)
             }
-            Entry::Forget { mandate, process, spares_copies } => {
+            TopologyEntry::Forget { mandate, process, spares_copies } => {
                 self.check_mandate(*mandate, rules)?;
                 if *spares_copies && self.counts_as_copy(process.node) {
-                    return Err(Void::InSync);
+                    return Err(VoidReason::InSync);
                 }
                 self.forget(*process)
             }
             // Slots are dealt out by it.
-            Entry::Set { name, .. } if name == SHARDS && !self.shards.is_empty() => Err(Void::NoChange),
-            Entry::Set { name, value } => {
+            TopologyEntry::Set { name, .. } if name == SHARDS && !self.shards.is_empty() => {
+                Err(VoidReason::NoChange)
+            }
+            TopologyEntry::Set { name, value } => {
                 set_or_remove(&mut self.settings, name, value.as_deref());
-                Ok(Applied::Settings)
+                Ok(TopologyChange::Settings)
             }
-            Entry::User { name, rules } => {
+            TopologyEntry::User { name, rules } => {
                 set_or_remove(&mut self.users, name, rules.as_deref());
-                Ok(Applied::Settings)
+                Ok(TopologyChange::Settings)
             }
-            Entry::MoveSlots { ranges, from, to, epochs } => {
-                let epochs = if rules.hold(Rule::MoveInEpochs) { &epochs[..] } else { &[] };
+            TopologyEntry::MoveSlots { ranges, from, to, epochs } => {
+                let epochs = if rules.hold(SafetyRule::MoveInEpochs) { &epochs[..] } else { &[] };
                 self.move_slots(ranges, *from, *to, epochs)
             }
-            Entry::Resettle { process, shard } => self.resettle(*process, *shard),
+            TopologyEntry::Resettle { process, shard } => self.resettle(*process, *shard),
         }
     }
 
-    fn check_mandate(&self, mandate: Mandate, rules: Rules) -> Result<(), Void> {
-        if mandate != self.mandate && rules.hold(Rule::Mandate) {
-            return Err(Void::OldMandate);
+    fn check_mandate(&self, mandate: Mandate, rules: SafetyRules) -> Result<(), VoidReason> {
+        if mandate != self.mandate && rules.hold(SafetyRule::Mandate) {
+            return Err(VoidReason::OldMandate);
         }
         Ok(())
     }
@@ -277,29 +280,29 @@ impl Topology {
         &mut self,
         process: Process,
         announcement: &Announcement,
-        rules: Rules,
-    ) -> Result<Applied, Void> {
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         if self.forgotten.contains(&process.node) {
-            return Err(Void::Forgotten);
+            return Err(VoidReason::Forgotten);
         }
         let before = self.members.get(&process.node);
         match before {
-            Some(member) if member.incarnation > process.incarnation => return Err(Void::OldProcess),
+            Some(member) if member.incarnation > process.incarnation => return Err(VoidReason::OldProcess),
             Some(member)
                 if member.incarnation == process.incarnation && member.announcement == *announcement =>
             {
-                return Err(Void::NoChange);
+                return Err(VoidReason::NoChange);
             }
             _ => {}
         }
-        let member = Member { incarnation: process.incarnation, announcement: announcement.clone() };
+        let member = TopologyMember { incarnation: process.incarnation, announcement: announcement.clone() };
         self.members.insert(process.node, member);
-        Ok(Applied::Member(self.leave_sets(process, rules)))
+        Ok(TopologyChange::Member(self.leave_sets(process, rules)))
     }
 
-    /// Rule 6: a restarted process leaves the in-sync sets before anything else is decided. Where there is no primary that
-    /// has everything, its former life stays noted in the set: the set must not come down to who happened to restart last.
-    fn leave_sets(&mut self, process: Process, rules: Rules) -> Vec<ShardId> {
+    /// Rule 6: removes a restarted process from the in-sync sets before anything else is decided. If no primary has all
+    /// data, the old incarnation stays listed, so that the set does not shrink to the node that restarted last.
+    fn leave_sets(&mut self, process: Process, rules: SafetyRules) -> Vec<ShardId> {
         let mut left = Vec::new();
         let members = &self.members;
         let is_current = |process: Process| {
@@ -310,7 +313,7 @@ impl Topology {
             if *incarnation == process.incarnation {
                 continue;
             }
-            if !rules.hold(Rule::Incarnations) {
+            if !rules.hold(SafetyRule::Incarnations) {
                 *incarnation = process.incarnation;
                 if shard.primary.node == process.node {
                     shard.primary = process;
@@ -333,16 +336,16 @@ impl Topology {
         primary: Process,
         replicas: &BTreeSet<NodeId>,
         slots: &[(u16, u16)],
-    ) -> Result<Applied, Void> {
+    ) -> Result<TopologyChange, VoidReason> {
         if self.shards.contains_key(&id) {
-            return Err(Void::NoChange);
+            return Err(VoidReason::NoChange);
         }
         if !self.is_current(primary) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         // A node holds one copy.
         if self.shard_of(primary.node).is_some() {
-            return Err(Void::NoChange);
+            return Err(VoidReason::NoChange);
         }
         // Who was forgotten since it was decided holds no copy.
         let is_member = |node: &&NodeId| self.members.contains_key(node) && self.shard_of(**node).is_none();
@@ -354,17 +357,22 @@ impl Topology {
             primary,
             in_sync: [(primary.node, primary.incarnation)].into(),
             replicas,
-            cause: Cause::First,
+            cause: FailoverCause::First,
             recoveries: 0,
         };
         self.shards.insert(id, shard);
         for &(first, last) in slots {
-            self.take_slots(SlotRange { first, last, shard: id });
+            self.take_slots(SlotAssignment { first, last, shard: id });
         }
-        Ok(Applied::Primary(id))
+        Ok(TopologyChange::Primary(id))
     }
 
-    fn change(&mut self, id: ShardId, change: &ShardChange, rules: Rules) -> Result<Applied, Void> {
+    fn change(
+        &mut self,
+        id: ShardId,
+        change: &ShardChange,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         match change {
             ShardChange::Promote { candidate, old_leaves, cause } => {
                 self.promote(id, *candidate, *old_leaves, *cause, rules)
@@ -374,17 +382,17 @@ impl Topology {
             ShardChange::Shrink { version, member, .. } => self.shrink(id, *version, *member, rules),
             ShardChange::AddReplica(node) => {
                 if !self.members.contains_key(node) {
-                    return Err(Void::Unknown);
+                    return Err(VoidReason::Unknown);
                 }
                 if self.shard_of(*node).is_some() {
-                    return Err(Void::NoChange);
+                    return Err(VoidReason::NoChange);
                 }
                 self.shard_mut(id).replicas.insert(*node);
-                Ok(Applied::Shard(id))
+                Ok(TopologyChange::Shard(id))
             }
             ShardChange::TakeSlots { first, last } => {
-                self.take_slots(SlotRange { first: *first, last: *last, shard: id });
-                Ok(Applied::Shard(id))
+                self.take_slots(SlotAssignment { first: *first, last: *last, shard: id });
+                Ok(TopologyChange::Shard(id))
             }
         }
     }
@@ -393,24 +401,24 @@ impl Topology {
         self.shards.get_mut(&id).expect("the caller has looked it up")
     }
 
-    /// Rule 5: void unless the candidate is in the in-sync set now, in the life it was chosen in.
+    /// Promotes the candidate. Void unless the chosen incarnation is still in the in-sync set (rule 5).
     fn promote(
         &mut self,
         id: ShardId,
         candidate: Process,
         old_leaves: bool,
-        cause: Cause,
-        rules: Rules,
-    ) -> Result<Applied, Void> {
+        cause: FailoverCause,
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         if !self.is_current(candidate) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         let shard = &self.shards[&id];
         if shard.primary == candidate {
-            return Err(Void::IsPrimary);
+            return Err(VoidReason::IsPrimary);
         }
-        if !shard.is_in_sync(candidate) && rules.hold(Rule::PromoteInSync) {
-            return Err(Void::NotInSync);
+        if !shard.is_in_sync(candidate) && rules.hold(SafetyRule::PromoteInSync) {
+            return Err(VoidReason::NotInSync);
         }
         let old = shard.primary;
         let mut stay: Vec<Process> = self.current_in_sync(shard).collect();
@@ -421,27 +429,28 @@ impl Topology {
             stay.push(candidate);
         }
         self.lead(id, candidate, stay, cause);
-        Ok(Applied::Primary(id))
+        Ok(TopologyChange::Primary(id))
     }
 
-    /// Rule 6: void while any member of the in-sync set has not restarted. Only the set knows what was acknowledged.
-    fn recover(&mut self, id: ShardId, candidate: Process) -> Result<Applied, Void> {
+    /// Makes a recovered copy the primary. Void until all members of the in-sync set have restarted, since only they
+    /// have all acknowledged writes (rule 6).
+    fn recover(&mut self, id: ShardId, candidate: Process) -> Result<TopologyChange, VoidReason> {
         let shard = &self.shards[&id];
         if self.current_in_sync(shard).next().is_some() {
-            return Err(Void::StillAlive);
+            return Err(VoidReason::StillAlive);
         }
         if !self.is_current(candidate) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         if !shard.replicas.contains(&candidate.node) {
-            return Err(Void::Unknown);
+            return Err(VoidReason::Unknown);
         }
-        self.lead(id, candidate, vec![candidate], Cause::AllRestarted);
+        self.lead(id, candidate, vec![candidate], FailoverCause::AllRestarted);
         self.shard_mut(id).recoveries += 1;
-        Ok(Applied::Primary(id))
+        Ok(TopologyChange::Primary(id))
     }
 
-    fn lead(&mut self, id: ShardId, primary: Process, in_sync: Vec<Process>, cause: Cause) {
+    fn lead(&mut self, id: ShardId, primary: Process, in_sync: Vec<Process>, cause: FailoverCause) {
         let shard = self.shard_mut(id);
         shard.epoch = shard.epoch.next();
         shard.version = shard.version.next();
@@ -450,63 +459,70 @@ impl Topology {
         shard.cause = cause;
     }
 
-    /// Rule 4. The version is the one the primary offered under: it counts whom it offers as a member from then on, until
-    /// it sees another version.
-    fn grow(&mut self, id: ShardId, version: SetVersion, member: Process) -> Result<Applied, Void> {
+    /// Adds a replica to the in-sync set (rule 4). `version` is that of the primary's offer; the primary treats the
+    /// replica as a member until it sees another version.
+    fn grow(
+        &mut self,
+        id: ShardId,
+        version: SetVersion,
+        member: Process,
+    ) -> Result<TopologyChange, VoidReason> {
         if !self.is_current(member) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         let shard = self.shard_mut(id);
         if shard.version != version {
-            return Err(Void::OldVersion);
+            return Err(VoidReason::OldVersion);
         }
         if !shard.replicas.contains(&member.node) {
-            return Err(Void::Unknown);
+            return Err(VoidReason::Unknown);
         }
         if shard.in_sync.insert(member.node, member.incarnation) == Some(member.incarnation) {
-            return Err(Void::NoChange);
+            return Err(VoidReason::NoChange);
         }
         shard.version = shard.version.next();
-        Ok(Applied::Set(id))
+        Ok(TopologyChange::Set(id))
     }
 
-    /// Rule 4, and rule 7: not below the minimum. Writes wait rather than rest on too few copies.
+    /// Removes a member from the in-sync set (rule 4), but not below the minimum (rule 7): writes wait rather than rest
+    /// on too few copies.
     fn shrink(
         &mut self,
         id: ShardId,
         version: SetVersion,
         member: Process,
-        rules: Rules,
-    ) -> Result<Applied, Void> {
+        rules: SafetyRules,
+    ) -> Result<TopologyChange, VoidReason> {
         let minimum = 1 + self.min_replicas(&self.shards[&id]);
         let shard = self.shard_mut(id);
         if shard.version != version {
-            return Err(Void::OldVersion);
+            return Err(VoidReason::OldVersion);
         }
         if shard.primary.node == member.node {
-            return Err(Void::IsPrimary);
+            return Err(VoidReason::IsPrimary);
         }
         if !shard.is_in_sync(member) {
-            return Err(Void::NotInSync);
+            return Err(VoidReason::NotInSync);
         }
-        if shard.in_sync.len() <= minimum && rules.hold(Rule::MinReplicas) {
-            return Err(Void::AtMinimum);
+        if shard.in_sync.len() <= minimum && rules.hold(SafetyRule::MinReplicas) {
+            return Err(VoidReason::AtMinimum);
         }
         shard.in_sync.remove(&member.node);
         shard.version = shard.version.next();
-        Ok(Applied::Set(id))
+        Ok(TopologyChange::Set(id))
     }
 
-    /// A primary is forgotten only when nobody else is in the set: else another is promoted first.
-    fn forget(&mut self, process: Process) -> Result<Applied, Void> {
+    /// Removes a node. A primary is removed only if it is alone in the in-sync set; otherwise another must be promoted
+    /// first.
+    fn forget(&mut self, process: Process) -> Result<TopologyChange, VoidReason> {
         if !self.is_current(process) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         let leads = |shard: &Shard| {
             shard.primary == process && self.current_in_sync(shard).any(|other| other.node != process.node)
         };
         if self.shards.values().any(leads) {
-            return Err(Void::IsPrimary);
+            return Err(VoidReason::IsPrimary);
         }
         self.members.remove(&process.node);
         self.forgotten.insert(process.node);
@@ -516,7 +532,7 @@ impl Topology {
                 shard.version = shard.version.next();
             }
         }
-        Ok(Applied::Forgotten)
+        Ok(TopologyChange::Forgotten)
     }
 
     fn move_slots(
@@ -525,52 +541,52 @@ impl Topology {
         from: Option<ShardId>,
         to: Option<ShardId>,
         epochs: &[(ShardId, Epoch)],
-    ) -> Result<Applied, Void> {
+    ) -> Result<TopologyChange, VoidReason> {
         let is_current = |(id, epoch): &(ShardId, Epoch)| {
             self.shards.get(id).is_some_and(|shard| shard.epoch == *epoch && !shard.replicas.is_empty())
         };
         if !epochs.iter().all(is_current) {
-            return Err(Void::OldEpoch);
+            return Err(VoidReason::OldEpoch);
         }
         if to.is_some_and(|to| !self.shards.contains_key(&to)) {
-            return Err(Void::Unknown);
+            return Err(VoidReason::Unknown);
         }
         let slots = ranges.iter().flat_map(|&(first, last)| first..=last);
         if from == to || !slots.clone().all(|slot| self.owner_of(slot) == from) {
-            return Err(Void::OtherOwner);
+            return Err(VoidReason::OtherOwner);
         }
         for &(first, last) in ranges {
             self.cut_slots(first, last);
             if let Some(shard) = to {
-                self.take_slots(SlotRange { first, last, shard });
+                self.take_slots(SlotAssignment { first, last, shard });
             }
         }
-        Ok(Applied::Slots)
+        Ok(TopologyChange::Slots)
     }
 
-    /// The node becomes another process, so that nothing it has said of its old data counts for the new shard.
-    fn resettle(&mut self, process: Process, to: ShardId) -> Result<Applied, Void> {
+    /// Moves a node to another shard under a new incarnation, so that its earlier positions do not count there.
+    fn resettle(&mut self, process: Process, to: ShardId) -> Result<TopologyChange, VoidReason> {
         if !self.is_current(process) {
-            return Err(Void::OldProcess);
+            return Err(VoidReason::OldProcess);
         }
         let is_new = to == self.next_shard();
         // Those that slots are dealt to come first.
         if is_new && (self.shards.len() as u64) < self.shard_count() {
-            return Err(Void::Unknown);
+            return Err(VoidReason::Unknown);
         }
         if !is_new && self.shards.get(&to).is_none_or(|shard| shard.replicas.is_empty()) {
-            return Err(Void::Unknown);
+            return Err(VoidReason::Unknown);
         }
         if let Some((old, shard)) = self.shard_of(process.node) {
             if old == to {
-                return Err(Void::NoChange);
+                return Err(VoidReason::NoChange);
             }
             let is_last = shard.replicas.len() == 1;
             if shard.primary.node == process.node && !is_last {
-                return Err(Void::IsPrimary);
+                return Err(VoidReason::IsPrimary);
             }
             if is_last && self.slots.iter().any(|range| range.shard == old) {
-                return Err(Void::LastCopy);
+                return Err(VoidReason::LastCopy);
             }
             let shard = self.shard_mut(old);
             shard.replicas.remove(&process.node);
@@ -586,25 +602,25 @@ impl Topology {
             return self.create_shard(to, next, &BTreeSet::new(), &[]);
         }
         self.shard_mut(to).replicas.insert(process.node);
-        Ok(Applied::Member(vec![to]))
+        Ok(TopologyChange::Member(vec![to]))
     }
 
     /// Gives a range to a shard, cutting it out of the others'.
-    fn take_slots(&mut self, range: SlotRange) {
+    fn take_slots(&mut self, range: SlotAssignment) {
         self.cut_slots(range.first, range.last);
         let at = self.slots.partition_point(|other| other.first < range.first);
         self.slots.insert(at, range);
     }
 
-    /// Takes a range from whoever has it.
+    /// Removes a range of slots from its owners.
     fn cut_slots(&mut self, first: u16, last: u16) {
         let mut slots = Vec::with_capacity(self.slots.len() + 2);
         for old in &self.slots {
             if old.first < first {
-                slots.push(SlotRange { last: old.last.min(first - 1), ..*old });
+                slots.push(SlotAssignment { last: old.last.min(first - 1), ..*old });
             }
             if old.last > last {
-                slots.push(SlotRange { first: old.first.max(last + 1), ..*old });
+                slots.push(SlotAssignment { first: old.first.max(last + 1), ..*old });
             }
         }
         self.slots = slots;

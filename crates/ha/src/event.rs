@@ -1,87 +1,87 @@
-//! Why things happened: for the log line, INFO and SENTINEL events.
+//! Control plane events and their causes, for the server log, INFO and Sentinel events.
 
-use crate::ids::{Epoch, NodeId, Position, Process, ShardId};
-use crate::time::Span;
+use crate::ids::{Epoch, NodeId, Process, ShardId, ShardPosition};
+use crate::time::TimeSpan;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Why a shard got another primary.
+/// The reason why a shard got a new primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum FailoverCause {
     /// The deployment's first primary.
     First,
     /// The primary was not heard for this long.
-    Silent(Span),
+    Silent(TimeSpan),
     /// The primary's process restarted: what it held in memory is gone.
     Restarted,
     /// The primary's node is no longer a member.
     Forgotten,
     /// Its data threads made no progress for this long.
-    Stalled(Span),
-    /// It could not get its writes acknowledged for this long, and others could be reached.
-    Blocked(Span),
-    /// It handed over: SIGTERM, FAILOVER.
+    Stalled(TimeSpan),
+    /// The primary's writes went unacknowledged for this long while other nodes were reachable.
+    Blocked(TimeSpan),
+    /// The primary handed over on SIGTERM or FAILOVER.
     Planned,
     /// Every member of the in-sync set restarted; the best recovered copy leads.
     AllRestarted,
-    /// It handed over because it could take no writes: its disk is full.
+    /// The primary handed over because its disk is full and it could take no writes.
     Unwritable,
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for FailoverCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Cause::First => write!(f, "first primary"),
-            Cause::Silent(span) => write!(f, "silent for {span}"),
-            Cause::Restarted => write!(f, "restarted"),
-            Cause::Forgotten => write!(f, "no longer a member"),
-            Cause::Stalled(span) => write!(f, "data threads hung for {span}"),
-            Cause::Blocked(span) => write!(f, "could not replicate for {span}"),
-            Cause::Planned => write!(f, "planned handover"),
-            Cause::AllRestarted => write!(f, "all in-sync members restarted"),
-            Cause::Unwritable => write!(f, "could not write to its disk"),
+            FailoverCause::First => write!(f, "first primary"),
+            FailoverCause::Silent(span) => write!(f, "silent for {span}"),
+            FailoverCause::Restarted => write!(f, "restarted"),
+            FailoverCause::Forgotten => write!(f, "no longer a member"),
+            FailoverCause::Stalled(span) => write!(f, "data threads hung for {span}"),
+            FailoverCause::Blocked(span) => write!(f, "could not replicate for {span}"),
+            FailoverCause::Planned => write!(f, "planned handover"),
+            FailoverCause::AllRestarted => write!(f, "all in-sync members restarted"),
+            FailoverCause::Unwritable => write!(f, "could not write to its disk"),
         }
     }
 }
 
-/// Why a member left the in-sync set.
+/// The reason why a member left the in-sync set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Leave {
+pub enum LeaveReason {
     /// The controller did not hear it for [`silence`](crate::Timing::silence).
     Silent,
     /// The primary waited for its acknowledgement that long.
     Lagging,
 }
 
-/// What is worth a line in the log. The agent and the controller emit these beside their effects.
+/// An event for the server log. The agent and the controller emit these beside their effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
+pub enum HaEvent {
     /// Controller: this node is the controller from now on.
     TookOffice,
     /// Controller: a failover is proposed. `took` is the time from the last sign of the old primary.
     FailingOver {
         /// The shard.
         shard: ShardId,
-        /// Who leads next.
+        /// The next primary.
         to: Process,
-        /// Why.
-        cause: Cause,
+        /// The reason for the failover.
+        cause: FailoverCause,
         /// Since the last sign of life of the old primary.
-        took: Span,
+        took: TimeSpan,
     },
     /// Controller: the shard has no primary and there is nobody to promote.
     NoCandidate {
         /// The shard.
         shard: ShardId,
-        /// What is waited for.
-        why: Waiting,
+        /// The condition that blocks the failover.
+        why: FailoverBlocker,
     },
     /// Controller: the shard starts again from what was recovered; acknowledged writes may be missing.
     PossibleLoss {
         /// The shard.
         shard: ShardId,
-        /// Where it goes on.
-        from: Position,
+        /// The position from which the shard continues.
+        from: ShardPosition,
     },
     /// Agent: this process leads.
     Leading {
@@ -96,14 +96,14 @@ pub enum Event {
         epoch: Epoch,
     },
     /// Agent: nothing is acknowledged any more.
-    Fenced(Fenced),
+    Fenced(FenceReason),
     /// Agent: the handover was given up; this process goes on as primary.
     HandoverFailed,
 }
 
-/// What a shard without a primary waits for.
+/// The condition that keeps a shard from getting a primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Waiting {
+pub enum FailoverBlocker {
     /// This member of the in-sync set holds what was acknowledged and cannot be reached.
     ForMember(NodeId),
     /// Members of the in-sync set can be reached, but none can lead (hung, loading), or no node may (priority 0).
@@ -112,13 +112,13 @@ pub enum Waiting {
     ForFounders,
 }
 
-/// Why a primary stopped acknowledging.
+/// The reason why a primary stopped acknowledging writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fenced {
+pub enum FenceReason {
     /// Its lease ended.
     LeaseLost,
     /// Another process leads.
     Deposed,
-    /// It handed over.
+    /// The primary handed over to a successor.
     HandedOver,
 }

@@ -1,5 +1,5 @@
-//! The Raft group under a deployment: what a node is in it, and its changes, one at a time: learners come in, voters are
-//! replaced, the forgotten go.
+//! A node's status in the Raft group, and membership changes, one at a time: adding learners, replacing voters,
+//! removing forgotten nodes.
 
 use crate::ids::{NodeId, Process};
 use crate::time::Time;
@@ -9,27 +9,27 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A learner may be this many entries behind when it becomes a voter.
 const BEHIND_MAX: u64 = 50;
 
-/// What a node is in the group.
+/// A node's Raft status: leader, term, membership and log progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {
     /// The last leader this node heard, unless it knows that it leads no more.
     pub leader: Option<NodeId>,
     /// Its term. Not a fencing epoch: two leaders may share one.
     pub term: u64,
-    /// Whether this node leads.
+    /// True if this node is the Raft leader.
     pub leads: bool,
     /// While it leads: whether the former leader handed over, so that leases it granted may be live.
     pub by_transfer: bool,
     /// While it leads: when the last heartbeat that a quorum answered was sent, on the clock of leases.
     pub quorum: Option<Time>,
-    /// Who votes.
+    /// The voters.
     pub voters: BTreeSet<NodeId>,
-    /// Who only learns.
+    /// The learners.
     pub learners: BTreeSet<NodeId>,
-    /// Whether that is committed, and not changing.
+    /// True if the membership is committed and no change is in progress.
     pub settled: bool,
-    /// Whether a change of the voters was left half done, by a leader that is gone: majorities of both are needed until
-    /// somebody ends it.
+    /// True if a previous leader left the group in joint consensus: majorities of both voter sets are needed until the
+    /// change is completed.
     pub half_changed: bool,
     /// While it leads: how far each node has the log.
     pub matched: BTreeMap<NodeId, u64>,
@@ -39,12 +39,12 @@ pub struct Standing {
     pub last: u64,
     /// The last entry it has applied.
     pub applied: u64,
-    /// Why it takes no part any more. Leases are lost, nothing may be acknowledged.
+    /// The error that stopped this Raft node. Leases are lost and nothing may be acknowledged.
     pub failed: Option<String>,
 }
 
 impl Standing {
-    /// Who is to lead the group if `me`, which does, is not to: the voter that has most of the log.
+    /// Returns the voter that the leader `me` should transfer leadership to: the one with the longest log.
     #[must_use]
     pub fn heir(&self, me: NodeId) -> Option<NodeId> {
         let others = self.voters.iter().filter(|node| **node != me);
@@ -52,15 +52,15 @@ impl Standing {
         best.filter(|_| self.leads)
     }
 
-    /// Whether a learner has the log, and has answered something that was sent since then: heartbeats that lay in a buffer
-    /// while this node was stopped show nothing.
+    /// True if a learner has caught up and has answered a message sent at `since` or later. Heartbeats buffered while
+    /// this node was paused prove nothing.
     pub(crate) fn may_vote(&self, node: NodeId, since: Time) -> bool {
         self.learners.contains(&node)
             && self.matched.get(&node).is_some_and(|matched| matched + BEHIND_MAX >= self.last)
             && self.answered.get(&node).is_some_and(|sent| *sent >= since)
     }
 
-    /// Whether only moments differ: those of heartbeats and their answers.
+    /// True if the two differ at most in the times of heartbeats and their answers.
     #[must_use]
     pub fn is_like(&self, other: &Standing) -> bool {
         let numbers = |of: &Standing| (of.term, of.last, of.applied);
@@ -83,7 +83,7 @@ impl Standing {
 #[deprecated(note = "it is called `GroupStep` now")]
 pub type Step = GroupStep;
 
-/// One step of a change.
+/// One step of a Raft membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupStep {
     /// Another leader has begun a change: end it.
@@ -96,16 +96,16 @@ pub enum GroupStep {
     Remove(NodeId),
 }
 
-/// What is to change, on the leader.
+/// Pending Raft membership changes, kept on the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
-    /// Who is to vote, as the controller wanted it then. It judged by who was there.
+pub(crate) struct GroupChanges {
+    /// The voters that the controller asked for, and when. Its choice reflects the nodes that were alive then.
     wanted: Option<(Time, BTreeSet<NodeId>)>,
-    /// Who asks to be let in, and where it is.
+    /// Nodes that asked to join, with their addresses.
     joining: BTreeMap<NodeId, (Process, String)>,
 }
 
-impl Changes {
+impl GroupChanges {
     pub(crate) fn want_voters(&mut self, now: Time, voters: BTreeSet<NodeId>) {
         self.wanted = Some((now, voters));
     }
@@ -114,7 +114,8 @@ impl Changes {
         self.joining.insert(process.node, (process, address));
     }
 
-    /// `since`: who has answered nothing that was sent since then is not there, and what was wanted before is no more.
+    /// Returns the next membership step. Nodes that have answered nothing sent after `since` count as absent, and older
+    /// requests are dropped.
     pub(crate) fn next(
         &mut self,
         standing: &Standing,
@@ -150,7 +151,7 @@ mod tests {
     fn a_learner_votes_once_it_has_the_log() {
         let mut standing =
             Standing { voters: ids(&[1]), learners: ids(&[2, 3]), last: 1000, ..Standing::default() };
-        let mut changes = Changes::default();
+        let mut changes = GroupChanges::default();
         let topology = Topology::default();
         standing.matched = [(NodeId(2), 1000), (NodeId(3), 10)].into();
         standing.answered = [(NodeId(2), Time(70)), (NodeId(3), Time(60))].into();
@@ -173,13 +174,13 @@ mod tests {
         let standing =
             Standing { voters: ids(&[1, 2]), learners: ids(&[4]), half_changed: true, ..Standing::default() };
         let topology = Topology { forgotten: ids(&[4]), ..Topology::default() };
-        assert_eq!(Changes::default().next(&standing, &topology, Time(0)), Some(GroupStep::End));
+        assert_eq!(GroupChanges::default().next(&standing, &topology, Time(0)), Some(GroupStep::End));
     }
 
     #[test]
     fn who_asks_becomes_a_learner_unless_forgotten() {
         let standing = Standing { voters: ids(&[1]), learners: ids(&[4]), ..Standing::default() };
-        let mut changes = Changes::default();
+        let mut changes = GroupChanges::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
         for node in [1, 5, 6] {
             changes.let_in(process(node), format!("h:{node}"));

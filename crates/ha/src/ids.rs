@@ -1,4 +1,4 @@
-//! The names of things: nodes, processes, shards, epochs, positions. Different kinds of number are different types.
+//! Identifiers of nodes, processes, shards, epochs and positions. Each kind of number has its own type.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -10,7 +10,7 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The one after this.
+            /// Returns the next higher number.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0 + 1)
@@ -26,11 +26,13 @@ macro_rules! number {
 }
 
 number! {
-    /// A node, for as long as it has its data directory. Never used again: who loses its disk gets a new one.
+    /// Identifies a node for as long as it has its data directory. Never reused: a node that loses its disk gets a new
+    /// id.
     NodeId
 }
 number! {
-    /// One life of the data in a node's memory: a new one at every process start and before every full resync (rule 6).
+    /// Generation number of the data in a node's memory. Grows at every process start and before every full resync
+    /// (rule 6).
     Incarnation
 }
 number! {
@@ -38,7 +40,8 @@ number! {
     ShardId
 }
 number! {
-    /// Counts the primaries of a shard. It fences: who has seen a newer one refuses everything of an older one.
+    /// Counts the primaries of a shard. A fencing token: a node that has seen a newer epoch refuses everything from an
+    /// older one.
     Epoch
 }
 number! {
@@ -50,12 +53,12 @@ number! {
     Mandate
 }
 
-/// A node in one of its lives: what holds data, leads, and is in an in-sync set.
+/// One incarnation of a node: the unit that holds data, leads, and belongs to an in-sync set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Process {
     /// The node.
     pub node: NodeId,
-    /// Which of its lives.
+    /// The node's incarnation.
     pub incarnation: Incarnation,
 }
 
@@ -65,20 +68,20 @@ impl fmt::Display for Process {
     }
 }
 
-/// How much of a shard's history a process holds: everything up to `offset`, the last of it written in `epoch`.
+/// A position in a shard's replication stream: everything up to `offset`, the last of it written in `epoch`.
 ///
 /// The epoch is that of the last record held, not of the stream that is followed: a follower that has just turned to a
 /// new primary but lacks older records must not outrank who has them. So, of two positions, the higher one holds
 /// everything acknowledged that the lower one holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-pub struct Position {
+pub struct ShardPosition {
     /// The epoch whose primary wrote the last record held; 0 when there is none.
     pub epoch: Epoch,
     /// Bytes of the replication stream held.
     pub offset: u64,
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for ShardPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.offset, self.epoch)
     }

@@ -51,9 +51,9 @@ impl Topology {
 
 #[cfg(test)]
 mod tests {
-    use crate::entry::Entry;
+    use crate::entry::TopologyEntry;
     use crate::ids::{Epoch, Incarnation, Mandate, NodeId, Process};
-    use crate::rules::Rules;
+    use crate::rules::SafetyRules;
     use crate::topology::{Announcement, ONLY_SHARD, Shard, Topology};
 
     /// Returns a topology with one node and one shard, after `change`.
@@ -62,11 +62,16 @@ mod tests {
         let announcement =
             Announcement { clients: "a:1".into(), peers: "a:2".into(), zone: String::new(), priority: 1 };
         let (mandate, slots) = (Mandate(0), vec![(0, 9)]);
-        let create =
-            Entry::CreateShard { mandate, shard: ONLY_SHARD, primary: process, replicas: [].into(), slots };
+        let create = TopologyEntry::CreateShard {
+            mandate,
+            shard: ONLY_SHARD,
+            primary: process,
+            replicas: [].into(),
+            slots,
+        };
         let mut topology = Topology::default();
-        for entry in [Entry::Announce { process, announcement }, create] {
-            topology.apply(&entry, Rules::default()).unwrap();
+        for entry in [TopologyEntry::Announce { process, announcement }, create] {
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         topology.shards.values_mut().for_each(change);
         topology

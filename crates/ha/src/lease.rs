@@ -5,23 +5,23 @@
 //! Holder: it counts the granted length from the moment it sent the heartbeat that was answered, so messages that were
 //! under way for long only shorten it.
 
-use crate::time::{Span, Time, Timing};
+use crate::time::{Time, TimeSpan, Timing};
 
 /// Clocks may differ in pace by half of one part in this many.
 const PACE: u64 = 100;
 
-/// What the granter gives when it handles a heartbeat at `now`: how long its lease still lasts, and when it ends on the
-/// granter's own clock. Nothing if the granter's leadership is not confirmed.
+/// Computes the lease for a heartbeat handled at `now`: its remaining duration and its end on the granter's clock.
+/// `None` if the granter's leadership is not confirmed.
 #[must_use]
-pub fn grant(now: Time, quorum_sent: Time, timing: &Timing) -> Option<(Span, Time)> {
+pub fn grant(now: Time, quorum_sent: Time, timing: &Timing) -> Option<(TimeSpan, Time)> {
     let end = quorum_sent.plus(timing.lease);
     let left = end.since(now);
-    (left > Span(0)).then_some((left, end))
+    (left > TimeSpan(0)).then_some((left, end))
 }
 
-/// When a granted lease ends on the holder's clock. A hundredth is left out for clocks of different pace.
+/// Returns the end of a lease on the holder's clock, shortened by one percent to allow for clock drift.
 #[must_use]
-pub fn end(sent: Time, left: Span) -> Time {
+pub fn end(sent: Time, left: TimeSpan) -> Time {
     sent.plus(left.part(PACE - 1, PACE))
 }
 
@@ -33,7 +33,7 @@ mod tests {
     fn a_lease_is_anchored_at_the_quorum() {
         let timing = Timing::default();
         let (left, at) = grant(Time(1_100_000), Time(1_000_000), &timing).unwrap();
-        assert_eq!((left, at), (Span::millis(350), Time(1_450_000)));
+        assert_eq!((left, at), (TimeSpan::millis(350), Time(1_450_000)));
         assert_eq!(end(Time(5_000_000), left), Time(5_346_500));
         assert_eq!(grant(Time(1_450_000), Time(1_000_000), &timing), None);
         assert_eq!(grant(Time(9_000_000), Time(1_000_000), &timing), None);

@@ -1,4 +1,5 @@
-//! Who leads, who is in sync, who may acknowledge: the control plane as pure state machines.
+//! The control plane as pure state machines: they choose primaries and in-sync sets, and decide which writes may be
+//! acknowledged.
 //!
 //! - [`topology`]: the facts all nodes agree on, and [`entry`]: how one entry of the Raft log changes them.
 //! - [`agent`]: runs on every node. Topology and leases in; lead, follow, fence, commit offset out.
@@ -49,6 +50,6 @@ pub mod slot_move;
 pub mod time;
 pub mod topology;
 
-pub use ids::{Epoch, Incarnation, Mandate, NodeId, Position, Process, SetVersion, ShardId};
-pub use rules::{Rule, Rules};
-pub use time::{Span, Time, Timing};
+pub use ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId, ShardPosition};
+pub use rules::{SafetyRule, SafetyRules};
+pub use time::{Time, TimeSpan, Timing};

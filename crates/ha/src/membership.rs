@@ -1,4 +1,5 @@
-//! Who votes in the Raft group: an odd number up to five, the dead replaced, zones spread. Everybody else is a learner.
+//! Choice of the Raft voters: an odd number up to five, spread over zones, with dead ones replaced. All other nodes are
+//! learners.
 
 use crate::ids::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Most voters a group has: more make every commit slower and no deployment safer.
 const VOTERS_MAX: usize = 5;
 
-/// What the decision is made from.
+/// The members, their zones and their liveness, from which the next voters are chosen.
 #[derive(Debug, Clone, Default)]
-pub struct View {
-    /// Who votes now.
+pub struct MembershipView {
+    /// The current voters.
     pub voters: BTreeSet<NodeId>,
     /// All members, with their zones. A voter that is not among them was forgotten.
     pub members: BTreeMap<NodeId, String>,
     /// Members that were heard just now and have the log.
     pub live: BTreeSet<NodeId>,
-    /// Who is no member any more, still votes, and was heard just now.
+    /// Removed members that still vote and were heard recently.
     pub leaving: BTreeSet<NodeId>,
     /// Members that were silent for `Timing::replace`.
     pub dead: BTreeSet<NodeId>,
@@ -23,7 +24,7 @@ pub struct View {
     pub me: NodeId,
 }
 
-impl View {
+impl MembershipView {
     /// The voters the group should have next, if they are to change. One step at a time: the caller waits for it to be
     /// committed. Nothing is changed unless a majority of the old and of the new voters is alive.
     #[must_use]
@@ -36,7 +37,7 @@ impl View {
         (has_majority(&self.voters) && has_majority(&next)).then_some(next)
     }
 
-    /// The largest odd number that the members fill.
+    /// Returns the desired number of voters: the largest odd number that the members can fill.
     fn target(&self) -> usize {
         let count = self.members.len().min(VOTERS_MAX);
         if count.is_multiple_of(2) { count.saturating_sub(1) } else { count }.max(1)
@@ -100,9 +101,9 @@ mod tests {
     use super::*;
 
     /// Members are given as id and zone.
-    fn view(voters: &[u64], members: &[(u64, &str)], live: &[u64], dead: &[u64]) -> View {
+    fn view(voters: &[u64], members: &[(u64, &str)], live: &[u64], dead: &[u64]) -> MembershipView {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
-        View {
+        MembershipView {
             voters: ids(voters),
             members: members.iter().map(|&(id, zone)| (NodeId(id), zone.to_owned())).collect(),
             live: ids(live),
@@ -112,7 +113,7 @@ mod tests {
         }
     }
 
-    fn next(view: &View) -> Option<Vec<u64>> {
+    fn next(view: &MembershipView) -> Option<Vec<u64>> {
         view.next_voters().map(|voters| voters.into_iter().map(|node| node.0).collect())
     }
 

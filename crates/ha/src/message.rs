@@ -1,9 +1,9 @@
-//! What agents and controllers say to each other. The driver carries it between control threads, over links that may lose,
-//! delay, double and reorder.
+//! Messages between agents and controllers. The driver carries them between control threads, over links that may lose,
+//! delay, duplicate and reorder.
 
 use crate::bootstrap::Hello;
-use crate::ids::{Epoch, NodeId, Position, Process, SetVersion, ShardId};
-use crate::time::{Span, Time};
+use crate::ids::{Epoch, NodeId, Process, SetVersion, ShardId, ShardPosition};
+use crate::time::{Time, TimeSpan};
 use crate::topology::Announcement;
 use serde::{Deserialize, Serialize};
 
@@ -12,23 +12,23 @@ use serde::{Deserialize, Serialize};
 /// silent; only the one in office answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who.
+    /// The sender.
     pub from: Process,
     /// Counts the heartbeats of this process; older ones than the last seen are ignored. The highest byte is
     /// [`Heartbeat::protocol`].
     pub seq: u64,
-    /// When it was sent, on the sender's clock. The answer repeats it.
+    /// Send time on the sender's clock. The answer repeats it.
     pub sent: Time,
-    /// Where the node is.
+    /// The sender's addresses, zone and priority.
     pub announcement: Announcement,
-    /// What it holds; nothing while it loads or resyncs.
-    pub position: Option<Position>,
+    /// The sender's replication position; `None` while it loads or resyncs.
+    pub position: Option<ShardPosition>,
     /// Rule 10: how long its data threads have made no progress.
-    pub stalled_for: Span,
-    /// Whether it can take writes (its disk is not full, and it does not load its files, for two).
+    pub stalled_for: TimeSpan,
+    /// True if the sender can accept writes: for example, its disk is not full and it is not loading.
     pub writable: bool,
-    /// What it says as the primary of an epoch.
-    pub leading: Option<Leading>,
+    /// The sender's report, if it is a primary.
+    pub leading: Option<PrimaryReport>,
 }
 
 impl Heartbeat {
@@ -46,7 +46,7 @@ impl Heartbeat {
 
 /// The part of a heartbeat that only a primary has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leading {
+pub struct PrimaryReport {
     /// The shard.
     pub shard: ShardId,
     /// The epoch in which the sender leads; a lease is asked for it.
@@ -56,58 +56,58 @@ pub struct Leading {
     /// Rule 4: followers that have caught up. The primary waits for them as for members from this moment on.
     pub offers: Vec<Process>,
     /// Members of the set that have not acknowledged for a while.
-    pub lagging: Vec<(Process, Span)>,
+    pub lagging: Vec<(Process, TimeSpan)>,
     /// Rule 9: the sender acknowledges nothing any more and asks for this process to be promoted.
-    pub surrender: Option<Surrender>,
+    pub surrender: Option<PromotionRequest>,
 }
 
-/// A primary that hands over.
+/// A primary's request to promote its successor, at the end of a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Surrender {
-    /// Who has everything.
+pub struct PromotionRequest {
+    /// The successor, which has all writes.
     pub to: Process,
-    /// Whether the old primary is about to stop and must not be waited for.
+    /// True if the old primary is about to stop and must not be waited for.
     pub leaving: bool,
 }
 
 /// The answer of the controller in office to a primary's heartbeat: a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Whom it is for.
+    /// The primary that gets the lease.
     pub to: Process,
     /// The shard.
     pub shard: ShardId,
     /// The epoch it is for.
     pub epoch: Epoch,
-    /// When the answered heartbeat was sent, on the holder's clock.
+    /// Send time of the answered heartbeat, on the holder's clock.
     pub sent: Time,
-    /// How long it lasts from then.
-    pub left: Span,
+    /// Duration of the lease, counted from `sent`.
+    pub left: TimeSpan,
 }
 
 /// The controller in office asks a primary to hand over: an operator wants it, or it cannot take writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandOver {
-    /// Whom it is for.
+pub struct HandoverRequest {
+    /// The primary that is to hand over.
     pub primary: Process,
     /// The epoch it is for.
     pub epoch: Epoch,
-    /// Who is to lead; nobody: whoever has most.
+    /// The successor; `None` for the replica with most data.
     pub to: Option<NodeId>,
 }
 
-/// Everything that nodes say to each other beside Raft.
+/// A control plane message between nodes, outside of Raft.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Message {
-    /// To every member: who is alive, and what it holds.
+pub enum ControlMessage {
+    /// To every member: the sender's liveness and position.
     Heartbeat(Box<Heartbeat>),
     /// To a primary.
     Lease(Lease),
     /// To a primary.
-    HandOver(HandOver),
-    /// To whoever is at the addresses of `ha-peers`.
+    HandOver(HandoverRequest),
+    /// To the addresses in `ha-peers`.
     Hello(Hello),
-    /// To members: let this node in, which is there. The leader of the group does it, others pass it on.
+    /// To members: add this node, at this address. The Raft leader does so; others forward the message.
     Join(Process, String),
     /// To members: this node is gone for good. The controller does it.
     Forget(NodeId),
@@ -122,10 +122,10 @@ pub enum Message {
     Refounded(u128, String),
 }
 
-impl Message {
-    /// Whether it may come from a node that belonged to no deployment when it connected.
+impl ControlMessage {
+    /// True if the message may come from a node that belonged to no deployment when it connected.
     #[must_use]
     pub fn is_for_strangers(&self) -> bool {
-        matches!(self, Message::Hello(_) | Message::Join(..) | Message::Forgotten(..))
+        matches!(self, ControlMessage::Hello(_) | ControlMessage::Join(..) | ControlMessage::Forgotten(..))
     }
 }

@@ -1,6 +1,6 @@
-//! Where copies go: shards have equally many, and the copies of one shard are in different zones.
+//! Replica placement: shards get equally many copies, and the copies of one shard are in different zones.
 
-use crate::draining::Draining;
+use crate::draining::DrainPlan;
 use crate::ids::{NodeId, SetVersion, ShardId};
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +17,13 @@ pub fn slots(shard: ShardId, shards: u64) -> (u16, u16) {
     (begin(shard.0) as u16, (begin(shard.0 + 1) - 1) as u16)
 }
 
-/// Slots, first and last of each range, the shard that has them and the one that is to have them.
-pub type Transfer = (Vec<(u16, u16)>, ShardId, ShardId);
+/// A planned move of slots: inclusive ranges, source shard and target shard.
+pub type SlotTransfer = (Vec<(u16, u16)>, ShardId, ShardId);
 
-/// What has to move for all shards to have equally many slots, and those none that are `leaving`. Nothing while they differ by a few: each
-/// move costs.
+/// Returns the moves that give all shards equally many slots, and the `leaving` ones none. Small differences are left
+/// alone, because moves are costly.
 #[must_use]
-pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<Transfer> {
+pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTransfer> {
     // The last node of a shard may have gone to another.
     let shards = topology.shards.iter().filter(|(_, shard)| !shard.replicas.is_empty());
     let mut counts: BTreeMap<ShardId, u64> = shards.map(|(id, _)| (*id, 0)).collect();
@@ -65,7 +65,7 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<Transfe
     transfers
 }
 
-/// Takes so many slots from the end of these.
+/// Removes and returns the last `count` slots of `ranges`.
 fn take_last(ranges: &mut Vec<(u16, u16)>, mut count: u64) -> Vec<(u16, u16)> {
     let mut taken = Vec::new();
     while count > 0 {
@@ -82,7 +82,7 @@ fn take_last(ranges: &mut Vec<(u16, u16)>, mut count: u64) -> Vec<(u16, u16)> {
     taken
 }
 
-/// Who is to lead shards that do not exist yet, one for each: zones take turns. `nodes` hold no copy.
+/// Chooses a primary for each new shard from the unassigned `nodes`, alternating between zones.
 #[must_use]
 pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> Vec<(ShardId, NodeId)> {
     let mut free = nodes.to_vec();
@@ -101,8 +101,8 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     chosen
 }
 
-/// Which shards the members are to hold copies of that hold none yet. Who has the address of another node, which must have lost its disk,
-/// holds what that one held. Copies on nodes that are not `live` count for less.
+/// Chooses a shard for each unassigned member. A member with the address of another node, which must have lost its
+/// disk, gets that node's shard. Copies on nodes that are not `live` count for less.
 #[must_use]
 pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(ShardId, NodeId)> {
     let new = || topology.members.keys().copied().filter(|node| topology.shard_of(*node).is_none());
@@ -132,15 +132,14 @@ pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(Sha
     inherited
 }
 
-/// Who is to give up its copy for one of another shard: where a shard has more live copies than the `wanted`, the others go where one is
-/// missing, or begin a shard if there are enough for all its copies. Nodes that are to leave count for nothing, and a shard that has given up its
-/// slots for them needs no copies.
+/// Chooses a spare replica and its new shard. Live copies beyond `wanted` go to a shard that lacks one, or start a
+/// shard if there are enough for all its copies. Draining nodes do not count, and a drained shard needs no copies.
 #[must_use]
 pub fn use_spare(
     topology: &Topology,
     live: impl Fn(NodeId) -> bool,
     wanted: usize,
-    draining: &Draining,
+    draining: &DrainPlan,
 ) -> Option<(NodeId, ShardId)> {
     let mut spare: Vec<(usize, usize, NodeId)> = Vec::new();
     let mut poorest: Option<(usize, ShardId)> = None;
@@ -174,8 +173,8 @@ pub fn use_spare(
     }
 }
 
-/// Who is to follow a primary that has lost its replicas, where people make the cluster: a replica of the shard that has most, if more
-/// than `barrier` are there. As in Redis, a primary that never had one gets none.
+/// In a manually managed cluster, chooses a replica for a primary that has lost its own. It comes from the shard with
+/// most replicas, if that has more than `barrier`. As in Redis, a primary that never had one gets none.
 #[must_use]
 pub fn replica_for_orphan(
     topology: &Topology,
@@ -205,14 +204,14 @@ fn home_of(topology: &Topology, node: NodeId) -> Option<ShardId> {
     others.find_map(|old| topology.shard_of(*old)).map(|(id, _)| id)
 }
 
-/// How many copies are in the zone of `node`, beside its own and that of `other`.
+/// Number of copies in the zone of `node`, not counting `node` and `other`.
 fn clashes(topology: &Topology, copies: &[NodeId], node: NodeId, other: NodeId) -> usize {
     let is_alike =
         |one: &&NodeId| **one != node && **one != other && zone(topology, **one) == zone(topology, node);
     copies.iter().filter(is_alike).count()
 }
 
-/// Has nodes change places where that leaves fewer copies of one shard in one zone: the last to be dealt out had no choice.
+/// Swaps assignments where that leaves fewer copies of a shard in one zone; the nodes assigned last had no choice.
 fn spread(
     topology: &Topology,
     copies: &mut BTreeMap<ShardId, Vec<NodeId>>,
@@ -246,9 +245,9 @@ fn zone(topology: &Topology, node: NodeId) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Entry, ShardChange};
+    use crate::entry::{ShardChange, TopologyEntry};
     use crate::ids::{Epoch, Incarnation, Mandate, Process};
-    use crate::rules::Rules;
+    use crate::rules::SafetyRules;
     use crate::topology::Announcement;
 
     fn process(node: u64) -> Process {
@@ -266,7 +265,10 @@ mod tests {
                 priority: 100,
             };
             topology
-                .apply(&Entry::Announce { process: process(node), announcement }, Rules::default())
+                .apply(
+                    &TopologyEntry::Announce { process: process(node), announcement },
+                    SafetyRules::default(),
+                )
                 .unwrap();
         }
         topology
@@ -274,8 +276,9 @@ mod tests {
 
     fn create(topology: &mut Topology, shard: ShardId, node: NodeId) {
         let (primary, replicas) = (process(node.0), [node].into());
-        let entry = Entry::CreateShard { mandate: Mandate(0), shard, primary, replicas, slots: Vec::new() };
-        topology.apply(&entry, Rules::default()).unwrap();
+        let entry =
+            TopologyEntry::CreateShard { mandate: Mandate(0), shard, primary, replicas, slots: Vec::new() };
+        topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
     #[test]
@@ -296,14 +299,14 @@ mod tests {
     fn a_primary_that_has_lost_its_replicas_gets_one() {
         let mut topology = members(&[""; 6]);
         for (shard, nodes) in (0..).zip([&[1, 4, 5, 6][..], &[2], &[3]]) {
-            let entry = Entry::CreateShard {
+            let entry = TopologyEntry::CreateShard {
                 mandate: Mandate(0),
                 shard: ShardId(shard),
                 primary: process(shard + 1),
                 replicas: nodes.iter().copied().map(NodeId).collect(),
                 slots: vec![slots(ShardId(shard), 3)],
             };
-            topology.apply(&entry, Rules::default()).unwrap();
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         let moves = |topology: &Topology, dead, barrier| {
             replica_for_orphan(topology, |node| node != NodeId(dead), barrier)
@@ -321,27 +324,27 @@ mod tests {
     fn slots_are_evened_out() {
         let mut topology = members(&["", "", "", ""]);
         for shard in 0..3 {
-            let entry = Entry::CreateShard {
+            let entry = TopologyEntry::CreateShard {
                 mandate: Mandate(0),
                 shard: ShardId(shard),
                 primary: process(shard + 1),
                 replicas: [NodeId(shard + 1)].into(),
                 slots: vec![slots(ShardId(shard), 3)],
             };
-            topology.apply(&entry, Rules::default()).unwrap();
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         assert_eq!(even_out(&topology, &BTreeSet::new()), []);
         create(&mut topology, ShardId(3), NodeId(4));
         let transfers = even_out(&topology, &BTreeSet::new());
         assert_eq!(transfers[0], (vec![(9557, 10922)], ShardId(1), ShardId(3)));
         for (ranges, from, to) in &transfers {
-            let entry = Entry::MoveSlots {
+            let entry = TopologyEntry::MoveSlots {
                 ranges: ranges.clone(),
                 from: Some(*from),
                 to: Some(*to),
                 epochs: Vec::new(),
             };
-            topology.apply(&entry, Rules::default()).unwrap();
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         let count = |id: u64| -> u32 {
             let own = topology.slots.iter().filter(|range| range.shard == ShardId(id));
@@ -375,23 +378,24 @@ mod tests {
         create(&mut topology, ShardId(1), NodeId(2));
         for (node, shard) in [(3, 0), (4, 1), (5, 0)] {
             let change = ShardChange::AddReplica(NodeId(node));
-            let entry = Entry::Change { mandate: Mandate(0), shard: ShardId(shard), epoch: Epoch(1), change };
-            topology.apply(&entry, Rules::default()).unwrap();
+            let entry =
+                TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(shard), epoch: Epoch(1), change };
+            topology.apply(&entry, SafetyRules::default()).unwrap();
         }
         let chosen = |topology: &Topology, dead: u64| {
-            use_spare(topology, |node| node.0 != dead, 2, &Draining::default())
+            use_spare(topology, |node| node.0 != dead, 2, &DrainPlan::default())
         };
         assert_eq!(chosen(&topology, 0), None, "one is not enough for a shard");
         assert_eq!(chosen(&topology, 4), Some((NodeId(5), ShardId(1))));
         assert_eq!(chosen(&topology, 3), None, "the dead one was the spare");
         let change = ShardChange::AddReplica(NodeId(6));
-        let entry = Entry::Change { mandate: Mandate(0), shard: ShardId(1), epoch: Epoch(1), change };
-        topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(1), epoch: Epoch(1), change };
+        topology.apply(&entry, SafetyRules::default()).unwrap();
         let mut moved = Vec::new();
         while let Some((node, shard)) = chosen(&topology, 0) {
             moved.push((node.0, shard.0));
             let process = Process { node, incarnation: topology.members[&node].incarnation };
-            topology.apply(&Entry::Resettle { process, shard }, Rules::default()).unwrap();
+            topology.apply(&TopologyEntry::Resettle { process, shard }, SafetyRules::default()).unwrap();
         }
         assert_eq!(moved, [(6, 2), (5, 2)]);
         assert_eq!(
@@ -407,17 +411,17 @@ mod tests {
         create(&mut topology, ShardId(1), NodeId(2));
         let change = ShardChange::AddReplica(NodeId(3));
         let epoch = topology.shards[&ShardId(1)].epoch;
-        let entry = Entry::Change { mandate: Mandate(0), shard: ShardId(1), epoch, change };
-        topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Change { mandate: Mandate(0), shard: ShardId(1), epoch, change };
+        topology.apply(&entry, SafetyRules::default()).unwrap();
         assert_eq!(newcomers(&topology, |_| true), [(ShardId(0), NodeId(4))]);
         // A copy on a dead node is none.
         assert_eq!(newcomers(&topology, |node| node == NodeId(1)), [(ShardId(1), NodeId(4))]);
-        let entry = Entry::Change {
+        let entry = TopologyEntry::Change {
             mandate: Mandate(0),
             shard: ShardId(0),
             epoch,
             change: ShardChange::AddReplica(NodeId(3)),
         };
-        assert!(topology.apply(&entry, Rules::default()).is_err(), "a node holds one copy");
+        assert!(topology.apply(&entry, SafetyRules::default()).is_err(), "a node holds one copy");
     }
 }

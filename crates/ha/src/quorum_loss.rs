@@ -1,49 +1,49 @@
-//! A deployment whose majority is gone for good: what the nodes that are left have, and the facts with which they go on.
+//! Permanent loss of quorum: the data that may be lost, and the topology with which the surviving nodes continue.
 
 use crate::ids::{Incarnation, NodeId, Process, ShardId};
 use crate::topology::{Shard, Topology};
 use std::collections::BTreeMap;
 
-/// The nodes that are left, each in its present life.
+/// The surviving nodes and their current incarnations.
 pub type Survivors = BTreeMap<NodeId, Incarnation>;
 
-/// What clients may miss of a shard.
+/// The extent of a shard's possible data loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
+pub enum LossExtent {
     /// No node that is left has a copy.
     Everything,
     /// No node that is left is known to have every acknowledged write.
     LastWrites,
 }
 
-/// A shard that may miss something, and its slots: first and last of each range.
+/// A shard that may lose data, and its slots as inclusive ranges.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Loss {
+pub struct ShardLoss {
     /// The shard.
     pub shard: ShardId,
     /// Its slots.
     pub slots: Vec<(u16, u16)>,
-    /// What it may miss.
-    pub missing: Missing,
+    /// The extent of the loss.
+    pub missing: LossExtent,
 }
 
 impl Topology {
-    /// What may be missing once only these nodes are left.
+    /// Returns the shards that may lose data if only these nodes survive.
     #[must_use]
-    pub fn losses(&self, left: &Survivors) -> Vec<Loss> {
+    pub fn losses(&self, left: &Survivors) -> Vec<ShardLoss> {
         let missing = |shard: &Shard| {
             if !shard.replicas.iter().any(|node| left.contains_key(node)) {
-                return Some(Missing::Everything);
+                return Some(LossExtent::Everything);
             }
             let mut processes = left.iter().map(|(&node, &incarnation)| Process { node, incarnation });
-            (!processes.any(|process| shard.is_in_sync(process))).then_some(Missing::LastWrites)
+            (!processes.any(|process| shard.is_in_sync(process))).then_some(LossExtent::LastWrites)
         };
         let slots = |id: ShardId| {
             let own = self.slots.iter().filter(|range| range.shard == id);
             own.map(|range| (range.first, range.last)).collect::<Vec<_>>()
         };
         let all = self.shards.iter().filter_map(|(&shard, facts)| {
-            Some(Loss { shard, slots: slots(shard), missing: missing(facts)? })
+            Some(ShardLoss { shard, slots: slots(shard), missing: missing(facts)? })
         });
         all.filter(|loss| !loss.slots.is_empty()).collect()
     }
@@ -83,20 +83,20 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::Entry;
+    use crate::entry::TopologyEntry;
     use crate::ids::Mandate;
-    use crate::rules::Rules;
-    use crate::topology::{Announcement, Holder, ONLY_SHARD, SHARDS};
+    use crate::rules::SafetyRules;
+    use crate::topology::{Announcement, MandateHolder, ONLY_SHARD, SHARDS};
 
     /// Three shards of two nodes each: 1 and 4, 2 and 5, 3 and 6. The first of each leads; 4 and 5 are in sync.
     fn cluster() -> Topology {
         let mut topology = Topology::default();
         let process = |node| Process { node: NodeId(node), incarnation: Incarnation(1) };
         let mut entries = vec![
-            Entry::Mandate { holder: Holder { process: process(1), tenure: 1 } },
-            Entry::Set { name: SHARDS.into(), value: Some("3".into()) },
+            TopologyEntry::Mandate { holder: MandateHolder { process: process(1), tenure: 1 } },
+            TopologyEntry::Set { name: SHARDS.into(), value: Some("3".into()) },
         ];
-        entries.extend((1..=6).map(|node| Entry::Announce {
+        entries.extend((1..=6).map(|node| TopologyEntry::Announce {
             process: process(node),
             announcement: Announcement {
                 clients: format!("n{node}:1"),
@@ -105,7 +105,7 @@ mod tests {
                 priority: 100,
             },
         }));
-        entries.extend((0..3).map(|shard| Entry::CreateShard {
+        entries.extend((0..3).map(|shard| TopologyEntry::CreateShard {
             mandate: Mandate(1),
             shard: ShardId(shard),
             primary: process(shard + 1),
@@ -113,7 +113,7 @@ mod tests {
             slots: vec![crate::placement::slots(ShardId(shard), 3)],
         }));
         for entry in &entries {
-            topology.apply(entry, Rules::default()).unwrap();
+            topology.apply(entry, SafetyRules::default()).unwrap();
         }
         for shard in 0..2 {
             let shard = topology.shards.get_mut(&ShardId(shard)).unwrap();
@@ -133,8 +133,11 @@ mod tests {
             losses.into_iter().map(|loss| (loss.shard.0, loss.missing)).collect::<Vec<_>>()
         };
         assert_eq!(missing(&[(4, 1), (5, 1), (3, 1)]), []);
-        assert_eq!(missing(&[(4, 1), (5, 2), (6, 1)]), [(1, Missing::LastWrites), (2, Missing::LastWrites)]);
-        assert_eq!(missing(&[(4, 1)]), [(1, Missing::Everything), (2, Missing::Everything)]);
+        assert_eq!(
+            missing(&[(4, 1), (5, 2), (6, 1)]),
+            [(1, LossExtent::LastWrites), (2, LossExtent::LastWrites)]
+        );
+        assert_eq!(missing(&[(4, 1)]), [(1, LossExtent::Everything), (2, LossExtent::Everything)]);
     }
 
     #[test]

@@ -1,43 +1,46 @@
-//! Rule 5: who is promoted, of those that may be. One function, one table of cases.
+//! Rule 5: ranks the candidates for promotion. One function, one table of cases.
 
-use crate::ids::{Position, Process};
+use crate::ids::{Process, ShardPosition};
 use std::cmp::Reverse;
 
-/// One that may be promoted, as its last heartbeat told.
+/// A replica that may be promoted, as described by its last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Candidate {
-    /// Who.
+pub struct FailoverCandidate {
+    /// The replica's process.
     pub process: Process,
-    /// What it holds; nothing while it loads.
-    pub position: Option<Position>,
-    /// Whether it can take writes: its disk is not full, for one.
+    /// The replica's position; `None` while it loads.
+    pub position: Option<ShardPosition>,
+    /// True if the replica can accept writes: for example, its disk is not full.
     pub writable: bool,
     /// `replica-priority`: lower goes first, 0 takes no writes.
     pub priority: u32,
 }
 
-impl Candidate {
-    /// Whether it may take writes (`replica-priority`).
+impl FailoverCandidate {
+    /// True if `replica-priority` allows the candidate to take writes.
     #[must_use]
     pub fn may_lead(&self) -> bool {
         self.priority != 0
     }
 }
 
-/// The one that holds most; of equals one that may lead, then one that can take writes, then the one with the lowest priority
-/// number, then the lowest id. Who holds nothing known is never the one.
+/// Returns the candidate with most data. Ties go to one that may lead, then a writable one, then the lowest priority
+/// number, then the lowest id. A candidate without a known position is never chosen.
 ///
 /// Who may not lead hands its data to one that may, and is chosen only for that: if there is one among the candidates, or
 /// elsewhere (`has_heir`).
 #[must_use]
-pub fn best(candidates: impl IntoIterator<Item = Candidate>, has_heir: bool) -> Option<Candidate> {
-    let order = |candidate: &Candidate| {
-        let Candidate { process, position, writable, priority } = *candidate;
+pub fn best(
+    candidates: impl IntoIterator<Item = FailoverCandidate>,
+    has_heir: bool,
+) -> Option<FailoverCandidate> {
+    let order = |candidate: &FailoverCandidate| {
+        let FailoverCandidate { process, position, writable, priority } = *candidate;
         (position, candidate.may_lead(), writable, Reverse(priority), Reverse(process))
     };
-    let all: Vec<Candidate> =
+    let all: Vec<FailoverCandidate> =
         candidates.into_iter().filter(|candidate| candidate.position.is_some()).collect();
-    let is_led = has_heir || all.iter().any(Candidate::may_lead);
+    let is_led = has_heir || all.iter().any(FailoverCandidate::may_lead);
     all.into_iter().filter(|_| is_led).max_by_key(order)
 }
 
@@ -49,10 +52,10 @@ mod tests {
     /// (id, (epoch, offset) or nothing, priority)
     type Row = (u64, Option<(u64, u64)>, u32);
 
-    fn candidate(&(id, position, priority): &Row) -> Candidate {
-        Candidate {
+    fn candidate(&(id, position, priority): &Row) -> FailoverCandidate {
+        FailoverCandidate {
             process: Process { node: NodeId(id), incarnation: Incarnation(1) },
-            position: position.map(|(epoch, offset)| Position { epoch: Epoch(epoch), offset }),
+            position: position.map(|(epoch, offset)| ShardPosition { epoch: Epoch(epoch), offset }),
             writable: true,
             priority,
         }
@@ -64,8 +67,8 @@ mod tests {
 
     #[test]
     fn a_disk_that_takes_nothing_goes_after_what_is_held_and_before_priority() {
-        let full = |row: &Row| Candidate { writable: false, ..candidate(row) };
-        let leads = |all: [Candidate; 2]| best(all, false).map(|candidate| candidate.process.node.0);
+        let full = |row: &Row| FailoverCandidate { writable: false, ..candidate(row) };
+        let leads = |all: [FailoverCandidate; 2]| best(all, false).map(|candidate| candidate.process.node.0);
         let (more, less) = ((1, Some((1, 11)), 100), (2, Some((1, 10)), 1));
         assert_eq!(leads([full(&more), candidate(&less)]), Some(1));
         let (first, second) = ((1, Some((1, 10)), 1), (2, Some((1, 10)), 100));

@@ -1,84 +1,84 @@
-//! Rule 3, for one reply: what it waits for, and when it may leave.
+//! Rule 3 for a single reply: the conditions under which it may be sent.
 //!
-//! A [`Keeper`] must have what is in the log before a reply that tells of it leaves. A reply notes when it is written which
+//! A [`ReleaseSource`] must have what is in the log before a reply that tells of it leaves. A reply notes when it is written which
 //! keepers are asked for then, and up to which offset ([`ReplyWait`]). It leaves when each of them has released that offset, and
 //! for no other reason. Asking for a keeper no more concerns replies that are written later; the end of a tenure and another
 //! run of the log make void what waits. So no order of these calls frees a reply.
 
-use crate::rules::{Rule, Rules};
+use crate::rules::{SafetyRule, SafetyRules};
 
-/// Who must have a write before anybody is told of it.
+/// A party that must confirm a write before a reply may reveal it: the disk, the replicas or the lease granter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keeper {
+pub enum ReleaseSource {
     /// The disk of this machine.
     Disk,
     /// The other members of the in-sync set.
     Copies,
-    /// Whoever grants leases. Its offsets count the leases that this node was granted: what was executed after the end of one
-    /// waits for the next.
+    /// The lease granter. Its offsets count this node's leases: a reply produced after one lease has expired waits for
+    /// the next.
     Lease,
 }
 
-impl Keeper {
-    const ALL: [Keeper; 3] = [Keeper::Disk, Keeper::Copies, Keeper::Lease];
+impl ReleaseSource {
+    const ALL: [ReleaseSource; 3] = [ReleaseSource::Disk, ReleaseSource::Copies, ReleaseSource::Lease];
 
     const fn bit(self) -> u8 {
         1 << self as u8
     }
 }
 
-/// For each keeper how far it has released: an offset of the log, or a number of leases.
-pub type Offsets = [u64; 3];
+/// Progress of each release source: a log offset, or a number of leases.
+pub type ReleaseOffsets = [u64; 3];
 
 /// The name of [`ReplyWait`] in earlier versions.
 #[deprecated(note = "it is called `ReplyWait` now")]
 pub type Held = ReplyWait;
 
-/// What a reply waits for. The default is nothing.
+/// The condition that a held reply waits for. The default waits for nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReplyWait {
     offset: u64,
-    /// When it was written. It is void once what waited then is.
+    /// The ledger's generation when the reply was written. The wait becomes void when that generation ends.
     life: u64,
-    /// Bits of the keepers it waits for.
+    /// Bit mask of the release sources to wait for.
     keepers: u8,
 }
 
 impl ReplyWait {
-    /// What waits for these keepers (their bits, as [`Ledger::asked`] gives them).
+    /// Creates a wait for the sources in the bit mask `keepers`, as returned by [`ReleaseLedger::asked`].
     #[inline]
     #[must_use]
     pub fn new(offset: u64, life: u64, keepers: u8) -> ReplyWait {
         ReplyWait { offset, life, keepers }
     }
 
-    /// What waits for the lease of this number.
+    /// Creates a wait for the lease with this number.
     #[must_use]
     pub fn for_lease(number: u64, life: u64) -> ReplyWait {
-        ReplyWait { offset: number, life, keepers: Keeper::Lease.bit() }
+        ReplyWait { offset: number, life, keepers: ReleaseSource::Lease.bit() }
     }
 
-    /// Whether it waits for nobody.
+    /// True if there is nothing to wait for.
     #[inline]
     #[must_use]
     pub fn is_nothing(self) -> bool {
         self.keepers == 0
     }
 
-    /// The same without waiting for this keeper.
+    /// Returns this wait without the given release source.
     #[must_use]
-    pub fn sparing(self, keeper: Keeper) -> ReplyWait {
+    pub fn sparing(self, keeper: ReleaseSource) -> ReplyWait {
         ReplyWait { keepers: self.keepers & !keeper.bit(), ..self }
     }
 
-    /// Whether whoever waits for this has waited for the other, too.
+    /// True if satisfying this wait also satisfies `other`.
     #[must_use]
     pub fn covers(self, other: ReplyWait) -> bool {
         let is_later = self.offset >= other.offset && self.life <= other.life;
         other.is_nothing() || (is_later && self.keepers & other.keepers == other.keepers)
     }
 
-    /// What waits for both.
+    /// Returns a wait for both conditions.
     #[must_use]
     pub fn and(self, other: ReplyWait) -> ReplyWait {
         match (self.is_nothing(), other.is_nothing()) {
@@ -93,24 +93,24 @@ impl ReplyWait {
     }
 }
 
-/// How far each keeper has released the log.
+/// The offset up to which each source has released the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Released {
-    /// In the present life.
-    pub upto: Offsets,
-    /// When the life before this one ended: what may leave by that can still be on its way.
-    pub ended: Offsets,
-    /// The present life.
+    /// The offsets in the current generation.
+    pub upto: ReleaseOffsets,
+    /// The offsets at the end of the previous generation. Replies they released may still be in flight.
+    pub ended: ReleaseOffsets,
+    /// The current generation.
     pub life: u64,
 }
 
 impl Released {
-    /// Whether what waits for this may leave.
+    /// True if a reply with this wait may be sent.
     #[inline]
     #[must_use]
     pub fn frees(&self, held: ReplyWait) -> bool {
-        let have_it = |offsets: &Offsets| {
-            Keeper::ALL
+        let have_it = |offsets: &ReleaseOffsets| {
+            ReleaseSource::ALL
                 .iter()
                 .all(|keeper| held.keepers & keeper.bit() == 0 || held.offset <= offsets[*keeper as usize])
         };
@@ -122,82 +122,83 @@ impl Released {
         }
     }
 
-    /// Whether what waits for this never leaves.
+    /// True if a reply with this wait can never be sent.
     #[must_use]
     pub fn voids(&self, held: ReplyWait) -> bool {
         held.life != self.life && !self.frees(held)
     }
 }
 
-/// What is asked for and what is released. Offsets mean something within a run of the log only.
+/// Tracks the sources that replies must wait for and the offsets they have released. Offsets are valid only within one
+/// run of the log.
 #[derive(Debug, Clone)]
-pub struct Ledger {
-    rules: Rules,
+pub struct ReleaseLedger {
+    rules: SafetyRules,
     asked: u8,
     released: Released,
     run: u64,
 }
 
-impl Ledger {
-    /// Nobody is asked for, nothing is released.
+impl ReleaseLedger {
+    /// Creates a ledger with no required source and nothing released.
     #[must_use]
-    pub fn new(rules: Rules) -> Ledger {
-        Ledger { rules, asked: 0, released: Released { upto: [0; 3], ended: [0; 3], life: 1 }, run: 0 }
+    pub fn new(rules: SafetyRules) -> ReleaseLedger {
+        ReleaseLedger { rules, asked: 0, released: Released { upto: [0; 3], ended: [0; 3], life: 1 }, run: 0 }
     }
 
-    /// Bits of the keepers that are asked for.
+    /// Returns the bit mask of the required release sources.
     #[must_use]
     pub fn asked(&self) -> u8 {
         self.asked
     }
 
-    /// Whether this keeper is.
+    /// True if replies must wait for this source.
     #[must_use]
-    pub fn asks(&self, keeper: Keeper) -> bool {
+    pub fn asks(&self, keeper: ReleaseSource) -> bool {
         self.asked & keeper.bit() != 0
     }
 
-    /// What is released.
+    /// Returns the released offsets.
     #[must_use]
     pub fn released(&self) -> Released {
         self.released
     }
 
-    /// The run of the log.
+    /// Returns the number of the log's current run.
     #[must_use]
     pub fn run(&self) -> u64 {
         self.run
     }
 
-    /// What a reply waits for that is written now and tells of the log up to `offset`.
+    /// Returns the wait for a reply that is written now and reflects the log up to `offset`.
     #[must_use]
     pub fn held(&self, offset: u64) -> ReplyWait {
         ReplyWait::new(offset, self.released.life, self.asked)
     }
 
-    /// Whether replies wait for this keeper that are written from now on.
-    pub fn ask(&mut self, keeper: Keeper, on: bool) {
+    /// Sets whether replies written from now on wait for this source.
+    pub fn ask(&mut self, keeper: ReleaseSource, on: bool) {
         self.asked = if on { self.asked | keeper.bit() } else { self.asked & !keeper.bit() };
-        if !self.rules.hold(Rule::OnlyReleased) {
+        if !self.rules.hold(SafetyRule::OnlyReleased) {
             self.released.upto[keeper as usize] = if on { 0 } else { u64::MAX };
         }
     }
 
-    /// The keeper has everything up to `offset` of this run. What it said of other runs does not count.
-    pub fn release(&mut self, keeper: Keeper, run: u64, offset: u64) {
+    /// Records that a source has the log up to `offset`. Reports for other runs are ignored.
+    pub fn release(&mut self, keeper: ReleaseSource, run: u64, offset: u64) {
         let upto = &mut self.released.upto[keeper as usize];
         if run == self.run {
             *upto = offset.max(*upto);
         }
     }
 
-    /// What waits becomes void; what was released may still leave.
+    /// Ends the generation: waiting replies become void, released ones may still be sent.
     pub fn end_life(&mut self) {
         self.released.ended = self.released.upto;
         self.released.life += 1;
     }
 
-    /// The log goes on as another, and nobody has anything of it. What waits becomes void. Returns the number of the run.
+    /// Starts a new run of the log with nothing released, and voids all waiting replies. Returns the number of the run.
     pub fn restart(&mut self) -> u64 {
         self.run += 1;
         // One life is left out: nothing was released in it.
@@ -211,55 +212,55 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn ledger() -> Ledger {
-        Ledger::new(Rules::default())
+    fn ledger() -> ReleaseLedger {
+        ReleaseLedger::new(SafetyRules::default())
     }
 
     #[test]
     fn a_reply_waits_for_all_who_are_asked_when_it_is_written() {
         let mut ledger = ledger();
         assert!(ledger.held(u64::MAX).is_nothing());
-        ledger.ask(Keeper::Disk, true);
+        ledger.ask(ReleaseSource::Disk, true);
         let first = ledger.held(5);
-        ledger.ask(Keeper::Copies, true);
+        ledger.ask(ReleaseSource::Copies, true);
         let both = ledger.held(5);
-        ledger.release(Keeper::Disk, 0, 10);
+        ledger.release(ReleaseSource::Disk, 0, 10);
         assert!(ledger.released().frees(first) && !ledger.released().frees(both));
-        assert!(!ledger.released().frees(both.sparing(Keeper::Disk)));
-        ledger.release(Keeper::Copies, 0, 5);
+        assert!(!ledger.released().frees(both.sparing(ReleaseSource::Disk)));
+        ledger.release(ReleaseSource::Copies, 0, 5);
         assert!(ledger.released().frees(both) && !ledger.released().frees(ledger.held(6)));
     }
 
     #[test]
     fn another_run_of_the_log_begins_with_nothing() {
         let mut ledger = ledger();
-        ledger.ask(Keeper::Copies, true);
-        ledger.release(Keeper::Copies, 0, 1000);
+        ledger.ask(ReleaseSource::Copies, true);
+        ledger.release(ReleaseSource::Copies, 0, 1000);
         let before = ledger.held(900);
         let run = ledger.restart();
         assert!(ledger.released().voids(before));
-        ledger.release(Keeper::Copies, 0, 1000);
+        ledger.release(ReleaseSource::Copies, 0, 1000);
         let held = ledger.held(50);
         assert!(!ledger.released().frees(held) && !ledger.released().voids(held));
-        ledger.release(Keeper::Copies, run, 50);
+        ledger.release(ReleaseSource::Copies, run, 50);
         assert!(ledger.released().frees(held));
     }
 
     #[test]
     fn what_was_released_may_leave_for_one_life_more() {
         let mut ledger = ledger();
-        ledger.ask(Keeper::Copies, true);
+        ledger.ask(ReleaseSource::Copies, true);
         let (released, waits) = (ledger.held(4), ledger.held(5));
-        ledger.release(Keeper::Copies, 0, 4);
+        ledger.release(ReleaseSource::Copies, 0, 4);
         ledger.end_life();
-        ledger.release(Keeper::Copies, 0, 9);
+        ledger.release(ReleaseSource::Copies, 0, 9);
         assert!(ledger.released().frees(released) && ledger.released().voids(waits));
         ledger.end_life();
         assert!(ledger.released().voids(released), "two lives ago nobody knows");
     }
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum LedgerOp {
         Ask(bool, bool),
         Release(bool, u64),
         Write(u64),
@@ -267,19 +268,19 @@ mod tests {
         Restart,
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn step() -> impl Strategy<Value = LedgerOp> {
         prop_oneof![
-            2 => any::<(bool, bool)>().prop_map(|(disk, on)| Step::Ask(disk, on)),
-            4 => (any::<bool>(), 0..50u64).prop_map(|(disk, offset)| Step::Release(disk, offset)),
-            4 => (0..50u64).prop_map(Step::Write),
-            1 => Just(Step::EndLife),
-            1 => Just(Step::Restart),
+            2 => any::<(bool, bool)>().prop_map(|(disk, on)| LedgerOp::Ask(disk, on)),
+            4 => (any::<bool>(), 0..50u64).prop_map(|(disk, offset)| LedgerOp::Release(disk, offset)),
+            4 => (0..50u64).prop_map(LedgerOp::Write),
+            1 => Just(LedgerOp::EndLife),
+            1 => Just(LedgerOp::Restart),
         ]
     }
 
     proptest! {
-        /// Whatever happens in whatever order: a reply leaves only if everybody it was to wait for has said, since the log
-        /// began, that it has what the reply tells of.
+        /// In any order of events, a reply is sent only if each required source has confirmed its offset since the log
+        /// began.
         #[test]
         fn nothing_leaves_that_was_not_released(steps in proptest::collection::vec(step(), 1..60)) {
             let mut ledger = ledger();
@@ -287,19 +288,19 @@ mod tests {
             let mut said = [0; 2];
             let mut waiting: Vec<(ReplyWait, u64, [bool; 2])> = Vec::new();
             for step in steps {
-                let keeper = |disk| if disk { Keeper::Disk } else { Keeper::Copies };
+                let keeper = |disk| if disk { ReleaseSource::Disk } else { ReleaseSource::Copies };
                 match step {
-                    Step::Ask(disk, on) => {
+                    LedgerOp::Ask(disk, on) => {
                         ledger.ask(keeper(disk), on);
                         asked[keeper(disk) as usize] = on;
                     }
-                    Step::Release(disk, offset) => {
+                    LedgerOp::Release(disk, offset) => {
                         ledger.release(keeper(disk), ledger.run(), offset);
                         said[keeper(disk) as usize] = offset.max(said[keeper(disk) as usize]);
                     }
-                    Step::Write(offset) => waiting.push((ledger.held(offset), offset, asked)),
-                    Step::EndLife => ledger.end_life(),
-                    Step::Restart => {
+                    LedgerOp::Write(offset) => waiting.push((ledger.held(offset), offset, asked)),
+                    LedgerOp::EndLife => ledger.end_life(),
+                    LedgerOp::Restart => {
                         ledger.restart();
                         said = [0; 2];
                         let released = ledger.released();

@@ -30,10 +30,10 @@
 //! between the two primaries that did the copying, and of several that fill the same slots only the last is heard (`slot_move`). What it
 //! has sent is kept until its entry can no longer count.
 
-/// A rule. The first ten are the design's, then comes what the simulator found they need (decision 0010), then
-/// what keeps slots whole while they move.
+/// A safety rule of the control plane: the ten of the design, the additions that the simulator showed to be needed
+/// (decision 0010), and those for slot migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Rule {
+pub enum SafetyRule {
     /// Rule 1: a node starts as nobody and leads only by the newest applied entry it knows and a live lease.
     StartAsNobody,
     /// Rule 2: leadership of data ends with its lease.
@@ -68,7 +68,8 @@ pub enum Rule {
     HoldAlone,
     /// Rule 3: a reply leaves because it was released, not because nobody waits for the copies any more.
     OnlyReleased,
-    /// Rule 5: who has applied an epoch refuses the streams of older ones, and only acknowledgements of the own epoch count.
+    /// Rule 5: a node that has applied an epoch refuses streams of older ones, and counts only acknowledgements of its
+    /// own epoch.
     OldStreams,
     /// Rule 6: before a process throws its data away for a full resync it becomes another one, by an applied entry.
     DiscardByEntry,
@@ -76,62 +77,63 @@ pub enum Rule {
     MoveInEpochs,
     /// Slots that are about to change hands are served by nobody.
     MoveHolds,
-    /// Only whoever began last fills a slot.
+    /// Only the most recently started import may fill a slot.
     LastFills,
-    /// What has come is kept until it is certain that its slots have not.
+    /// Imported data is kept until it is certain that its slots have not moved.
     OpenMoves,
 }
 
-impl Rule {
+impl SafetyRule {
     /// The ten rules of the design, in order.
-    pub const DESIGN: [Rule; 10] = [
-        Rule::StartAsNobody,
-        Rule::Lease,
-        Rule::InSyncAcks,
-        Rule::SetByEntry,
-        Rule::PromoteInSync,
-        Rule::Incarnations,
-        Rule::MinReplicas,
-        Rule::BootstrapOnce,
-        Rule::HoldOnHandover,
-        Rule::Stall,
+    pub const DESIGN: [SafetyRule; 10] = [
+        SafetyRule::StartAsNobody,
+        SafetyRule::Lease,
+        SafetyRule::InSyncAcks,
+        SafetyRule::SetByEntry,
+        SafetyRule::PromoteInSync,
+        SafetyRule::Incarnations,
+        SafetyRule::MinReplicas,
+        SafetyRule::BootstrapOnce,
+        SafetyRule::HoldOnHandover,
+        SafetyRule::Stall,
     ];
 
-    /// What the ten need beside their words.
-    pub const MENDED: [Rule; 9] = [
-        Rule::VoterPromise,
-        Rule::LateVoter,
-        Rule::TransferWait,
-        Rule::Mandate,
-        Rule::OfferCounts,
-        Rule::HoldAlone,
-        Rule::OnlyReleased,
-        Rule::OldStreams,
-        Rule::DiscardByEntry,
+    /// Additional rules that the ten design rules depend on.
+    pub const MENDED: [SafetyRule; 9] = [
+        SafetyRule::VoterPromise,
+        SafetyRule::LateVoter,
+        SafetyRule::TransferWait,
+        SafetyRule::Mandate,
+        SafetyRule::OfferCounts,
+        SafetyRule::HoldAlone,
+        SafetyRule::OnlyReleased,
+        SafetyRule::OldStreams,
+        SafetyRule::DiscardByEntry,
     ];
 
-    /// What keeps slots whole while they move.
-    pub const SLOTS: [Rule; 4] = [Rule::MoveInEpochs, Rule::MoveHolds, Rule::LastFills, Rule::OpenMoves];
+    /// The rules that keep slots consistent during a migration.
+    pub const SLOTS: [SafetyRule; 4] =
+        [SafetyRule::MoveInEpochs, SafetyRule::MoveHolds, SafetyRule::LastFills, SafetyRule::OpenMoves];
 }
 
-/// Which rules hold: all of them, outside of tests.
+/// The set of enforced safety rules: all of them, outside of tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Rules {
+pub struct SafetyRules {
     #[cfg(feature = "broken-rules")]
-    broken: Option<Rule>,
+    broken: Option<SafetyRule>,
 }
 
-impl Rules {
+impl SafetyRules {
     /// All rules but one.
     #[cfg(feature = "broken-rules")]
     #[must_use]
-    pub fn without(rule: Rule) -> Rules {
-        Rules { broken: Some(rule) }
+    pub fn without(rule: SafetyRule) -> SafetyRules {
+        SafetyRules { broken: Some(rule) }
     }
 
-    /// Whether the rule holds.
+    /// True if the rule is enforced.
     #[must_use]
-    pub fn hold(self, rule: Rule) -> bool {
+    pub fn hold(self, rule: SafetyRule) -> bool {
         #[cfg(feature = "broken-rules")]
         return self.broken != Some(rule);
         #[cfg(not(feature = "broken-rules"))]

@@ -1,10 +1,10 @@
-//! Slots on their way from one shard to another: what is to be agreed on, and what became of it.
+//! Slot migration between shards: the Raft entry that commits it, and its outcome.
 
-use crate::entry::Entry;
+use crate::entry::TopologyEntry;
 use crate::ids::{Epoch, ShardId};
 use crate::topology::Topology;
 
-/// Slots that move, decided by the primary that has them.
+/// Transfer of a slot range from one shard to another, decided by the source's primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotMove {
     /// First and last slot.
@@ -15,22 +15,22 @@ pub struct SlotMove {
     pub to: (ShardId, Epoch),
 }
 
-/// What became of a move.
+/// The outcome of a slot migration: undecided, moved or void.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum MoveOutcome {
     /// Its entry may still count: nobody may use the slots.
     Open,
     /// The slots are the other shard's.
     Moved,
-    /// It can never count any more. Why.
+    /// The entry can no longer take effect, for this reason.
     Void(&'static str),
 }
 
 impl SlotMove {
     /// The entry that moves the slots. It may be proposed again: only one can count.
     #[must_use]
-    pub fn entry(&self) -> Entry {
-        Entry::MoveSlots {
+    pub fn entry(&self) -> TopologyEntry {
+        TopologyEntry::MoveSlots {
             ranges: vec![self.slots],
             from: Some(self.from.0),
             to: Some(self.to.0),
@@ -38,24 +38,24 @@ impl SlotMove {
         }
     }
 
-    /// What these facts say of the move.
+    /// Returns the outcome of the move according to `topology`.
     #[must_use]
-    pub fn verdict(&self, topology: &Topology) -> Verdict {
+    pub fn verdict(&self, topology: &Topology) -> MoveOutcome {
         let is_owner =
             |id: ShardId| (self.slots.0..=self.slots.1).all(|slot| topology.owner_of(slot) == Some(id));
         let stands = |(id, epoch): (ShardId, Epoch)| {
             topology.shards.get(&id).is_some_and(|shard| shard.epoch == epoch && !shard.replicas.is_empty())
         };
         if is_owner(self.to.0) {
-            return Verdict::Moved;
+            return MoveOutcome::Moved;
         }
         // In the order of the log: if it had counted before the epoch changed, it would show.
         if !stands(self.from) || !stands(self.to) {
-            return Verdict::Void("one of the two shards has another primary");
+            return MoveOutcome::Void("one of the two shards has another primary");
         }
         if !is_owner(self.from.0) {
-            return Verdict::Void("some of the slots were taken away meanwhile");
+            return MoveOutcome::Void("some of the slots were taken away meanwhile");
         }
-        Verdict::Open
+        MoveOutcome::Open
     }
 }

@@ -10,7 +10,7 @@ pub struct Time(pub u64);
 
 /// A length of time in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-pub struct Span(pub u64);
+pub struct TimeSpan(pub u64);
 
 impl Time {
     /// Later than every other: a lease that never ends.
@@ -18,38 +18,38 @@ impl Time {
 
     /// The moment `span` later.
     #[must_use]
-    pub fn plus(self, span: Span) -> Time {
+    pub fn plus(self, span: TimeSpan) -> Time {
         Time(self.0.saturating_add(span.0))
     }
 
-    /// How long after `earlier` this is; nothing if it is before.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
-    pub fn since(self, earlier: Time) -> Span {
-        Span(self.0.saturating_sub(earlier.0))
+    pub fn since(self, earlier: Time) -> TimeSpan {
+        TimeSpan(self.0.saturating_sub(earlier.0))
     }
 }
 
-impl Span {
+impl TimeSpan {
     /// `count` milliseconds.
     #[must_use]
-    pub const fn millis(count: u64) -> Span {
-        Span(count * 1000)
+    pub const fn millis(count: u64) -> TimeSpan {
+        TimeSpan(count * 1000)
     }
 
     /// This length `factor` times.
     #[must_use]
-    pub const fn times(self, factor: u64) -> Span {
-        Span(self.0 * factor)
+    pub const fn times(self, factor: u64) -> TimeSpan {
+        TimeSpan(self.0 * factor)
     }
 
     /// `numerator / denominator` of this length.
     #[must_use]
-    pub const fn part(self, numerator: u64, denominator: u64) -> Span {
-        Span(self.0 * numerator / denominator)
+    pub const fn part(self, numerator: u64, denominator: u64) -> TimeSpan {
+        TimeSpan(self.0 * numerator / denominator)
     }
 }
 
-impl fmt::Display for Span {
+impl fmt::Display for TimeSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ms", self.0 / 1000)
     }
@@ -60,36 +60,36 @@ impl fmt::Display for Span {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
     /// `ha-node-timeout`, T.
-    pub node_timeout: Span,
+    pub node_timeout: TimeSpan,
     /// Between two heartbeats of a node, and of the Raft leader: T/10.
-    pub heartbeat: Span,
+    pub heartbeat: TimeSpan,
     /// Shortest random part of an election timeout: 3T/10.
-    pub election_min: Span,
+    pub election_min: TimeSpan,
     /// Longest random part of an election timeout, and Raft's own leader lease: 6T/10.
-    pub election_max: Span,
-    /// How long a lease lasts, counted from the sending of the granter's last heartbeat that a quorum answered, and how
-    /// long a voter that heard a leader refuses to vote: 9T/10. They are one number, or a lease could outlive its granter.
-    pub lease: Span,
+    pub election_max: TimeSpan,
+    /// Duration of a lease, from the sending of the granter's last heartbeat that a quorum answered, and of a voter's
+    /// refusal to vote after hearing a leader: 9T/10. They must be equal, or a lease could outlive its granter.
+    pub lease: TimeSpan,
     /// A node that was not heard for this long is no candidate: 5T/10.
-    pub reachable: Span,
-    /// When a decision that was proposed and not seen applied is proposed again: 2T.
-    pub retry: Span,
-    /// How long a handover may hold writes before it is given up: 4T.
-    pub handover: Span,
+    pub reachable: TimeSpan,
+    /// Delay before a proposal that was not seen applied is repeated: 2T.
+    pub retry: TimeSpan,
+    /// Longest time for which a handover may hold writes before it is aborted: 4T.
+    pub handover: TimeSpan,
     /// A voter that was silent this long is replaced by a learner: 20T.
-    pub replace: Span,
+    pub replace: TimeSpan,
     /// `ha-replica-timeout`: a member of the in-sync set that lags this long is removed; 2T.
-    pub replica_timeout: Span,
+    pub replica_timeout: TimeSpan,
     /// `ha-stall-timeout`: data threads without progress this long are hung; 20T, well above the longest sensible script.
-    pub stall_timeout: Span,
+    pub stall_timeout: TimeSpan,
     /// `ha-forget-timeout`: a member silent this long is forgotten; none: never.
-    pub forget_timeout: Option<Span>,
+    pub forget_timeout: Option<TimeSpan>,
 }
 
 impl Timing {
-    /// Everything from `ha-node-timeout`.
+    /// Derives all durations from `ha-node-timeout`.
     #[must_use]
-    pub fn new(node_timeout: Span) -> Timing {
+    pub fn new(node_timeout: TimeSpan) -> Timing {
         let tenths = |count| node_timeout.part(count, 10);
         Timing {
             node_timeout,
@@ -109,14 +109,14 @@ impl Timing {
 
     /// Returns the time between two heartbeats of an idle node: T/5.
     #[must_use]
-    pub fn idle_heartbeat(&self) -> Span {
+    pub fn idle_heartbeat(&self) -> TimeSpan {
         self.heartbeat.times(2)
     }
 
     /// The longest time for which writes wait for a silent member of the in-sync set: no longer than a silent primary leads,
     /// unless `ha-replica-timeout` was set.
     #[must_use]
-    pub fn silence(&self) -> Span {
+    pub fn silence(&self) -> TimeSpan {
         let is_derived = self.replica_timeout == Timing::new(self.node_timeout).replica_timeout;
         if is_derived { self.lease } else { self.replica_timeout }
     }
@@ -124,7 +124,7 @@ impl Timing {
 
 impl Default for Timing {
     fn default() -> Timing {
-        Timing::new(Span::millis(500))
+        Timing::new(TimeSpan::millis(500))
     }
 }
 
@@ -135,19 +135,25 @@ mod tests {
     #[test]
     fn the_defaults_of_the_design() {
         let timing = Timing::default();
-        assert_eq!(timing.heartbeat, Span::millis(50));
-        assert_eq!((timing.election_min, timing.election_max), (Span::millis(150), Span::millis(300)));
-        assert_eq!(timing.lease, Span::millis(450));
-        assert_eq!((timing.replica_timeout, timing.silence()), (Span::millis(1000), Span::millis(450)));
-        let patient = Timing { replica_timeout: Span::millis(5000), ..timing.clone() };
-        assert_eq!(patient.silence(), Span::millis(5000));
+        assert_eq!(timing.heartbeat, TimeSpan::millis(50));
+        assert_eq!(
+            (timing.election_min, timing.election_max),
+            (TimeSpan::millis(150), TimeSpan::millis(300))
+        );
+        assert_eq!(timing.lease, TimeSpan::millis(450));
+        assert_eq!(
+            (timing.replica_timeout, timing.silence()),
+            (TimeSpan::millis(1000), TimeSpan::millis(450))
+        );
+        let patient = Timing { replica_timeout: TimeSpan::millis(5000), ..timing.clone() };
+        assert_eq!(patient.silence(), TimeSpan::millis(5000));
         // The earliest candidacy of who heard the leader is Raft's lease and the shortest random part.
-        assert_eq!(Span(timing.election_max.0 + timing.election_min.0), timing.lease);
+        assert_eq!(TimeSpan(timing.election_max.0 + timing.election_min.0), timing.lease);
     }
 
     #[test]
     fn time_saturates() {
-        assert_eq!(Time(3).since(Time(5)), Span(0));
-        assert_eq!(Time::NEVER.plus(Span(1)), Time::NEVER);
+        assert_eq!(Time(3).since(Time(5)), TimeSpan(0));
+        assert_eq!(Time::NEVER.plus(TimeSpan(1)), Time::NEVER);
     }
 }

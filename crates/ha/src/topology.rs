@@ -1,7 +1,7 @@
 //! The facts all nodes agree on: members, shards, slots, settings, users. A state machine replicated by Raft; it changes
 //! only in [`Topology::apply`](crate::entry).
 
-use crate::event::Cause;
+use crate::event::FailoverCause;
 use crate::ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ pub const ACKS: &str = "ha-acks";
 /// changed after that.
 pub const SHARDS: &str = "cluster-shards";
 
-/// Where and what a node is. It may change with every start of the node.
+/// A node's addresses, zone and priority. They may change with every start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
     /// `host:port` for clients.
@@ -34,44 +34,44 @@ pub struct Announcement {
 
 /// A node of the deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    /// The latest of its lives.
+pub struct TopologyMember {
+    /// The node's latest incarnation.
     pub incarnation: Incarnation,
-    /// What it said of itself.
+    /// The node's addresses, zone and priority.
     pub announcement: Announcement,
 }
 
-/// A shard.
+/// A shard's primary, epoch, replicas and in-sync set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
     /// Counts its primaries.
     pub epoch: Epoch,
     /// Counts the changes of its in-sync set.
     pub version: SetVersion,
-    /// Who leads in this epoch. It may have restarted since; then it leads no more.
+    /// The primary of this epoch. If it has restarted since, it no longer leads.
     pub primary: Process,
-    /// Who has everything acknowledged, the primary among them. Processes, not nodes: a member that has restarted is not
-    /// in sync, it is only remembered until there is a primary again (rule 6).
+    /// The processes that have every acknowledged write, including the primary. A member that has restarted is not in
+    /// sync; it stays listed only until there is a primary again (rule 6).
     pub in_sync: BTreeMap<NodeId, Incarnation>,
     /// All nodes that are to hold a copy.
     pub replicas: BTreeSet<NodeId>,
-    /// Why the present primary leads.
-    pub cause: Cause,
-    /// How often the shard started again from what was recovered.
+    /// The reason why the current primary was chosen.
+    pub cause: FailoverCause,
+    /// Number of times the shard restarted from recovered data.
     pub recoveries: u64,
 }
 
 impl Shard {
-    /// Whether this process, in this life, is in the in-sync set.
+    /// True if this incarnation of the node is in the in-sync set.
     #[must_use]
     pub fn is_in_sync(&self, process: Process) -> bool {
         self.in_sync.get(&process.node) == Some(&process.incarnation)
     }
 }
 
-/// Who holds the mandate.
+/// The controller that holds the current mandate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holder {
+pub struct MandateHolder {
     /// The controller's process.
     pub process: Process,
     /// Its count of times it took office. Only the entry of this very time shows that everything before is applied.
@@ -80,30 +80,30 @@ pub struct Holder {
 
 /// A range of hash slots and its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotRange {
+pub struct SlotAssignment {
     /// First slot.
     pub first: u16,
     /// Last slot, included.
     pub last: u16,
-    /// Who has them.
+    /// The owning shard.
     pub shard: ShardId,
 }
 
-/// All facts.
+/// The state that all nodes agree on through Raft: members, shards, slots, settings and users.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Topology {
     /// The newest mandate: decisions of older ones are void.
     pub mandate: Mandate,
-    /// Who holds it.
-    pub controller: Option<Holder>,
+    /// The holder of the newest mandate.
+    pub controller: Option<MandateHolder>,
     /// The nodes.
-    pub members: BTreeMap<NodeId, Member>,
+    pub members: BTreeMap<NodeId, TopologyMember>,
     /// Nodes that were removed. An id is never used again.
     pub forgotten: BTreeSet<NodeId>,
     /// The shards.
     pub shards: BTreeMap<ShardId, Shard>,
     /// Owners of slots, ascending, without overlap.
-    pub slots: Vec<SlotRange>,
+    pub slots: Vec<SlotAssignment>,
     /// Deployment-wide settings.
     pub settings: BTreeMap<String, String>,
     /// ACL users, as `ACL SETUSER` rules.
@@ -114,13 +114,14 @@ pub struct Topology {
 const ALL_HEAR_MAX: usize = 7;
 
 impl Topology {
-    /// Whether heartbeats go to some nodes only: what a node says and hears does not grow with the cluster then.
+    /// True if the cluster is so large that heartbeats go to some nodes only, which keeps a node's traffic from growing
+    /// with the cluster.
     #[must_use]
     pub fn is_large(&self) -> bool {
         self.members.len() > ALL_HEAR_MAX
     }
 
-    /// Whether the process is the latest life of a member.
+    /// True if the process is the latest incarnation of a member.
     #[must_use]
     pub fn is_current(&self, process: Process) -> bool {
         self.members.get(&process.node).is_some_and(|member| member.incarnation == process.incarnation)
@@ -132,7 +133,7 @@ impl Topology {
         set.filter(|process| self.is_current(*process))
     }
 
-    /// Whether the node is in the in-sync set of a shard, in this life or an earlier one.
+    /// True if any incarnation of the node is in a shard's in-sync set.
     #[must_use]
     pub fn counts_as_copy(&self, node: NodeId) -> bool {
         self.shards.values().any(|shard| shard.in_sync.contains_key(&node))
@@ -157,7 +158,8 @@ impl Topology {
         self.settings.get(ACKS).is_some_and(|value| value == "local")
     }
 
-    /// How many shards there are to be. One in HA mode; 0: people make them, and every node that comes begins one.
+    /// Returns the configured number of shards: 1 in HA mode, 0 in a manually managed cluster, where each new node
+    /// starts a shard.
     #[must_use]
     pub fn shard_count(&self) -> u64 {
         self.settings.get(SHARDS).and_then(|value| value.parse().ok()).unwrap_or(1)
@@ -176,7 +178,7 @@ impl Topology {
         self.slots.get(at).filter(|range| range.first <= slot).map(|range| range.shard)
     }
 
-    /// Whether the process is the primary of this shard in this epoch.
+    /// True if the process is the primary of this shard in this epoch.
     #[must_use]
     pub fn leads(&self, process: Process, (shard, epoch): (ShardId, Epoch)) -> bool {
         self.shards.get(&shard).is_some_and(|shard| shard.epoch == epoch && shard.primary == process)

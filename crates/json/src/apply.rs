@@ -1,13 +1,13 @@
 //! Changes a document: one value where it is, many in one pass.
 
+use crate::ancestors::{Ancestor, AncestorChain, adjust, trail};
 use crate::change::{Change, TooLarge, has_room};
 use crate::form;
-use crate::lane::Lane;
 use crate::node::{Node, Place};
 use crate::number::Number;
+use crate::number_format::NumberFormat;
 use crate::packer::{replace, write_number};
 use crate::rewrite::Rewrite;
-use crate::trail::{Hop, Trail, adjust, trail};
 use crate::{BYTES_MAX, Document, NESTING_MAX};
 use std::borrow::Cow;
 
@@ -77,10 +77,11 @@ impl Document {
         }
     }
 
-    /// The way to what is in an array or object, if values of such nesting may come there.
-    fn way_into(&self, place: Place, nesting: usize) -> Result<Trail, TooLarge> {
+    /// Returns the chain of containers that leads into the array or object at `place`. Fails if values of depth
+    /// `nesting` would be nested too deeply there.
+    fn way_into(&self, place: Place, nesting: usize) -> Result<AncestorChain, TooLarge> {
         let mut way = trail(&self.bytes, place);
-        way.push(Hop::into_value(place.at()));
+        way.push(Ancestor::into_value(place.at()));
         if way.len() + nesting > NESTING_MAX { Err(TooLarge::Nesting) } else { Ok(way) }
     }
 
@@ -124,7 +125,8 @@ impl Document {
         let array = self.root().other(place).array().expect("only arrays have elements to splice");
         let count = array.len() - removed + added.len();
         let values = || added.iter().map(|value| value.root());
-        let fits = |lane: Lane| values().all(|value| value.number().is_some_and(|number| lane.has(number)));
+        let fits =
+            |lane: NumberFormat| values().all(|value| value.number().is_some_and(|number| lane.has(number)));
         // Elements that come one by one may turn out to be numbers all alike: at every doubling of their number it is looked into.
         let settles =
             array.lane.is_none() && count.is_power_of_two() && values().all(|value| value.number().is_some());
@@ -163,7 +165,7 @@ impl Document {
     /// Puts bytes where others are, below all on the way.
     fn splice(
         &mut self,
-        way: &[Hop],
+        way: &[Ancestor],
         range: std::ops::Range<usize>,
         added: &[u8],
         count: isize,

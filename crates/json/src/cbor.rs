@@ -22,20 +22,20 @@ const BRAIN_FLOATS: u64 = 65536;
 impl Document {
     /// Reads a document that fills the bytes; `None` if they are anything else.
     pub fn from_cbor(bytes: &[u8]) -> Option<Document> {
-        let mut reader = Reader { bytes, packer: Packer::new(bytes.len().min(BYTES_MAX), None) };
+        let mut reader = CborReader { bytes, packer: Packer::new(bytes.len().min(BYTES_MAX), None) };
         reader.item(0)?;
         (reader.bytes.is_empty() && reader.packer.out.len() <= BYTES_MAX)
             .then_some(Document { bytes: reader.packer.out })
     }
 }
 
-struct Reader<'a> {
+struct CborReader<'a> {
     /// Input that is still to be read.
     bytes: &'a [u8],
     packer: Packer,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> CborReader<'a> {
     fn take(&mut self, len: u64) -> Option<&'a [u8]> {
         let (taken, rest) = self.bytes.split_at_checked(usize::try_from(len).ok()?)?;
         self.bytes = rest;

@@ -30,7 +30,7 @@ pub enum Change<'v> {
     Member(&'v [u8], Cow<'v, [u8]>),
 }
 
-/// Reason why a document cannot be changed so.
+/// Error: a change would make a JSON document too large or too deeply nested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TooLarge {
     /// The document would exceed `BYTES_MAX`.

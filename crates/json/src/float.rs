@@ -1,6 +1,6 @@
 //! Types of floats that arrays of numbers can be rounded to.
 
-/// Type of floats that an application has made arrays of.
+/// Floating-point precision that a client has chosen for arrays of numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Float {
     /// 16 bits of which 8 are the exponent.

@@ -13,7 +13,7 @@
 //!
 //! A member is the length of its name in a byte (255: in the four behind it), the name, and the value.
 
-use crate::lane::{Lane, first};
+use crate::number_format::{NumberFormat, first};
 
 /// The first bytes of values.
 pub(crate) mod tag {
@@ -45,9 +45,9 @@ pub(crate) const NUMBERS_HEAD: usize = 5;
 /// The length of a name that stands in the four bytes behind this one.
 const LONG_NAME: u8 = 0xFF;
 
-/// Beginning of an array or object.
+/// The header of a packed array or object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct ContainerHeader {
     pub(crate) object: bool,
     /// Bytes of each of the two numbers: 1, 2 or 4.
     pub(crate) width: usize,
@@ -57,10 +57,10 @@ pub(crate) struct Head {
     pub(crate) count: usize,
 }
 
-impl Head {
+impl ContainerHeader {
     /// The head of an array or object at this place, `None` of any other value.
     #[inline]
-    pub(crate) fn read(bytes: &[u8], at: usize) -> Option<Head> {
+    pub(crate) fn read(bytes: &[u8], at: usize) -> Option<ContainerHeader> {
         let rest = &bytes[at..];
         let (object, first_byte) = match rest[0] {
             byte @ tag::OBJECT8..=tag::OBJECT32 => (true, byte - tag::OBJECT8),
@@ -68,7 +68,12 @@ impl Head {
             _ => return None,
         };
         let width = 1 << first_byte;
-        Some(Head { object, width, len: uint(&rest[1..], width), count: uint(&rest[1 + width..], width) })
+        Some(ContainerHeader {
+            object,
+            width,
+            len: uint(&rest[1..], width),
+            count: uint(&rest[1 + width..], width),
+        })
     }
 
     /// Bytes of the head itself.
@@ -77,15 +82,15 @@ impl Head {
         1 + 2 * self.width
     }
 
-    /// The same, as wide as its numbers need, or wider if it is already.
-    pub(crate) fn widened(mut self) -> Head {
+    /// Returns the header, widened if its numbers need more bytes. Never narrows it.
+    pub(crate) fn widened(mut self) -> ContainerHeader {
         while self.width < 4 && self.len.max(self.count) >> (8 * self.width) != 0 {
             self.width *= 2;
         }
         self
     }
 
-    /// Writes it to the beginning of `out`.
+    /// Writes the header to the beginning of `out`.
     pub(crate) fn write(&self, out: &mut [u8]) {
         let first_byte = if self.object { tag::OBJECT8 } else { tag::ARRAY8 };
         out[0] = first_byte + self.width.trailing_zeros() as u8;
@@ -106,11 +111,11 @@ fn uint(bytes: &[u8], width: usize) -> usize {
 
 /// Numbers of a packed array, if there is one at this place.
 #[inline]
-pub(crate) fn numbers(bytes: &[u8], at: usize) -> Option<(Lane, usize)> {
+pub(crate) fn numbers(bytes: &[u8], at: usize) -> Option<(NumberFormat, usize)> {
     let byte = bytes[at];
     (tag::NUMBERS..=tag::NUMBERS_LAST)
         .contains(&byte)
-        .then(|| (Lane::from_index(byte - tag::NUMBERS), uint(&bytes[at + 1..], 4)))
+        .then(|| (NumberFormat::from_index(byte - tag::NUMBERS), uint(&bytes[at + 1..], 4)))
 }
 
 /// Returns the start and length of a string's text; `None` if the value is no string.
@@ -141,7 +146,7 @@ pub(crate) fn size(bytes: &[u8], at: usize) -> usize {
             text + len - at
         }
         tag::ARRAY8..=tag::OBJECT32 => {
-            let head = Head::read(bytes, at).expect("the byte says so");
+            let head = ContainerHeader::read(bytes, at).expect("the byte says so");
             head.size() + head.len
         }
         _ => {

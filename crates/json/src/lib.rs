@@ -1,22 +1,22 @@
 //! JSON documents: packed into one piece of memory, read and changed where they are, and found by path. No clock, no IO: the
 //! same calls give the same documents everywhere.
 
+mod ancestors;
 mod apply;
 mod cbor;
 mod change;
 mod equal;
 mod float;
 mod form;
-mod lane;
 mod merge;
 mod node;
 mod number;
+mod number_format;
 mod packer;
 mod parse;
 pub mod path;
 mod print;
 mod rewrite;
-mod trail;
 
 pub use change::{Change, TooLarge};
 pub use equal::{alike, same};
@@ -34,7 +34,7 @@ pub const NESTING_MAX: usize = 127;
 /// Most bytes of a packed document.
 pub const BYTES_MAX: usize = 1 << 30;
 
-/// A document in memory of its own.
+/// An owned JSON document in packed form.
 #[derive(Clone, Debug)]
 pub struct Document {
     /// One value: see `form`.
@@ -73,12 +73,12 @@ impl Document {
         Node::root(&self.bytes)
     }
 
-    /// Bytes set aside for it.
+    /// Returns the capacity of the document's buffer, in bytes.
     pub fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
 
-    /// Gives back what was set aside for more.
+    /// Releases spare capacity.
     pub fn shrink(&mut self) {
         self.bytes.shrink_to_fit();
     }

@@ -1,15 +1,15 @@
 //! Values of a document, read where they lie.
 
-use crate::form::{self, Head, NUMBERS_HEAD, tag};
-use crate::lane::{Lane, first};
+use crate::form::{self, ContainerHeader, NUMBERS_HEAD, tag};
 use crate::number::Number;
+use crate::number_format::{NumberFormat, first};
 
 /// Position of a value in a document. Valid until the document changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     pub(crate) at: u32,
     /// Type of a number in a packed array, which has no first byte of its own.
-    pub(crate) lane: Option<Lane>,
+    pub(crate) lane: Option<NumberFormat>,
 }
 
 impl Place {
@@ -26,7 +26,7 @@ impl Place {
     }
 }
 
-/// A value of a document.
+/// Reference to one value inside a packed JSON document.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
     pub(crate) bytes: &'a [u8],
@@ -61,7 +61,7 @@ impl Kind {
     }
 }
 
-/// A value by type.
+/// A JSON value decoded for matching on its type.
 #[derive(Clone, Copy, Debug)]
 pub enum View<'a> {
     /// `null`.
@@ -172,7 +172,7 @@ impl<'a> Node<'a> {
         if let Some((lane, len)) = form::numbers(self.bytes, at) {
             return Some(Array { bytes: self.bytes, at: at + NUMBERS_HEAD, len, lane: Some(lane) });
         }
-        let head = Head::read(self.bytes, at).filter(|head| !head.object)?;
+        let head = ContainerHeader::read(self.bytes, at).filter(|head| !head.object)?;
         Some(Array { bytes: self.bytes, at: at + head.size(), len: head.count, lane: None })
     }
 
@@ -182,7 +182,7 @@ impl<'a> Node<'a> {
         if self.place.lane.is_some() {
             return None;
         }
-        let head = Head::read(self.bytes, self.place.at()).filter(|head| head.object)?;
+        let head = ContainerHeader::read(self.bytes, self.place.at()).filter(|head| head.object)?;
         Some(Object { bytes: self.bytes, at: self.place.at() + head.size(), len: head.count })
     }
 
@@ -226,10 +226,10 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Values right below another.
+/// Iterator over the direct children of a JSON value.
 pub struct Children<'a> {
-    elements: Option<Elements<'a>>,
-    members: Option<Members<'a>>,
+    elements: Option<ArrayElements<'a>>,
+    members: Option<ObjectMembers<'a>>,
 }
 
 impl<'a> Iterator for Children<'a> {
@@ -243,14 +243,14 @@ impl<'a> Iterator for Children<'a> {
     }
 }
 
-/// An array.
+/// A JSON array, read in place.
 #[derive(Clone, Copy, Debug)]
 pub struct Array<'a> {
     pub(crate) bytes: &'a [u8],
     /// Offset of the first element.
     pub(crate) at: usize,
     len: usize,
-    pub(crate) lane: Option<Lane>,
+    pub(crate) lane: Option<NumberFormat>,
 }
 
 impl<'a> Array<'a> {
@@ -281,24 +281,27 @@ impl<'a> Array<'a> {
     }
 
     /// The elements in order.
-    pub fn iter(self) -> Elements<'a> {
+    pub fn iter(self) -> ArrayElements<'a> {
         self.from(self.at, self.len)
     }
 
-    fn from(self, at: usize, left: usize) -> Elements<'a> {
-        Elements { node: Node { bytes: self.bytes, place: Place { at: at as u32, lane: self.lane } }, left }
+    fn from(self, at: usize, left: usize) -> ArrayElements<'a> {
+        ArrayElements {
+            node: Node { bytes: self.bytes, place: Place { at: at as u32, lane: self.lane } },
+            left,
+        }
     }
 }
 
 /// Elements of an array, in order.
 #[derive(Clone, Debug)]
-pub struct Elements<'a> {
+pub struct ArrayElements<'a> {
     /// The next one, if there is one left.
     node: Node<'a>,
     left: usize,
 }
 
-impl<'a> Iterator for Elements<'a> {
+impl<'a> Iterator for ArrayElements<'a> {
     type Item = Node<'a>;
 
     #[inline]
@@ -314,9 +317,9 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-impl ExactSizeIterator for Elements<'_> {}
+impl ExactSizeIterator for ArrayElements<'_> {}
 
-/// An object.
+/// A JSON object, read in place.
 #[derive(Clone, Copy, Debug)]
 pub struct Object<'a> {
     bytes: &'a [u8],
@@ -352,21 +355,21 @@ impl<'a> Object<'a> {
     }
 
     /// Names and values in order.
-    pub fn iter(self) -> Members<'a> {
-        Members { bytes: self.bytes, at: self.at, left: self.len }
+    pub fn iter(self) -> ObjectMembers<'a> {
+        ObjectMembers { bytes: self.bytes, at: self.at, left: self.len }
     }
 }
 
 /// Members of an object, in order.
 #[derive(Clone, Debug)]
-pub struct Members<'a> {
+pub struct ObjectMembers<'a> {
     bytes: &'a [u8],
     /// Offset of the next element.
     pub(crate) at: usize,
     left: usize,
 }
 
-impl<'a> Iterator for Members<'a> {
+impl<'a> Iterator for ObjectMembers<'a> {
     type Item = (&'a [u8], Node<'a>);
 
     #[inline]
@@ -383,4 +386,4 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
-impl ExactSizeIterator for Members<'_> {}
+impl ExactSizeIterator for ObjectMembers<'_> {}

@@ -2,10 +2,10 @@
 
 use crate::Document;
 use crate::float::Float;
-use crate::form::{self, Head, tag};
-use crate::lane::{Lane, single};
+use crate::form::{self, ContainerHeader, tag};
 use crate::node::{Array, Node};
 use crate::number::Number;
+use crate::number_format::{NumberFormat, single};
 use std::collections::HashMap;
 
 /// Arrays of at least so many numbers, all alike, are packed as numbers.
@@ -18,7 +18,7 @@ const FEW_NAMES: usize = 16;
 /// Bytes of the head that an array or object is begun with.
 const HEAD: usize = 3;
 
-/// A packed document in the making.
+/// Builds a packed document, value by value.
 #[derive(Default)]
 pub(crate) struct Packer {
     pub(crate) out: Vec<u8>,
@@ -28,8 +28,8 @@ pub(crate) struct Packer {
     float: Option<Float>,
 }
 
-/// An array or object that is not finished.
-pub(crate) struct Open {
+/// An array or object that the packer has opened and not yet closed.
+pub(crate) struct OpenContainer {
     at: usize,
     /// Elements or members so far: whoever adds one counts it.
     pub(crate) count: usize,
@@ -69,14 +69,14 @@ impl Packer {
     }
 
     /// Begins an array or object.
-    pub(crate) fn open(&mut self) -> Open {
+    pub(crate) fn open(&mut self) -> OpenContainer {
         let at = self.out.len();
         self.out.extend_from_slice(&[0; HEAD]);
-        Open { at, count: 0, names: self.names.len(), seen: 0, doubtful: false }
+        OpenContainer { at, count: 0, names: self.names.len(), seen: 0, doubtful: false }
     }
 
     /// The name of the next member, which the object may have already.
-    pub(crate) fn name(&mut self, open: &mut Open, name: &[u8]) {
+    pub(crate) fn name(&mut self, open: &mut OpenContainer, name: &[u8]) {
         let hash = hash(name);
         let bit = 1 << (hash >> 26);
         open.doubtful |= open.seen & bit != 0;
@@ -91,14 +91,14 @@ impl Packer {
     }
 
     /// Ends an array. `None`: a number does not fit the type that was asked for.
-    pub(crate) fn close_array(&mut self, open: Open) -> Option<()> {
+    pub(crate) fn close_array(&mut self, open: OpenContainer) -> Option<()> {
         let from = open.at + HEAD;
         if let Some(float) = self.float.filter(|_| open.count > 0) {
             self.round(from, open.count, float)?;
         }
         if open.count >= NUMBERS_FROM {
             let array = Array::plain(&self.out, from, open.count);
-            if let Some(lane) = Lane::common(array.iter().map(Node::number))
+            if let Some(lane) = NumberFormat::common(array.iter().map(Node::number))
                 && lane.width() * open.count <= (self.out.len() - from) * 4 / 3 + WORTH
             {
                 let mut numbers = Vec::with_capacity(lane.width() * open.count);
@@ -114,7 +114,7 @@ impl Packer {
     }
 
     /// Ends an object. Of members with the same name the last one wins, where the first one was.
-    pub(crate) fn close_object(&mut self, mut open: Open) {
+    pub(crate) fn close_object(&mut self, mut open: OpenContainer) {
         let hashes = &mut self.names[open.names..];
         let twice = open.doubtful
             && if hashes.len() <= FEW_NAMES {
@@ -151,7 +151,7 @@ impl Packer {
 
     fn finish(&mut self, at: usize, count: usize, object: bool) {
         let from = at + HEAD;
-        let head = Head { object, width: 1, len: self.out.len() - from, count }.widened();
+        let head = ContainerHeader { object, width: 1, len: self.out.len() - from, count }.widened();
         if head.size() > HEAD {
             replace(&mut self.out, from..from, head.size() - HEAD);
         }
@@ -193,7 +193,7 @@ impl Array<'_> {
     }
 }
 
-pub(crate) fn write_numbers_head(out: &mut Vec<u8>, lane: Lane, count: usize) {
+pub(crate) fn write_numbers_head(out: &mut Vec<u8>, lane: NumberFormat, count: usize) {
     out.push(tag::NUMBERS + lane as u8);
     out.extend_from_slice(&(count as u32).to_le_bytes());
 }
@@ -230,7 +230,7 @@ pub(crate) fn write_number(out: &mut Vec<u8>, number: Number) {
     }
 }
 
-/// Makes room for `added` bytes where `range` is now. What they are is for the caller to say.
+/// Replaces `range` with room for `added` bytes, which the caller fills.
 pub(crate) fn replace(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, added: usize) {
     let len = bytes.len();
     let end = range.start + added;
@@ -246,7 +246,7 @@ pub(crate) fn replace(bytes: &mut Vec<u8>, range: std::ops::Range<usize>, added:
     bytes.truncate(new_len);
 }
 
-/// Tells names apart, not more: they are compared where it matters.
+/// Returns a cheap hash of a member name. Names are compared in full where it matters.
 fn hash(name: &[u8]) -> u32 {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mut words = [0; 2];

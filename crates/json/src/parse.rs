@@ -5,7 +5,7 @@ use crate::number::Number;
 use crate::packer::Packer;
 use crate::{BYTES_MAX, Document, NESTING_MAX};
 
-/// Reason why a text is no document.
+/// Error in parsing JSON text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// The text is no valid JSON.
@@ -29,10 +29,10 @@ pub enum ParseError {
     TooLarge,
 }
 
-type Result<T> = std::result::Result<T, Fault>;
+type JsonResult<T> = std::result::Result<T, RawParseError>;
 
 /// An error, before its place is told in lines and columns.
-enum Fault {
+enum RawParseError {
     /// Description and byte offset of a syntax error.
     Syntax(&'static str, usize),
     OutOfRange,
@@ -55,16 +55,16 @@ fn read(text: &[u8], float: Option<Float>, whole: bool) -> std::result::Result<D
     if std::str::from_utf8(text).is_err() {
         return Err(ParseError::NotUtf8);
     }
-    let mut parser = Parser::new(text, float);
+    let mut parser = JsonParser::new(text, float);
     let outcome = parser.value().and_then(|()| match parser.token() {
         Some(_) if whole => parser.fail("trailing characters"),
         _ => Ok(()),
     });
     match outcome {
         Ok(()) if parser.packer.out.len() <= BYTES_MAX => Ok(Document { bytes: parser.packer.out }),
-        Ok(()) | Err(Fault::TooLarge) => Err(ParseError::TooLarge),
-        Err(Fault::OutOfRange) => Err(ParseError::OutOfRange(float.unwrap_or(Float::Fp64))),
-        Err(Fault::Syntax(what, end)) => {
+        Ok(()) | Err(RawParseError::TooLarge) => Err(ParseError::TooLarge),
+        Err(RawParseError::OutOfRange) => Err(ParseError::OutOfRange(float.unwrap_or(Float::Fp64))),
+        Err(RawParseError::Syntax(what, end)) => {
             let before = &text[..end.min(text.len())];
             let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
             let column = before.iter().rev().take_while(|byte| **byte != b'\n').count();
@@ -76,12 +76,12 @@ fn read(text: &[u8], float: Option<Float>, whole: bool) -> std::result::Result<D
 /// The value that a text begins with, and how long it is in it.
 pub(crate) fn parse_first(text: &[u8]) -> Option<(Document, usize)> {
     std::str::from_utf8(text).ok()?;
-    let mut parser = Parser::new(text, None);
+    let mut parser = JsonParser::new(text, None);
     parser.value().ok()?;
     Some((Document { bytes: parser.packer.out }, parser.at))
 }
 
-struct Parser<'t> {
+struct JsonParser<'t> {
     text: &'t [u8],
     at: usize,
     /// Arrays and objects that are open.
@@ -91,11 +91,11 @@ struct Parser<'t> {
     unescaped: Vec<u8>,
 }
 
-impl<'t> Parser<'t> {
-    fn new(text: &'t [u8], float: Option<Float>) -> Parser<'t> {
+impl<'t> JsonParser<'t> {
+    fn new(text: &'t [u8], float: Option<Float>) -> JsonParser<'t> {
         // Most documents take fewer bytes than their text.
         let packer = Packer::new(text.len().min(BYTES_MAX), float);
-        Parser { text, at: 0, nesting: 0, packer, unescaped: Vec::new() }
+        JsonParser { text, at: 0, nesting: 0, packer, unescaped: Vec::new() }
     }
 
     #[inline]
@@ -113,11 +113,11 @@ impl<'t> Parser<'t> {
     }
 
     /// An error about the next byte.
-    fn fail<T>(&self, what: &'static str) -> Result<T> {
-        Err(Fault::Syntax(what, self.at + 1))
+    fn fail<T>(&self, what: &'static str) -> JsonResult<T> {
+        Err(RawParseError::Syntax(what, self.at + 1))
     }
 
-    fn value(&mut self) -> Result<()> {
+    fn value(&mut self) -> JsonResult<()> {
         match self.token() {
             None => self.fail(END_IN_VALUE),
             Some(b'"') => {
@@ -126,8 +126,8 @@ impl<'t> Parser<'t> {
                 self.packer.string(text);
                 Ok(())
             }
-            Some(b'{') => self.nested(Parser::object),
-            Some(b'[') => self.nested(Parser::array),
+            Some(b'{') => self.nested(JsonParser::object),
+            Some(b'[') => self.nested(JsonParser::array),
             Some(b'-' | b'0'..=b'9') => self.number(),
             Some(b'n') => self.word(b"null").map(|()| self.packer.null()),
             Some(b't') => self.word(b"true").map(|()| self.packer.bool(true)),
@@ -136,7 +136,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn word(&mut self, word: &[u8]) -> Result<()> {
+    fn word(&mut self, word: &[u8]) -> JsonResult<()> {
         for expected in word {
             match self.peek() {
                 None => return self.fail(END_IN_VALUE),
@@ -147,12 +147,12 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    fn nested(&mut self, read: fn(&mut Self) -> Result<()>) -> Result<()> {
+    fn nested(&mut self, read: fn(&mut Self) -> JsonResult<()>) -> JsonResult<()> {
         if self.nesting == NESTING_MAX {
             return self.fail("recursion limit exceeded");
         }
         if self.packer.out.len() > BYTES_MAX {
-            return Err(Fault::TooLarge);
+            return Err(RawParseError::TooLarge);
         }
         self.at += 1;
         self.nesting += 1;
@@ -161,7 +161,7 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    fn array(&mut self) -> Result<()> {
+    fn array(&mut self) -> JsonResult<()> {
         let mut open = self.packer.open();
         loop {
             match self.token() {
@@ -182,10 +182,10 @@ impl<'t> Parser<'t> {
             open.count += 1;
         }
         self.at += 1;
-        self.packer.close_array(open).ok_or(Fault::OutOfRange)
+        self.packer.close_array(open).ok_or(RawParseError::OutOfRange)
     }
 
-    fn object(&mut self) -> Result<()> {
+    fn object(&mut self) -> JsonResult<()> {
         let mut open = self.packer.open();
         loop {
             match self.token() {
@@ -221,7 +221,7 @@ impl<'t> Parser<'t> {
     }
 
     /// Reads a string. Returns its start and length, and true if it had escapes: its text is then in `unescaped`.
-    fn string(&mut self) -> Result<(usize, usize, bool)> {
+    fn string(&mut self) -> JsonResult<(usize, usize, bool)> {
         self.at += 1;
         let from = self.at;
         let mut copied = from;
@@ -258,7 +258,7 @@ impl<'t> Parser<'t> {
     }
 
     /// Reads an escape sequence behind its backslash.
-    fn escape(&mut self) -> Result<()> {
+    fn escape(&mut self) -> JsonResult<()> {
         let Some(byte) = self.peek() else { return self.fail(END_IN_STRING) };
         self.unescaped.push(match byte {
             b'"' | b'\\' | b'/' => byte,
@@ -280,7 +280,7 @@ impl<'t> Parser<'t> {
     }
 
     /// A letter of four hexadecimal digits, or of two times four.
-    fn letter(&mut self) -> Result<char> {
+    fn letter(&mut self) -> JsonResult<char> {
         const LONE: &str = "lone leading surrogate in hex escape";
         let first = self.digits()?;
         if let Some(letter) = char::from_u32(first) {
@@ -310,7 +310,7 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn digits(&mut self) -> Result<u32> {
+    fn digits(&mut self) -> JsonResult<u32> {
         let Some(digits) = self.text.get(self.at..self.at + 4) else {
             self.at = self.text.len();
             return self.fail(END_IN_STRING);
@@ -329,7 +329,7 @@ impl<'t> Parser<'t> {
         Ok(number)
     }
 
-    fn number(&mut self) -> Result<()> {
+    fn number(&mut self) -> JsonResult<()> {
         let from = self.at;
         let negative = self.peek() == Some(b'-');
         self.at += usize::from(negative);
@@ -365,12 +365,12 @@ impl<'t> Parser<'t> {
                 self.packer.number(Number::Float(value));
                 Ok(())
             }
-            _ => Err(Fault::Syntax("number out of range", self.at)),
+            _ => Err(RawParseError::Syntax("number out of range", self.at)),
         }
     }
 
     /// Reads the fraction and the exponent of a number, if it has them.
-    fn fraction(&mut self) -> Result<()> {
+    fn fraction(&mut self) -> JsonResult<()> {
         if self.peek() == Some(b'.') {
             self.at += 1;
             self.some_digits()?;
@@ -385,7 +385,7 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    fn some_digits(&mut self) -> Result<()> {
+    fn some_digits(&mut self) -> JsonResult<()> {
         match self.peek() {
             None => self.fail(END_IN_VALUE),
             Some(b'0'..=b'9') => {

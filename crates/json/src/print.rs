@@ -32,16 +32,16 @@ const PIECE: usize = 16 * 1024;
 pub struct Printer {
     /// First value to write; `None` once it is written.
     first: Option<Place>,
-    levels: SmallVec<[Level; 6]>,
+    levels: SmallVec<[PrintFrame; 6]>,
     /// The rest of a long string: where it begins and ends.
     text: Option<(usize, usize)>,
     /// Levels that the value itself is in.
     outer: usize,
 }
 
-/// An array or object that is not written to its end.
+/// An array or object that is partly printed: one level of the printer's stack.
 #[derive(Clone, Copy, Debug)]
-struct Level {
+struct PrintFrame {
     /// The next element, or where the next member begins.
     next: Place,
     left: usize,
@@ -56,7 +56,7 @@ impl Default for Printer {
 }
 
 impl Printer {
-    /// Writes the value at a place, which stands in so many levels of something else.
+    /// Creates a printer for the value at `place`, nested in `outer` enclosing levels.
     pub fn new(place: Place, outer: usize) -> Printer {
         Printer { first: Some(place), levels: SmallVec::new(), text: None, outer }
     }
@@ -125,12 +125,12 @@ impl Printer {
             View::String(text) => write_string(text, out),
             View::Array(array) => {
                 let next = Place { at: array.at as u32, lane: array.lane };
-                self.levels.push(Level { next, left: array.len(), object: false, empty: true });
+                self.levels.push(PrintFrame { next, left: array.len(), object: false, empty: true });
                 out.push(b'[');
             }
             View::Object(object) => {
                 let next = Place { at: object.iter().at as u32, lane: None };
-                self.levels.push(Level { next, left: object.len(), object: true, empty: true });
+                self.levels.push(PrintFrame { next, left: object.len(), object: true, empty: true });
                 out.push(b'{');
             }
         }
@@ -143,7 +143,7 @@ impl Node<'_> {
         Printer::new(self.place, 0).write(self, &Format::default(), out, usize::MAX);
     }
 
-    /// Its plain text.
+    /// Returns the value as compact JSON text.
     pub fn to_text(self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out);

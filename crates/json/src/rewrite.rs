@@ -186,12 +186,12 @@ impl<'a, 'v> Rewrite<'a, 'v> {
 }
 
 /// Ranges of which none lies in another.
-trait Ranges {
+trait OuterRanges {
     /// Drops those that lie in this one.
     fn retain_outside(&mut self, from: u32, to: u32);
 }
 
-impl Ranges for BTreeMap<u32, u32> {
+impl OuterRanges for BTreeMap<u32, u32> {
     fn retain_outside(&mut self, from: u32, to: u32) {
         while let Some((inner, _)) = self.range(from..to).next() {
             let inner = *inner;

@@ -15,7 +15,7 @@ fn text(document: &Document) -> String {
 
 /// Random change. Its number selects the value that it applies to.
 #[derive(Clone, Debug)]
-enum Step {
+enum RandomChange {
     Put(usize, Value),
     Remove(usize),
     Append(usize, Vec<Value>),
@@ -46,15 +46,16 @@ fn values() -> impl Strategy<Value = Value> {
     })
 }
 
-fn steps() -> impl Strategy<Value = Step> {
+fn steps() -> impl Strategy<Value = RandomChange> {
     let at = 0..1000usize;
     prop_oneof![
-        (at.clone(), values()).prop_map(|(at, value)| Step::Put(at, value)),
-        at.clone().prop_map(Step::Remove),
-        (at.clone(), prop::collection::vec(leaves(), 0..5)).prop_map(|(at, values)| Step::Append(at, values)),
-        (at.clone(), 0..5usize, 0..9usize).prop_map(|(at, from, count)| Step::Trim(at, from, count)),
-        (at.clone(), "[g-k]", values()).prop_map(|(at, name, value)| Step::Member(at, name, value)),
-        (at, any::<i32>()).prop_map(|(at, number)| Step::Add(at, number.into())),
+        (at.clone(), values()).prop_map(|(at, value)| RandomChange::Put(at, value)),
+        at.clone().prop_map(RandomChange::Remove),
+        (at.clone(), prop::collection::vec(leaves(), 0..5))
+            .prop_map(|(at, values)| RandomChange::Append(at, values)),
+        (at.clone(), 0..5usize, 0..9usize).prop_map(|(at, from, count)| RandomChange::Trim(at, from, count)),
+        (at.clone(), "[g-k]", values()).prop_map(|(at, name, value)| RandomChange::Member(at, name, value)),
+        (at, any::<i32>()).prop_map(|(at, number)| RandomChange::Add(at, number.into())),
     ]
 }
 
@@ -88,25 +89,25 @@ fn place(document: &Document, pointer: &str) -> Place {
 }
 
 /// Does a step to both. False if it fits nothing there.
-fn apply(tree: &mut Value, packed: &mut Document, step: &Step) {
+fn apply(tree: &mut Value, packed: &mut Document, step: &RandomChange) {
     let mut all = Vec::new();
     pointers(tree, String::new(), &mut all);
-    let (Step::Put(at, _)
-    | Step::Remove(at)
-    | Step::Append(at, _)
-    | Step::Trim(at, ..)
-    | Step::Member(at, ..)
-    | Step::Add(at, _)) = step;
+    let (RandomChange::Put(at, _)
+    | RandomChange::Remove(at)
+    | RandomChange::Append(at, _)
+    | RandomChange::Trim(at, ..)
+    | RandomChange::Member(at, ..)
+    | RandomChange::Add(at, _)) = step;
     let pointer = all[at % all.len()].clone();
     let place = place(packed, &pointer);
     let added: Vec<Document>;
     let old = tree.pointer_mut(&pointer).expect("it was just listed");
     let change = match (step, old) {
-        (Step::Put(_, value), old) => {
+        (RandomChange::Put(_, value), old) => {
             *old = value.clone();
             Change::Put(Cow::Owned(document(value).into_bytes()))
         }
-        (Step::Remove(_), _) => {
+        (RandomChange::Remove(_), _) => {
             let Some((parent, name)) = pointer.rsplit_once('/') else { return };
             match tree.pointer_mut(parent).expect("it has a value in it") {
                 Value::Array(list) => drop(list.remove(name.parse().expect("a number"))),
@@ -115,23 +116,23 @@ fn apply(tree: &mut Value, packed: &mut Document, step: &Step) {
             }
             Change::Remove
         }
-        (Step::Append(_, values), Value::Array(list)) => {
+        (RandomChange::Append(_, values), Value::Array(list)) => {
             let from = list.len();
             list.extend(values.iter().cloned());
             added = values.iter().map(document).collect();
             Change::Splice { from, removed: 0, added: &added }
         }
-        (Step::Trim(_, from, count), Value::Array(list)) => {
+        (RandomChange::Trim(_, from, count), Value::Array(list)) => {
             let from = *from.min(&list.len());
             let to = list.len().min(from + count);
             list.drain(from..to);
             Change::Splice { from, removed: to - from, added: &[] }
         }
-        (Step::Member(_, name, value), Value::Object(members)) if !members.contains_key(name) => {
+        (RandomChange::Member(_, name, value), Value::Object(members)) if !members.contains_key(name) => {
             members.insert(name.clone(), value.clone());
             Change::Member(name.as_bytes(), Cow::Owned(document(value).into_bytes()))
         }
-        (Step::Add(_, number), old @ Value::Number(_)) => {
+        (RandomChange::Add(_, number), old @ Value::Number(_)) => {
             let before = packed.root().other(place).number().expect("a number");
             let sum = before.plus(Number::Int(*number)).expect("far from infinite");
             let mut text = Vec::new();

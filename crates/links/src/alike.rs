@@ -30,7 +30,7 @@ fn value(config: &Config, name: &str) -> Option<String> {
     config.get(&[name]).into_iter().next().map(|(_, value)| value)
 }
 
-/// Earlier versions have to have as many databases.
+/// Encodes the settings as capabilities. Earlier versions require the same number of databases.
 fn say(config: &Config, databases: usize) -> [String; 2] {
     let settings = COMMON.iter().filter_map(|name| Some(format!("{name}={}", value(config, name)?)));
     [
@@ -58,12 +58,12 @@ fn compare(config: &Config, words: &[&[u8]]) -> Vec<String> {
     commands.into_iter().chain(settings.filter_map(differs)).collect()
 }
 
-/// This server's, as capabilities.
+/// Returns this server's settings, encoded as capabilities.
 pub(crate) fn capabilities(core: &Core) -> [String; 2] {
     say(&core.config.read(), core.keyspace.databases())
 }
 
-/// What differs between this server and a replica that names these capabilities.
+/// Describes the settings in which a replica with these capabilities differs from this server, if any.
 pub fn difference(core: &Core, words: &[&[u8]]) -> Option<String> {
     // Acknowledgements come this way too, and name none.
     let names_some = words.iter().any(|word| word.starts_with(b"redoubt-"));

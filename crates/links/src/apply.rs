@@ -8,29 +8,30 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::client::Client;
-use redoubt_engine::session::{Admission, Batch, Host, Outcome, RunStatus, Session};
+use redoubt_engine::session::{Admission, Batch, Host, OpResult, RunStatus, Session};
 use redoubt_files::snapshot::emptied;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 /// Runs a stream of commands on a server. One at a time writes the statistics' slot for streams.
-pub struct Applier(redoubt_engine::apply::Applier);
+pub struct Applier(redoubt_engine::apply::StreamApplier);
 
 impl Applier {
-    /// One that begins on database 0.
+    /// Creates an applier that starts on database 0.
     pub fn new(shared: &Arc<Replicated>, origin: Origin) -> Applier {
         let host = Box::new(StreamHost(Arc::clone(shared)));
-        Applier(redoubt_engine::apply::Applier::new(shared, origin, host))
+        Applier(redoubt_engine::apply::StreamApplier::new(shared, origin, host))
     }
 
-    /// One whose commands see this client.
+    /// Creates an applier whose commands run as this client.
     pub fn of_client(shared: &Arc<Replicated>, origin: Origin, client: Arc<Client>) -> Applier {
         let host = Box::new(StreamHost(Arc::clone(shared)));
-        Applier(redoubt_engine::apply::Applier::of_client(shared, origin, host, client))
+        Applier(redoubt_engine::apply::StreamApplier::of_client(shared, origin, host, client))
     }
 }
 
-/// What a stream may have of the server: it says where it is, and asks where we are. Everything else in it is about data.
+/// Host for the server commands in a replication stream: position records and requests for acknowledgement. All other
+/// commands in it are about data.
 struct StreamHost(Arc<Replicated>);
 
 impl Host for StreamHost {
@@ -40,7 +41,7 @@ impl Host for StreamHost {
         op: ServerOp,
         args: &Args<'_>,
         batch: &mut Batch<'_>,
-    ) -> Outcome {
+    ) -> OpResult {
         let replication = &self.0.replication;
         match op {
             ServerOp::Connection(ConnectionOp::Ping) => {
@@ -84,15 +85,15 @@ impl Host for StreamHost {
 }
 
 impl Deref for Applier {
-    type Target = redoubt_engine::apply::Applier;
+    type Target = redoubt_engine::apply::StreamApplier;
 
-    fn deref(&self) -> &redoubt_engine::apply::Applier {
+    fn deref(&self) -> &redoubt_engine::apply::StreamApplier {
         &self.0
     }
 }
 
 impl DerefMut for Applier {
-    fn deref_mut(&mut self) -> &mut redoubt_engine::apply::Applier {
+    fn deref_mut(&mut self) -> &mut redoubt_engine::apply::StreamApplier {
         &mut self.0
     }
 }

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use redoubt_engine::log::Consumer;
 use redoubt_engine::memory::Buffers;
 use redoubt_engine::situation::{SharedSituation, Situation};
-use redoubt_replication::{Cursor, Overrun, Ring};
+use redoubt_replication::{BacklogCursor, BacklogRing, Overrun};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 ///
 /// Its lock is taken under the log's: whoever holds it must not append.
 pub(crate) struct Backlog {
-    ring: Mutex<Option<Ring>>,
+    ring: Mutex<Option<BacklogRing>>,
     /// Nodes that are not connected here may ask for what comes from this offset on; `u64::MAX`: nobody. Whoever says so does
     /// not wait for the ring, which is locked while large values are copied into it.
     needed: AtomicU64,
@@ -29,7 +29,7 @@ impl Consumer for Backlog {
         }
         self.change(|ring| {
             // What is appended between attaching and opening is kept from here on.
-            let ring = ring.get_or_insert_with(|| Ring::new(offset, u64::MAX));
+            let ring = ring.get_or_insert_with(|| BacklogRing::new(offset, u64::MAX));
             if ring.end() != offset {
                 ring.restart(offset);
             }
@@ -39,7 +39,8 @@ impl Consumer for Backlog {
 }
 
 impl Backlog {
-    /// One that says there what replicas make it keep, and has writes wait there.
+    /// Creates a backlog that reports the memory kept for replicas to `buffers`, and throttles writes through
+    /// `situation`.
     pub(crate) fn new(buffers: Arc<Buffers>, situation: Arc<SharedSituation>) -> Backlog {
         Backlog {
             ring: Mutex::default(),
@@ -50,8 +51,8 @@ impl Backlog {
         }
     }
 
-    /// Has writes wait once the log, which has got to `end`, is past this offset; nothing: they do not. Says whether some may
-    /// have waited that can go on.
+    /// Makes writes wait once the log, now at `end`, passes `ceiling`; `None`: no limit. Returns true if waiting writes
+    /// may resume.
     pub(crate) fn limit(&self, ceiling: Option<u64>, end: u64) -> bool {
         let ceiling = ceiling.unwrap_or(u64::MAX);
         self.ceiling.store(ceiling, Relaxed);
@@ -67,24 +68,24 @@ impl Backlog {
         self.needed.store(from.unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// Does something to the ring.
+    /// Calls `change` with the ring locked.
     #[inline]
-    fn change<T>(&self, change: impl FnOnce(&mut Option<Ring>) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut Option<BacklogRing>) -> T) -> T {
         let mut ring = self.ring.lock();
         if let Some(ring) = &mut *ring {
             ring.need(self.needed.load(Relaxed));
         }
         let result = change(&mut ring);
-        Buffers::note(&self.buffers.replicas, ring.as_ref().map_or(0, Ring::excess));
+        Buffers::note(&self.buffers.replicas, ring.as_ref().map_or(0, BacklogRing::excess));
         result
     }
 
     /// Begins at an offset, unless it has begun already.
     pub(crate) fn open(&self, start: u64, size: u64) {
-        self.change(|ring| ring.get_or_insert_with(|| Ring::new(start, size)).resize(size));
+        self.change(|ring| ring.get_or_insert_with(|| BacklogRing::new(start, size)).resize(size));
     }
 
-    /// Forgets everything.
+    /// Drops the backlog.
     pub(crate) fn close(&self) {
         self.change(|ring| *ring = None);
     }
@@ -104,25 +105,30 @@ impl Backlog {
         self.ring.lock().as_ref().map(|ring| (ring.first(), ring.end()))
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the memory used by the backlog, bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.ring.lock().as_ref().map_or(0, Ring::memory)
+        self.ring.lock().as_ref().map_or(0, BacklogRing::memory)
     }
 
     /// A cursor at an offset, if the bytes after it are there.
-    pub(crate) fn cursor(&self, offset: u64) -> Option<Cursor> {
+    pub(crate) fn cursor(&self, offset: u64) -> Option<BacklogCursor> {
         let mut ring = self.ring.lock();
         let ring = ring.as_mut().filter(|ring| (ring.first()..=ring.end()).contains(&offset))?;
         Some(ring.open(offset))
     }
 
     /// Gives a cursor up.
-    pub(crate) fn release(&self, cursor: Cursor) {
+    pub(crate) fn release(&self, cursor: BacklogCursor) {
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.close(cursor)));
     }
 
-    /// See `Ring::read`.
-    pub(crate) fn read(&self, cursor: Cursor, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
+    /// See `BacklogRing::read`.
+    pub(crate) fn read(
+        &self,
+        cursor: BacklogCursor,
+        out: &mut Vec<u8>,
+        most: usize,
+    ) -> Result<usize, Overrun> {
         self.change(|ring| ring.as_mut().ok_or(Overrun)?.read(cursor, out, most))
     }
 
@@ -133,7 +139,7 @@ impl Backlog {
     }
 
     /// Bytes between a cursor and the end.
-    pub(crate) fn lag(&self, cursor: Cursor) -> u64 {
+    pub(crate) fn lag(&self, cursor: BacklogCursor) -> u64 {
         self.ring.lock().as_ref().map_or(0, |ring| ring.lag(cursor))
     }
 }

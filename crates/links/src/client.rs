@@ -1,13 +1,13 @@
-//! What replication knows of one client: that it is a replica, or waits for replicas.
+//! Replication state of one client: as a replica, or while it waits for replicas.
 
 use super::feed::Feed;
 use crate::Replicated;
-use redoubt_replication::Peer;
+use redoubt_replication::ReplconfState;
 use std::sync::Arc;
 
-/// What WAIT or WAITAOF waits for.
+/// Condition that WAIT or WAITAOF waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum WaitCondition {
     /// This many replicas (WAIT).
     Replicas(usize),
     /// Our own append-only file, if so, and those of this many replicas (WAITAOF).
@@ -15,24 +15,24 @@ pub enum Wanted {
 }
 
 /// A running call of WAIT or WAITAOF.
-pub struct Waiting {
+pub struct PendingWait {
     /// Replication offset that must be acknowledged.
     pub offset: u64,
     /// The acknowledgements that end the wait.
-    pub wanted: Wanted,
-    /// When the call is answered in any case, by `steady_ms`.
+    pub wanted: WaitCondition,
+    /// Deadline of the call, by `steady_ms`.
     pub deadline_ms: Option<i64>,
 }
 
-/// What replication knows about one client.
+/// Replication state of one client.
 #[derive(Default)]
 pub struct ReplicaState {
-    /// What the client said with REPLCONF.
-    pub peer: Box<Peer>,
+    /// Options that the client has sent with REPLCONF.
+    pub peer: Box<ReplconfState>,
     /// Set if the client is a replica of this server.
     pub feed: Option<Arc<Feed>>,
     /// The call of WAIT or WAITAOF that the client waits in.
-    pub(crate) waiting: Option<Waiting>,
+    pub(crate) waiting: Option<PendingWait>,
 }
 
 impl ReplicaState {

@@ -6,7 +6,7 @@ use crate::Replicated;
 use redoubt_config::Values;
 use redoubt_engine::log::frame;
 use redoubt_engine::vital::VitalThread;
-use redoubt_replication::Pace;
+use redoubt_replication::WritePacer;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub fn start(shared: Arc<Replicated>) -> std::io::Result<JoinHandle<()>> {
 }
 
 async fn run(shared: Arc<Replicated>) {
-    let mut rounds = Rounds::new();
+    let mut rounds = ReplicationTimers::new();
     loop {
         let replication = &shared.replication;
         let is_idle = replication.feeds.read().is_empty() && !replication.failover.is_running();
@@ -55,22 +55,22 @@ async fn run(shared: Arc<Replicated>) {
     }
 }
 
-struct Rounds {
+struct ReplicationTimers {
     second: Instant,
     ping: Instant,
     gathering: Option<Instant>,
-    pace: Pace,
+    pace: WritePacer,
     /// End of the log in the last round.
     end: u64,
 }
 
-impl Rounds {
-    fn new() -> Rounds {
-        Rounds {
+impl ReplicationTimers {
+    fn new() -> ReplicationTimers {
+        ReplicationTimers {
             second: Instant::now(),
             ping: Instant::now(),
             gathering: None,
-            pace: Pace::default(),
+            pace: WritePacer::default(),
             end: 0,
         }
     }
@@ -139,13 +139,13 @@ impl Replication {
         self.tell(shared, &[b"PING"]);
     }
 
-    /// Has the replicas say where they are.
+    /// Asks the replicas to acknowledge their offsets.
     pub fn ask_acks(&self, shared: &Replicated) {
         self.tell(shared, &[b"REPLCONF", b"GETACK", b"*"]);
     }
 
     /// Closes replicas that are silent or too far behind.
-    fn close_laggards(&self, shared: &Replicated, values: &Values, pace: &Pace) {
+    fn close_laggards(&self, shared: &Replicated, values: &Values, pace: &WritePacer) {
         let now = self.now_ms();
         let limit = values.client_output_buffer_limit.replica;
         // A replica may always be as far behind as the backlog is long.

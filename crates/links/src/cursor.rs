@@ -1,13 +1,13 @@
 //! A place in the log from which a part of this server reads what follows, out of the backlog as replicas do.
 
 use super::{Backlog, Replication};
-use redoubt_replication::{Cursor, Overrun};
+use redoubt_replication::{BacklogCursor, Overrun};
 use std::sync::Arc;
 
 /// A reader of the log that keeps what it has not read yet.
 pub struct LogCursor {
     backlog: Arc<Backlog>,
-    cursor: Cursor,
+    cursor: BacklogCursor,
 }
 
 impl Replication {

@@ -4,22 +4,22 @@
 //! A server that is watched follows nobody and takes no writes until it is told to lead. It takes no full sync unasked
 //! for: that would throw away what others may count on.
 
-use super::link::{Address, State};
-use super::outside_stream::OutsideStream;
+use super::external_stream::OutsideStream;
+use super::link::{PrimaryAddress, PrimaryLinkState};
 use super::{Feed, Replication, new_id};
 use crate::Replicated;
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_engine::client::Client;
 use redoubt_engine::situation::Situation;
-use redoubt_files::{Lineage, epoch_record, said_epoch};
-use redoubt_ha::{Epoch, Incarnation, NodeId, Position, Process, ShardId, Span, Time};
-use redoubt_replication::{Member, Stranger};
+use redoubt_files::{ReplicationMetadata, epoch_record, said_epoch};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition, Time, TimeSpan};
+use redoubt_replication::{MemberIdentity, MemberMismatch};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 
-/// The stream that this server takes part in.
+/// Identifies the replication stream that this server leads or follows: deployment, shard, epoch and own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// The deployment. Servers of other deployments are neither fed nor followed.
@@ -32,8 +32,8 @@ pub struct Membership {
     pub me: Process,
 }
 
-/// Is told what happens to the streams. The calls come from any thread and while locks are held, so they must return at
-/// once.
+/// Callbacks for events of the replication streams. They are called from any thread and while locks are held, so they
+/// must return at once.
 pub trait Watcher: Send + Sync {
     /// A follower has everything up to the offset, as safe as its `appendfsync` makes it.
     fn acked(&self, from: Process, epoch: Epoch, offset: u64);
@@ -46,18 +46,18 @@ pub trait Watcher: Send + Sync {
     fn resync_needed(&self, epoch: Epoch);
 }
 
-/// What this server is in its deployment.
+/// Replication role of this server in its deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum StreamRole {
     Rests,
     Leads(Membership),
     Follows(Membership),
 }
 
 /// The part of `Replication` that is about a deployment; of no use without a watcher.
-pub(super) struct Deployment {
+pub(super) struct ManagedReplication {
     watcher: OnceLock<Arc<dyn Watcher>>,
-    role: Mutex<Role>,
+    role: Mutex<StreamRole>,
     /// The watcher wants to know of every write.
     watches_end: AtomicBool,
     /// True while no reply of the primary waits for acknowledgements (`ha-acks local`).
@@ -68,9 +68,9 @@ pub(super) struct Deployment {
     void: AtomicBool,
     /// The epoch that the record being applied begins; 0: none.
     said: AtomicU64,
-    /// What of the present primary's stream cannot be done here: nothing is held from there on.
+    /// Reason why the current primary's stream cannot be applied here. This node has nothing of it from that point on.
     refusal: Mutex<Option<String>>,
-    /// Whether there is such a thing.
+    /// True if `refusal` is set.
     refuses: AtomicBool,
     /// Keys that this node's files had when it came, and no deployment wrote; 0 once they are the deployment's, or given up.
     pub(super) own_keys: AtomicU64,
@@ -79,21 +79,21 @@ pub(super) struct Deployment {
     /// The in-sync set of the shard.
     in_sync: Mutex<Vec<Process>>,
     /// Present address of the primary that is followed: its port may change while it leads.
-    primary: Mutex<Option<PrimaryPlace>>,
+    primary: Mutex<Option<EpochPrimary>>,
 }
 
 /// Address of a primary, and the epoch in which it leads a shard: each shard counts its own epochs.
 #[derive(Clone)]
-struct PrimaryPlace {
+struct EpochPrimary {
     leads: (ShardId, Epoch),
     host: String,
     port: u16,
 }
 
 impl Membership {
-    /// As it stands in handshakes.
-    fn member(&self) -> Member {
-        Member {
+    /// Converts to the form used in handshakes.
+    fn member(&self) -> MemberIdentity {
+        MemberIdentity {
             cluster: self.cluster,
             shard: self.shard.0,
             epoch: self.epoch.0,
@@ -103,36 +103,37 @@ impl Membership {
     }
 }
 
-impl Role {
+impl StreamRole {
     /// The deployment, if this server is the primary of an epoch.
     pub(super) fn cluster(&self) -> Option<u128> {
         match self {
-            Role::Leads(membership) => Some(membership.cluster),
+            StreamRole::Leads(membership) => Some(membership.cluster),
             _ => None,
         }
     }
 
-    /// Whether this server is the primary of an epoch.
+    /// True if this server is the primary of an epoch.
     pub(super) fn leads(&self) -> bool {
-        matches!(self, Role::Leads(_))
+        matches!(self, StreamRole::Leads(_))
     }
 
-    /// Whether a process of this server's stream asks to be fed. Returns what the primary says of itself.
+    /// Checks that a connecting replica belongs to this primary's stream. Returns the primary's identity for the
+    /// handshake.
     ///
     /// # Errors
     /// When there is no stream in common.
-    pub(super) fn greet(&self, peer: &Member) -> Result<Member, Stranger> {
-        let Role::Leads(membership) = self else { return Err(Stranger::NobodyLeads) };
+    pub(super) fn greet(&self, peer: &MemberIdentity) -> Result<MemberIdentity, MemberMismatch> {
+        let StreamRole::Leads(membership) = self else { return Err(MemberMismatch::NobodyLeads) };
         let ours = membership.member();
         ours.same_stream(peer).map(|()| ours)
     }
 }
 
-impl Default for Deployment {
-    fn default() -> Deployment {
-        Deployment {
+impl Default for ManagedReplication {
+    fn default() -> ManagedReplication {
+        ManagedReplication {
             watcher: OnceLock::new(),
-            role: Mutex::new(Role::Rests),
+            role: Mutex::new(StreamRole::Rests),
             refusal: Mutex::default(),
             refuses: AtomicBool::new(false),
             own_keys: AtomicU64::new(0),
@@ -148,8 +149,8 @@ impl Default for Deployment {
     }
 }
 
-impl Deployment {
-    /// Whether somebody else decides on this server's role.
+impl ManagedReplication {
+    /// True if the control plane decides this server's role.
     pub(super) fn is_watched(&self) -> bool {
         self.watcher.get().is_some()
     }
@@ -158,42 +159,42 @@ impl Deployment {
         self.watcher.get()
     }
 
-    /// Where the primary that is followed said last that it is; nothing: where it was at first.
+    /// Returns the primary's last announced address; `None`: its original address holds.
     pub(super) fn primary_place(&self) -> Option<(String, u16)> {
-        let Role::Follows(membership) = self.role() else { return None };
+        let StreamRole::Follows(membership) = self.role() else { return None };
         let place = self.primary.lock().clone()?;
         (place.leads == (membership.shard, membership.epoch)).then_some((place.host, place.port))
     }
 
-    pub(super) fn role(&self) -> Role {
+    pub(super) fn role(&self) -> StreamRole {
         *self.role.lock()
     }
 
     /// The role, which does not change while the guard lives.
-    pub(super) fn settled_role(&self) -> MutexGuard<'_, Role> {
+    pub(super) fn settled_role(&self) -> MutexGuard<'_, StreamRole> {
         self.role.lock()
     }
 
-    /// What this process says of itself to the primary it follows.
-    pub(super) fn follower(&self) -> Option<Member> {
+    /// Returns this process's identity for the handshake with its primary, if it follows one.
+    pub(super) fn follower(&self) -> Option<MemberIdentity> {
         match self.role() {
-            Role::Follows(membership) => Some(membership.member()),
+            StreamRole::Follows(membership) => Some(membership.member()),
             _ => None,
         }
     }
 
-    /// Whether the watcher wants to know of every write.
+    /// True if the watcher is notified of every write.
     #[inline]
     pub(super) fn watches_end(&self) -> bool {
         self.watches_end.load(Acquire)
     }
 
-    /// Whether the data here was given up.
+    /// True if the local data was discarded and the new data is not complete yet.
     pub(super) fn is_void(&self) -> bool {
         self.void.load(Acquire)
     }
 
-    /// What was taken over is whole.
+    /// Marks the data from a full sync as complete.
     pub(super) fn fill(&self) {
         self.void.store(false, Release);
         self.belong();
@@ -202,12 +203,12 @@ impl Deployment {
     /// The data are those of the shard that is led or followed.
     pub(super) fn belong(&self) {
         self.own_keys.store(0, Relaxed);
-        if let Role::Leads(membership) | Role::Follows(membership) = self.role() {
+        if let StreamRole::Leads(membership) | StreamRole::Follows(membership) = self.role() {
             self.hold(Some((membership.cluster, membership.shard)));
         }
     }
 
-    /// Whether replies wait for this process while this server leads.
+    /// True if the process is in the in-sync set, so that this primary's replies wait for it.
     pub(super) fn is_in_sync(&self, process: Process) -> bool {
         self.in_sync.lock().contains(&process)
     }
@@ -270,17 +271,17 @@ impl Replication {
         }
     }
 
-    /// How long the present piece of the primary's stream is being received or applied. A replica that works on a long command
-    /// is slow, and well.
-    pub fn applies_for(&self) -> Span {
+    /// Returns the time spent so far on receiving or applying the current piece of the primary's stream. A replica busy
+    /// with a long command is slow but healthy.
+    pub fn applies_for(&self) -> TimeSpan {
         /// A replica that gets nothing for so long is cut off.
-        const PAUSE: Span = Span::millis(500);
+        const PAUSE: TimeSpan = TimeSpan::millis(500);
         let now = redoubt_consensus::now();
-        let since = |began: u64| if began == 0 { Span(0) } else { now.since(Time(began)) };
+        let since = |began: u64| if began == 0 { TimeSpan(0) } else { now.since(Time(began)) };
         let (began, last) = &self.receiving;
         let received = since(began.load(Relaxed));
         let is_fed = now.since(Time(last.load(Relaxed))) < PAUSE;
-        since(self.applying.load(Relaxed)).max(if is_fed { received } else { Span(0) })
+        since(self.applying.load(Relaxed)).max(if is_fed { received } else { TimeSpan(0) })
     }
 
     /// Leaves the role to the control plane. To be called once, before the data are loaded.
@@ -290,7 +291,8 @@ impl Replication {
         self.situation.set(Situation::READ_ONLY, true);
     }
 
-    /// Has the watcher told of every write, or no longer. Whether that is new: what was written meanwhile it was not told of.
+    /// Sets whether the watcher is notified of every write. Returns true if that was off before, so that it has missed
+    /// writes.
     pub fn watch_end(&self, on: bool) -> bool {
         let was = self.deployment.watches_end.swap(on, AcqRel);
         on && !was
@@ -325,7 +327,7 @@ impl Replication {
         *self.deployment.in_sync.lock() = members;
     }
 
-    /// Whether somebody else decides on this server's role.
+    /// True if the control plane decides this server's role.
     pub fn is_watched(&self) -> bool {
         self.deployment.is_watched()
     }
@@ -333,12 +335,12 @@ impl Replication {
     /// Becomes the primary of an epoch, which begins with a record in the log.
     pub fn lead_epoch(&self, shared: &Arc<Replicated>, membership: Membership) {
         let _change = self.change.lock();
-        if self.deployment.role() == Role::Leads(membership) {
+        if self.deployment.role() == StreamRole::Leads(membership) {
             return;
         }
         self.end_link();
-        let former = std::mem::replace(&mut *self.deployment.role.lock(), Role::Leads(membership));
-        if matches!(former, Role::Follows(_))
+        let former = std::mem::replace(&mut *self.deployment.role.lock(), StreamRole::Leads(membership));
+        if matches!(former, StreamRole::Follows(_))
             && let Some(used) = shared.memory.take_over()
         {
             let limit = shared.values().maxmemory;
@@ -394,14 +396,14 @@ impl Replication {
     ///
     /// # Errors
     /// When it cannot be fed as one.
-    pub fn greet(&self, client: &Client, peer: &Member) -> Result<Member, Stranger> {
+    pub fn greet(&self, client: &Client, peer: &MemberIdentity) -> Result<MemberIdentity, MemberMismatch> {
         self.deployment.role().greet(peer).inspect_err(|stranger| {
             tracing::warn!("{} cannot copy from this node yet: {stranger}", client.addr);
         })
     }
 
     /// A member has acknowledged.
-    pub(super) fn confirmed(&self, member: &Member, offset: u64) {
+    pub(super) fn confirmed(&self, member: &MemberIdentity, offset: u64) {
         if let Some(watcher) = self.deployment.watcher() {
             watcher.acked(process(member), Epoch(member.epoch), offset);
         }
@@ -415,7 +417,7 @@ impl Replication {
     }
 
     /// The primary cannot go on from what is held here, which is not thrown away before all know of it.
-    pub(super) fn need_resync(&self, state: &State, member: &Member, why: &str) {
+    pub(super) fn need_resync(&self, state: &PrimaryLinkState, member: &MemberIdentity, why: &str) {
         let why = why.strip_prefix(redoubt_replication::RESYNC).unwrap_or(why).trim_start();
         tracing::warn!("This node has to copy all data from its primary: {why}");
         // First: whoever is told may have the link go on.
@@ -443,15 +445,15 @@ impl Replication {
         let _change = self.change.lock();
         let db = self.end_link();
         self.forgive();
-        *self.deployment.role.lock() = Role::Follows(membership);
+        *self.deployment.role.lock() = StreamRole::Follows(membership);
         self.drop_feeds(shared);
         let db = db.unwrap_or_else(|| self.restored_db.swap(0, Relaxed));
-        self.start_link(shared, Address::Server(host.to_owned(), port), db)
+        self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port), db)
     }
 
     /// The primary of this shard's epoch is reached here from now on. A session that is up goes on.
     pub fn primary_is_at(&self, leads: (ShardId, Epoch), host: String, port: u16) {
-        *self.deployment.primary.lock() = Some(PrimaryPlace { leads, host, port });
+        *self.deployment.primary.lock() = Some(EpochPrimary { leads, host, port });
     }
 
     /// Stops leading and following.
@@ -459,7 +461,7 @@ impl Replication {
         self.begin_to_follow(&shared.values());
         let _change = self.change.lock();
         self.keep_db(self.end_link());
-        *self.deployment.role.lock() = Role::Rests;
+        *self.deployment.role.lock() = StreamRole::Rests;
         self.drop_feeds(shared);
     }
 
@@ -470,8 +472,8 @@ impl Replication {
             link.rest();
         }
         match &mut *self.deployment.role.lock() {
-            Role::Leads(membership) | Role::Follows(membership) => membership.me = me,
-            Role::Rests => {}
+            StreamRole::Leads(membership) | StreamRole::Follows(membership) => membership.me = me,
+            StreamRole::Rests => {}
         }
     }
 
@@ -518,20 +520,20 @@ impl Replication {
         *self.deployment.refusal.lock() = None;
     }
 
-    /// Whether the present primary's stream cannot be followed.
+    /// True if the current primary's stream cannot be applied here.
     pub(super) fn refuses(&self) -> bool {
         self.deployment.refuses.load(Acquire)
     }
 
-    /// Why, if so.
+    /// Returns the reason why the primary's stream cannot be applied, if any.
     pub fn refusal(&self) -> Option<String> {
         self.deployment.refusal.lock().clone()
     }
 
-    /// How much of the history this node has; none while its data are not complete.
-    pub fn position(&self, shared: &Replicated) -> Option<Position> {
+    /// Returns this node's epoch and replication offset; `None` while its data is incomplete.
+    pub fn position(&self, shared: &Replicated) -> Option<ShardPosition> {
         let (epoch, offset) = shared.log.position();
-        (self.is_whole(shared) && !self.refuses()).then_some(Position { epoch: Epoch(epoch), offset })
+        (self.is_whole(shared) && !self.refuses()).then_some(ShardPosition { epoch: Epoch(epoch), offset })
     }
 
     /// True if the local data were discarded and no full sync is replacing them.
@@ -570,8 +572,8 @@ impl Replication {
     }
 }
 
-/// The process that says this of itself.
-pub(super) fn process(member: &Member) -> Process {
+/// Returns the process that a handshake identifies.
+pub(super) fn process(member: &MemberIdentity) -> Process {
     Process { node: NodeId(member.node), incarnation: Incarnation(member.incarnation) }
 }
 

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 /// The answer where FAILOVER names somebody else.
 pub const NOT_A_REPLICA: &str = "ERR FAILOVER target HOST and PORT is not a replica.";
 
-/// What was asked for.
+/// Parsed arguments of FAILOVER.
 #[derive(Clone, Debug, Default)]
-pub struct Request {
+pub struct FailoverArgs {
     /// The replica to hand over to; none: whichever is first to have everything.
     pub target: Option<(String, i64)>,
     /// Hand over when the time is up, even to a replica that lacks something.
@@ -26,7 +26,7 @@ pub struct Request {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum FailoverStage {
     /// Writes wait; the replica catches up.
     Waits,
     /// This server has become the replica of the one it hands over to, which has not taken over yet.
@@ -34,30 +34,30 @@ enum Stage {
 }
 
 struct RunningFailover {
-    request: Request,
+    request: FailoverArgs,
     deadline: Option<Instant>,
-    stage: Stage,
+    stage: FailoverStage,
     /// Nothing of before the pause runs any more, and the replicas were asked where they are.
     asked: bool,
 }
 
-/// The failover that runs, if one does.
+/// State of the FAILOVER command in progress, if any.
 #[derive(Default)]
-pub(crate) struct Failover {
+pub(crate) struct ManualFailover {
     running: Mutex<Option<RunningFailover>>,
     /// The link asks its primary to take over.
     takes_over: AtomicBool,
-    /// It was refused.
+    /// True if the target refused to take over.
     refused: AtomicBool,
 }
 
-impl Failover {
+impl ManualFailover {
     /// `master_failover_state`.
     pub(crate) fn state(&self) -> &'static str {
         match self.running.lock().as_ref().map(|running| running.stage) {
             None => "no-failover",
-            Some(Stage::Waits) => "waiting-for-sync",
-            Some(Stage::Hands) => "failover-in-progress",
+            Some(FailoverStage::Waits) => "waiting-for-sync",
+            Some(FailoverStage::Hands) => "failover-in-progress",
         }
     }
 
@@ -65,7 +65,7 @@ impl Failover {
         self.running.lock().is_some()
     }
 
-    /// Whether the link has to ask its primary to take over.
+    /// True if the link must ask its primary to take over.
     pub(crate) fn takes_over(&self) -> bool {
         self.takes_over.load(Acquire)
     }
@@ -81,7 +81,7 @@ impl Replication {
     ///
     /// # Errors
     /// With Redis's answers.
-    pub fn begin_failover(&self, shared: &Replicated, request: Request) -> Result<(), CommandError> {
+    pub fn begin_failover(&self, shared: &Replicated, request: FailoverArgs) -> Result<(), CommandError> {
         let error = |text| Err(CommandError::text(text));
         let mut running = self.failover.running.lock();
         if running.is_some() {
@@ -107,7 +107,7 @@ impl Replication {
         }
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
         shared.pause.hold_writes();
-        *running = Some(RunningFailover { request, deadline, stage: Stage::Waits, asked: false });
+        *running = Some(RunningFailover { request, deadline, stage: FailoverStage::Waits, asked: false });
         Ok(())
     }
 
@@ -119,11 +119,11 @@ impl Replication {
         let Some(running) = self.failover.running.lock().take() else {
             return Err(CommandError::text("ERR No failover in progress."));
         };
-        self.end_failover(shared, running.stage == Stage::Hands);
+        self.end_failover(shared, running.stage == FailoverStage::Hands);
         Ok(())
     }
 
-    /// Whether a failover runs.
+    /// True while a FAILOVER is in progress.
     pub fn is_failing_over(&self) -> bool {
         self.failover.is_running()
     }
@@ -146,7 +146,7 @@ impl Replication {
             return;
         };
         match stage {
-            Stage::Waits if !asked => {
+            FailoverStage::Waits if !asked => {
                 // Writes that were let through before the pause are done once every worker is between two batches.
                 shared.quiesce().await;
                 self.ask_acks(shared);
@@ -154,8 +154,8 @@ impl Replication {
                     running.asked = true;
                 }
             }
-            Stage::Waits => self.await_replica(shared),
-            Stage::Hands => self.await_takeover(shared).await,
+            FailoverStage::Waits => self.await_replica(shared),
+            FailoverStage::Hands => self.await_takeover(shared).await,
         }
     }
 
@@ -178,7 +178,7 @@ impl Replication {
         match complete.or(forced) {
             Some((host, port)) => {
                 tracing::info!("Failover target is {host}:{port}, handing over");
-                running.stage = Stage::Hands;
+                running.stage = FailoverStage::Hands;
                 drop(guard);
                 self.hand_over(shared, &host, port as u16);
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use redoubt_engine::client::Client;
 use redoubt_engine::output::Output;
-use redoubt_replication::{Cursor, History, Peer, Standing};
+use redoubt_replication::{BacklogCursor, ReplIdHistory, ReplconfState, ReplicaAck};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{
@@ -23,7 +23,7 @@ const WAITS: u8 = 0;
 const BULK: u8 = 1;
 const ONLINE: u8 = 2;
 
-/// The result of looking for more to send.
+/// Result of fetching more bytes to send to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refill {
     /// The output has more.
@@ -34,14 +34,14 @@ pub enum Refill {
     Close,
 }
 
-struct Inner {
+struct FeedState {
     /// Parts of the snapshot, and of what goes before it.
     chunks: VecDeque<Bytes>,
     chunk_bytes: usize,
-    cursor: Option<Cursor>,
+    cursor: Option<BacklogCursor>,
     /// The offset it is fed from.
     start: u64,
-    standing: Standing,
+    standing: ReplicaAck,
     /// The snapshot is written to a file before it is sent.
     spooled: bool,
     /// The snapshot has no length and ends with a mark.
@@ -53,7 +53,7 @@ struct Inner {
     flows: bool,
     /// The replica is no longer fed.
     gone: bool,
-    /// When something last went out, milliseconds of replication's clock.
+    /// Time of the last output, milliseconds of replication's clock.
     moved_ms: u64,
     /// Bytes its connection had sent when they were last looked at, and when they had grown. Whoever loads a snapshot
     /// sends line breaks, which are no acknowledgements.
@@ -61,7 +61,7 @@ struct Inner {
     seen_ms: u64,
     /// The snapshot is in a version that old servers do not read.
     new_format: bool,
-    /// It has acknowledged something after its snapshot: it could load it.
+    /// True once the replica has acknowledged an offset after its snapshot, which shows that it loaded it.
     confirmed: bool,
     /// Since when it is behind its soft limit.
     soft_ms: Option<u64>,
@@ -70,12 +70,12 @@ struct Inner {
 /// One replica of this server, and what it is to be sent.
 pub struct Feed {
     client: Arc<Client>,
-    peer: Peer,
+    peer: ReplconfState,
     backlog: Arc<Backlog>,
     phase: AtomicU8,
     /// The task of the connection has nothing to send and waits to be woken.
     idle: AtomicBool,
-    inner: Mutex<Inner>,
+    inner: Mutex<FeedState>,
     room: Condvar,
 }
 
@@ -85,14 +85,14 @@ impl Feed {
         &self.client
     }
 
-    /// What the replica said of itself.
-    pub fn peer(&self) -> &Peer {
+    /// Returns the options that the replica sent in its handshake.
+    pub fn peer(&self) -> &ReplconfState {
         &self.peer
     }
 
-    pub(crate) fn new(client: Arc<Client>, peer: Peer, backlog: Arc<Backlog>, now_ms: u64) -> Feed {
-        let standing = Standing { heard_ms: now_ms, ..Standing::default() };
-        let inner = Inner {
+    pub(crate) fn new(client: Arc<Client>, peer: ReplconfState, backlog: Arc<Backlog>, now_ms: u64) -> Feed {
+        let standing = ReplicaAck { heard_ms: now_ms, ..ReplicaAck::default() };
+        let inner = FeedState {
             chunks: VecDeque::new(),
             chunk_bytes: 0,
             cursor: None,
@@ -129,7 +129,7 @@ impl Feed {
         }
     }
 
-    /// For messages.
+    /// Returns the replica's address for log messages.
     pub fn name(&self) -> String {
         match self.peer.port {
             0 => self.client.addr.clone(),
@@ -146,12 +146,12 @@ impl Feed {
         }
     }
 
-    /// Whether it has its snapshot.
+    /// True once the replica has its snapshot.
     pub fn is_online(&self) -> bool {
         self.phase.load(Acquire) == ONLINE
     }
 
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> ReplicaAck {
         self.inner.lock().standing
     }
 
@@ -164,7 +164,7 @@ impl Feed {
     }
 
     /// Continues with the stream at an offset of the backlog. False if the backlog does not go back so far.
-    pub(crate) fn resume(&self, offset: u64, history: &History) -> bool {
+    pub(crate) fn resume(&self, offset: u64, history: &ReplIdHistory) -> bool {
         let Some(cursor) = self.backlog.cursor(offset) else { return false };
         let mut inner = self.inner.lock();
         let answer =
@@ -177,8 +177,8 @@ impl Feed {
         true
     }
 
-    /// Its snapshot is of offset `offset`: the stream goes on from there.
-    /// If it is `spooled`, nothing of it goes out before all is there.
+    /// Sets the offset of this replica's snapshot, where its stream continues. A `spooled` snapshot is sent only once
+    /// it is complete.
     pub(crate) fn cut(&self, offset: u64, spooled: bool) {
         let mut inner = self.inner.lock();
         (inner.cursor, inner.start) = (self.backlog.cursor(offset), offset);
@@ -192,7 +192,7 @@ impl Feed {
         self.inner.lock().new_format = true;
     }
 
-    /// Whether it went without having loaded such a snapshot; none, if it got no such one.
+    /// Returns whether the replica left without loading a snapshot in the new format; `None` if it was sent none.
     pub(super) fn refused_format(&self) -> Option<bool> {
         let inner = self.inner.lock();
         (inner.new_format && !self.peer.rdb_only).then_some(!inner.confirmed)
@@ -312,7 +312,8 @@ impl Feed {
         self.inner.lock().cursor.map_or(0, |cursor| self.backlog.lag(cursor))
     }
 
-    /// Whether it has been behind a limit for too long. `soft` is bytes and milliseconds; 0 bytes: no limit.
+    /// True if the replica's lag exceeds the hard limit, or the soft one for too long. `soft` is bytes and
+    /// milliseconds; 0 bytes: no limit.
     pub(crate) fn is_over(&self, hard: u64, soft: (u64, u64), now_ms: u64) -> bool {
         let lag = self.lag_bytes();
         let mut inner = self.inner.lock();
@@ -344,7 +345,7 @@ impl Feed {
     }
 }
 
-impl Inner {
+impl FeedState {
     fn push(&mut self, chunk: Bytes) {
         if chunk.is_empty() {
             return;

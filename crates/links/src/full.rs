@@ -27,7 +27,7 @@ pub(crate) fn start(shared: &Arc<Replicated>) {
     let (feeds, others): (Vec<_>, Vec<_>) =
         waiting.into_iter().partition(|feed| feed.peer().valkey == valkey);
     replication.gathering.lock().extend(others);
-    let target = Box::new(Sync::new(shared, feeds.clone()));
+    let target = Box::new(FullSyncTarget::new(shared, feeds.clone()));
     let format = if valkey { Format::ForValkey } else { Format::Portable };
     let of_cut = Arc::clone(shared);
     let aux = move |offset| of_cut.replication.describe(&of_cut, offset);
@@ -61,9 +61,9 @@ fn send_functions(shared: &Replicated, feed: &Feed) {
     feed.finish(matches!(sent, Ok(true)));
 }
 
-/// Where the snapshot goes: to the replicas' connections at once, and into a file for those that must know its length
-/// ahead.
-struct Sync {
+/// Snapshot target of a full sync: streams to the replicas' connections, and spools to a file for replicas that need
+/// the length in advance.
+struct FullSyncTarget {
     shared: Arc<Replicated>,
     /// Replicas that can do without the length.
     streamed: Vec<Arc<Feed>>,
@@ -76,13 +76,21 @@ struct Sync {
     begun: bool,
 }
 
-impl Sync {
-    fn new(shared: &Arc<Replicated>, feeds: Vec<Arc<Feed>>) -> Sync {
+impl FullSyncTarget {
+    fn new(shared: &Arc<Replicated>, feeds: Vec<Arc<Feed>>) -> FullSyncTarget {
         let mut rng = fastrand::Rng::new();
         let mark = std::array::from_fn(|_| b"0123456789abcdef"[rng.usize(0..16)]);
         let diskless = shared.values().replication.repl_diskless_sync;
         let (streamed, spooled) = feeds.into_iter().partition(|feed| feed.peer().eof && diskless);
-        Sync { shared: Arc::clone(shared), streamed, spooled, spool: None, mark, offset: 0, begun: false }
+        FullSyncTarget {
+            shared: Arc::clone(shared),
+            streamed,
+            spooled,
+            spool: None,
+            mark,
+            offset: 0,
+            begun: false,
+        }
     }
 
     /// Answers PSYNC, now that the offset is known.
@@ -106,7 +114,7 @@ impl Sync {
     }
 }
 
-impl Target for Sync {
+impl Target for FullSyncTarget {
     fn cut(&mut self, offset: u64) {
         self.offset = offset;
         self.streamed.iter().for_each(|feed| feed.cut(offset, false));

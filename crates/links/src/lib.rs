@@ -12,12 +12,12 @@
 //!   offset, and replicas of this server read the primary's bytes. What clients of a writable replica do is told aside
 //!   (`Consumer::aside`): to the append-only file, without an offset, and to no replica.
 //! - **The role changes** under `Replication::change`. Whose stream the log is (`Log::set_foreign`) changes while all partitions are held.
-//!   Whoever stops a link takes `State::busy`: nothing of the primary is applied afterwards. FAILOVER pauses writes, waits until every
+//!   Whoever stops a link takes `PrimaryLinkState::busy`: nothing of the primary is applied afterwards. FAILOVER pauses writes, waits until every
 //!   worker has been between two batches and one replica has the last byte, and asks that replica to take over.
 //! - **In a deployment** (`deployment`) the control plane decides. A stream belongs to an epoch: both sides say their deployment, shard and
 //!   epoch before PSYNC, and close the stream when theirs is another. A primary begins its epoch with a record in the stream
 //!   (`PING redoubt-epoch:<n>`), so that whoever has applied it knows the epoch of what it holds.
-//! - **A primary outside of the deployment** can be followed by all of it (`outside`).
+//! - **A primary outside of the deployment** can be followed by all of it (`external_primary`).
 //! - **Places outlive the process** (`restart`): snapshots say stream, offset and epoch in fields of their own, and the append-only file has
 //!   a line `#redoubt-place:<stream>:<offset>` wherever its bytes and those of the log do not follow each other.
 
@@ -29,36 +29,36 @@ mod cron;
 mod cursor;
 mod deployment;
 pub mod digest;
-mod facts;
+mod external_primary;
+mod external_stream;
 mod failover;
 mod feed;
 mod full;
+mod incompatible;
+mod info;
 mod link;
 mod node_login;
-mod outside;
-mod outside_stream;
 mod pace;
-mod refusals;
 mod restart;
 mod role;
 mod wait;
 
 pub(crate) use backlog::Backlog;
-pub use client::{ReplicaState, Waiting, Wanted};
+pub use client::{PendingWait, ReplicaState, WaitCondition};
 pub use cron::start as start_cron;
 pub use cursor::LogCursor;
 pub use deployment::{Membership, Watcher};
-pub use facts::print;
-pub use failover::{NOT_A_REPLICA, Request as FailoverRequest};
+pub use failover::{FailoverArgs as FailoverRequest, NOT_A_REPLICA};
 pub(crate) use feed::Feed;
 pub use feed::Refill;
-pub use link::Follow;
-pub use node_login::{Login, NodeLogin};
+pub use info::print;
+pub use link::ReplicaofOutcome;
+pub use node_login::{NodeCredentials, NodeLogin};
 pub use restart::Origin;
 pub use role::ReportedRole;
 pub use wait::{NO_APPEND_ONLY_FILE, WaitOutcome};
 
-use link::Link;
+use link::PrimaryLink;
 use parking_lot::{Condvar, Mutex, RwLock};
 use redoubt_commands::CommandError;
 use redoubt_config::Values;
@@ -67,7 +67,9 @@ use redoubt_engine::core::Core;
 use redoubt_engine::log::{Consumer, Reader};
 use redoubt_engine::situation::{SharedSituation, Situation};
 use redoubt_files::Storage;
-use redoubt_replication::{History, Peer, RESYNC, ReplId, Standing, Start, good_replicas};
+use redoubt_replication::{
+    PsyncDecision, RESYNC, ReplId, ReplIdHistory, ReplconfState, ReplicaAck, good_replicas,
+};
 use redoubt_store::Txn;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -112,7 +114,7 @@ impl Replicated {
     }
 }
 
-/// What a replica alone is restricted by.
+/// Admission conditions that apply only to replicas.
 const OF_REPLICAS: Situation =
     Situation::READ_ONLY.union(Situation::OWN_WRITES).union(Situation::STALE).union(Situation::LOADING);
 
@@ -121,7 +123,7 @@ pub struct Replication {
     situation: Arc<SharedSituation>,
     /// There is a backlog, so that whatever is no data (PUBLISH) must be told, too.
     active: AtomicBool,
-    history: Mutex<History>,
+    history: Mutex<ReplIdHistory>,
     backlog: Arc<Backlog>,
     feeds: RwLock<Vec<Arc<Feed>>>,
     /// Replicas that wait for a snapshot to begin.
@@ -130,7 +132,7 @@ pub struct Replication {
     hurry: Notify,
     /// Clients in WAIT and WAITAOF.
     waiting: Mutex<Vec<Arc<Client>>>,
-    link: Mutex<Option<Link>>,
+    link: Mutex<Option<PrimaryLink>>,
     /// Held while the role changes.
     change: Mutex<()>,
     /// Tells that the role may have changed.
@@ -138,13 +140,13 @@ pub struct Replication {
     /// Notified when more is safe on the disk.
     syncs: Mutex<()>,
     synced: Condvar,
-    refusals: refusals::Refusals,
-    failover: failover::Failover,
-    deployment: deployment::Deployment,
-    /// What the nodes of the deployment log in with.
+    refusals: incompatible::IncompatibleReplicas,
+    failover: failover::ManualFailover,
+    deployment: deployment::ManagedReplication,
+    /// Credentials with which the nodes of the deployment log in to each other.
     nodes: node_login::NodeLogin,
-    outside: outside::Outside,
-    progress: pace::Progress,
+    outside: external_primary::ExternalPrimary,
+    progress: pace::ReplicaProgress,
     /// Since when there is a backlog and no replica.
     lonely: Mutex<Option<Instant>>,
     /// Database that the stream of a loaded snapshot was at.
@@ -165,7 +167,7 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// Is told whenever this server begins to follow a primary, or follows none any more.
+    /// Returns a receiver that is notified when this server starts or stops following a primary.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
@@ -175,7 +177,7 @@ impl Replication {
         Replication {
             situation: Arc::clone(&core.situation),
             active: AtomicBool::new(false),
-            history: Mutex::new(History::new(new_id())),
+            history: Mutex::new(ReplIdHistory::new(new_id())),
             backlog: Arc::new(Backlog::new(Arc::clone(&core.memory.buffers), Arc::clone(&core.situation))),
             feeds: RwLock::default(),
             gathering: Mutex::default(),
@@ -186,12 +188,12 @@ impl Replication {
             changes: watch::Sender::default(),
             syncs: Mutex::default(),
             synced: Condvar::new(),
-            refusals: refusals::Refusals::default(),
-            failover: failover::Failover::default(),
-            deployment: deployment::Deployment::default(),
+            refusals: incompatible::IncompatibleReplicas::default(),
+            failover: failover::ManualFailover::default(),
+            deployment: deployment::ManagedReplication::default(),
             nodes: node_login::NodeLogin::default(),
-            outside: outside::Outside::default(),
-            progress: pace::Progress::default(),
+            outside: external_primary::ExternalPrimary::default(),
+            progress: pace::ReplicaProgress::default(),
             lonely: Mutex::default(),
             restored_db: AtomicUsize::new(0),
             full: AtomicU64::new(0),
@@ -205,7 +207,7 @@ impl Replication {
         }
     }
 
-    /// What the nodes of the deployment log in with.
+    /// Returns the credentials with which the nodes of the deployment log in to each other.
     #[inline]
     pub fn nodes(&self) -> &NodeLogin {
         &self.nodes
@@ -217,7 +219,7 @@ impl Replication {
         self.backlog.while_locked(work)
     }
 
-    /// Whether there is a link to a primary, or one is being made.
+    /// True if a link to a primary exists or is being made.
     pub fn is_linked(&self) -> bool {
         self.link.lock().is_some()
     }
@@ -234,27 +236,27 @@ impl Replication {
         self.written.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Counts syncs and bytes anew.
+    /// Resets the counters of syncs and bytes.
     pub fn reset_counts(&self) {
         for counter in [&self.full, &self.partial, &self.refused, &*self.read, &self.written] {
             counter.store(0, Relaxed);
         }
     }
 
-    /// Whether this server is a replica: its data expire when its primary says so.
+    /// True if this server is a replica, whose keys expire only on the primary's command.
     #[inline]
     pub(crate) fn follows(&self) -> bool {
         self.situation.any(Situation::FOLLOWS)
     }
 
-    /// What clients of a replica may do, by the settings.
+    /// Updates the conditions `READ_ONLY` and `OWN_WRITES` from the role and the settings.
     fn set_replica_gates(&self, values: &Values) {
         let (follows, read_only) = (self.follows(), self.is_read_only(values));
         self.situation.set(Situation::READ_ONLY, follows && read_only);
         self.situation.set(Situation::OWN_WRITES, follows && !read_only);
     }
 
-    /// Whether replicas are, or may soon be, fed with what is no data.
+    /// True while there is a backlog, so that commands that change no data (PUBLISH) are replicated too.
     #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.active.load(Relaxed)
@@ -308,7 +310,7 @@ impl Replication {
         &self,
         shared: &Arc<Replicated>,
         client: &Arc<Client>,
-        peer: Peer,
+        peer: ReplconfState,
         psync: Option<(&[u8], i64)>,
     ) -> Result<Arc<Feed>, CommandError> {
         let values = shared.values();
@@ -321,7 +323,7 @@ impl Replication {
             role.greet(member).map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
         }
         match self.decide(psync) {
-            Start::Partial(offset) if feed.resume(offset, &self.history.lock()) => {
+            PsyncDecision::Partial(offset) if feed.resume(offset, &self.history.lock()) => {
                 tracing::info!(
                     "Partial resynchronization request from {name} accepted, from offset {offset}"
                 );
@@ -329,7 +331,7 @@ impl Replication {
                 self.feeds.write().push(Arc::clone(&feed));
             }
             start => {
-                let why = if let Start::Full(why) = start { why } else { "the backlog begins later" };
+                let why = if let PsyncDecision::Full(why) = start { why } else { "the backlog begins later" };
                 let unasked = psync.is_some_and(|(id, _)| id != b"?");
                 self.refused.fetch_add(u64::from(unasked), Relaxed);
                 if member.is_some() && unasked {
@@ -337,7 +339,7 @@ impl Replication {
                     return Err(CommandError::owned(format!("{RESYNC} {why}")));
                 }
                 if psync.is_some() && self.refusals.puts_off(&name) {
-                    return Err(CommandError::owned(format!("NOMASTERLINK {}", refusals::REASON)));
+                    return Err(CommandError::owned(format!("NOMASTERLINK {}", incompatible::REASON)));
                 }
                 tracing::info!("Full resync requested by replica {name}: {why}");
                 self.full.fetch_add(1, Relaxed);
@@ -357,10 +359,10 @@ impl Replication {
         Ok(feed)
     }
 
-    fn decide(&self, psync: Option<(&[u8], i64)>) -> Start {
+    fn decide(&self, psync: Option<(&[u8], i64)>) -> PsyncDecision {
         match psync {
             Some((id, wanted)) => self.history.lock().start(id, wanted, self.backlog.range()),
-            None => Start::Full("it knows SYNC only"),
+            None => PsyncDecision::Full("it knows SYNC only"),
         }
     }
 
@@ -369,7 +371,9 @@ impl Replication {
         let name = feed.name();
         tracing::info!("Connection with replica {name} lost.");
         match feed.refused_format() {
-            Some(true) if self.refusals.note(&name) => tracing::warn!("Replica {name}: {}", refusals::REASON),
+            Some(true) if self.refusals.note(&name) => {
+                tracing::warn!("Replica {name}: {}", incompatible::REASON)
+            }
             Some(false) => self.refusals.forget(&name),
             _ => {}
         }
@@ -396,8 +400,8 @@ impl Replication {
         strangers.for_each(|feed| shared.kill(feed.client()));
     }
 
-    /// Whether a snapshot that goes into the log has to wait: a node of the deployment, or the disk, lacks more of the log than
-    /// should be in memory.
+    /// True if importing a snapshot into the log must pause, because a node of the deployment or the disk lags by more
+    /// than should stay in memory.
     fn lags(&self, shared: &Replicated) -> bool {
         const LAG_BYTES_MAX: u64 = 32 << 20;
         let end = shared.log.end();
@@ -409,7 +413,7 @@ impl Replication {
         shared.aof.waiting_bytes() > LAG_BYTES_MAX || self.feeds.read().iter().any(is_behind)
     }
 
-    /// A replica has said how far it is.
+    /// Records the offset that a replica has acknowledged.
     pub fn acknowledged(&self, feed: &Feed, offset: u64, on_disk: Option<u64>) {
         feed.acknowledge(offset, on_disk, self.now_ms());
         if let Some(member) = &feed.peer().member {
@@ -441,7 +445,7 @@ impl Replication {
     fn count_replicas(&self, values: &Values) -> usize {
         let now = self.now_ms();
         let feeds = self.feeds.read();
-        let standings: Vec<Standing> =
+        let standings: Vec<ReplicaAck> =
             feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing()).collect();
         let good = good_replicas(standings, values.replication.min_replicas_max_lag, now);
         let limited =
@@ -461,15 +465,15 @@ impl Replication {
         self.refresh_stale(values);
     }
 
-    /// Whether a replica without its primary may answer.
+    /// Updates the condition `STALE`, under which a replica with a broken link does not answer.
     fn refresh_stale(&self, values: &Values) {
-        let linked = self.link.lock().as_ref().is_none_or(Link::is_up);
+        let linked = self.link.lock().as_ref().is_none_or(PrimaryLink::is_up);
         self.situation.set(Situation::STALE, !linked && !values.replication.replica_serve_stale_data);
     }
 }
 
 impl Reader for Replication {
-    /// Something was written: has the tasks of replicas look at the backlog, those that had found it empty.
+    /// Wakes the replica tasks that wait for new bytes in the backlog.
     fn wake(&self) {
         for feed in &*self.feeds.read() {
             feed.wake();
@@ -480,7 +484,7 @@ impl Reader for Replication {
     }
 }
 
-/// An id nobody else has.
+/// Returns a new random replication id.
 fn new_id() -> ReplId {
     let mut rng = fastrand::Rng::new();
     ReplId::from_digits(|| rng.u8(0..16))

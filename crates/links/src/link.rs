@@ -7,7 +7,7 @@ mod wire;
 
 pub(super) use load::begin_empty;
 
-use super::outside_stream::OutsideStream;
+use super::external_stream::OutsideStream;
 use super::{OF_REPLICAS, Replication, new_id};
 use crate::Replicated;
 use parking_lot::{Condvar, Mutex};
@@ -16,7 +16,7 @@ use redoubt_config::{Source, Values};
 use redoubt_engine::client::{Mail, flag};
 use redoubt_engine::situation::Situation;
 use redoubt_engine::vital::VitalThread;
-use redoubt_system::page::Page;
+use redoubt_system::page::InfoPage;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{
@@ -34,10 +34,10 @@ const RETRY_MOST: Duration = Duration::from_secs(1);
 const REFUSED_FIRST: Duration = Duration::from_secs(1);
 const REFUSED_MOST: Duration = Duration::from_secs(60);
 
-/// What the link is at.
+/// Phase of the link to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Phase {
+pub(crate) enum PrimaryLinkPhase {
     /// Between attempts.
     Connect,
     Connecting,
@@ -46,23 +46,23 @@ pub(crate) enum Phase {
     Connected,
 }
 
-/// Where the primary is.
+/// Address of the primary to follow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub(crate) enum PrimaryAddress {
     /// Host and port of a server.
     Server(String, u16),
-    /// It is outside of the deployment whose primary this server is.
+    /// An external primary, followed by this server as the primary of its deployment.
     Outside(Source),
 }
 
-/// A primary being followed. The thread holds one reference, `Replication` the other.
-pub(crate) struct Link {
-    state: Arc<State>,
+/// A replica's link to its primary. The link's thread holds one reference to the state, `Replication` the other.
+pub(crate) struct PrimaryLink {
+    state: Arc<PrimaryLinkState>,
 }
 
-/// What the thread shares with the rest of the server.
-pub(crate) struct State {
-    address: Address,
+/// State that the link's thread shares with the rest of the server.
+pub(crate) struct PrimaryLinkState {
+    address: PrimaryAddress,
     /// Host and port, as far as they are known.
     at: Mutex<(String, u16)>,
     phase: AtomicU8,
@@ -79,7 +79,7 @@ pub(crate) struct State {
     heard_ms: AtomicI64,
     /// Unix ms since which there is no link.
     down_ms: AtomicI64,
-    /// Why the last session ended.
+    /// Reason why the last session ended.
     down_reason: Mutex<String>,
     /// Bytes of the stream read, in offsets.
     read: AtomicU64,
@@ -96,17 +96,17 @@ pub(crate) struct State {
     is_dry: AtomicBool,
 }
 
-impl State {
-    /// Of a link that begins when our log is at `end`, in a stream that is at database `db`.
-    fn new(address: Address, db: usize, end: u64) -> State {
+impl PrimaryLinkState {
+    /// Creates the state of a link that starts at log offset `end`, with database `db` selected.
+    fn new(address: PrimaryAddress, db: usize, end: u64) -> PrimaryLinkState {
         let at = match &address {
-            Address::Server(host, port) => (host.clone(), *port),
-            Address::Outside(source) => source.hosts.first().cloned().unwrap_or_default(),
+            PrimaryAddress::Server(host, port) => (host.clone(), *port),
+            PrimaryAddress::Outside(source) => source.hosts.first().cloned().unwrap_or_default(),
         };
-        State {
+        PrimaryLinkState {
             address,
             at: Mutex::new(at),
-            phase: AtomicU8::new(Phase::Connect as u8),
+            phase: AtomicU8::new(PrimaryLinkPhase::Connect as u8),
             stopped: AtomicBool::new(false),
             rests: AtomicBool::new(false),
             socket: Mutex::default(),
@@ -133,24 +133,24 @@ impl State {
     /// The address of a primary outside of the deployment, if it is one.
     fn outside(&self) -> Option<&Source> {
         match &self.address {
-            Address::Outside(source) => Some(source),
-            Address::Server(..) => None,
+            PrimaryAddress::Outside(source) => Some(source),
+            PrimaryAddress::Server(..) => None,
         }
     }
 
-    fn phase(&self) -> Phase {
+    fn phase(&self) -> PrimaryLinkPhase {
         match self.phase.load(Acquire) {
-            0 => Phase::Connect,
-            1 => Phase::Connecting,
-            2 => Phase::Handshake,
-            3 => Phase::Sync,
-            _ => Phase::Connected,
+            0 => PrimaryLinkPhase::Connect,
+            1 => PrimaryLinkPhase::Connecting,
+            2 => PrimaryLinkPhase::Handshake,
+            3 => PrimaryLinkPhase::Sync,
+            _ => PrimaryLinkPhase::Connected,
         }
     }
 
-    pub(crate) fn set_phase(&self, phase: Phase) {
+    pub(crate) fn set_phase(&self, phase: PrimaryLinkPhase) {
         let before = self.phase.swap(phase as u8, Release);
-        if before == Phase::Connected as u8 && phase != Phase::Connected {
+        if before == PrimaryLinkPhase::Connected as u8 && phase != PrimaryLinkPhase::Connected {
             self.down_ms.store(steady_ms(), Relaxed);
         }
     }
@@ -186,7 +186,7 @@ impl State {
         }
     }
 
-    /// Whether the session is to end: the thread stops, or does nothing for a while.
+    /// True if the session must end because the link is stopped or paused.
     pub(crate) fn is_over(&self) -> bool {
         self.stopped.load(Acquire) || self.rests.load(Acquire)
     }
@@ -231,10 +231,10 @@ impl super::Replication {
     }
 }
 
-impl Link {
+impl PrimaryLink {
     /// Begins to follow.
-    fn start(shared: &Arc<Replicated>, address: Address, db: usize) -> std::io::Result<Link> {
-        let state = Arc::new(State::new(address, db, shared.log.end()));
+    fn start(shared: &Arc<Replicated>, address: PrimaryAddress, db: usize) -> std::io::Result<PrimaryLink> {
+        let state = Arc::new(PrimaryLinkState::new(address, db, shared.log.end()));
         let vital = VitalThread::new(shared, "the thread that follows the primary");
         let (shared, own) = (Arc::downgrade(shared), Arc::clone(&state));
         std::thread::Builder::new().name("replica-link".into()).spawn(move || {
@@ -255,10 +255,10 @@ impl Link {
                 }
                 let begun = Instant::now();
                 let outcome = session::run(&shared, &own);
-                if own.phase() == Phase::Connected {
+                if own.phase() == PrimaryLinkPhase::Connected {
                     retry = RETRY_FIRST;
                 }
-                own.set_phase(Phase::Connect);
+                own.set_phase(PrimaryLinkPhase::Connect);
                 shared.replication.link_lost(&shared, &own);
                 if let Err(error) = outcome
                     && !own.is_over()
@@ -279,7 +279,7 @@ impl Link {
                 retry = (retry * 2).min(RETRY_MOST);
             }
         })?;
-        Ok(Link { state })
+        Ok(PrimaryLink { state })
     }
 
     /// Asks for nothing, and acknowledges nothing, until `resume`.
@@ -287,37 +287,37 @@ impl Link {
         self.state.rest();
     }
 
-    /// Asks again.
+    /// Resumes a paused link.
     pub(super) fn resume(&self) {
         self.state.resume();
     }
 
-    /// Whether the stream is being followed.
+    /// True while the link is connected and applies the stream.
     pub(crate) fn is_up(&self) -> bool {
-        self.state.phase() == Phase::Connected
+        self.state.phase() == PrimaryLinkPhase::Connected
     }
 
-    /// Whether it is this primary.
+    /// True if the link is to this host and port.
     fn is_to(&self, host: &str, port: u16) -> bool {
         let (own, own_port) = self.state.place();
         own.eq_ignore_ascii_case(host) && own_port == port
     }
 
     /// The fields of INFO between `role` and `connected_slaves`.
-    pub(crate) fn print(&self, shared: &Replicated, values: &Values, page: &mut Page) {
+    pub(crate) fn print(&self, shared: &Replicated, values: &Values, page: &mut InfoPage) {
         let state = &self.state;
         let phase = state.phase();
         let ago = |ms: i64| if ms == 0 { -1 } else { (steady_ms() - ms) / 1000 };
         let (host, port) = state.place();
         page.field("master_host", host);
         page.field("master_port", port);
-        page.field("master_link_status", if phase == Phase::Connected { "up" } else { "down" });
-        let heard = if phase == Phase::Connected { ago(state.heard_ms.load(Relaxed)) } else { -1 };
+        page.field("master_link_status", if phase == PrimaryLinkPhase::Connected { "up" } else { "down" });
+        let heard = if phase == PrimaryLinkPhase::Connected { ago(state.heard_ms.load(Relaxed)) } else { -1 };
         page.field("master_last_io_seconds_ago", heard);
-        page.field("master_sync_in_progress", u8::from(phase == Phase::Sync));
+        page.field("master_sync_in_progress", u8::from(phase == PrimaryLinkPhase::Sync));
         page.field("slave_read_repl_offset", state.read.load(Relaxed).max(shared.log.end()));
         page.field("slave_repl_offset", shared.log.end());
-        if phase == Phase::Sync {
+        if phase == PrimaryLinkPhase::Sync {
             let (total, read) = (state.sync_total.load(Relaxed), state.sync_read.load(Relaxed) as i64);
             page.field("master_sync_total_bytes", total.max(0));
             page.field("master_sync_read_bytes", read);
@@ -326,7 +326,7 @@ impl Link {
             page.field("master_sync_perc", format_args!("{percent:.2}"));
             page.field("master_sync_last_io_seconds_ago", ago(state.heard_ms.load(Relaxed)));
         }
-        if phase != Phase::Connected {
+        if phase != PrimaryLinkPhase::Connected {
             page.field("master_link_down_since_seconds", ago(state.down_ms.load(Relaxed)));
             let reason = state.down_reason.lock();
             if !reason.is_empty() {
@@ -341,11 +341,11 @@ impl Link {
     /// Host, port and state as ROLE answers them.
     pub(crate) fn role(&self) -> (String, u16, &'static str) {
         let state = match self.state.phase() {
-            Phase::Connect => "connect",
-            Phase::Connecting => "connecting",
-            Phase::Handshake => "handshake",
-            Phase::Sync => "sync",
-            Phase::Connected => "connected",
+            PrimaryLinkPhase::Connect => "connect",
+            PrimaryLinkPhase::Connecting => "connecting",
+            PrimaryLinkPhase::Handshake => "handshake",
+            PrimaryLinkPhase::Sync => "sync",
+            PrimaryLinkPhase::Connected => "connected",
         };
         let (host, port) = self.state.place();
         (host, port, state)
@@ -354,19 +354,24 @@ impl Link {
 
 /// The result of REPLICAOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Follow {
+pub enum ReplicaofOutcome {
     /// The role or the primary is another now.
     Changed,
-    /// It is this primary's replica already.
+    /// This server is already a replica of that primary.
     Same,
 }
 
 impl Replication {
     /// Follows a primary from now on. Writes that were admitted before may still end: the link waits for them, so that the
     /// new primary sees how far we are.
-    pub fn follow(&self, shared: &Arc<Replicated>, host: &str, port: u16) -> std::io::Result<Follow> {
+    pub fn follow(
+        &self,
+        shared: &Arc<Replicated>,
+        host: &str,
+        port: u16,
+    ) -> std::io::Result<ReplicaofOutcome> {
         if self.link.lock().as_ref().is_some_and(|link| link.is_to(host, port)) {
-            return Ok(Follow::Same);
+            return Ok(ReplicaofOutcome::Same);
         }
         self.begin_to_follow(&shared.values());
         self.follow_settled(shared, host, port)
@@ -385,19 +390,19 @@ impl Replication {
         shared: &Arc<Replicated>,
         host: &str,
         port: u16,
-    ) -> std::io::Result<Follow> {
+    ) -> std::io::Result<ReplicaofOutcome> {
         let _change = self.change.lock();
         let values = shared.values();
         self.begin_to_follow(&values);
         let db = self.end_link().unwrap_or_else(|| self.restored_db.swap(0, Relaxed));
         self.drop_feeds(shared);
-        self.start_link(shared, Address::Server(host.to_owned(), port), db)?;
-        Ok(Follow::Changed)
+        self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port), db)?;
+        Ok(ReplicaofOutcome::Changed)
     }
 
     /// Makes the log the stream of the primary. Writes that were admitted before are still in it. Clients that were
     /// blocked are disconnected.
-    fn take_foreign(&self, shared: &Replicated, state: &State) {
+    fn take_foreign(&self, shared: &Replicated, state: &PrimaryLinkState) {
         shared.quiesce_blocking();
         let _busy = state.busy.lock();
         if state.is_stopped() {
@@ -421,7 +426,7 @@ impl Replication {
         })
     }
 
-    /// Whether clients may not write on this server while it is a replica. In a deployment they never may.
+    /// True if clients may not write while this server is a replica. Always true in a deployment.
     pub(super) fn is_read_only(&self, values: &Values) -> bool {
         values.replication.replica_read_only || self.is_watched()
     }
@@ -432,7 +437,10 @@ impl Replication {
         let Some(state) = self.link.lock().as_ref().map(|link| Arc::clone(&link.state)) else { return };
         let end = Instant::now() + within;
         state.ends.store(true, Release);
-        while state.phase() == Phase::Connected && !state.is_dry.load(Acquire) && Instant::now() < end {
+        while state.phase() == PrimaryLinkPhase::Connected
+            && !state.is_dry.load(Acquire)
+            && Instant::now() < end
+        {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -449,10 +457,10 @@ impl Replication {
     pub(super) fn start_link(
         &self,
         shared: &Arc<Replicated>,
-        address: Address,
+        address: PrimaryAddress,
         db: usize,
     ) -> std::io::Result<()> {
-        *self.link.lock() = Some(Link::start(shared, address, db)?);
+        *self.link.lock() = Some(PrimaryLink::start(shared, address, db)?);
         self.refresh_stale(&shared.values());
         // Calls that wait for replicas cannot be answered by a replica.
         self.wake_waiting();
@@ -478,31 +486,31 @@ impl Replication {
         true
     }
 
-    /// Whether this is the id of our stream.
+    /// True if this is the server's current replication id.
     pub fn is_history(&self, id: &[u8]) -> bool {
         self.history.lock().id().as_str().as_bytes() == id
     }
 
     /// The thread's session is over.
-    fn link_lost(&self, shared: &Replicated, state: &State) {
+    fn link_lost(&self, shared: &Replicated, state: &PrimaryLinkState) {
         self.note_receiving(false);
         if !state.is_stopped() {
             self.refresh_stale(&shared.values());
         }
     }
 
-    /// What `tell` makes of host, port and state, if this is a replica.
+    /// Calls `tell` with the primary's host and port and the link's state, if this is a replica.
     pub fn link_role<T>(&self, tell: impl FnOnce((String, u16, &'static str)) -> T) -> Option<T> {
         self.link.lock().as_ref().map(|link| tell(link.role()))
     }
 
-    /// Whether this is a replica that has no link to its primary.
+    /// True if this is a replica whose link to its primary is down.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.link.lock().as_ref().is_some_and(|link| !link.is_up())
     }
 
-    /// Whether there is no stream that replicas could be fed with: this is a replica that has no link to its primary, or
-    /// whose role is not decided.
+    /// True if this server has no stream to send to replicas: its link to its primary is down, or its role is
+    /// undecided.
     ///
     /// A deployment always has one for its own nodes.
     pub fn has_no_stream(&self, is_member: bool) -> bool {

@@ -1,5 +1,5 @@
-//! How the nodes of a deployment log in to each other where clients do: by a key that they have agreed on, which no change of users and
-//! passwords takes away. Nodes of earlier versions know of no key: they are shown `masterauth`.
+//! Authentication between the nodes of a deployment on the client port. They use a shared key that no change of users
+//! or passwords revokes. Nodes of earlier versions have no key and are sent `masterauth`.
 
 use parking_lot::RwLock;
 use redoubt_config::ReplicationValues;
@@ -9,21 +9,21 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The name by which a node logs in with the key. It is nobody's among the users.
 const NODE: &str = "redoubt-node";
 
-/// A name and a password.
+/// User name and password with which a node logs in to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Login {
+pub struct NodeCredentials {
     /// Name of the ACL user.
     pub user: String,
     /// Password of that user.
     pub password: String,
 }
 
-/// What the nodes know each other by.
+/// The shared secret with which nodes authenticate each other on the client port.
 #[derive(Default)]
 pub struct NodeLogin {
     /// Made of the key: without TLS it can be overheard, and the key must not be.
     password: RwLock<Option<String>>,
-    /// How often the primary has refused one.
+    /// Number of logins that the primary has refused.
     refused: AtomicUsize,
 }
 
@@ -34,28 +34,29 @@ impl NodeLogin {
         *self.password.write() = Some(digest.iter().map(|byte| format!("{byte:02x}")).collect());
     }
 
-    /// Whether another node of the deployment logs in.
+    /// True if these are the credentials of another node of the deployment.
     pub fn accepts(&self, user: &[u8], password: &[u8]) -> bool {
         let is_it = |own: &String| Sha256::digest(own) == Sha256::digest(password);
         user == NODE.as_bytes() && self.password.read().as_ref().is_some_and(is_it)
     }
 
-    /// What this node can log in with elsewhere, the surest first. None: nobody asks, as far as is known.
-    pub fn all(&self, values: &ReplicationValues) -> Vec<Login> {
-        let agreed = self.password.read().clone().map(|password| Login { user: NODE.into(), password });
+    /// Returns this node's credentials for other nodes, most reliable first. Empty if no login is known to be needed.
+    pub fn all(&self, values: &ReplicationValues) -> Vec<NodeCredentials> {
+        let agreed =
+            self.password.read().clone().map(|password| NodeCredentials { user: NODE.into(), password });
         let ReplicationValues { masteruser, masterauth, .. } = values;
         let user = if masteruser.is_empty() { "default" } else { masteruser };
-        let own = Login { user: user.into(), password: masterauth.clone() };
+        let own = NodeCredentials { user: user.into(), password: masterauth.clone() };
         agreed.into_iter().chain(Some(own).filter(|own| !own.password.is_empty())).collect()
     }
 
-    /// What to log in with at the primary.
-    pub(super) fn present(&self, values: &ReplicationValues) -> Option<Login> {
+    /// Returns the credentials to try next at the primary.
+    pub(super) fn present(&self, values: &ReplicationValues) -> Option<NodeCredentials> {
         let mut all = self.all(values);
         (!all.is_empty()).then(|| all.swap_remove(self.refused.load(Relaxed) % all.len()))
     }
 
-    /// The primary does not know that: the next is tried.
+    /// Notes that the primary refused the credentials, so that the next ones are tried.
     pub(super) fn refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }
@@ -76,7 +77,7 @@ mod tests {
         let nodes = NodeLogin::default();
         assert_eq!(nodes.all(&values("", "")), []);
         assert!(!nodes.accepts(NODE.as_bytes(), b""));
-        let own = Login { user: "default".into(), password: "secret".into() };
+        let own = NodeCredentials { user: "default".into(), password: "secret".into() };
         assert_eq!(nodes.present(&values("", "secret")), Some(own.clone()));
         nodes.agree("key");
         let first = nodes.present(&values("", "secret")).unwrap();

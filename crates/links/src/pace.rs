@@ -1,15 +1,15 @@
-//! Holds writes back while a node of the deployment cannot keep up with them (`redoubt_replication::Pace`).
+//! Holds writes back while a node of the deployment cannot keep up with them (`redoubt_replication::WritePacer`).
 
 use super::deployment::process;
 use super::{Feed, Replication};
 use crate::Replicated;
 use redoubt_config::Values;
-use redoubt_replication::{Follower, Pace, Stage};
+use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Whether those get on that copy from here, as they were last looked at.
+/// Result of the last check that the replicas are making progress.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct ReplicaProgress {
     /// Every member of the in-sync set that lacks something is getting it.
     confirms: AtomicBool,
     /// Somebody who is not in the set is on the way there.
@@ -18,7 +18,7 @@ pub(super) struct Progress {
 
 impl Replication {
     /// Looks at how far the nodes have come that are fed from here, and lets writes go on as far as that allows.
-    pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut Pace) {
+    pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut WritePacer) {
         let hard = values.client_output_buffer_limit.replica.hard_bytes;
         let limit = hard.max(values.replication.repl_backlog_size) / 4 * 3;
         let leads = self.deployment.role().leads();
@@ -29,36 +29,37 @@ impl Replication {
         if self.backlog.limit(ceiling, end) {
             shared.clients.iter().for_each(|client| client.mailbox.wake());
         }
-        let moves = |one: &Follower| !pace.has_stopped(now, one.id);
-        let (members, others): (Vec<&Follower>, Vec<&Follower>) =
-            followers.iter().partition(|one| one.stage == Stage::InSync);
+        let moves = |one: &PacedReplica| !pace.has_stopped(now, one.id);
+        let (members, others): (Vec<&PacedReplica>, Vec<&PacedReplica>) =
+            followers.iter().partition(|one| one.stage == CatchUpStage::InSync);
         let confirms = members.len() + 1 >= self.deployment.in_sync_count()
             && members.into_iter().all(|one| one.place >= end || moves(one));
         self.progress.confirms.store(leads && confirms, Relaxed);
         self.progress.joins.store(others.into_iter().any(moves), Relaxed);
     }
 
-    /// Whether replies wait for nothing but the time that it takes to send what they tell of: a large value may take long.
+    /// True if all lagging in-sync replicas are making progress, so that held replies wait only for the transfer, which
+    /// may be long for a large value.
     pub fn is_confirming(&self) -> bool {
         self.progress.confirms.load(Relaxed)
     }
 
-    /// Whether another node is copying the data from here.
+    /// True while another node is copying the data from this one.
     pub fn is_copied(&self) -> bool {
         self.progress.joins.load(Relaxed)
     }
 
-    fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<Follower> {
+    fn follower(&self, shared: &Replicated, feed: &Feed) -> Option<PacedReplica> {
         let process = process(&feed.peer().member?);
         let (place, sent) = feed.reached()?;
         let stage = if !feed.is_online() {
             let (done, all) = shared.snapshots.running().map_or((1, 1), |running| running.keys);
-            Stage::Copies(done, all)
+            CatchUpStage::Copies(done, all)
         } else if self.deployment.is_in_sync(process) {
-            Stage::InSync
+            CatchUpStage::InSync
         } else {
-            Stage::CatchesUp
+            CatchUpStage::CatchesUp
         };
-        Some(Follower { id: feed.client().id, place, sent, stage })
+        Some(PacedReplica { id: feed.client().id, place, sent, stage })
     }
 }

@@ -1,30 +1,30 @@
-//! What of replication outlives the process: fields of the snapshot, by which a restarted server goes on without a full
-//! sync where it can.
+//! Replication state that survives a restart: auxiliary fields of the snapshot, which let a server resume without a
+//! full sync where possible.
 
-use super::outside_stream::OutsideStream;
+use super::external_stream::OutsideStream;
 use super::{Replication, new_id};
 use crate::Replicated;
 use crate::digest::Digest;
 use redoubt_clock::unix_ms;
 use redoubt_engine::core::Core;
-use redoubt_files::Lineage;
+use redoubt_files::ReplicationMetadata;
 use redoubt_files::snapshot::Aux;
 use redoubt_ha::ShardId;
 use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The fields, as far as they have been read.
+/// Replication position of loaded data, collected from its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     id: Option<ReplId>,
     offset: Option<u64>,
     db: usize,
-    /// Of the last record; 0: it was written in none.
+    /// Epoch of the last record; 0: none.
     epoch: u64,
     /// The cluster and the shard whose data these are.
     shard: Option<(u128, ShardId)>,
-    /// What the stream was, where a deployment followed a primary outside of it.
+    /// State of the external stream, if the deployment followed a primary outside of it.
     outside: OutsideStream,
     /// Fields that tell one file from another: when it was written, and how much memory was in use.
     file: Vec<u8>,
@@ -51,7 +51,7 @@ impl Origin {
 }
 
 impl Origin {
-    /// What follows stands at this place of this stream.
+    /// Sets the replication id and offset of the commands that follow.
     pub fn go_on(&mut self, stream: &[u8], offset: u64) {
         (self.id, self.offset) = (ReplId::parse(stream), Some(offset));
     }
@@ -61,7 +61,7 @@ impl Origin {
         self.epoch = epoch.unwrap_or(self.epoch);
     }
 
-    /// What the log is, where a deployment follows a primary outside of it.
+    /// Returns the state of the external stream, for a deployment that follows a primary outside of it.
     pub fn outside(&mut self) -> &mut OutsideStream {
         &mut self.outside
     }
@@ -84,7 +84,8 @@ fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
 }
 
 impl Replication {
-    /// What a snapshot at this offset says of where its data come from. All partitions are held.
+    /// Returns the auxiliary fields that give the replication position of a snapshot at this offset. All partitions are
+    /// locked.
     pub(crate) fn describe(&self, core: &Core, offset: u64) -> Aux {
         // A primary says the database again after a snapshot; a replica's stream is as it is.
         let db = core.log.place().1.filter(|_| self.follows()).unwrap_or(0);
@@ -116,7 +117,7 @@ impl Replication {
         aux
     }
 
-    /// As `restore`, for an append-only file: only in a deployment it says all of where it stands.
+    /// Restores the replication position from an append-only file. Only in a deployment does the file record all of it.
     pub fn restore_applied(&self, shared: &Replicated, origin: &Origin) {
         if self.is_watched() {
             self.restore(shared, origin, true);
@@ -187,18 +188,19 @@ impl Replication {
     }
 }
 
-impl Lineage for Replication {
-    /// Whether the data are whole: neither being loaded or taken over, nor what is left of that when it failed.
+impl ReplicationMetadata for Replication {
+    /// True if the data is complete: not being loaded or synchronized, and not left over from a failed attempt.
     fn is_whole(&self, core: &Core) -> bool {
         !(core.is_loading() || self.deployment.is_void())
     }
 
-    /// The same for a file, where somebody may go on from it: without a backlog nobody can.
+    /// Like `describe`, for a saved file. Empty without a backlog, since replication could not resume from it.
     fn describe_saved(&self, core: &Core, offset: u64) -> Aux {
         if self.is_active() { self.describe(core, offset) } else { Aux::new() }
     }
 
-    /// The same for the base of an append-only file: in a deployment somebody goes on from it, even if it fell behind.
+    /// Like `describe_saved`, for the base of an append-only file. Only a deployment resumes from it, even if it fell
+    /// behind.
     fn describe_base(&self, core: &Core, offset: u64) -> Aux {
         if self.is_watched() { self.describe_saved(core, offset) } else { Aux::new() }
     }

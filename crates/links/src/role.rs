@@ -1,6 +1,6 @@
-//! What a server says of its role to those who ask: INFO, ROLE and HELLO. Proxies send writes where they are told `master`.
+//! The role that INFO, ROLE and HELLO report. Proxies send writes to the server that reports `master`.
 
-/// A role, as it is told.
+/// The role that a server reports to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReportedRole {
     /// A primary that takes writes.

@@ -1,6 +1,6 @@
 //! WAIT and WAITAOF: clients that wait for replicas to confirm what they have written.
 
-use super::client::{ReplicaState, Waiting, Wanted};
+use super::client::{PendingWait, ReplicaState, WaitCondition};
 use super::{Feed, Replication};
 use crate::Replicated;
 use redoubt_clock::steady_ms;
@@ -16,13 +16,13 @@ pub const NO_APPEND_ONLY_FILE: &str =
     "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 impl Replication {
-    /// How many have reached an offset: on disk here, and replicas.
-    pub(crate) fn reached(&self, shared: &Replicated, wanted: Wanted, offset: u64) -> (usize, usize) {
+    /// Returns the counts that have reached an offset: the local append-only file (0 or 1), and replicas.
+    pub(crate) fn reached(&self, shared: &Replicated, wanted: WaitCondition, offset: u64) -> (usize, usize) {
         let feeds = self.feeds.read();
         let standings = feeds.iter().filter(|feed| feed.is_online()).map(|feed| feed.standing());
         match wanted {
-            Wanted::Replicas(_) => (0, reached(standings.map(|standing| standing.offset), offset)),
-            Wanted::OnDisk(..) => {
+            WaitCondition::Replicas(_) => (0, reached(standings.map(|standing| standing.offset), offset)),
+            WaitCondition::OnDisk(..) => {
                 let local = usize::from(shared.fsynced_offset().is_some_and(|synced| synced >= offset));
                 (local, reached(standings.map(|standing| standing.on_disk), offset))
             }
@@ -47,16 +47,16 @@ impl Replication {
     }
 }
 
-impl Wanted {
+impl WaitCondition {
     fn is_met(self, (local, replicas): (usize, usize)) -> bool {
         match self {
-            Wanted::Replicas(wanted) => replicas >= wanted,
-            Wanted::OnDisk(locally, wanted) => replicas >= wanted && (!locally || local > 0),
+            WaitCondition::Replicas(wanted) => replicas >= wanted,
+            WaitCondition::OnDisk(locally, wanted) => replicas >= wanted && (!locally || local > 0),
         }
     }
 
     fn answer(self, (local, replicas): (usize, usize), reply: &mut Reply<'_>) {
-        if matches!(self, Wanted::OnDisk(..)) {
+        if matches!(self, WaitCondition::OnDisk(..)) {
             reply.array(2);
             reply.int(local as i64);
         }
@@ -64,12 +64,12 @@ impl Wanted {
     }
 }
 
-/// What a look at a waiting client brought.
+/// Result of checking a client in WAIT or WAITAOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitOutcome {
     /// Nobody waits, or it goes on.
     Nothing,
-    /// It was answered.
+    /// The client got its reply.
     Answered,
     /// This server follows another by now, and can count nobody: it is for the caller to say so.
     Demoted,
@@ -82,7 +82,7 @@ impl ReplicaState {
         &mut self,
         shared: &Replicated,
         session: &mut Session,
-        waiting: Waiting,
+        waiting: PendingWait,
         may_block: bool,
         output: &mut Output,
     ) -> WaitOutcome {
@@ -114,7 +114,7 @@ impl ReplicaState {
         // A server that became a replica meanwhile can count nobody.
         let follows = shared.follows();
         let has_no_file =
-            matches!(waiting.wanted, Wanted::OnDisk(true, _)) && shared.fsynced_offset().is_none();
+            matches!(waiting.wanted, WaitCondition::OnDisk(true, _)) && shared.fsynced_offset().is_none();
         if !waiting.wanted.is_met(reached) && !late && !follows && !has_no_file {
             return WaitOutcome::Nothing;
         }

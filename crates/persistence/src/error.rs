@@ -1,19 +1,19 @@
-//! What can be wrong with a file, and where.
+//! Errors in reading and writing files, with their byte offsets.
 
 use std::io;
 
-/// An error and the place it was found at.
+/// An error in a file, and the byte offset at which it was found.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind} at byte {offset}")]
 pub struct Error {
     /// Bytes from the beginning of the input: of the damaged string when it is inside one.
     pub offset: u64,
-    /// What is wrong.
+    /// The kind of error.
     #[source]
     pub kind: ErrorKind,
 }
 
-/// What is wrong.
+/// The kind of error in reading or writing a file.
 #[derive(Debug, thiserror::Error)]
 pub enum ErrorKind {
     /// The system did not read or write.
@@ -25,7 +25,7 @@ pub enum ErrorKind {
     /// Too short to be a value with version and checksum.
     #[error("payload without version and checksum")]
     Frame,
-    /// It does not begin as an RDB file does.
+    /// The input lacks the RDB signature.
     #[error("not an RDB file")]
     Magic,
     /// A version that is not known.

@@ -12,7 +12,7 @@ const HASH_BITS: u32 = 14;
 /// Compresses one text after the other. Its table is kept: clearing it would cost more than compressing a short text.
 #[derive(Debug)]
 pub(crate) struct Compressor {
-    /// Where three bytes of a hash were seen last, counted over all texts from `base` on.
+    /// The last position of three bytes with each hash, counted over all texts from `base` on.
     seen: Vec<u32>,
     base: u32,
 }
@@ -53,7 +53,7 @@ impl Compressor {
         out.len() <= most
     }
 
-    /// Notes the three bytes at `at`, and finds where what follows was seen before, and how much of it.
+    /// Records the three bytes at `at`, and returns the position and length of an earlier match.
     #[inline]
     fn find(&mut self, text: &[u8], at: usize) -> Option<(usize, usize)> {
         let three = u32::from_be_bytes([0, text[at], text[at + 1], text[at + 2]]);

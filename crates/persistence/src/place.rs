@@ -1,4 +1,4 @@
-//! Where the next part of a key begins, for those who write big keys a part at a time.
+//! Cursors for writing big keys one part at a time.
 
 use redoubt_store::StreamId;
 use redoubt_store::json::Printer;
@@ -7,26 +7,26 @@ use redoubt_store::json::Printer;
 pub(crate) const ELEMENTS: usize = 1024;
 pub(crate) const BYTES: u64 = 64 * 1024;
 
-/// Where the next part of a big key begins. The default is the beginning.
+/// The position at which the next part of a big key begins. The default is the start.
 #[derive(Debug, Default)]
 pub struct PartPlace {
     /// A part was written.
     pub(crate) begun: bool,
     /// Element, node, byte or cursor, by type.
     pub(crate) at: u64,
-    pub(crate) stream: StreamPlace,
-    pub(crate) text: TextPlace,
+    pub(crate) stream: StreamCursor,
+    pub(crate) text: TextCursor,
     /// Number of the field of a sketch.
     pub(crate) field: usize,
-    pub(crate) json: JsonPlace,
+    pub(crate) json: JsonCursor,
 }
 
 /// A place in a stream: entries first, then group by group what is pending, and for whom.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum StreamPlace {
+pub(crate) enum StreamCursor {
     /// From this id on.
     Entries(StreamId),
-    /// What stands between the entries and the groups.
+    /// The metadata between the entries and the groups.
     Summary,
     /// Everything of the group of this number.
     Group(usize),
@@ -39,16 +39,16 @@ pub(crate) enum StreamPlace {
     End,
 }
 
-impl Default for StreamPlace {
-    fn default() -> StreamPlace {
-        StreamPlace::Entries(StreamId::MIN)
+impl Default for StreamCursor {
+    fn default() -> StreamCursor {
+        StreamCursor::Entries(StreamId::MIN)
     }
 }
 
-/// How a long string is written.
+/// Progress of writing a long string in parts.
 #[derive(Debug)]
-pub(crate) enum TextPlace {
-    /// What is compressed by now: its length stands before it, so nothing is written yet.
+pub(crate) enum TextCursor {
+    /// The compressed bytes so far. Nothing is written yet, because their length comes first.
     Compress(Vec<u8>),
     /// This much of what is compressed is written.
     Compressed(Vec<u8>, usize),
@@ -56,15 +56,15 @@ pub(crate) enum TextPlace {
     Plain,
 }
 
-impl Default for TextPlace {
-    fn default() -> TextPlace {
-        TextPlace::Compress(Vec::new())
+impl Default for TextCursor {
+    fn default() -> TextCursor {
+        TextCursor::Compress(Vec::new())
     }
 }
 
 /// Progress of saving a long document in parts. Its text is never in memory as a whole.
 #[derive(Debug)]
-pub(crate) enum JsonPlace {
+pub(crate) enum JsonCursor {
     /// First pass: computes the length, which stands before the text. `pieces` collects the compressed text as long as compression pays.
     Measure { printer: Printer, len: u64, pieces: Option<Vec<u8>> },
     /// This much of what is compressed is written.
@@ -73,9 +73,9 @@ pub(crate) enum JsonPlace {
     Plain(Printer),
 }
 
-impl Default for JsonPlace {
-    fn default() -> JsonPlace {
-        JsonPlace::Measure { printer: Printer::default(), len: 0, pieces: Some(Vec::new()) }
+impl Default for JsonCursor {
+    fn default() -> JsonCursor {
+        JsonCursor::Measure { printer: Printer::default(), len: 0, pieces: Some(Vec::new()) }
     }
 }
 

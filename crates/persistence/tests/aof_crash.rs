@@ -57,7 +57,7 @@ fn strangers(directory: &Directory) -> Vec<String> {
 }
 
 /// A server's work, in one thread: appends numbers, syncs, rewrites. Fails when the disk does.
-struct Writer {
+struct AofWorkload {
     directory: Directory,
     file: Box<dyn File>,
     rng: fastrand::Rng,
@@ -65,8 +65,8 @@ struct Writer {
     synced: u64,
 }
 
-impl Writer {
-    fn start(disk: &Disk, seed: u64) -> io::Result<Writer> {
+impl AofWorkload {
+    fn start(disk: &Disk, seed: u64) -> io::Result<AofWorkload> {
         let mut directory = open(disk);
         directory.remove_leftovers()?;
         let last = load(&mut directory).len() as u64;
@@ -77,7 +77,7 @@ impl Writer {
         }
         let (file, _, _) = directory.open_last()?;
         directory.remove_history()?;
-        Ok(Writer { directory, file, rng: fastrand::Rng::with_seed(seed), last, synced: last })
+        Ok(AofWorkload { directory, file, rng: fastrand::Rng::with_seed(seed), last, synced: last })
     }
 
     fn step(&mut self) -> io::Result<()> {
@@ -146,7 +146,7 @@ fn write_base(directory: &Directory, folder: &dyn Folder, last: u64) -> io::Resu
 /// Works until the disk fails or 30 steps are done. What was synced, and what was written.
 fn work(disk: &Disk, seed: u64) -> (u64, u64) {
     let mut bounds = (0, 0);
-    let Ok(mut writer) = Writer::start(disk, seed) else { return bounds };
+    let Ok(mut writer) = AofWorkload::start(disk, seed) else { return bounds };
     bounds = (writer.synced, writer.last);
     for _ in 0..30 {
         let outcome = writer.step();
@@ -202,11 +202,11 @@ fn a_killed_process_loses_nothing_that_was_written() {
     }
 }
 
-/// What a crash between the beginning of a file and the manifest that names it has left.
+/// Covers a crash between the creation of a file and the manifest that lists it.
 #[test]
 fn files_that_no_manifest_came_to_name_are_removed() {
     let disk = Disk::new(1);
-    let mut writer = Writer::start(&disk, 1).expect("no faults");
+    let mut writer = AofWorkload::start(&disk, 1).expect("no faults");
     (0..20).for_each(|_| writer.step().expect("no faults"));
     writer.sync().expect("no faults");
     let (last, seq) = (writer.last, writer.directory.manifest().incremental_seq());
@@ -283,7 +283,7 @@ fn upgrading_an_old_file() {
         assert!(!directory.upgrade().expect("nothing is left to do"));
         let base = directory.manifest().base.as_ref().expect("the old file");
         assert_eq!((base.name.as_str(), base.seq, base.kind), (FILE, 1, FileKind::Base));
-        let mut writer = Writer::start(&disk, seed).expect("no faults");
+        let mut writer = AofWorkload::start(&disk, seed).expect("no faults");
         writer.rewrite().and_then(|()| writer.directory.remove_history()).expect("no faults");
         assert!(!disk.root().subfolder(FOLDER).expect("the folder").exists(FILE).expect("names"));
         check(&disk, writer.last, writer.last);

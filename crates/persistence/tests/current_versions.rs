@@ -75,7 +75,7 @@ fn line(record: Record) -> Option<String> {
     }
 }
 
-/// The same as a server reads it that starts.
+/// Like `read`, but in parts, as a starting server does.
 fn read_in_parts(file: &[u8], skip: bool) -> Result<Vec<String>, Error> {
     let mut reader = Reader::new(file, limits())?;
     reader.skip_unknown(skip);

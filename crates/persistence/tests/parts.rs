@@ -9,9 +9,9 @@ use redoubt_store::{Expiry, Keyspace, Txn, Value};
 use std::io::Read;
 
 /// Gives a few bytes at a time.
-struct Trickle<'a>(&'a [u8], usize);
+struct SlowReader<'a>(&'a [u8], usize);
 
-impl Read for Trickle<'_> {
+impl Read for SlowReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         let len = self.1.min(out.len());
         self.0.read(&mut out[..len])
@@ -57,9 +57,9 @@ fn by_record(file: &[u8]) -> Vec<String> {
 }
 
 /// Keys with the names they had when they were found.
-type Found = Vec<(RawKey, Vec<u8>)>;
+type NamedRawKeys = Vec<(RawKey, Vec<u8>)>;
 
-fn decode(keys: &mut Found, block: &Block, lines: &mut Vec<String>) -> Result<(), Error> {
+fn decode(keys: &mut NamedRawKeys, block: &Block, lines: &mut Vec<String>) -> Result<(), Error> {
     for (raw, name) in keys.drain(..) {
         assert_eq!(raw.name(block).escape_ascii().to_string(), name.escape_ascii().to_string());
         let value = match raw.value(block, &limits()) {
@@ -84,8 +84,8 @@ fn decode(keys: &mut Found, block: &Block, lines: &mut Vec<String>) -> Result<()
 
 fn by_part(file: &[u8], step: usize) -> Vec<String> {
     let mut lines = Vec::new();
-    let outcome = Reader::new(Trickle(file, step), limits()).and_then(|mut reader| {
-        let mut keys = Found::new();
+    let outcome = Reader::new(SlowReader(file, step), limits()).and_then(|mut reader| {
+        let mut keys = NamedRawKeys::new();
         while let Some(part) = reader.next_part() {
             match part? {
                 Part::Record(record) => {

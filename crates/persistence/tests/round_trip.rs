@@ -1,4 +1,4 @@
-//! What is written is read again, in every version.
+//! Round trips: values are read back as they were written, in every RDB version.
 
 mod common;
 

@@ -8,17 +8,17 @@ use tikv_jemallocator::Jemalloc;
 /// Alignment that `Jemalloc` takes for granted.
 const GRANTED: usize = 16;
 
-/// jemalloc for all alignments.
-pub(crate) struct Allocator;
+/// The global allocator: jemalloc, adapted to honor every alignment.
+pub(crate) struct AlignedJemalloc;
 
-/// Whatever has to begin at a multiple of 16 gets a size that is one: all of those do.
+/// Pads a layout aligned to 16 to a multiple of 16 bytes, since all allocations of such sizes have that alignment.
 #[inline]
 fn padded(layout: Layout) -> Layout {
     if layout.align() == GRANTED { layout.pad_to_align() } else { layout }
 }
 
 // SAFETY: `Jemalloc` is asked for at least what the caller wants, and for the same each time.
-unsafe impl GlobalAlloc for Allocator {
+unsafe impl GlobalAlloc for AlignedJemalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: by the caller.
@@ -47,7 +47,7 @@ unsafe impl GlobalAlloc for Allocator {
 
 #[cfg(test)]
 mod tests {
-    use super::Allocator;
+    use super::AlignedJemalloc;
     use std::alloc::{GlobalAlloc, Layout};
 
     #[test]
@@ -60,9 +60,9 @@ mod tests {
                     .map(|_| {
                         // SAFETY: the size is not 0, and each block is written within its bounds and freed once below.
                         unsafe {
-                            let block = Allocator.alloc(layout);
+                            let block = AlignedJemalloc.alloc(layout);
                             block.write_bytes(7, size);
-                            Allocator.realloc(block, layout, size + 3)
+                            AlignedJemalloc.realloc(block, layout, size + 3)
                         }
                     })
                     .collect();
@@ -72,7 +72,7 @@ mod tests {
                     // SAFETY: as above.
                     unsafe {
                         assert!(std::slice::from_raw_parts(block, size).iter().all(|byte| *byte == 7));
-                        Allocator.dealloc(block, layout);
+                        AlignedJemalloc.dealloc(block, layout);
                     }
                 }
             }

@@ -2,35 +2,35 @@
 //!
 //! Rules: <https://redis.io/docs/latest/operate/oss_and_stack/management/config/#passing-arguments-using-the-command-line>
 
-use crate::backup::{self, Direction};
-use crate::probe::{self, Question};
+use crate::backup::{self, BackupDirection};
+use crate::probe::{self, ProbeKind};
 use redoubt_server::config::{Config, FileError, LoadError, split_words};
 use std::path::PathBuf;
 
-/// What the command line asks for.
+/// The action that the command line asks for.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Request {
+pub(crate) enum CliCommand {
     /// Run the server.
-    Run(Sources),
+    Run(ConfigSources),
     /// Read the configuration, say whether it is good, and end.
-    CheckConfig(Sources),
+    CheckConfig(ConfigSources),
     /// Show failover on this machine.
-    Demo(crate::demo::Options),
+    Demo(crate::demo::DemoOptions),
     /// Move a running server here, or only look at it.
-    Migrate(crate::migrate::Options),
+    Migrate(crate::migrate::MigrateOptions),
     /// Save all data of a running server, or bring them into one.
-    Backup(crate::backup::Options),
+    Backup(crate::backup::BackupOptions),
     /// Ask a running server how it is.
-    Probe(crate::probe::Probe),
+    Probe(crate::probe::ProbeOptions),
     /// Print the version.
     Version,
     /// Print how to use it.
     Help,
 }
 
-/// Where the configuration comes from, least important first.
+/// Sources of the configuration, lowest precedence first.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sources {
+pub(crate) struct ConfigSources {
     /// A file.
     pub(crate) file: Option<PathBuf>,
     /// Standard input, after the file.
@@ -39,11 +39,11 @@ pub(crate) struct Sources {
     pub(crate) options: Vec<Vec<String>>,
 }
 
-/// What whoever starts a Sentinel is told. A data server must not start in its place.
+/// Error for an attempt to start a Sentinel. A data server must not start in its place.
 pub(crate) const NO_SENTINEL: &str = "Redoubt has no separate Sentinel: keep Redis's redis-sentinel here, or set 'ha-enabled \
     yes' on the servers, which then answer Sentinel clients on port 26379";
 
-/// How to use it; `{}` stands for the program's name.
+/// Usage text; `{}` stands for the program's name.
 const HELP: &str = "\
 Usage: {} [/path/to/redis.conf] [options] [-]
        {} - (read config from stdin)
@@ -71,7 +71,7 @@ Examples:
        {} /etc/redoubt.conf --loglevel verbose
 ";
 
-/// What the program does beside serving.
+/// Subcommands of the program.
 const COMMANDS: [&str; 6] = ["demo", "migrate", "backup", "restore", "ping", "health"];
 
 /// The help text for a program called `program`.
@@ -80,32 +80,34 @@ pub(crate) fn help(program: &str) -> String {
 }
 
 /// Understands the arguments after the program's name. The error is for the operator.
-pub(crate) fn parse(args: &[String]) -> Result<Request, String> {
+pub(crate) fn parse(args: &[String]) -> Result<CliCommand, String> {
     match args {
-        [one] if one == "-v" || one == "--version" => return Ok(Request::Version),
-        [one] if one == "-h" || one == "--help" => return Ok(Request::Help),
+        [one] if one == "-v" || one == "--version" => return Ok(CliCommand::Version),
+        [one] if one == "-h" || one == "--help" => return Ok(CliCommand::Help),
         [name, .., last] if last == "--help" && COMMANDS.contains(&name.as_str()) => {
-            return Ok(Request::Help);
+            return Ok(CliCommand::Help);
         }
         [demo, rest @ ..] if demo == "demo" && !std::path::Path::new("demo").exists() => {
-            return crate::demo::parse(rest).map(Request::Demo);
+            return crate::demo::parse(rest).map(CliCommand::Demo);
         }
         [migrate, rest @ ..] if migrate == "migrate" && !std::path::Path::new("migrate").exists() => {
-            return crate::migrate::parse(rest).map(Request::Migrate);
+            return crate::migrate::parse(rest).map(CliCommand::Migrate);
         }
         [name, rest @ ..]
             if matches!(name.as_str(), "backup" | "restore") && !std::path::Path::new(name).exists() =>
         {
-            let direction = if name == "backup" { Direction::Save } else { Direction::Restore };
-            return backup::parse(direction, rest).map(Request::Backup);
+            let direction = if name == "backup" { BackupDirection::Save } else { BackupDirection::Restore };
+            return backup::parse(direction, rest).map(CliCommand::Backup);
         }
         [name, rest @ ..]
             if matches!(name.as_str(), "ping" | "health") && !std::path::Path::new(name).exists() =>
         {
-            let question = if name == "ping" { Question::Ping } else { Question::Health };
-            return probe::parse(question, rest, |name| std::env::var(name).ok()).map(Request::Probe);
+            let question = if name == "ping" { ProbeKind::Ping } else { ProbeKind::Health };
+            return probe::parse(question, rest, |name| std::env::var(name).ok()).map(CliCommand::Probe);
         }
-        [check, rest @ ..] if check == "--check-config" => return Ok(Request::CheckConfig(sources(rest)?)),
+        [check, rest @ ..] if check == "--check-config" => {
+            return Ok(CliCommand::CheckConfig(sources(rest)?));
+        }
         _ => {}
     }
     if args.iter().any(|arg| arg == "--sentinel") {
@@ -115,11 +117,11 @@ pub(crate) fn parse(args: &[String]) -> Result<Request, String> {
     {
         return Err(format!("{refused} is not supported: see --help"));
     }
-    sources(args).map(Request::Run)
+    sources(args).map(CliCommand::Run)
 }
 
-fn sources(mut args: &[String]) -> Result<Sources, String> {
-    let mut sources = Sources::default();
+fn sources(mut args: &[String]) -> Result<ConfigSources, String> {
+    let mut sources = ConfigSources::default();
     if let [first, rest @ ..] = args
         && !first.starts_with('-')
     {
@@ -156,7 +158,7 @@ fn sources(mut args: &[String]) -> Result<Sources, String> {
 
 /// Reads the configuration from everywhere the command line names. `stdin` reads the standard input to its end.
 pub(crate) fn load(
-    sources: &Sources,
+    sources: &ConfigSources,
     stdin: impl FnOnce() -> std::io::Result<String>,
 ) -> Result<Config, String> {
     let mut config = Config::new();
@@ -198,13 +200,13 @@ mod tests {
 
     fn options(line: &str) -> Vec<String> {
         match parse(&args(line)) {
-            Ok(Request::Run(sources)) => sources.options.iter().map(|option| option.join("|")).collect(),
+            Ok(CliCommand::Run(sources)) => sources.options.iter().map(|option| option.join("|")).collect(),
             other => panic!("{other:?}"),
         }
     }
 
     fn run(line: &str) -> Result<Config, String> {
-        let Request::Run(sources) = parse(&args(line))? else { panic!("not run") };
+        let CliCommand::Run(sources) = parse(&args(line))? else { panic!("not run") };
         load(&sources, || Ok("hz 20\nport 5\n".into()))
     }
 
@@ -214,13 +216,13 @@ mod tests {
 
     #[test]
     fn one_word_requests() {
-        assert_eq!(parse(&args("-v")), Ok(Request::Version));
-        assert_eq!(parse(&args("--version")), Ok(Request::Version));
-        assert_eq!(parse(&args("--help")), Ok(Request::Help));
+        assert_eq!(parse(&args("-v")), Ok(CliCommand::Version));
+        assert_eq!(parse(&args("--version")), Ok(CliCommand::Version));
+        assert_eq!(parse(&args("--help")), Ok(CliCommand::Help));
         COMMANDS
             .iter()
-            .for_each(|name| assert_eq!(parse(&args(&format!("{name} --help"))), Ok(Request::Help)));
-        assert_eq!(parse(&args("--check-config")), Ok(Request::CheckConfig(Sources::default())));
+            .for_each(|name| assert_eq!(parse(&args(&format!("{name} --help"))), Ok(CliCommand::Help)));
+        assert_eq!(parse(&args("--check-config")), Ok(CliCommand::CheckConfig(ConfigSources::default())));
         assert!(parse(&args("--sentinel")).is_err());
         assert!(help("redis-server").contains("redis-server --port 7777"));
     }

@@ -6,18 +6,18 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-/// Those of this call, which runs one command.
+/// TLS options of this process, which runs a single subcommand.
 static GIVEN: OnceLock<Encryption> = OnceLock::new();
 
-/// Options about TLS, as far as they were read.
+/// The TLS options of the command line parsed so far.
 #[derive(Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct TlsArgs {
     given: Option<Encryption>,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
 }
 
-impl Files {
+impl TlsArgs {
     /// Takes an option with the words that follow it. False if it is about something else.
     pub(crate) fn take<'a>(
         &mut self,
@@ -55,7 +55,7 @@ impl Files {
 
 /// Takes the options about TLS out of the words of a command.
 pub(crate) fn split(args: &[String]) -> Result<(Vec<String>, Encryption), String> {
-    let (mut files, mut rest) = (Files::default(), Vec::new());
+    let (mut files, mut rest) = (TlsArgs::default(), Vec::new());
     let mut words = args.iter();
     while let Some(word) = words.next() {
         if !files.take(word, &mut words)? {

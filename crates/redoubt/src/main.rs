@@ -12,16 +12,16 @@ mod password;
 mod probe;
 mod run;
 
-use cli::{Request, Sources};
+use cli::{CliCommand, ConfigSources};
 use redoubt_server::config::{Config, decode_text};
 use redoubt_server::{check_certificates, version};
 use std::io::Read;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+static ALLOCATOR: allocator::AlignedJemalloc = allocator::AlignedJemalloc;
 
-/// What the allocator starts with: it asks for huge pages (docs/decisions/0014-huge-pages.md).
+/// Startup options of the allocator, which ask for huge pages (docs/decisions/0014-huge-pages.md).
 // SAFETY: this is the symbol jemalloc reads its options from, once, as the address of a text that ends in a zero byte;
 // the address is the first word of a slice.
 #[allow(unsafe_code)]
@@ -46,24 +46,24 @@ fn main() -> ExitCode {
     }
     let request = cli::parse(&args);
     match request {
-        Ok(Request::Version) => {
+        Ok(CliCommand::Version) => {
             let (own, redis) = (version::REDOUBT_VERSION, version::REDIS_VERSION);
             println!("Redoubt server v={own} redis_version={redis} malloc=jemalloc bits={}", usize::BITS);
             ExitCode::SUCCESS
         }
-        Ok(Request::Help) => {
+        Ok(CliCommand::Help) => {
             print!("{}", cli::help(&program));
             ExitCode::SUCCESS
         }
-        Ok(Request::CheckConfig(sources)) => {
+        Ok(CliCommand::CheckConfig(sources)) => {
             let checked = load(&sources).and_then(|config| check_certificates(&config.values()));
             end(checked.map(|()| println!("Configuration OK")))
         }
-        Ok(Request::Demo(options)) => end(demo::run(&options)),
-        Ok(Request::Backup(options)) => end(backup::run(&options)),
-        Ok(Request::Probe(probe)) => end(probe::run(&probe).map(|answer| println!("{answer}"))),
-        Ok(Request::Migrate(options)) => end(migrate::run(&options)),
-        Ok(Request::Run(sources)) => end(load(&sources).and_then(run::run)),
+        Ok(CliCommand::Demo(options)) => end(demo::run(&options)),
+        Ok(CliCommand::Backup(options)) => end(backup::run(&options)),
+        Ok(CliCommand::Probe(probe)) => end(probe::run(&probe).map(|answer| println!("{answer}"))),
+        Ok(CliCommand::Migrate(options)) => end(migrate::run(&options)),
+        Ok(CliCommand::Run(sources)) => end(load(&sources).and_then(run::run)),
         Err(error) => end(Err(error)),
     }
 }
@@ -78,7 +78,7 @@ fn end(outcome: Result<(), String>) -> ExitCode {
     }
 }
 
-fn load(sources: &Sources) -> Result<Config, String> {
+fn load(sources: &ConfigSources) -> Result<Config, String> {
     let config = cli::load(sources, || {
         let mut text = Vec::new();
         std::io::stdin().read_to_end(&mut text)?;

@@ -1,22 +1,22 @@
 //! `ping` and `health`: probes for containers that have no shell.
 
-use crate::encryption::Files;
+use crate::encryption::TlsArgs;
 use redoubt_server::remote::{Client, Encryption, fields, text};
 use std::time::Duration;
 
-/// What is asked.
+/// Kind of probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Question {
-    /// Whether it answers at all. While it loads its data it does.
+pub(crate) enum ProbeKind {
+    /// Checks that the server answers at all, as it does while loading.
     Ping,
-    /// Whether it has all data, and may be sent clients.
+    /// Checks that the server has all data and is ready for clients.
     Health,
 }
 
-/// Whom, and as whom.
+/// Kind, target, credentials and timeout of a probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Probe {
-    question: Question,
+pub(crate) struct ProbeOptions {
+    question: ProbeKind,
     host: String,
     port: u16,
     user: Option<String>,
@@ -27,18 +27,18 @@ pub(crate) struct Probe {
 
 /// Understands what follows the name, with the letters of redis-cli.
 pub(crate) fn parse(
-    question: Question,
+    question: ProbeKind,
     args: &[String],
     variable: impl Fn(&str) -> Option<String>,
-) -> Result<Probe, String> {
+) -> Result<ProbeOptions, String> {
     let password = ["REDISCLI_AUTH", "REDIS_PASSWORD"].into_iter().find_map(&variable);
     let (host, limit) = ("127.0.0.1".to_owned(), Duration::from_secs(3));
     let password = password.filter(|password| !password.is_empty());
     // Inside a container it is that of the server.
     let password =
         password.map_or_else(|| crate::password::read(&variable), |password| Ok(Some(password)))?;
-    let mut probe = Probe { question, host, port: 6379, user: None, password, tls: None, limit };
-    let (mut files, mut encrypts) = (Files::default(), false);
+    let mut probe = ProbeOptions { question, host, port: 6379, user: None, password, tls: None, limit };
+    let (mut files, mut encrypts) = (TlsArgs::default(), false);
     let mut words = args.iter();
     while let Some(option) = words.next() {
         if option == "--tls" {
@@ -71,8 +71,8 @@ pub(crate) fn parse(
     Ok(probe)
 }
 
-/// Asks. What to print, or why it is not well.
-pub(crate) fn run(probe: &Probe) -> Result<String, String> {
+/// Runs the probe. Returns the text to print, or the reason for failure.
+pub(crate) fn run(probe: &ProbeOptions) -> Result<String, String> {
     let place = format!("{}:{}", probe.host, probe.port);
     let failed = |error: std::io::Error| format!("{place}: {error}");
     let client = match &probe.tls {
@@ -83,7 +83,7 @@ pub(crate) fn run(probe: &Probe) -> Result<String, String> {
     if let Some(password) = &probe.password {
         client.log_in(probe.user.as_deref(), password).map_err(failed)?;
     }
-    if probe.question == Question::Ping {
+    if probe.question == ProbeKind::Ping {
         let answer = text(&client.call(&["PING"]).map_err(failed)?);
         let is_there =
             ["PONG", "LOADING", "MASTERDOWN", "MISCONF"].iter().any(|word| answer.starts_with(word));
@@ -122,15 +122,15 @@ mod tests {
     fn options_are_those_of_redis_cli() {
         let args: Vec<String> = "-h a -p 7 --user u -t 0.5".split(' ').map(str::to_owned).collect();
         let probe =
-            parse(Question::Ping, &args, |name| (name == "REDIS_PASSWORD").then(|| "pw".into())).unwrap();
+            parse(ProbeKind::Ping, &args, |name| (name == "REDIS_PASSWORD").then(|| "pw".into())).unwrap();
         assert_eq!((probe.host.as_str(), probe.port, probe.password.as_deref()), ("a", 7, Some("pw")));
         assert_eq!(probe.limit, Duration::from_millis(500));
         let args: Vec<String> = "--tls --cacert ca --cert c --key k".split(' ').map(str::to_owned).collect();
-        let tls = parse(Question::Ping, &args, |_| None).unwrap().tls.unwrap();
+        let tls = parse(ProbeKind::Ping, &args, |_| None).unwrap().tls.unwrap();
         assert_eq!((tls.ca_file, tls.certificate), (Some("ca".into()), Some(("c".into(), "k".into()))));
         for bad in ["-p x", "-t 0", "--foo 1", "-p", "--cert a"] {
             let args: Vec<String> = bad.split(' ').map(str::to_owned).collect();
-            assert!(parse(Question::Health, &args, |_| None).is_err(), "{bad}");
+            assert!(parse(ProbeKind::Health, &args, |_| None).is_err(), "{bad}");
         }
     }
 }

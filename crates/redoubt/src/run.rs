@@ -184,8 +184,8 @@ fn fit_open_files(config: Config, clients: u64) -> Result<Config, String> {
     config.with("maxclients", &clients.to_string()).map_err(|error| error.to_string())
 }
 
-/// Whether the allocator gives memory back from threads of its own rather than from those that serve.
-/// Threads do not outlive going into the background, so this is not a setting of its start.
+/// Switches on or off the allocator's background threads, which return memory in place of the serving threads. Threads
+/// do not survive daemonizing, so this is not a startup option.
 fn set_allocator_threads(on: bool) {
     if let Err(error) = tikv_jemalloc_ctl::background_thread::write(on) {
         tracing::debug!("the allocator has no background threads here: {error}");
@@ -204,7 +204,7 @@ fn write_pidfile(values: &Values) -> Option<PathBuf> {
     }
 }
 
-/// Whether a service manager started the process and waits for word of it.
+/// True if a service manager started the process and waits for its notification.
 fn supervised(values: &Values) -> bool {
     match values.supervised {
         "systemd" | "auto" => std::env::var_os("NOTIFY_SOCKET").is_some(),

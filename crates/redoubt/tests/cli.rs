@@ -14,13 +14,13 @@ fn output(args: &[&str]) -> Output {
 }
 
 /// A folder of its own for a test, removed at the end.
-struct Folder(PathBuf);
+struct CliTestDir(PathBuf);
 
-impl Folder {
-    fn new(name: &str) -> Folder {
+impl CliTestDir {
+    fn new(name: &str) -> CliTestDir {
         let path = std::env::temp_dir().join(format!("redoubt-cli-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
-        Folder(path)
+        CliTestDir(path)
     }
 
     fn file(&self, name: &str, text: &str) -> String {
@@ -30,38 +30,38 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for CliTestDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
 /// A running server, killed at the end if it still runs.
-struct Running {
+struct CliServer {
     process: Child,
     log: BufReader<std::process::ChildStdout>,
     port: u16,
-    /// What it saves at its end goes here.
-    _folder: Folder,
+    /// Folder for the snapshot that the server saves at shutdown.
+    _folder: CliTestDir,
 }
 
-impl Running {
+impl CliServer {
     /// Starts it with `args` and waits until it says that it is ready.
-    fn start(args: &[&str]) -> Running {
-        Running::start_in(&[], args)
+    fn start(args: &[&str]) -> CliServer {
+        CliServer::start_in(&[], args)
     }
 
     /// As `start`, with variables of the environment.
-    fn start_in(environment: &[(&str, &str)], args: &[&str]) -> Running {
+    fn start_in(environment: &[(&str, &str)], args: &[&str]) -> CliServer {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let folder = Folder::new(&format!("run-{port}"));
+        let folder = CliTestDir::new(&format!("run-{port}"));
         let mut command = Command::new(PROGRAM);
         command.current_dir(&folder.0);
         command.args(args).args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--io-threads", "1"]);
         command.envs(environment.iter().copied());
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let log = BufReader::new(process.stdout.take().unwrap());
-        let mut running = Running { process, log, port, _folder: folder };
+        let mut running = CliServer { process, log, port, _folder: folder };
         running.wait_for("Ready to accept connections");
         running
     }
@@ -94,7 +94,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for CliServer {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -111,7 +111,7 @@ fn version_and_help() {
 
 #[test]
 fn a_wrong_file_stops_the_start_and_is_named() {
-    let folder = Folder::new("wrong");
+    let folder = CliTestDir::new("wrong");
     let path = folder.file("wrong.conf", "port 0\n\nno-such-setting 1\n");
     for args in [&[path.as_str()][..], &["--check-config", &path]] {
         let refused = output(args);
@@ -125,9 +125,9 @@ fn a_wrong_file_stops_the_start_and_is_named() {
 
 #[test]
 fn file_options_and_rewrite() {
-    let folder = Folder::new("rewrite");
+    let folder = CliTestDir::new("rewrite");
     let path = folder.file("mine.conf", "# mine\nhz 20\nrename-command FLUSHALL \"\"\n");
-    let server = Running::start(&[&path, "--loglevel", "verbose"]);
+    let server = CliServer::start(&[&path, "--loglevel", "verbose"]);
     assert_eq!(server.ask("CONFIG GET hz"), "*2\r\n$2\r\nhz\r\n$2\r\n20\r\n");
     assert!(server.ask("FLUSHALL").starts_with("-ERR unknown command"));
     assert_eq!(server.ask("CONFIG SET hz 30"), "+OK\r\n");
@@ -140,10 +140,10 @@ fn file_options_and_rewrite() {
 /// Users of an included file are changed there: a second line would keep the server from starting.
 #[test]
 fn a_rewrite_leaves_included_users_where_they_are() {
-    let folder = Folder::new("included");
+    let folder = CliTestDir::new("included");
     let users = folder.file("users.conf", "user app on >pw ~app:* +@read\n");
     let path = folder.file("mine.conf", &format!("include {users}\n"));
-    let server = Running::start(&[&path]);
+    let server = CliServer::start(&[&path]);
     assert_eq!(server.ask("ACL SETUSER other on >pw +ping"), "+OK\r\n");
     assert_eq!(server.ask("CONFIG REWRITE"), "+OK\r\n");
     let text = std::fs::read_to_string(&path).unwrap();
@@ -158,7 +158,7 @@ fn a_rewrite_leaves_included_users_where_they_are() {
 /// As containers have it: the file is mounted alone, and cannot be replaced.
 #[test]
 fn a_file_that_is_mounted_alone_is_rewritten() {
-    let folder = Folder::new("mounted");
+    let folder = CliTestDir::new("mounted");
     let (real, mounted) = (folder.file("real.conf", "hz 20\n"), folder.file("mounted.conf", ""));
     let script = format!(
         "mount --bind {real} {mounted} && exec {PROGRAM} {mounted} --port 0 --unixsocket {0}/socket --save ''",
@@ -186,13 +186,13 @@ fn a_file_that_is_mounted_alone_is_rewritten() {
 /// A setting that names a file or a folder, changed while the server runs: the next start finds the data.
 #[test]
 fn data_are_where_a_rewritten_file_says() {
-    let folder = Folder::new("renamed");
+    let folder = CliTestDir::new("renamed");
     let other = folder.0.join("other");
     std::fs::create_dir(&other).unwrap();
     let path = folder.file("mine.conf", &format!("dir {}\nsave 3600 1\n", folder.0.display()));
     let mut key = 0;
     for (name, value) in [("dbfilename", "other.rdb"), ("dir", other.to_str().unwrap())] {
-        let server = Running::start(&[&path, "--enable-protected-configs", "yes"]);
+        let server = CliServer::start(&[&path, "--enable-protected-configs", "yes"]);
         assert_eq!(server.ask("DBSIZE"), format!(":{key}\r\n"), "{name}");
         key += 1;
         assert_eq!(server.ask(&format!("SET k{key} v")), "+OK\r\n");
@@ -200,15 +200,15 @@ fn data_are_where_a_rewritten_file_says() {
         assert_eq!(server.ask("CONFIG REWRITE"), "+OK\r\n");
         assert_eq!(server.ask("SAVE"), "+OK\r\n");
     }
-    assert_eq!(Running::start(&[&path]).ask("DBSIZE"), format!(":{key}\r\n"));
+    assert_eq!(CliServer::start(&[&path]).ask("DBSIZE"), format!(":{key}\r\n"));
 }
 
 /// The way back to Redis, which does not know the setting.
 #[test]
 fn the_version_of_files_is_not_added_to_the_file() {
-    let folder = Folder::new("version");
+    let folder = CliTestDir::new("version");
     let path = folder.file("mine.conf", "hz 20\n");
-    let server = Running::start(&[&path]);
+    let server = CliServer::start(&[&path]);
     assert_eq!(server.ask("CONFIG SET rdb-version 10"), "+OK\r\n");
     assert_eq!(server.ask("CONFIG REWRITE"), "+OK\r\n");
     assert!(!std::fs::read_to_string(&path).unwrap().contains("rdb-version"));
@@ -216,7 +216,7 @@ fn the_version_of_files_is_not_added_to_the_file() {
 
 #[test]
 fn listening_sockets_move() {
-    let mut server = Running::start(&[]);
+    let mut server = CliServer::start(&[]);
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     assert_eq!(server.ask(&format!("CONFIG SET port {port}")), "+OK\r\n");
     assert!(TcpStream::connect(("127.0.0.1", server.port)).is_err());
@@ -230,10 +230,10 @@ fn listening_sockets_move() {
 
 #[test]
 fn a_signal_shuts_down_cleanly() {
-    let folder = Folder::new("signal");
+    let folder = CliTestDir::new("signal");
     let pidfile = folder.0.join("pid");
     for signal in ["-TERM", "-INT"] {
-        let mut server = Running::start(&["--pidfile", &pidfile.display().to_string()]);
+        let mut server = CliServer::start(&["--pidfile", &pidfile.display().to_string()]);
         assert_eq!(std::fs::read_to_string(&pidfile).unwrap().trim(), server.process.id().to_string());
         server.signal(signal);
         server.wait_for("bye bye");
@@ -244,7 +244,7 @@ fn a_signal_shuts_down_cleanly() {
 
 #[test]
 fn the_log_goes_where_the_settings_say() {
-    let folder = Folder::new("log");
+    let folder = CliTestDir::new("log");
     let log = folder.0.join("server.log").display().to_string();
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
     let args = ["--port", &port, "--logfile", &log, "--log-format", "json", "--always-show-logo", "yes"];
@@ -274,7 +274,7 @@ fn the_log_goes_where_the_settings_say() {
 
 #[test]
 fn it_can_go_into_the_background() {
-    let folder = Folder::new("background");
+    let folder = CliTestDir::new("background");
     let pidfile = folder.0.join("pid");
     let socket = folder.0.join("socket");
     let paths = [pidfile.display().to_string(), socket.display().to_string()];
@@ -308,11 +308,11 @@ fn it_can_go_into_the_background() {
 #[test]
 fn a_second_signal_does_not_end_the_save() {
     for signals in [["-INT", "-INT"], ["-TERM", "-TERM"], ["-TERM", "-INT"]] {
-        let folder = Folder::new("twice");
+        let folder = CliTestDir::new("twice");
         let dir = folder.0.display().to_string();
         // A key that cannot be had yet keeps the save from ending before the second signal.
         let args = ["--dir", &dir, "--enable-debug-command", "yes", "--save", "3600 1"];
-        let mut server = Running::start(&args);
+        let mut server = CliServer::start(&args);
         assert_eq!(server.ask("DEBUG POPULATE 50000"), "+OK\r\n");
         let mut busy = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
         busy.write_all(b"DEBUG SLEEP 1\r\n").unwrap();
@@ -322,17 +322,17 @@ fn a_second_signal_does_not_end_the_save() {
         server.wait_for("again: replicas are not waited for");
         server.wait_for("bye bye");
         assert!(server.process.wait().unwrap().success(), "{signals:?}");
-        let again = Running::start(&args);
+        let again = CliServer::start(&args);
         assert_eq!(again.ask("DBSIZE"), ":50000\r\n");
     }
 }
 
 #[test]
 fn a_server_that_cannot_save_ends_at_the_next_signal() {
-    let folder = Folder::new("gone");
+    let folder = CliTestDir::new("gone");
     let dir = folder.0.join("data");
     std::fs::create_dir(&dir).unwrap();
-    let mut server = Running::start(&["--dir", &dir.display().to_string(), "--save", "3600 1"]);
+    let mut server = CliServer::start(&["--dir", &dir.display().to_string(), "--save", "3600 1"]);
     assert_eq!(server.ask("SET k v"), "+OK\r\n");
     // A folder that is gone would be made again.
     std::fs::remove_dir_all(&dir).unwrap();
@@ -347,11 +347,11 @@ fn a_server_that_cannot_save_ends_at_the_next_signal() {
 
 #[test]
 fn a_second_signal_ends_the_wait_for_replicas() {
-    let folder = Folder::new("lagging");
+    let folder = CliTestDir::new("lagging");
     let dir = folder.0.display().to_string();
     let args = ["--dir", &dir, "--save", "3600 1", "--shutdown-timeout", "600"];
-    let mut primary = Running::start(&args);
-    let replica = Running::start(&["--replicaof", "127.0.0.1", &primary.port.to_string(), "--save", ""]);
+    let mut primary = CliServer::start(&args);
+    let replica = CliServer::start(&["--replicaof", "127.0.0.1", &primary.port.to_string(), "--save", ""]);
     let is_online = || primary.ask("INFO replication").contains("state=online");
     while !is_online() {
         std::thread::sleep(Duration::from_millis(10));
@@ -371,12 +371,12 @@ fn a_second_signal_ends_the_wait_for_replicas() {
     primary.signal("-TERM");
     primary.wait_for("DB saved on disk");
     assert!(primary.process.wait().unwrap().success());
-    assert!(Running::start(&args).ask("GET k").contains('v'));
+    assert!(CliServer::start(&args).ask("GET k").contains('v'));
 }
 
 #[test]
 fn a_supervisor_is_told() {
-    let folder = Folder::new("notify");
+    let folder = CliTestDir::new("notify");
     let path = folder.0.join("notify.sock").display().to_string();
     let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -386,14 +386,14 @@ fn a_supervisor_is_told() {
         String::from_utf8_lossy(&text[..length]).into_owned()
     };
     for supervised in ["systemd", "auto"] {
-        let mut server = Running::start_in(&[("NOTIFY_SOCKET", &path)], &["--supervised", supervised]);
+        let mut server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &["--supervised", supervised]);
         assert!(receive().contains("READY=1"));
         server.signal("-TERM");
         assert_eq!(receive(), "STOPPING=1\n");
         assert!(server.process.wait().unwrap().success());
     }
     // Nobody is told who did not ask.
-    let server = Running::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
+    let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
     server.signal("-TERM");
     drop(server);
     socket.set_nonblocking(true).unwrap();
@@ -414,10 +414,10 @@ fn files_of_other_servers_start_unchanged() {
             eprintln!("skipped: {} cannot be read", file.display());
             continue;
         }
-        let folder = Folder::new("shipped");
+        let folder = CliTestDir::new("shipped");
         let (dir, pidfile) = (folder.0.display().to_string(), folder.0.join("pid").display().to_string());
         let places = ["--dir", &dir, "--pidfile", &pidfile, "--logfile", "", "--daemonize", "no"];
-        let server = Running::start(&[&[file.to_str().unwrap()][..], &places].concat());
+        let server = CliServer::start(&[&[file.to_str().unwrap()][..], &places].concat());
         assert_eq!(server.ask("PING"), "+PONG\r\n", "{}", file.display());
     }
 }
@@ -447,10 +447,10 @@ fn what_has_no_effect_is_said_in_one_line() {
     assert!(log_of_a_start(&["--log-format", "legacy"]).contains(":C "));
 }
 
-/// Whoever asks for encryption never gets plain text.
+/// A configuration that asks for encryption never falls back to plain text.
 #[test]
 fn what_would_mislead_stops_the_start() {
-    let folder = Folder::new("mislead");
+    let folder = CliTestDir::new("mislead");
     let path = folder.file("tls.conf", "port 0\ntls-cluster yes\n");
     let refused = output(&[&path]);
     assert_eq!(refused.status.code(), Some(1));
@@ -468,7 +468,7 @@ fn what_would_mislead_stops_the_start() {
 /// A server can be looked at before its data are moved.
 #[test]
 fn migrate_looks_at_a_running_server() {
-    let server = Running::start(&["--maxmemory-policy", "allkeys-lru", "--requirepass", "p@ss"]);
+    let server = CliServer::start(&["--maxmemory-policy", "allkeys-lru", "--requirepass", "p@ss"]);
     let from = format!("redis://:p%40ss@127.0.0.1:{}", server.port);
     let looked = output(&["migrate", "--check", "--from", &from]);
     let text = String::from_utf8_lossy(&looked.stdout);

@@ -7,7 +7,7 @@ const LINE_MAX: usize = 1024;
 /// Length of the mark.
 pub(crate) const MARK_BYTES: usize = 40;
 
-/// What stands at the front of the input where a snapshot is expected.
+/// The result of parsing the header that precedes a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Header {
     /// Not all of it yet. This many bytes of the input were keep-alive line breaks and can be dropped.
@@ -19,7 +19,7 @@ pub enum Header {
     Begins {
         /// Length of the header.
         skip: usize,
-        /// What follows.
+        /// The framing of the snapshot.
         payload: Payload,
     },
     /// The primary gave up; its words.
@@ -28,18 +28,18 @@ pub enum Header {
     Malformed,
 }
 
-/// A snapshot being received.
+/// The framing of a snapshot being received: a remaining length or an end mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
     /// This many bytes are left.
     Sized(u64),
-    /// It ends before this mark.
+    /// The snapshot ends before this mark.
     Marked([u8; MARK_BYTES]),
 }
 
-/// What part of the input belongs to the snapshot.
+/// The part of the input buffer that belongs to the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Scan {
+pub struct PayloadScan {
     /// Bytes at the front that certainly do.
     pub free: usize,
     /// The snapshot ends after them, and this many bytes of mark follow.
@@ -72,16 +72,16 @@ fn number(digits: &[u8]) -> Option<u64> {
 }
 
 impl Payload {
-    /// Looks at what has come and was not taken yet. Bytes that may be the beginning of the mark are not free.
-    pub fn scan(&self, input: &[u8]) -> Scan {
+    /// Finds the snapshot's bytes in the unconsumed input. Bytes that may begin the end mark are not counted as free.
+    pub fn scan(&self, input: &[u8]) -> PayloadScan {
         match self {
             Payload::Sized(left) => match usize::try_from(*left) {
-                Ok(left) if left <= input.len() => Scan { free: left, end: Some(0) },
-                _ => Scan { free: input.len(), end: None },
+                Ok(left) if left <= input.len() => PayloadScan { free: left, end: Some(0) },
+                _ => PayloadScan { free: input.len(), end: None },
             },
             Payload::Marked(mark) => match memmem::find(input, mark) {
-                Some(at) => Scan { free: at, end: Some(MARK_BYTES) },
-                None => Scan { free: input.len().saturating_sub(MARK_BYTES - 1), end: None },
+                Some(at) => PayloadScan { free: at, end: Some(MARK_BYTES) },
+                None => PayloadScan { free: input.len().saturating_sub(MARK_BYTES - 1), end: None },
             },
         }
     }
@@ -175,6 +175,6 @@ mod tests {
         assert_eq!(header(&[b'x'; 2000]), Header::Malformed);
         assert_eq!(header(b"\n\n$12"), Header::Incomplete { skip: 2 });
         assert_eq!(header(b"$0\r\n"), Header::Begins { skip: 4, payload: Payload::Sized(0) });
-        assert_eq!(Payload::Sized(0).scan(b""), Scan { free: 0, end: Some(0) });
+        assert_eq!(Payload::Sized(0).scan(b""), PayloadScan { free: 0, end: Some(0) });
     }
 }

@@ -1,7 +1,7 @@
 //! The handshake of a replica with its primary: PING, AUTH, REPLCONF, PSYNC, and what each answer means.
 
 use crate::history::ReplId;
-use crate::member::{Member, RESYNC, Stranger};
+use crate::member::{MemberIdentity, MemberMismatch, RESYNC};
 use crate::node_command::NodeCommand;
 use redoubt_resp::Reply;
 
@@ -10,9 +10,9 @@ const READS_VALKEY: &[u8] = b"9.0.0";
 /// Longest answer that makes sense, bytes.
 const LINE_MAX: usize = 4096;
 
-/// What the replica says of itself.
+/// The credentials and address that a replica sends in the handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identity {
+pub struct ReplicaIdentity {
     /// `masteruser`.
     pub user: Option<Vec<u8>>,
     /// `masterauth`.
@@ -22,26 +22,26 @@ pub struct Identity {
     /// Address it is reached on, where the primary cannot see it (`replica-announce-ip`).
     pub ip: Option<String>,
     /// The process of a deployment it is. Then the primary must confirm that it leads in the same epoch.
-    pub member: Option<Member>,
+    pub member: Option<MemberIdentity>,
 }
 
-/// Where the replica could go on.
+/// The point from which a replica asks to resume with PSYNC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resume {
+pub enum ResumePoint {
     /// Nowhere: it has nothing of the primary's.
     Nothing,
-    /// It has this many bytes of the stream of this id.
+    /// The replica has the stream of this id up to this offset.
     From {
-        /// Whose stream.
+        /// The replication id.
         id: ReplId,
         /// Bytes it has.
         offset: u64,
     },
 }
 
-/// How the primary goes on after the handshake.
+/// The result of the handshake: a full or a partial resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum SyncOutcome {
     /// With a snapshot; the stream behind it begins at `offset` of the stream of `id`.
     Full {
         /// Id of the primary's history.
@@ -58,9 +58,9 @@ pub enum Outcome {
     },
 }
 
-/// Why the handshake came to nothing. After each the connection is closed and tried again later.
+/// The reason why a replica's handshake failed. The connection is then closed and retried later.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum SyncError {
     /// The primary cannot serve replicas right now; holds its words.
     #[error("the primary is not ready: {0}")]
     NotYet(String),
@@ -70,7 +70,7 @@ pub enum Failure {
     ResyncNeeded(String),
     /// The primary is not the one to be followed.
     #[error("this is not the primary to be followed: {0}")]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] MemberMismatch),
     /// The primary refused a step.
     #[error("the primary refused {step}: {text}")]
     Refused {
@@ -84,7 +84,7 @@ pub enum Failure {
     Malformed {
         /// The step.
         step: &'static str,
-        /// What came.
+        /// The reply received.
         text: String,
     },
 }
@@ -92,7 +92,7 @@ pub enum Failure {
 /// The step in which the primary is shown a password.
 pub const AUTH: &str = "AUTH";
 
-/// Whose answer comes next.
+/// The handshake command whose reply is expected next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AwaitedReply {
     Ping,
@@ -123,8 +123,8 @@ impl AwaitedReply {
 /// The state of one handshake, from PING to the answer to PSYNC.
 #[derive(Clone, Debug)]
 pub struct Handshake {
-    identity: Identity,
-    resume: Resume,
+    identity: ReplicaIdentity,
+    resume: ResumePoint,
     takes_over: bool,
     capabilities: Vec<String>,
     protocol: u8,
@@ -134,7 +134,12 @@ pub struct Handshake {
 impl Handshake {
     /// Begins: writes the first request to `out`. `takes_over` asks the other side, a replica of ours so far, to become
     /// the primary.
-    pub fn new(identity: Identity, resume: Resume, takes_over: bool, out: &mut Vec<u8>) -> Handshake {
+    pub fn new(
+        identity: ReplicaIdentity,
+        resume: ResumePoint,
+        takes_over: bool,
+        out: &mut Vec<u8>,
+    ) -> Handshake {
         request(out, &[b"PING"]);
         Handshake {
             identity,
@@ -159,7 +164,7 @@ impl Handshake {
         Handshake { protocol, ..self }
     }
 
-    /// What is waited for, for messages.
+    /// Returns the name of the current step, for messages.
     pub fn step(&self) -> &'static str {
         self.step.name()
     }
@@ -169,7 +174,11 @@ impl Handshake {
     ///
     /// # Errors
     /// When the primary does not want this replica, or not now.
-    pub fn feed(&mut self, input: &[u8], out: &mut Vec<u8>) -> Result<(usize, Option<Outcome>), Failure> {
+    pub fn feed(
+        &mut self,
+        input: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(usize, Option<SyncOutcome>), SyncError> {
         let mut read = 0;
         while let Some(newline) = memchr::memchr(b'\n', &input[read..]) {
             let line = &input[read..read + newline];
@@ -189,7 +198,7 @@ impl Handshake {
         Ok((read, None))
     }
 
-    fn answer(&mut self, line: &[u8], out: &mut Vec<u8>) -> Result<Option<Outcome>, Failure> {
+    fn answer(&mut self, line: &[u8], out: &mut Vec<u8>) -> Result<Option<SyncOutcome>, SyncError> {
         match self.step {
             AwaitedReply::Ping => self.pong(line, out)?,
             AwaitedReply::Auth => {
@@ -213,8 +222,8 @@ impl Handshake {
         Ok(None)
     }
 
-    /// Any answer but an error is one; of the errors those that ask for a password, which comes next.
-    fn pong(&mut self, line: &[u8], out: &mut Vec<u8>) -> Result<(), Failure> {
+    /// Handles the reply to PING. Errors fail the handshake unless they ask for a password, which is sent next.
+    fn pong(&mut self, line: &[u8], out: &mut Vec<u8>) -> Result<(), SyncError> {
         let asks = [&b"-NOAUTH"[..], b"-NOPERM", b"-ERR operation not permitted"];
         // There is room for a node still, and it has a stream for nodes while it copies from a server outside of the deployment.
         let is_for_others = line == b"-ERR max number of clients reached" || line.starts_with(b"-LOADING");
@@ -248,10 +257,10 @@ impl Handshake {
         Ok(())
     }
 
-    /// Who does not say that it leads in the same epoch is not followed.
-    fn confirm(&self, line: &[u8]) -> Result<(), Failure> {
+    /// Checks that the primary confirms that it leads in the same epoch.
+    fn confirm(&self, line: &[u8]) -> Result<(), SyncError> {
         self.check(line)?;
-        let primary = Member::confirmed(line).ok_or(Stranger::NoMember)?;
+        let primary = MemberIdentity::confirmed(line).ok_or(MemberMismatch::NoMember)?;
         self.identity.member.map_or(Ok(()), |member| Ok(member.same_stream(&primary)?))
     }
 
@@ -262,8 +271,8 @@ impl Handshake {
 
     fn psync(&self, out: &mut Vec<u8>) {
         match &self.resume {
-            Resume::Nothing => request(out, &[b"PSYNC", b"?", b"-1"]),
-            Resume::From { id, offset } => {
+            ResumePoint::Nothing => request(out, &[b"PSYNC", b"?", b"-1"]),
+            ResumePoint::From { id, offset } => {
                 let wanted = (offset + 1).to_string();
                 let words = [b"PSYNC", id.as_str().as_bytes(), wanted.as_bytes(), b"FAILOVER"];
                 request(out, &words[..if self.takes_over { 4 } else { 3 }]);
@@ -271,23 +280,23 @@ impl Handshake {
         }
     }
 
-    fn synced(&self, line: &[u8], out: &mut Vec<u8>) -> Result<Option<Outcome>, Failure> {
+    fn synced(&self, line: &[u8], out: &mut Vec<u8>) -> Result<Option<SyncOutcome>, SyncError> {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').filter(|word| !word.is_empty()).collect();
         match words[..] {
             [b"+FULLRESYNC", id, offset] => {
                 let id = ReplId::parse(id);
                 let offset = std::str::from_utf8(offset).ok().and_then(|text| text.parse().ok());
-                let full = id.zip(offset).map(|(id, offset)| Outcome::Full { id, offset });
+                let full = id.zip(offset).map(|(id, offset)| SyncOutcome::Full { id, offset });
                 full.map(Some).ok_or_else(|| self.malformed(line))
             }
-            [b"+CONTINUE"] => Ok(Some(Outcome::Partial { id: None })),
+            [b"+CONTINUE"] => Ok(Some(SyncOutcome::Partial { id: None })),
             [b"+CONTINUE", id, ..] => {
                 let id = ReplId::parse(id).ok_or_else(|| self.malformed(line))?;
-                Ok(Some(Outcome::Partial { id: Some(id) }))
+                Ok(Some(SyncOutcome::Partial { id: Some(id) }))
             }
             _ if unknown_command(line) => {
                 request(out, &[b"SYNC"]);
-                Ok(Some(Outcome::FullWithoutOffset))
+                Ok(Some(SyncOutcome::FullWithoutOffset))
             }
             _ => {
                 self.check(line)?;
@@ -296,27 +305,27 @@ impl Handshake {
         }
     }
 
-    /// Fails on an error.
-    fn check(&self, line: &[u8]) -> Result<(), Failure> {
+    /// Fails if the line is an error reply.
+    fn check(&self, line: &[u8]) -> Result<(), SyncError> {
         let Some(words) = line.strip_prefix(b"-") else { return Ok(()) };
         let text = shown(words);
         let passing = ["NOMASTERLINK", "LOADING", "MASTERDOWN", "BUSY", "TRYAGAIN"];
         let code = text.split(' ').next().unwrap_or_default();
         if code == RESYNC {
-            Err(Failure::ResyncNeeded(text))
+            Err(SyncError::ResyncNeeded(text))
         } else if passing.contains(&code) {
-            Err(Failure::NotYet(text))
+            Err(SyncError::NotYet(text))
         } else {
-            Err(Failure::Refused { step: self.step.name(), text })
+            Err(SyncError::Refused { step: self.step.name(), text })
         }
     }
 
-    fn malformed(&self, line: &[u8]) -> Failure {
-        Failure::Malformed { step: self.step.name(), text: shown(line) }
+    fn malformed(&self, line: &[u8]) -> SyncError {
+        SyncError::Malformed { step: self.step.name(), text: shown(line) }
     }
 }
 
-/// Whether the primary is too old for PSYNC.
+/// True if the reply shows that the primary is too old for PSYNC.
 fn unknown_command(line: &[u8]) -> bool {
     line.starts_with(b"-ERR unknown command") || line.starts_with(b"-ERR Unknown command")
 }
@@ -343,8 +352,8 @@ mod tests {
         ReplId::parse(ID.as_bytes()).expect("forty digits")
     }
 
-    fn identity() -> Identity {
-        Identity {
+    fn identity() -> ReplicaIdentity {
+        ReplicaIdentity {
             user: Some(b"repl".to_vec()),
             password: Some(b"secret".to_vec()),
             port: 7000,
@@ -353,11 +362,11 @@ mod tests {
         }
     }
 
-    fn member(epoch: u64) -> Member {
-        Member { cluster: 0xfeed, shard: 1, epoch, node: 2, incarnation: 3 }
+    fn member(epoch: u64) -> MemberIdentity {
+        MemberIdentity { cluster: 0xfeed, shard: 1, epoch, node: 2, incarnation: 3 }
     }
 
-    /// What was sent, as lines of words.
+    /// Returns the sent requests as lines of words.
     fn requests(out: &[u8]) -> Vec<String> {
         let text = String::from_utf8(out.to_vec()).expect("tests write text");
         let mut lines = text.split("\r\n");
@@ -373,11 +382,11 @@ mod tests {
 
     /// Runs a handshake over answers cut at these places; returns requests, outcome and the bytes that followed.
     fn run(
-        identity: Identity,
-        resume: Resume,
+        identity: ReplicaIdentity,
+        resume: ResumePoint,
         wire: &[u8],
         cuts: &[usize],
-    ) -> (Vec<String>, Result<Option<Outcome>, Failure>, Vec<u8>) {
+    ) -> (Vec<String>, Result<Option<SyncOutcome>, SyncError>, Vec<u8>) {
         let mut out = Vec::new();
         let mut handshake = Handshake::new(identity, resume, false, &mut out);
         let (mut buffer, mut from, mut outcome) = (Vec::new(), 0, None);
@@ -411,9 +420,9 @@ mod tests {
         ];
         let all: Vec<usize> = (0..wire.len()).collect();
         for cuts in (0..=wire.len()).map(|cut| vec![cut]).chain([all]) {
-            let (sent, outcome, rest) = run(identity(), Resume::Nothing, wire.as_bytes(), &cuts);
+            let (sent, outcome, rest) = run(identity(), ResumePoint::Nothing, wire.as_bytes(), &cuts);
             assert_eq!(sent, expected, "{cuts:?}");
-            assert_eq!(outcome, Ok(Some(Outcome::Full { id: id(), offset: 77 })), "{cuts:?}");
+            assert_eq!(outcome, Ok(Some(SyncOutcome::Full { id: id(), offset: 77 })), "{cuts:?}");
             assert_eq!(rest, b"\n$EOF:");
         }
     }
@@ -421,9 +430,9 @@ mod tests {
     #[test]
     fn a_member_and_its_primary_wherever_it_is_cut() {
         let us = member(7);
-        let primary = Member { node: 9, incarnation: 1, ..us };
-        let identity = Identity { member: Some(us), port: 7000, ..Identity::default() };
-        let resume = Resume::From { id: id(), offset: 4 };
+        let primary = MemberIdentity { node: 9, incarnation: 1, ..us };
+        let identity = ReplicaIdentity { member: Some(us), port: 7000, ..ReplicaIdentity::default() };
+        let resume = ResumePoint::From { id: id(), offset: 4 };
         let confirmed = primary.confirmation();
         let wire = format!("+PONG\r\n+OK\r\n+OK\r\n{confirmed}\n+CONTINUE {ID}\r\n*1");
         let expected = [
@@ -437,7 +446,7 @@ mod tests {
         for cuts in (0..=wire.len()).map(|cut| vec![cut]).chain([all]) {
             let (sent, outcome, rest) = run(identity.clone(), resume, wire.as_bytes(), &cuts);
             assert_eq!(sent, expected, "{cuts:?}");
-            assert_eq!(outcome, Ok(Some(Outcome::Partial { id: Some(id()) })), "{cuts:?}");
+            assert_eq!(outcome, Ok(Some(SyncOutcome::Partial { id: Some(id()) })), "{cuts:?}");
             assert_eq!(rest, b"*1");
         }
         let refused = |answer: &str| {
@@ -446,31 +455,31 @@ mod tests {
             assert!(!sent.iter().any(|request| request.starts_with("PSYNC")), "{answer}");
             outcome.expect_err(answer)
         };
-        assert_eq!(refused("+OK"), Failure::Stranger(Stranger::NoMember));
+        assert_eq!(refused("+OK"), SyncError::Stranger(MemberMismatch::NoMember));
         let other = member(8).confirmation();
-        let epochs = Stranger::Epoch { theirs: 8, ours: 7 };
-        assert_eq!(refused(other.trim_end()), Failure::Stranger(epochs));
+        let epochs = MemberMismatch::Epoch { theirs: 8, ours: 7 };
+        assert_eq!(refused(other.trim_end()), SyncError::Stranger(epochs));
         let step = "REPLCONF redoubt-member";
         let text = "ERR Unrecognized REPLCONF option: redoubt-member";
-        assert_eq!(refused(&format!("-{text}")), Failure::Refused { step, text: text.into() });
+        assert_eq!(refused(&format!("-{text}")), SyncError::Refused { step, text: text.into() });
         let wire = format!("+PONG\r\n+OK\r\n+OK\r\n{confirmed}-RESYNC the backlog begins later\r\n");
         let (_, outcome, _) = run(identity.clone(), resume, wire.as_bytes(), &[]);
-        assert_eq!(outcome, Err(Failure::ResyncNeeded("RESYNC the backlog begins later".into())));
+        assert_eq!(outcome, Err(SyncError::ResyncNeeded("RESYNC the backlog begins later".into())));
     }
 
     #[test]
     fn a_primary_that_lacks_options_is_served_all_the_same() {
-        let identity = Identity { port: 1, ..Identity::default() };
-        let resume = Resume::From { id: id(), offset: 99 };
+        let identity = ReplicaIdentity { port: 1, ..ReplicaIdentity::default() };
+        let resume = ResumePoint::From { id: id(), offset: 99 };
         let wire = b"+PONG\r\n-ERR unknown\r\n-ERR Unrecognized REPLCONF option: capa\r\n-ERR version\r\n+CONTINUE\r\n*1";
         let (sent, outcome, rest) = run(identity.clone(), resume, wire, &[]);
         assert_eq!(sent[4], format!("PSYNC {ID} 100"));
-        assert_eq!(outcome, Ok(Some(Outcome::Partial { id: None })));
+        assert_eq!(outcome, Ok(Some(SyncOutcome::Partial { id: None })));
         assert_eq!(rest, b"*1");
         let wire = b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n-ERR unknown command 'PSYNC'\r\n";
-        let (sent, outcome, _) = run(identity, Resume::Nothing, wire, &[]);
+        let (sent, outcome, _) = run(identity, ResumePoint::Nothing, wire, &[]);
         assert_eq!(sent[5], "SYNC");
-        assert_eq!(outcome, Ok(Some(Outcome::FullWithoutOffset)));
+        assert_eq!(outcome, Ok(Some(SyncOutcome::FullWithoutOffset)));
     }
 
     #[test]
@@ -478,33 +487,34 @@ mod tests {
         let wire = format!(
             "-NOAUTH Authentication required.\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+CONTINUE {ID}\r\n"
         );
-        let (_, outcome, _) = run(identity(), Resume::From { id: id(), offset: 0 }, wire.as_bytes(), &[]);
-        assert_eq!(outcome, Ok(Some(Outcome::Partial { id: Some(id()) })));
+        let (_, outcome, _) =
+            run(identity(), ResumePoint::From { id: id(), offset: 0 }, wire.as_bytes(), &[]);
+        assert_eq!(outcome, Ok(Some(SyncOutcome::Partial { id: Some(id()) })));
     }
 
     #[test]
     fn refusals() {
         let failure =
-            |wire: &str| run(identity(), Resume::Nothing, wire.as_bytes(), &[]).1.expect_err("it fails");
-        let refused = |step, text: &str| Failure::Refused { step, text: text.into() };
+            |wire: &str| run(identity(), ResumePoint::Nothing, wire.as_bytes(), &[]).1.expect_err("it fails");
+        let refused = |step, text: &str| SyncError::Refused { step, text: text.into() };
         assert_eq!(
             failure("-ERR max number of clients reached\r\n"),
             refused("PING", "ERR max number of clients reached")
         );
         assert_eq!(failure("-DENIED by mode\r\n"), refused("PING", "DENIED by mode"));
-        assert_eq!(failure("-MASTERDOWN x\r\n"), Failure::NotYet("MASTERDOWN x".into()));
+        assert_eq!(failure("-MASTERDOWN x\r\n"), SyncError::NotYet("MASTERDOWN x".into()));
         assert_eq!(failure("+PONG\r\n-WRONGPASS y\r\n"), refused("AUTH", "WRONGPASS y"));
         let ready = "+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n";
         for code in ["NOMASTERLINK", "LOADING", "MASTERDOWN"] {
-            assert_eq!(failure(&format!("{ready}-{code} z\r\n")), Failure::NotYet(format!("{code} z")));
+            assert_eq!(failure(&format!("{ready}-{code} z\r\n")), SyncError::NotYet(format!("{code} z")));
         }
         assert_eq!(failure(&format!("{ready}-NOPERM z\r\n")), refused("PSYNC", "NOPERM z"));
         for odd in ["+OK", "+FULLRESYNC short 1", "+CONTINUE short", "$5"] {
-            let malformed = Failure::Malformed { step: "PSYNC", text: odd.into() };
+            let malformed = SyncError::Malformed { step: "PSYNC", text: odd.into() };
             assert_eq!(failure(&format!("{ready}{odd}\r\n")), malformed);
         }
         let long = format!("+{}", "x".repeat(5000));
-        assert!(matches!(failure(&long), Failure::Malformed { step: "PING", .. }));
+        assert!(matches!(failure(&long), SyncError::Malformed { step: "PING", .. }));
     }
 
     proptest! {
@@ -512,8 +522,8 @@ mod tests {
         fn any_bytes_end_or_wait(wire in proptest::collection::vec(any::<u8>(), 0..400), mut cuts in proptest::collection::vec(0..400usize, 0..6)) {
             cuts.iter_mut().for_each(|cut| *cut = (*cut).min(wire.len()));
             cuts.sort_unstable();
-            let whole = run(identity(), Resume::Nothing, &wire, &[]);
-            let cut = run(identity(), Resume::Nothing, &wire, &cuts);
+            let whole = run(identity(), ResumePoint::Nothing, &wire, &[]);
+            let cut = run(identity(), ResumePoint::Nothing, &wire, &cuts);
             prop_assert_eq!(whole.1.is_ok(), cut.1.is_ok());
         }
     }

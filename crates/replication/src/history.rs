@@ -18,7 +18,7 @@ impl ReplId {
         ReplId(std::array::from_fn(|_| b"0123456789abcdef"[usize::from(digit() & 15)]))
     }
 
-    /// As text.
+    /// Returns the replication ID as text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("ids are ASCII")
     }
@@ -36,15 +36,15 @@ impl fmt::Debug for ReplId {
     }
 }
 
-/// What the second id prints when there is none.
+/// The second replication id as printed when there is none.
 const NO_ID: &str = "0000000000000000000000000000000000000000";
 
 /// Number of former ids that are known: a replica that was away for as many promotions can still go on.
 const FORMER: usize = 4;
 
-/// The ids under which a node's stream is known.
+/// The current and former replication ids of a node's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct History {
+pub struct ReplIdHistory {
     id: ReplId,
     /// The ids before promotions, the last one first, and how many bytes of their streams are ours too.
     former: [Option<(ReplId, u64)>; FORMER],
@@ -52,19 +52,19 @@ pub struct History {
     branches_later: bool,
 }
 
-/// How a replica that asks with PSYNC is served.
+/// The primary's decision on a PSYNC: partial or full resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum PsyncDecision {
     /// The stream from this offset on.
     Partial(u64),
     /// A snapshot first; holds why.
     Full(&'static str),
 }
 
-impl History {
-    /// A history that nobody shares yet.
-    pub fn new(id: ReplId) -> History {
-        History { id, former: [None; FORMER], branches_later: false }
+impl ReplIdHistory {
+    /// Creates a history with no former ids.
+    pub fn new(id: ReplId) -> ReplIdHistory {
+        ReplIdHistory { id, former: [None; FORMER], branches_later: false }
     }
 
     /// The current id.
@@ -82,7 +82,7 @@ impl History {
         self.former[0].map_or(-1, |(_, shared)| shared as i64 + 1)
     }
 
-    /// This node stops following and goes its own way from offset `end`: replicas of its old primary may stay.
+    /// Switches to a new id at offset `end`, on promotion. Replicas of the old primary can still resync partially.
     pub fn branch(&mut self, id: ReplId, end: u64) {
         self.former.rotate_right(1);
         self.former[0] = Some((self.id, end));
@@ -97,7 +97,7 @@ impl History {
         }
     }
 
-    /// The stream of a deployment says at this offset that somebody has begun to lead: up to there it was the former one.
+    /// Records that a new epoch begins at this offset of a deployment's stream. The former id is valid up to there.
     pub fn begin_epoch(&mut self, offset: u64) {
         if let Some((_, shared)) = self.former[0].as_mut().filter(|_| self.branches_later) {
             *shared = offset.max(*shared);
@@ -105,36 +105,36 @@ impl History {
         self.branches_later = false;
     }
 
-    /// Other data from now on: nobody can go on from where it was.
+    /// Starts an unrelated history, so that every replica needs a full resync.
     pub fn restart(&mut self, id: ReplId) {
-        *self = History::new(id);
+        *self = ReplIdHistory::new(id);
     }
 
     /// Decides about `PSYNC id wanted`, `wanted` being the next byte counted from 1. `kept` is the range of offsets
     /// whose bytes are still there; none: nothing is kept.
-    pub fn start(&self, id: &[u8], wanted: i64, kept: Option<(u64, u64)>) -> Start {
+    pub fn start(&self, id: &[u8], wanted: i64, kept: Option<(u64, u64)>) -> PsyncDecision {
         let known = ReplId::parse(id);
         let ours = known == Some(self.id);
         let shared =
             self.former.iter().flatten().find(|(id, _)| known == Some(*id)).map(|(_, shared)| *shared);
         if !ours && shared.is_none() {
-            return Start::Full(if id == b"?" {
+            return PsyncDecision::Full(if id == b"?" {
                 "the replica asks for it"
             } else {
                 "another replication id"
             });
         }
         if shared.is_some_and(|shared| !ours && wanted > shared as i64 + 1) {
-            return Start::Full(
+            return PsyncDecision::Full(
                 "the replica went on under the old replication id beyond the point of branching",
             );
         }
         let offset = u64::try_from(wanted - 1).ok();
         match offset.zip(kept) {
-            Some((offset, (first, end))) if (first..=end).contains(&offset) => Start::Partial(offset),
-            Some((offset, (first, _))) if offset < first => Start::Full("the backlog begins later"),
-            Some(_) => Start::Full("the replica is ahead"),
-            None => Start::Full("there is no backlog"),
+            Some((offset, (first, end))) if (first..=end).contains(&offset) => PsyncDecision::Partial(offset),
+            Some((offset, (first, _))) if offset < first => PsyncDecision::Full("the backlog begins later"),
+            Some(_) => PsyncDecision::Full("the replica is ahead"),
+            None => PsyncDecision::Full("there is no backlog"),
         }
     }
 }
@@ -157,53 +157,53 @@ mod tests {
 
     #[test]
     fn a_replica_goes_on_where_the_backlog_has_its_bytes() {
-        let history = History::new(id(1));
+        let history = ReplIdHistory::new(id(1));
         let ask = |offset| history.start(id(1).as_str().as_bytes(), offset, Some((100, 200)));
-        assert_eq!(ask(101), Start::Partial(100));
-        assert_eq!(ask(201), Start::Partial(200));
-        assert!(matches!(ask(100), Start::Full(_)));
-        assert!(matches!(ask(202), Start::Full(_)));
-        assert!(matches!(ask(0), Start::Full(_)));
-        assert!(matches!(ask(i64::MIN + 1), Start::Full(_)));
-        assert!(matches!(history.start(b"?", -1, Some((0, 200))), Start::Full(_)));
-        assert!(matches!(history.start(id(1).as_str().as_bytes(), 1, None), Start::Full(_)));
+        assert_eq!(ask(101), PsyncDecision::Partial(100));
+        assert_eq!(ask(201), PsyncDecision::Partial(200));
+        assert!(matches!(ask(100), PsyncDecision::Full(_)));
+        assert!(matches!(ask(202), PsyncDecision::Full(_)));
+        assert!(matches!(ask(0), PsyncDecision::Full(_)));
+        assert!(matches!(ask(i64::MIN + 1), PsyncDecision::Full(_)));
+        assert!(matches!(history.start(b"?", -1, Some((0, 200))), PsyncDecision::Full(_)));
+        assert!(matches!(history.start(id(1).as_str().as_bytes(), 1, None), PsyncDecision::Full(_)));
     }
 
     #[test]
     fn the_second_id_covers_what_was_shared() {
-        let mut history = History::new(id(1));
+        let mut history = ReplIdHistory::new(id(1));
         assert_eq!((history.second_id(), history.second_offset()), (NO_ID, -1));
         history.branch(id(2), 150);
         assert_eq!((history.second_id(), history.second_offset()), (id(1).as_str(), 151));
         let ask = |id: ReplId, offset| history.start(id.as_str().as_bytes(), offset, Some((100, 200)));
-        assert_eq!(ask(id(1), 151), Start::Partial(150));
-        assert!(matches!(ask(id(1), 152), Start::Full(_)));
-        assert_eq!(ask(id(2), 201), Start::Partial(200));
+        assert_eq!(ask(id(1), 151), PsyncDecision::Partial(150));
+        assert!(matches!(ask(id(1), 152), PsyncDecision::Full(_)));
+        assert_eq!(ask(id(2), 201), PsyncDecision::Partial(200));
         let mut renamed = history;
         renamed.rename(id(2), 190);
         assert_eq!(renamed, history);
         renamed.rename(id(3), 190);
         assert_eq!((renamed.id(), renamed.second_offset()), (&id(3), 191));
         renamed.restart(id(4));
-        assert_eq!(renamed, History::new(id(4)));
+        assert_eq!(renamed, ReplIdHistory::new(id(4)));
     }
 
     #[test]
     fn who_missed_several_promotions_goes_on_from_the_last_byte_it_shares() {
-        let mut follower = History::new(id(1));
-        let ask = |history: &History, digit, offset| {
+        let mut follower = ReplIdHistory::new(id(1));
+        let ask = |history: &ReplIdHistory, digit, offset| {
             history.start(id(digit).as_str().as_bytes(), offset, Some((100, 200)))
         };
         // It was at 150 when the next primary, which had 160 bytes, had begun.
         follower.rename(id(2), 150);
-        assert!(matches!(ask(&follower, 1, 156), Start::Full(_)));
+        assert!(matches!(ask(&follower, 1, 156), PsyncDecision::Full(_)));
         follower.begin_epoch(160);
-        assert_eq!(ask(&follower, 1, 156), Start::Partial(155));
+        assert_eq!(ask(&follower, 1, 156), PsyncDecision::Partial(155));
         follower.begin_epoch(190);
-        assert!(matches!(ask(&follower, 1, 162), Start::Full(_)), "only the first record ends it");
+        assert!(matches!(ask(&follower, 1, 162), PsyncDecision::Full(_)), "only the first record ends it");
         follower.branch(id(3), 180);
-        assert_eq!(ask(&follower, 1, 161), Start::Partial(160));
-        assert!(matches!(ask(&follower, 1, 162), Start::Full(_)));
-        assert_eq!(ask(&follower, 2, 181), Start::Partial(180));
+        assert_eq!(ask(&follower, 1, 161), PsyncDecision::Partial(160));
+        assert!(matches!(ask(&follower, 1, 162), PsyncDecision::Full(_)));
+        assert_eq!(ask(&follower, 2, 181), PsyncDecision::Partial(180));
     }
 }

@@ -1,4 +1,5 @@
-//! Members of a deployment, to each other: between REPLCONF and PSYNC a replica says whose it is, and its primary confirms.
+//! Identification between members of a deployment: before PSYNC a replica names its deployment, shard and epoch, and
+//! the primary confirms them.
 //!
 //! ```text
 //! REPLCONF redoubt 1 member <cluster> <shard> <epoch> <node> <incarnation>
@@ -10,14 +11,14 @@
 
 use std::fmt;
 
-/// How a primary's confirmation begins.
+/// Prefix of a primary's confirmation.
 const CONFIRMED: &str = "+MEMBER";
-/// How an error begins that tells a member that it must be given everything, which it has not asked for.
+/// Prefix of the error that tells a member that it needs a full resync, which it has not asked for.
 pub const RESYNC: &str = "RESYNC";
 
 /// A process of a deployment and the stream it takes part in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberIdentity {
     /// The deployment.
     pub cluster: u128,
     /// Its shard.
@@ -26,13 +27,13 @@ pub struct Member {
     pub epoch: u64,
     /// The node.
     pub node: u64,
-    /// Which of its lives.
+    /// The node's incarnation.
     pub incarnation: u64,
 }
 
-/// Why two members have no stream in common.
+/// The reason why two members do not share a replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Stranger {
+pub enum MemberMismatch {
     /// Another cluster id.
     #[error("another deployment")]
     Cluster,
@@ -55,25 +56,25 @@ pub enum Stranger {
     /// No epoch is led here.
     #[error("no epoch is led here")]
     NobodyLeads,
-    /// It is no member at all.
+    /// The peer is not a member of a deployment.
     #[error("no member of a deployment")]
     NoMember,
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for MemberIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Member { cluster, shard, epoch, node, incarnation } = self;
+        let MemberIdentity { cluster, shard, epoch, node, incarnation } = self;
         write!(f, "{cluster:032x} {shard} {epoch} {node} {incarnation}")
     }
 }
 
-impl Member {
+impl MemberIdentity {
     /// From the arguments of the command; none if they are not what it takes.
-    pub fn parse(words: &[&[u8]]) -> Option<Member> {
+    pub fn parse(words: &[&[u8]]) -> Option<MemberIdentity> {
         let [cluster, shard, epoch, node, incarnation] = words else { return None };
         let text = std::str::from_utf8(cluster).ok()?;
         let digits = (1..=32).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        Some(Member {
+        Some(MemberIdentity {
             cluster: u128::from_str_radix(text, 16).ok().filter(|_| digits)?,
             shard: number(shard)?,
             epoch: number(epoch)?,
@@ -82,17 +83,17 @@ impl Member {
         })
     }
 
-    /// Whether the other takes part in the same stream.
+    /// Checks that `other` has the same deployment, shard and epoch.
     ///
     /// # Errors
     /// When it does not.
-    pub fn same_stream(&self, other: &Member) -> Result<(), Stranger> {
+    pub fn same_stream(&self, other: &MemberIdentity) -> Result<(), MemberMismatch> {
         if self.cluster != other.cluster {
-            Err(Stranger::Cluster)
+            Err(MemberMismatch::Cluster)
         } else if self.shard != other.shard {
-            Err(Stranger::Shard { theirs: other.shard, ours: self.shard })
+            Err(MemberMismatch::Shard { theirs: other.shard, ours: self.shard })
         } else if self.epoch != other.epoch {
-            Err(Stranger::Epoch { theirs: other.epoch, ours: self.epoch })
+            Err(MemberMismatch::Epoch { theirs: other.epoch, ours: self.epoch })
         } else {
             Ok(())
         }
@@ -103,10 +104,10 @@ impl Member {
         format!("{CONFIRMED} {self}\r\n")
     }
 
-    /// The primary, from its answer.
-    pub(crate) fn confirmed(line: &[u8]) -> Option<Member> {
+    /// Parses the primary's identity from its confirmation.
+    pub(crate) fn confirmed(line: &[u8]) -> Option<MemberIdentity> {
         let words = line.strip_prefix(CONFIRMED.as_bytes())?.strip_prefix(b" ")?;
-        Member::parse(&words.split(|byte| *byte == b' ').collect::<Vec<_>>())
+        MemberIdentity::parse(&words.split(|byte| *byte == b' ').collect::<Vec<_>>())
     }
 }
 
@@ -120,10 +121,11 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const MEMBER: Member = Member { cluster: 0xabc, shard: 1, epoch: 2, node: 3, incarnation: 4 };
+    const MEMBER: MemberIdentity =
+        MemberIdentity { cluster: 0xabc, shard: 1, epoch: 2, node: 3, incarnation: 4 };
 
-    fn parse(text: &str) -> Option<Member> {
-        Member::parse(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+    fn parse(text: &str) -> Option<MemberIdentity> {
+        MemberIdentity::parse(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>())
     }
 
     #[test]
@@ -136,30 +138,30 @@ mod tests {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
         assert_eq!(parse(&format!("{} 1 2 3 4", "a".repeat(33))), None);
-        assert_eq!(Member::confirmed(b"+OK"), None);
-        assert_eq!(Member::confirmed(b"+MEMBER"), None);
+        assert_eq!(MemberIdentity::confirmed(b"+OK"), None);
+        assert_eq!(MemberIdentity::confirmed(b"+MEMBER"), None);
     }
 
     #[test]
     fn strangers_are_told_what_differs() {
-        let with = |change: fn(&mut Member)| {
+        let with = |change: fn(&mut MemberIdentity)| {
             let mut other = MEMBER;
             change(&mut other);
             MEMBER.same_stream(&other)
         };
         assert_eq!(with(|other| (other.node, other.incarnation) = (7, 8)), Ok(()));
-        assert_eq!(with(|other| other.cluster = 1), Err(Stranger::Cluster));
-        assert_eq!(with(|other| other.shard = 5), Err(Stranger::Shard { theirs: 5, ours: 1 }));
-        assert_eq!(with(|other| other.epoch = 1), Err(Stranger::Epoch { theirs: 1, ours: 2 }));
+        assert_eq!(with(|other| other.cluster = 1), Err(MemberMismatch::Cluster));
+        assert_eq!(with(|other| other.shard = 5), Err(MemberMismatch::Shard { theirs: 5, ours: 1 }));
+        assert_eq!(with(|other| other.epoch = 1), Err(MemberMismatch::Epoch { theirs: 1, ours: 2 }));
     }
 
     proptest! {
         #[test]
         fn what_is_written_is_read(cluster: u128, shard: u64, epoch: u64, node: u64, incarnation: u64) {
-            let member = Member { cluster, shard, epoch, node, incarnation };
+            let member = MemberIdentity { cluster, shard, epoch, node, incarnation };
             prop_assert_eq!(parse(&member.to_string()), Some(member));
             let line = member.confirmation();
-            prop_assert_eq!(Member::confirmed(line.trim_end().as_bytes()), Some(member));
+            prop_assert_eq!(MemberIdentity::confirmed(line.trim_end().as_bytes()), Some(member));
         }
     }
 }

@@ -15,7 +15,7 @@ const VERSION: &str = "1";
 /// The verb of a command between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCommand {
-    /// A replica introduces itself: see [`Member`](crate::Member).
+    /// A replica introduces itself: see [`MemberIdentity`](crate::Member).
     Member,
     /// `<deployment>`: the connection carries commands that another node forwards.
     Relay,

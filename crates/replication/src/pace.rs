@@ -1,5 +1,5 @@
-//! The distance that a primary may write ahead of the replicas that it needs. What they lack is in its memory, and a replica that copies the
-//! data has to catch up some day, however much is written meanwhile.
+//! Limits how far a primary writes ahead of the replicas that it needs. Their backlog occupies its memory, and a
+//! replica in a full resync must eventually catch up under any write load.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const NOTHING_BYTES: u64 = 1 << 20;
 
 /// The stages of a replica on its way into the in-sync set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum CatchUpStage {
     /// The replica has copied so many keys of so many. What is written meanwhile waits for it.
     Copies(u64, u64),
     /// The replica has the data, and takes what was written meanwhile.
@@ -20,9 +20,9 @@ pub enum Stage {
     InSync,
 }
 
-/// A replica's place in the stream.
+/// A replica's progress in the replication stream, for throttling writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Follower {
+pub struct PacedReplica {
     /// Tells it from others.
     pub id: u64,
     /// Up to which offset it has the stream, or will have once it has copied the data.
@@ -30,37 +30,37 @@ pub struct Follower {
     /// Bytes that its connection has taken: a single value may take long.
     pub sent: u64,
     /// Its stage.
-    pub stage: Stage,
+    pub stage: CatchUpStage,
 }
 
-/// A replica as it was looked at.
+/// A replica's last observed position and speed.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
-    follower: Follower,
-    /// When it had got there.
+struct PaceSample {
+    follower: PacedReplica,
+    /// Time at which the replica reached this position.
     since_ms: u64,
     /// Bytes of the stream that it takes between two looks.
     speed: u64,
 }
 
-/// Notices how fast replicas are, and says how much may be written meanwhile.
+/// Measures the speed of replicas and limits how far writes may run ahead of them.
 #[derive(Debug, Default)]
-pub struct Pace {
-    seen: BTreeMap<u64, Seen>,
+pub struct WritePacer {
+    seen: BTreeMap<u64, PaceSample>,
 }
 
-impl Pace {
+impl WritePacer {
     /// The offset that the log, which ends at `end`, is not to pass before this is asked again; none: any. No replica that moves
     /// comes to lack more than `limit` bytes.
     ///
     /// While a replica copies the data it may lack more in the same measure as it has more of them. Then writes are half as fast as it
     /// takes them, until it has caught up.
-    pub fn ceiling(&mut self, now_ms: u64, end: u64, limit: u64, followers: &[Follower]) -> Option<u64> {
+    pub fn ceiling(&mut self, now_ms: u64, end: u64, limit: u64, followers: &[PacedReplica]) -> Option<u64> {
         let before = std::mem::take(&mut self.seen);
-        let look = |follower: &Follower| {
+        let look = |follower: &PacedReplica| {
             let seen = match before.get(&follower.id) {
                 Some(known) => known.go_on(*follower, now_ms),
-                None => Seen { follower: *follower, since_ms: now_ms, speed: limit / 64 },
+                None => PaceSample { follower: *follower, since_ms: now_ms, speed: limit / 64 },
             };
             self.seen.insert(follower.id, seen);
             seen.ceiling(now_ms, end, limit)
@@ -68,18 +68,22 @@ impl Pace {
         followers.iter().filter_map(look).min()
     }
 
-    /// Whether a replica has stood still for so long that it may be given up.
+    /// True if a replica has made no progress for so long that it may be dropped.
     pub fn has_stopped(&self, now_ms: u64, id: u64) -> bool {
         self.seen.get(&id).is_none_or(|seen| seen.has_stopped(now_ms))
     }
 }
 
-impl Seen {
-    fn go_on(self, follower: Follower, now_ms: u64) -> Seen {
+impl PaceSample {
+    fn go_on(self, follower: PacedReplica, now_ms: u64) -> PaceSample {
         let moved = follower.place.saturating_sub(self.follower.place);
         let speed =
-            if follower.stage == Stage::CatchesUp { (self.speed * 7 + moved) / 8 } else { self.speed };
-        Seen { follower, since_ms: if follower == self.follower { self.since_ms } else { now_ms }, speed }
+            if follower.stage == CatchUpStage::CatchesUp { (self.speed * 7 + moved) / 8 } else { self.speed };
+        PaceSample {
+            follower,
+            since_ms: if follower == self.follower { self.since_ms } else { now_ms },
+            speed,
+        }
     }
 
     fn has_stopped(&self, now_ms: u64) -> bool {
@@ -87,16 +91,16 @@ impl Seen {
     }
 
     fn ceiling(&self, now_ms: u64, end: u64, limit: u64) -> Option<u64> {
-        let Follower { place, stage, .. } = self.follower;
+        let PacedReplica { place, stage, .. } = self.follower;
         let most = place + limit;
         if self.has_stopped(now_ms) {
             return (end < most).then_some(most);
         }
         match stage {
-            Stage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
-            Stage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
-            Stage::CatchesUp => Some(most.min(end + self.speed / 2)),
-            Stage::InSync => Some(most),
+            CatchUpStage::Copies(done, all) => Some(place + limit / 8 + share(limit / 8 * 5, done, all)),
+            CatchUpStage::CatchesUp if end.saturating_sub(place) <= NOTHING_BYTES.max(self.speed / 2) => None,
+            CatchUpStage::CatchesUp => Some(most.min(end + self.speed / 2)),
+            CatchUpStage::InSync => Some(most),
         }
     }
 }
@@ -114,12 +118,13 @@ mod tests {
     /// A replica copies `data` bytes and then takes the stream, at `speed` bytes per look; clients write as much as they may. Returns
     /// how many looks it took until it had caught up, the most that it lacked, and the longest time without a write.
     fn join(data: u64, speed: u64, writes: u64) -> (u64, u64, u64) {
-        let (mut pace, mut end, mut place) = (Pace::default(), 0, 0);
+        let (mut pace, mut end, mut place) = (WritePacer::default(), 0, 0);
         let (mut copied, mut most, mut quiet, mut longest) = (0, 0, 0, 0);
         for look in 1..100_000 {
-            let stage = if copied < data { Stage::Copies(copied, data) } else { Stage::CatchesUp };
+            let stage =
+                if copied < data { CatchUpStage::Copies(copied, data) } else { CatchUpStage::CatchesUp };
             let ceiling =
-                pace.ceiling(look * 50, end, LIMIT, &[Follower { id: 1, place, sent: look, stage }]);
+                pace.ceiling(look * 50, end, LIMIT, &[PacedReplica { id: 1, place, sent: look, stage }]);
             if ceiling.is_none() {
                 return (look, most, longest);
             }
@@ -151,9 +156,9 @@ mod tests {
 
     #[test]
     fn who_does_not_move_is_waited_for_no_more() {
-        for stage in [Stage::InSync, Stage::CatchesUp, Stage::Copies(1, 9)] {
-            let mut pace = Pace::default();
-            let mut hung = Follower { id: 1, place: 0, sent: 0, stage };
+        for stage in [CatchUpStage::InSync, CatchUpStage::CatchesUp, CatchUpStage::Copies(1, 9)] {
+            let mut pace = WritePacer::default();
+            let mut hung = PacedReplica { id: 1, place: 0, sent: 0, stage };
             assert!(pace.ceiling(0, LIMIT, LIMIT, &[hung]).is_some_and(|most| most <= LIMIT));
             assert!(pace.ceiling(1000, LIMIT, LIMIT, &[hung]).is_some());
             assert_eq!(pace.ceiling(1001, LIMIT - 1, LIMIT, &[hung]), Some(LIMIT));

@@ -1,34 +1,34 @@
-//! What a primary knows of a connection that is, or may become, a replica: what it said with REPLCONF.
+//! REPLCONF on the primary: the state of a connection that is, or may become, a replica.
 
-use crate::member::Member;
+use crate::member::MemberIdentity;
 use crate::node_command::NodeCommand;
 
-/// What a replica has said of itself with REPLCONF.
+/// The address and capabilities that a replica has announced with REPLCONF.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Peer {
+pub struct ReplconfState {
     /// Port it is reached on; 0: it did not say.
     pub port: i64,
     /// Address it is reached on, when that is not the one it connects from.
     pub ip: Option<String>,
-    /// It takes a snapshot whose length is not known ahead.
+    /// True if the replica accepts a snapshot of unknown length.
     pub eof: bool,
-    /// It understands `+CONTINUE <id>`.
+    /// True if the replica understands `+CONTINUE <id>`.
     pub psync2: bool,
-    /// It is a Valkey from 9 on: it has a form of its own for expiries of hash fields.
+    /// True for Valkey 9 or later, which has its own format for expiries of hash fields.
     pub valkey: bool,
-    /// It asked with PSYNC, and is answered; SYNC is not.
+    /// True if the replica sent PSYNC, which gets a reply; SYNC does not.
     pub psync: bool,
-    /// It wants a snapshot and no stream (`redis-cli --rdb`).
+    /// True if the replica wants a snapshot and no stream (`redis-cli --rdb`).
     pub rdb_only: bool,
     /// The snapshot shall hold functions only, no data.
     pub functions_only: bool,
     /// The process of a deployment it was accepted as.
-    pub member: Option<Member>,
+    pub member: Option<MemberIdentity>,
 }
 
-/// What an accepted REPLCONF asks for.
+/// The action that a valid REPLCONF requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum ReplconfAction {
     /// Nothing but an OK.
     Ok,
     /// Nothing at all: acknowledgements are not answered.
@@ -41,10 +41,10 @@ pub enum Ask {
     /// The peer wants to hear our acknowledgement; no answer either.
     GetAck,
     /// To be accepted as a process of our deployment.
-    Member(Member),
+    Member(MemberIdentity),
 }
 
-/// A REPLCONF that is wrong.
+/// An error in the arguments of REPLCONF.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// Not pairs.
@@ -70,17 +70,19 @@ pub enum PeerError {
 /// Longest address a replica may announce, bytes.
 const ADDRESS_MAX: usize = 255;
 
-impl Peer {
+impl ReplconfState {
     /// Takes over the pairs after the word REPLCONF. Pairs before a wrong one count.
     ///
     /// # Errors
     /// With the answer Redis gives.
-    pub fn replconf(&mut self, words: &[&[u8]]) -> Result<Ask, PeerError> {
+    pub fn replconf(&mut self, words: &[&[u8]]) -> Result<ReplconfAction, PeerError> {
         if !words.len().is_multiple_of(2) {
             return Err(PeerError::Syntax);
         }
         if let Ok(Some((NodeCommand::Member, first))) = NodeCommand::parse(words) {
-            return Member::parse(&words[first..]).map(Ask::Member).ok_or(PeerError::Syntax);
+            return MemberIdentity::parse(&words[first..])
+                .map(ReplconfAction::Member)
+                .ok_or(PeerError::Syntax);
         }
         for pair in words.chunks_exact(2) {
             match pair[0].to_ascii_lowercase().as_slice() {
@@ -91,11 +93,11 @@ impl Peer {
                 b"rdb-only" => self.rdb_only = bit(pair[1])?,
                 b"rdb-filter-only" => self.filter(pair[1])?,
                 b"ack" => return Ok(acknowledgement(words)),
-                b"getack" => return Ok(Ask::GetAck),
+                b"getack" => return Ok(ReplconfAction::GetAck),
                 _ => return Err(PeerError::Unknown(String::from_utf8_lossy(pair[0]).into_owned())),
             }
         }
-        Ok(Ask::Ok)
+        Ok(ReplconfAction::Ok)
     }
 
     /// Capabilities of later versions are accepted and not used.
@@ -145,53 +147,61 @@ fn address(word: &[u8]) -> Result<Option<String>, PeerError> {
     Ok(Some(String::from_utf8_lossy(word).into_owned()).filter(|ip| !ip.is_empty()))
 }
 
-/// `ACK offset`, perhaps followed by `FACK offset`. A number that is none is no news, as in Redis.
-fn acknowledgement(words: &[&[u8]]) -> Ask {
+/// Parses `ACK offset [FACK offset]`. An invalid number is ignored, as in Redis.
+fn acknowledgement(words: &[&[u8]]) -> ReplconfAction {
     let number = |name: &[u8]| {
         let pair = words.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name))?;
         u64::try_from(integer(pair[1])?).ok()
     };
-    Ask::Ack { offset: number(b"ack").unwrap_or(0), on_disk: number(b"fack") }
+    ReplconfAction::Ack { offset: number(b"ack").unwrap_or(0), on_disk: number(b"fack") }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn ask(peer: &mut Peer, line: &str) -> Result<Ask, String> {
+    fn ask(peer: &mut ReplconfState, line: &str) -> Result<ReplconfAction, String> {
         let words: Vec<&[u8]> = line.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect();
         peer.replconf(&words).map_err(|error| error.to_string())
     }
 
     #[test]
     fn a_replica_introduces_itself() {
-        let mut peer = Peer::default();
-        assert_eq!(ask(&mut peer, "listening-port 7000"), Ok(Ask::Ok));
-        assert_eq!(ask(&mut peer, "ip-address 10.0.0.9"), Ok(Ask::Ok));
-        assert_eq!(ask(&mut peer, "capa eof CAPA psync2 capa later"), Ok(Ask::Ok));
-        assert_eq!(ask(&mut peer, ""), Ok(Ask::Ok));
-        let expected =
-            Peer { port: 7000, ip: Some("10.0.0.9".into()), eof: true, psync2: true, ..Peer::default() };
+        let mut peer = ReplconfState::default();
+        assert_eq!(ask(&mut peer, "listening-port 7000"), Ok(ReplconfAction::Ok));
+        assert_eq!(ask(&mut peer, "ip-address 10.0.0.9"), Ok(ReplconfAction::Ok));
+        assert_eq!(ask(&mut peer, "capa eof CAPA psync2 capa later"), Ok(ReplconfAction::Ok));
+        assert_eq!(ask(&mut peer, ""), Ok(ReplconfAction::Ok));
+        let expected = ReplconfState {
+            port: 7000,
+            ip: Some("10.0.0.9".into()),
+            eof: true,
+            psync2: true,
+            ..ReplconfState::default()
+        };
         assert_eq!(peer, expected);
-        assert_eq!(ask(&mut peer, "ACK 17"), Ok(Ask::Ack { offset: 17, on_disk: None }));
-        assert_eq!(ask(&mut peer, "ack 17 fack 12"), Ok(Ask::Ack { offset: 17, on_disk: Some(12) }));
-        assert_eq!(ask(&mut peer, "ack x"), Ok(Ask::Ack { offset: 0, on_disk: None }));
-        assert_eq!(ask(&mut peer, "getack *"), Ok(Ask::GetAck));
-        assert_eq!((ask(&mut peer, "version 8.1.3"), peer.valkey), (Ok(Ask::Ok), false));
-        assert_eq!((ask(&mut peer, "version 9.1.2"), peer.valkey), (Ok(Ask::Ok), true));
-        assert_eq!(ask(&mut peer, "rdb-only 1"), Ok(Ask::Ok));
+        assert_eq!(ask(&mut peer, "ACK 17"), Ok(ReplconfAction::Ack { offset: 17, on_disk: None }));
+        assert_eq!(
+            ask(&mut peer, "ack 17 fack 12"),
+            Ok(ReplconfAction::Ack { offset: 17, on_disk: Some(12) })
+        );
+        assert_eq!(ask(&mut peer, "ack x"), Ok(ReplconfAction::Ack { offset: 0, on_disk: None }));
+        assert_eq!(ask(&mut peer, "getack *"), Ok(ReplconfAction::GetAck));
+        assert_eq!((ask(&mut peer, "version 8.1.3"), peer.valkey), (Ok(ReplconfAction::Ok), false));
+        assert_eq!((ask(&mut peer, "version 9.1.2"), peer.valkey), (Ok(ReplconfAction::Ok), true));
+        assert_eq!(ask(&mut peer, "rdb-only 1"), Ok(ReplconfAction::Ok));
         assert!(peer.rdb_only);
-        assert_eq!(ask(&mut peer, "rdb-filter-only functions"), Ok(Ask::Ok));
+        assert_eq!(ask(&mut peer, "rdb-filter-only functions"), Ok(ReplconfAction::Ok));
         assert!(peer.functions_only);
-        let member = Member { cluster: 255, shard: 0, epoch: 7, node: 2, incarnation: 3 };
-        assert_eq!(ask(&mut peer, "Redoubt-Member ff 0 7 2 3"), Ok(Ask::Member(member)));
+        let member = MemberIdentity { cluster: 255, shard: 0, epoch: 7, node: 2, incarnation: 3 };
+        assert_eq!(ask(&mut peer, "Redoubt-Member ff 0 7 2 3"), Ok(ReplconfAction::Member(member)));
         assert_eq!(peer.member, None, "it has to be accepted first");
         assert_eq!(ask(&mut peer, "redoubt-member ff 0 7 2 x"), Err("ERR syntax error".into()));
     }
 
     #[test]
     fn errors_are_those_of_redis() {
-        let mut peer = Peer::default();
+        let mut peer = ReplconfState::default();
         let cases = [
             ("a", "ERR syntax error"),
             ("a b", "ERR Unrecognized REPLCONF option: a"),

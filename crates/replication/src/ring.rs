@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 /// Size of a block, bytes. What is dropped is dropped in blocks.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// The place of one replica in the ring.
+/// Handle of one replica's read position in the backlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cursor(usize);
+pub struct BacklogCursor(usize);
 
-/// The bytes after a cursor are gone.
+/// Error: the bytes at a cursor have been dropped from the backlog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the replica is behind the beginning of the backlog")]
 pub struct Overrun;
@@ -19,7 +19,7 @@ pub struct Overrun;
 /// It keeps at least the last `size` bytes, and besides whatever a cursor has not read yet, or somebody may ask for who is
 /// not connected: a slow replica is bounded by its output limit, not by the size of the backlog.
 #[derive(Debug)]
-pub struct Ring {
+pub struct BacklogRing {
     blocks: VecDeque<Vec<u8>>,
     /// Offset of the first byte of the first block.
     first: u64,
@@ -33,10 +33,10 @@ pub struct Ring {
     cursors: Vec<Option<u64>>,
 }
 
-impl Ring {
+impl BacklogRing {
     /// An empty ring whose first byte will be the one at offset `start`.
-    pub fn new(start: u64, size: u64) -> Ring {
-        Ring {
+    pub fn new(start: u64, size: u64) -> BacklogRing {
+        BacklogRing {
             blocks: VecDeque::new(),
             first: start,
             end: start,
@@ -56,12 +56,12 @@ impl Ring {
         self.end
     }
 
-    /// Bytes it holds.
+    /// Number of bytes in the backlog.
     pub fn len(&self) -> u64 {
         self.end - self.first
     }
 
-    /// Whether it holds nothing.
+    /// True if the backlog is empty.
     pub fn is_empty(&self) -> bool {
         self.first == self.end
     }
@@ -77,7 +77,7 @@ impl Ring {
         self.trim();
     }
 
-    /// Keeps what comes from this offset on, whoever is connected; `u64::MAX`: nothing by that.
+    /// Keeps the bytes from this offset on, even with no replica connected; `u64::MAX` cancels that.
     pub fn need(&mut self, from: u64) {
         if self.needed != from {
             self.needed = from;
@@ -85,12 +85,12 @@ impl Ring {
         }
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the backlog's memory use, in bytes.
     pub fn memory(&self) -> usize {
         self.blocks.len() * BLOCK_BYTES
     }
 
-    /// Of that, what it takes beyond `size` because somebody has not read it yet, bytes.
+    /// Returns the memory used beyond `size` for data that a replica has yet to read, in bytes.
     pub fn excess(&self) -> usize {
         // The last bytes of `size` may begin within a block.
         let own = usize::try_from(self.size).unwrap_or(usize::MAX).saturating_add(2 * BLOCK_BYTES);
@@ -122,29 +122,29 @@ impl Ring {
     }
 
     /// A new cursor at an offset.
-    pub fn open(&mut self, offset: u64) -> Cursor {
+    pub fn open(&mut self, offset: u64) -> BacklogCursor {
         let free = self.cursors.iter().position(Option::is_none);
         let index = free.unwrap_or_else(|| {
             self.cursors.push(None);
             self.cursors.len() - 1
         });
         self.cursors[index] = Some(offset);
-        Cursor(index)
+        BacklogCursor(index)
     }
 
     /// Gives a cursor up.
-    pub fn close(&mut self, cursor: Cursor) {
+    pub fn close(&mut self, cursor: BacklogCursor) {
         self.cursors[cursor.0] = None;
         self.trim();
     }
 
     /// The offset a cursor stands at.
-    pub fn place(&self, cursor: Cursor) -> u64 {
+    pub fn place(&self, cursor: BacklogCursor) -> u64 {
         self.cursors[cursor.0].unwrap_or(self.end)
     }
 
     /// Bytes between a cursor and the end.
-    pub fn lag(&self, cursor: Cursor) -> u64 {
+    pub fn lag(&self, cursor: BacklogCursor) -> u64 {
         self.end.saturating_sub(self.place(cursor))
     }
 
@@ -152,7 +152,7 @@ impl Ring {
     ///
     /// # Errors
     /// When the next byte is not in the ring any more.
-    pub fn read(&mut self, cursor: Cursor, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
+    pub fn read(&mut self, cursor: BacklogCursor, out: &mut Vec<u8>, most: usize) -> Result<usize, Overrun> {
         let from = self.place(cursor);
         if from < self.first || from > self.end {
             return Err(Overrun);
@@ -176,7 +176,7 @@ impl Ring {
         Ok(wanted)
     }
 
-    /// Drops blocks that neither the size nor anybody's place keeps.
+    /// Drops the blocks that exceed the backlog size and that no replica needs.
     fn trim(&mut self) {
         while let Some(block) = self.blocks.front() {
             let after = self.first + block.len() as u64;
@@ -196,7 +196,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum BacklogOp {
         Append(usize),
         Open(usize),
         Close(usize),
@@ -204,13 +204,13 @@ mod tests {
         Resize(u64),
     }
 
-    fn steps() -> impl Strategy<Value = Vec<Step>> {
+    fn steps() -> impl Strategy<Value = Vec<BacklogOp>> {
         let step = prop_oneof![
-            4 => (0..200_000usize).prop_map(Step::Append),
-            1 => (0..300_000usize).prop_map(Step::Open),
-            1 => (0..4usize).prop_map(Step::Close),
-            4 => (0..4usize, 0..150_000usize).prop_map(|(cursor, most)| Step::Read(cursor, most)),
-            1 => (1..200_000u64).prop_map(Step::Resize),
+            4 => (0..200_000usize).prop_map(BacklogOp::Append),
+            1 => (0..300_000usize).prop_map(BacklogOp::Open),
+            1 => (0..4usize).prop_map(BacklogOp::Close),
+            4 => (0..4usize, 0..150_000usize).prop_map(|(cursor, most)| BacklogOp::Read(cursor, most)),
+            1 => (1..200_000u64).prop_map(BacklogOp::Resize),
         ];
         proptest::collection::vec(step, 1..40)
     }
@@ -218,24 +218,24 @@ mod tests {
     proptest! {
         #[test]
         fn it_agrees_with_the_whole_stream(start in 0..1000u64, size in 1..200_000u64, steps in steps()) {
-            let mut ring = Ring::new(start, size);
+            let mut ring = BacklogRing::new(start, size);
             let mut stream: Vec<u8> = Vec::new();
-            let mut open: Vec<(Cursor, u64)> = Vec::new();
+            let mut open: Vec<(BacklogCursor, u64)> = Vec::new();
             let mut assured = 0;
             for step in steps {
                 match step {
-                    Step::Append(count) => {
+                    BacklogOp::Append(count) => {
                         let bytes: Vec<u8> = (0..count).map(|at| (stream.len() + at) as u8 ^ ((stream.len() + at) >> 8) as u8).collect();
                         ring.append(&bytes);
                         stream.extend(bytes);
                         assured = ring.size().min(assured + count as u64);
                     }
-                    Step::Open(back) => {
+                    BacklogOp::Open(back) => {
                         let offset = ring.end().saturating_sub(back as u64).max(ring.first());
                         open.push((ring.open(offset), offset));
                     }
-                    Step::Close(which) if which < open.len() => ring.close(open.remove(which).0),
-                    Step::Read(which, most) if which < open.len() => {
+                    BacklogOp::Close(which) if which < open.len() => ring.close(open.remove(which).0),
+                    BacklogOp::Read(which, most) if which < open.len() => {
                         let (cursor, place) = &mut open[which];
                         let mut out = Vec::new();
                         let read = ring.read(*cursor, &mut out, most);
@@ -246,11 +246,11 @@ mod tests {
                         *place += expected.len() as u64;
                         prop_assert_eq!(ring.place(*cursor), *place);
                     }
-                    Step::Resize(size) => {
+                    BacklogOp::Resize(size) => {
                         ring.resize(size);
                         assured = assured.min(size);
                     }
-                    Step::Close(_) | Step::Read(..) => {}
+                    BacklogOp::Close(_) | BacklogOp::Read(..) => {}
                 }
                 prop_assert_eq!(ring.end(), start + stream.len() as u64);
                 let kept = open.iter().map(|(_, place)| *place).min().unwrap_or(ring.end());
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_cursor_from_before_a_restart_is_overrun() {
-        let mut ring = Ring::new(0, 100);
+        let mut ring = BacklogRing::new(0, 100);
         ring.append(b"abcdef");
         let cursor = ring.open(2);
         ring.restart(1000);
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn what_somebody_may_ask_for_is_kept_until_nobody_may() {
-        let mut ring = Ring::new(0, 1);
+        let mut ring = BacklogRing::new(0, 1);
         let block = BLOCK_BYTES as u64;
         ring.need(3 * block);
         ring.append(&vec![7; 10 * BLOCK_BYTES]);
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn a_cursor_that_was_closed_keeps_nothing() {
-        let mut ring = Ring::new(0, 1);
+        let mut ring = BacklogRing::new(0, 1);
         let cursor = ring.open(0);
         ring.append(&vec![7; 10 * BLOCK_BYTES]);
         assert_eq!((ring.first(), ring.lag(cursor)), (0, 10 * BLOCK_BYTES as u64));

@@ -1,13 +1,13 @@
 //! Splitting of inline requests into words, with the quoting rules of redis-cli and redis.conf lines.
 
-use crate::span::Span;
+use crate::span::WordSpan;
 
 /// Splits `buf[from..to]` into words, appended to `spans`. Quoted words are decoded in place: the decoded text is never
 /// longer than its source. False if quotes do not match.
 ///
 /// Words end at a blank. Double quotes know `\n \r \t \b \a \xHH` and a backslash before any other byte; single quotes
 /// know `\'`. A closing quote must be followed by a blank or the end. A zero byte ends the line.
-pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<Span>) -> bool {
+pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<WordSpan>) -> bool {
     let to = memchr::memchr(0, &buf[from..to]).map_or(to, |zero| from + zero);
     let mut splitter = Splitter { line: &mut buf[..to], read: from, write: from };
     while splitter.skip_blanks() {
@@ -16,7 +16,7 @@ pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<Span
         if !splitter.word() {
             return false;
         }
-        spans.push(Span { start, len: splitter.write - start });
+        spans.push(WordSpan { start, len: splitter.write - start });
     }
     true
 }

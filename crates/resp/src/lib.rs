@@ -8,7 +8,7 @@ mod scan;
 mod span;
 
 pub use double::{DoubleBuffer, general};
-pub use parser::{Limits, ProtocolError, RequestParser, Status};
-pub use reply::{Open, Reply};
+pub use parser::{ParseStatus, ProtocolError, RequestLimits, RequestParser};
+pub use reply::{DeferredHeader, Reply};
 pub use scan::{BrokenReply, ReplyScanner};
-pub use span::Span;
+pub use span::WordSpan;

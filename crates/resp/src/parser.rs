@@ -3,24 +3,24 @@
 //! Format: <https://redis.io/docs/latest/develop/reference/protocol-spec/#sending-commands-to-a-redis-server>
 
 use crate::inline;
-use crate::span::Span;
+use crate::span::WordSpan;
 
-/// What a client may send.
+/// Limits on the size of a request.
 #[derive(Clone, Debug)]
-pub struct Limits {
+pub struct RequestLimits {
     /// `proto-max-bulk-len`: longest word, bytes.
     pub bulk_len_max: usize,
     /// Most words in a request.
     pub multibulk_len_max: usize,
     /// Longest line (inline request, count) whose end has not come yet, bytes.
     pub inline_len_max: usize,
-    /// Whether the client may run commands. If not, a request has at most 10 words of at most 16384 bytes.
+    /// True if the client is authenticated. If not, a request has at most 10 words of at most 16384 bytes.
     pub authenticated: bool,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
+impl Default for RequestLimits {
+    fn default() -> RequestLimits {
+        RequestLimits {
             bulk_len_max: 512 * 1024 * 1024,
             multibulk_len_max: i32::MAX as usize,
             inline_len_max: 64 * 1024,
@@ -38,9 +38,9 @@ const BIG_BULK: usize = 32 * 1024;
 /// Spans kept allocated between requests that arrive in pieces.
 const PARTIAL_SPANS_KEPT: usize = 1024;
 
-/// What `RequestParser::parse` found.
+/// Result of `RequestParser::parse`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum ParseStatus {
     /// The request goes on beyond the end of the buffer.
     Incomplete,
     /// One request was read and its words appended to `spans`. An empty request (`*0`, a blank line) has none.
@@ -100,11 +100,11 @@ pub struct RequestParser {
     /// No line end stands before this position in the line being read.
     scanned: usize,
     /// Words of the request being read, positions relative to `start`. Only when it arrived in pieces.
-    partial: Vec<Span>,
+    partial: Vec<WordSpan>,
 }
 
 /// A number from a count line and the position after the line.
-type Count = (i64, usize);
+type CountLine = (i64, usize);
 
 impl RequestParser {
     /// A parser that stands at position 0.
@@ -121,14 +121,14 @@ impl RequestParser {
     pub fn parse(
         &mut self,
         buf: &mut [u8],
-        spans: &mut Vec<Span>,
-        limits: &Limits,
-    ) -> Result<Status, ProtocolError> {
+        spans: &mut Vec<WordSpan>,
+        limits: &RequestLimits,
+    ) -> Result<ParseStatus, ProtocolError> {
         if self.words_left != 0 {
             return self.resume(buf, spans, limits);
         }
         match buf.get(self.start) {
-            None => Ok(Status::Incomplete),
+            None => Ok(ParseStatus::Incomplete),
             Some(b'*') => self.multibulk(buf, spans, limits),
             Some(_) => self.inline(buf, spans, limits),
         }
@@ -140,12 +140,12 @@ impl RequestParser {
         self.start
     }
 
-    /// Memory it takes for the words of a request that arrives in pieces, bytes.
+    /// Returns the bytes allocated for the word positions of a partly received request.
     pub fn memory(&self) -> usize {
-        self.partial.capacity() * size_of::<Span>()
+        self.partial.capacity() * size_of::<WordSpan>()
     }
 
-    /// Whether part of a request was read and its rest is awaited.
+    /// True if a request has been read only in part.
     pub fn is_inside_request(&self) -> bool {
         self.words_left != 0
     }
@@ -166,24 +166,24 @@ impl RequestParser {
     }
 
     #[inline]
-    fn complete(&mut self, end: usize) -> Result<Status, ProtocolError> {
+    fn complete(&mut self, end: usize) -> Result<ParseStatus, ProtocolError> {
         self.start = end;
         self.scanned = end;
-        Ok(Status::Complete { end })
+        Ok(ParseStatus::Complete { end })
     }
 
     #[inline]
     fn multibulk(
         &mut self,
         buf: &[u8],
-        spans: &mut Vec<Span>,
-        limits: &Limits,
-    ) -> Result<Status, ProtocolError> {
+        spans: &mut Vec<WordSpan>,
+        limits: &RequestLimits,
+    ) -> Result<ParseStatus, ProtocolError> {
         let (count, next) = match short_count(buf, self.start) {
             Some(count) => count,
             None => match self.word_count(buf, limits)? {
                 Some(count) => count,
-                None => return Ok(Status::Incomplete),
+                None => return Ok(ParseStatus::Incomplete),
             },
         };
         if count <= 0 {
@@ -199,8 +199,9 @@ impl RequestParser {
         match self.words(buf, spans, 0, limits) {
             Ok(()) if self.words_left == 0 => self.complete(self.at),
             Ok(()) => {
-                self.partial.extend(spans.drain(mark..).map(|s| Span { start: s.start - self.start, ..s }));
-                Ok(Status::Incomplete)
+                self.partial
+                    .extend(spans.drain(mark..).map(|s| WordSpan { start: s.start - self.start, ..s }));
+                Ok(ParseStatus::Incomplete)
             }
             Err(error) => {
                 spans.truncate(mark);
@@ -214,19 +215,19 @@ impl RequestParser {
     fn resume(
         &mut self,
         buf: &[u8],
-        spans: &mut Vec<Span>,
-        limits: &Limits,
-    ) -> Result<Status, ProtocolError> {
+        spans: &mut Vec<WordSpan>,
+        limits: &RequestLimits,
+    ) -> Result<ParseStatus, ProtocolError> {
         let mut partial = std::mem::take(&mut self.partial);
         let read = self.words(buf, &mut partial, self.start, limits);
         if read.is_ok() && self.words_left == 0 {
-            spans.extend(partial.drain(..).map(|s| Span { start: s.start + self.start, ..s }));
+            spans.extend(partial.drain(..).map(|s| WordSpan { start: s.start + self.start, ..s }));
             partial.shrink_to(PARTIAL_SPANS_KEPT);
             self.partial = partial;
             return self.complete(self.at);
         }
         self.partial = partial;
-        read.map(|()| Status::Incomplete)
+        read.map(|()| ParseStatus::Incomplete)
     }
 
     /// Reads words until the request or the buffer ends. Positions are stored less `origin`.
@@ -234,9 +235,9 @@ impl RequestParser {
     fn words(
         &mut self,
         buf: &[u8],
-        spans: &mut Vec<Span>,
+        spans: &mut Vec<WordSpan>,
         origin: usize,
-        limits: &Limits,
+        limits: &RequestLimits,
     ) -> Result<(), ProtocolError> {
         while self.words_left != 0 {
             let len = match self.bulk.take() {
@@ -251,7 +252,7 @@ impl RequestParser {
                 self.bulk = Some(len);
                 return Ok(());
             }
-            spans.push(Span { start: self.at - origin, len });
+            spans.push(WordSpan { start: self.at - origin, len });
             self.at += len + 2;
             self.words_left -= 1;
         }
@@ -260,7 +261,7 @@ impl RequestParser {
 
     /// Reads the length line at `at` and steps over it.
     #[inline]
-    fn bulk_len(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
+    fn bulk_len(&mut self, buf: &[u8], limits: &RequestLimits) -> Result<Option<usize>, ProtocolError> {
         let (len, next) = match short_count(buf, self.at) {
             Some(count) if buf[self.at] == b'$' => count,
             _ => match self.long_bulk_len(buf, limits)? {
@@ -276,7 +277,11 @@ impl RequestParser {
     }
 
     #[cold]
-    fn long_bulk_len(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<Count>, ProtocolError> {
+    fn long_bulk_len(
+        &mut self,
+        buf: &[u8],
+        limits: &RequestLimits,
+    ) -> Result<Option<CountLine>, ProtocolError> {
         let Some(line_end) = self.line_end(buf, self.at, limits, ProtocolError::TooBigBulkCount)? else {
             return Ok(None);
         };
@@ -291,7 +296,7 @@ impl RequestParser {
     }
 
     #[cold]
-    fn word_count(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<Count>, ProtocolError> {
+    fn word_count(&mut self, buf: &[u8], limits: &RequestLimits) -> Result<Option<CountLine>, ProtocolError> {
         let Some(line_end) = self.line_end(buf, self.start, limits, ProtocolError::TooBigMultibulkCount)?
         else {
             return Ok(None);
@@ -309,7 +314,7 @@ impl RequestParser {
         &mut self,
         buf: &[u8],
         from: usize,
-        limits: &Limits,
+        limits: &RequestLimits,
         too_big: ProtocolError,
     ) -> Result<Option<usize>, ProtocolError> {
         let searched = self.scanned.max(from);
@@ -330,14 +335,14 @@ impl RequestParser {
     fn inline(
         &mut self,
         buf: &mut [u8],
-        spans: &mut Vec<Span>,
-        limits: &Limits,
-    ) -> Result<Status, ProtocolError> {
+        spans: &mut Vec<WordSpan>,
+        limits: &RequestLimits,
+    ) -> Result<ParseStatus, ProtocolError> {
         let searched = self.scanned.max(self.start);
         let Some(offset) = memchr::memchr(b'\n', &buf[searched..]) else {
             self.scanned = buf.len();
             let too_big = buf.len() - self.start > limits.inline_len_max;
-            return if too_big { Err(ProtocolError::TooBigInline) } else { Ok(Status::Incomplete) };
+            return if too_big { Err(ProtocolError::TooBigInline) } else { Ok(ParseStatus::Incomplete) };
         };
         let newline = searched + offset;
         let has_cr = newline > self.start && buf[newline - 1] == b'\r';
@@ -353,7 +358,7 @@ impl RequestParser {
 /// Reads a count of one to three digits after the type byte at `at`, the usual case, without searching the line's end.
 /// None where the general way must decide. The limits of the general way are all above 999, except those of unauthenticated clients.
 #[inline]
-fn short_count(buf: &[u8], at: usize) -> Option<Count> {
+fn short_count(buf: &[u8], at: usize) -> Option<CountLine> {
     let line: &[u8; 6] = buf.get(at..)?.first_chunk()?;
     let digit = |index: usize| line[index].wrapping_sub(b'0');
     let (a, b, c) = (digit(1), digit(2), digit(3));

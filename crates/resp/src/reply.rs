@@ -15,7 +15,7 @@ pub struct Reply<'a> {
 /// A header left open until its length is known; see `Reply::open`.
 #[must_use = "an open aggregate has no header until it is closed"]
 #[derive(Debug)]
-pub struct Open {
+pub struct DeferredHeader {
     at: usize,
 }
 
@@ -25,7 +25,7 @@ impl<'a> Reply<'a> {
         Reply { out, resp3 }
     }
 
-    /// Whether the client speaks RESP3.
+    /// True if the client uses RESP3.
     pub fn is_resp3(&self) -> bool {
         self.resp3
     }
@@ -167,22 +167,22 @@ impl<'a> Reply<'a> {
     }
 
     /// Begins an aggregate whose length is not known yet; elements follow, then one of the `close_` methods.
-    pub fn open(&mut self) -> Open {
-        Open { at: self.out.len() }
+    pub fn open(&mut self) -> DeferredHeader {
+        DeferredHeader { at: self.out.len() }
     }
 
     /// Makes what was written since `open` an array of `len` elements.
-    pub fn close_array(&mut self, open: Open, len: usize) {
+    pub fn close_array(&mut self, open: DeferredHeader, len: usize) {
         self.insert_header(open, b'*', len);
     }
 
     /// Makes what was written since `open` a set of `len` elements.
-    pub fn close_set(&mut self, open: Open, len: usize) {
+    pub fn close_set(&mut self, open: DeferredHeader, len: usize) {
         self.insert_header(open, if self.resp3 { b'~' } else { b'*' }, len);
     }
 
     /// Makes what was written since `open` a map of `pairs` pairs.
-    pub fn close_map(&mut self, open: Open, pairs: usize) {
+    pub fn close_map(&mut self, open: DeferredHeader, pairs: usize) {
         if self.resp3 {
             self.insert_header(open, b'%', pairs);
         } else {
@@ -190,7 +190,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    fn insert_header(&mut self, open: Open, kind: u8, len: usize) {
+    fn insert_header(&mut self, open: DeferredHeader, kind: u8, len: usize) {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(len).as_bytes();
         let mut header = [0u8; 24];

@@ -6,7 +6,7 @@
 /// Longest line (a count, a simple string, an error, a number), bytes.
 const LINE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes no server sends: the connection is of no further use.
+/// Error for bytes that are not valid RESP. The connection cannot be used further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokenReply;
 

@@ -1,13 +1,13 @@
 //! The request parser: Redis's rules and texts, every way of cutting requests into reads, redis-protocol as oracle.
 
 use proptest::prelude::*;
-use redoubt_resp::{Limits, ProtocolError, RequestParser, Span, Status};
+use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 
-type Request = Vec<Vec<u8>>;
+type RequestWords = Vec<Vec<u8>>;
 
 /// Feeds `input` in pieces that end at `cuts`, executes what is complete, and discards it from the buffer now and then.
-fn feed(input: &[u8], cuts: &[usize], limits: &Limits) -> (Vec<Request>, Option<ProtocolError>) {
-    let (mut parser, mut buf, mut spans) = (RequestParser::new(), Vec::new(), Vec::<Span>::new());
+fn feed(input: &[u8], cuts: &[usize], limits: &RequestLimits) -> (Vec<RequestWords>, Option<ProtocolError>) {
+    let (mut parser, mut buf, mut spans) = (RequestParser::new(), Vec::new(), Vec::<WordSpan>::new());
     let (mut requests, mut fed) = (Vec::new(), 0);
     for (turn, cut) in cuts.iter().copied().chain([input.len()]).enumerate() {
         buf.extend_from_slice(&input[fed..cut.max(fed)]);
@@ -15,8 +15,8 @@ fn feed(input: &[u8], cuts: &[usize], limits: &Limits) -> (Vec<Request>, Option<
         loop {
             let mark = spans.len();
             match parser.parse(&mut buf, &mut spans, limits) {
-                Ok(Status::Incomplete) => break,
-                Ok(Status::Complete { end }) => {
+                Ok(ParseStatus::Incomplete) => break,
+                Ok(ParseStatus::Complete { end }) => {
                     assert_eq!(end, parser.consumed());
                     requests.push(spans[mark..].iter().map(|span| span.of(&buf).to_vec()).collect());
                 }
@@ -36,11 +36,11 @@ fn feed(input: &[u8], cuts: &[usize], limits: &Limits) -> (Vec<Request>, Option<
     (requests, None)
 }
 
-fn whole(input: &[u8]) -> (Vec<Request>, Option<ProtocolError>) {
-    feed(input, &[], &Limits::default())
+fn whole(input: &[u8]) -> (Vec<RequestWords>, Option<ProtocolError>) {
+    feed(input, &[], &RequestLimits::default())
 }
 
-fn words(words: &[&str]) -> Request {
+fn words(words: &[&str]) -> RequestWords {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
@@ -58,7 +58,7 @@ fn reads_pipelined_requests() {
 
 #[test]
 fn empty_requests_have_no_words() {
-    assert_eq!(whole(b"*0\r\n*-1\r\n\r\n\n   \r\n").0, vec![Request::new(); 5]);
+    assert_eq!(whole(b"*0\r\n*-1\r\n\r\n\n   \r\n").0, vec![RequestWords::new(); 5]);
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn endless_lines_are_cut_off() {
 
 #[test]
 fn unauthenticated_clients_are_kept_short() {
-    let limits = Limits { authenticated: false, ..Limits::default() };
+    let limits = RequestLimits { authenticated: false, ..RequestLimits::default() };
     let text = |input: &[u8]| feed(input, &[], &limits).1.map(|error| error.to_string());
     assert_eq!(text(b"*11\r\n").as_deref(), Some("Protocol error: unauthenticated multibulk length"));
     assert_eq!(text(b"*999\r\n$1\r\n").as_deref(), Some("Protocol error: unauthenticated multibulk length"));
@@ -129,10 +129,10 @@ fn split_at_every_byte() {
     let expected = whole(&input);
     assert_eq!(expected.0.len(), 6);
     for cut in 0..input.len() {
-        assert_eq!(feed(&input, &[cut], &Limits::default()), expected, "cut at {cut}");
+        assert_eq!(feed(&input, &[cut], &RequestLimits::default()), expected, "cut at {cut}");
     }
     let every: Vec<usize> = (0..input.len()).collect();
-    assert_eq!(feed(&input, &every, &Limits::default()), expected, "byte by byte");
+    assert_eq!(feed(&input, &every, &RequestLimits::default()), expected, "byte by byte");
 }
 
 #[test]
@@ -140,11 +140,14 @@ fn big_words_announce_the_buffer_they_need() {
     let (mut parser, mut spans) = (RequestParser::new(), Vec::new());
     let mut buf = b"*2\r\n$3\r\nSET\r\n$100000\r\nabc".to_vec();
     let total = buf.len() - 3 + 100_000 + 2;
-    assert_eq!(parser.parse(&mut buf, &mut spans, &Limits::default()), Ok(Status::Incomplete));
+    assert_eq!(parser.parse(&mut buf, &mut spans, &RequestLimits::default()), Ok(ParseStatus::Incomplete));
     assert_eq!(parser.wanted(), Some(total));
     assert!(parser.is_inside_request() && spans.is_empty());
     buf.resize(total, b'x');
-    assert_eq!(parser.parse(&mut buf, &mut spans, &Limits::default()), Ok(Status::Complete { end: total }));
+    assert_eq!(
+        parser.parse(&mut buf, &mut spans, &RequestLimits::default()),
+        Ok(ParseStatus::Complete { end: total })
+    );
     assert_eq!(parser.wanted(), None);
     assert_eq!(spans[1].of(&buf).len(), 100_000);
 }
@@ -154,13 +157,13 @@ fn an_error_in_a_later_piece_leaves_no_spans() {
     let input = b"*2\r\n$3\r\nGET\r\n!bad\r\n";
     for cut in 0..input.len() {
         assert_eq!(
-            feed(input, &[cut], &Limits::default()),
+            feed(input, &[cut], &RequestLimits::default()),
             (vec![], Some(ProtocolError::ExpectedBulk(b'!')))
         );
     }
 }
 
-fn encode(request: &Request) -> Vec<u8> {
+fn encode(request: &RequestWords) -> Vec<u8> {
     let mut out = format!("*{}\r\n", request.len()).into_bytes();
     for word in request {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
@@ -171,7 +174,7 @@ fn encode(request: &Request) -> Vec<u8> {
 }
 
 /// Decodes with redis-protocol, which is independent of our parser.
-fn oracle(mut input: &[u8]) -> Vec<Request> {
+fn oracle(mut input: &[u8]) -> Vec<RequestWords> {
     use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
     let mut requests = Vec::new();
     while !input.is_empty() {
@@ -187,7 +190,7 @@ fn oracle(mut input: &[u8]) -> Vec<Request> {
     requests
 }
 
-fn request() -> impl Strategy<Value = Request> {
+fn request() -> impl Strategy<Value = RequestWords> {
     prop::collection::vec(prop::collection::vec(any::<u8>(), 0..1200), 1..14)
 }
 
@@ -202,7 +205,7 @@ proptest! {
         let input: Vec<u8> = requests.iter().flat_map(encode).collect();
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(input.len())).collect();
         cuts.sort_unstable();
-        let (parsed, error) = feed(&input, &cuts, &Limits::default());
+        let (parsed, error) = feed(&input, &cuts, &RequestLimits::default());
         prop_assert_eq!(error, None);
         prop_assert_eq!(&parsed, &oracle(&input));
         prop_assert_eq!(parsed, requests);
@@ -216,6 +219,6 @@ proptest! {
     ) {
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(input.len().max(1))).collect();
         cuts.sort_unstable();
-        prop_assert_eq!(feed(&input, &cuts, &Limits::default()), whole(&input));
+        prop_assert_eq!(feed(&input, &cuts, &RequestLimits::default()), whole(&input));
     }
 }

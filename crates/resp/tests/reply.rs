@@ -2,7 +2,7 @@
 
 use redoubt_resp::{DoubleBuffer, Reply};
 
-/// What `write` puts on the wire in RESP2 and in RESP3.
+/// Returns the output of `write` in RESP2 and in RESP3.
 fn both(write: impl Fn(&mut Reply<'_>)) -> [String; 2] {
     [false, true].map(|resp3| {
         let mut out = Vec::new();

@@ -1,16 +1,16 @@
-//! What is written in Rust of what a script finds: the table `redis` without what runs commands, random numbers, and how errors
-//! are seen.
+//! The parts of the Lua API written in Rust: the table `redis` (except command calls), random numbers, and error
+//! handling.
 
-use crate::fault::{Arguments, Fault};
+use crate::fault::{Arguments, RaisedError};
 use crate::number::{self, to_int};
 use crate::sha::sha1_hex;
-use crate::state::State;
+use crate::state::ScriptState;
 use crate::{bits, commands, json, library, msgpack, readonly, structs};
 use mlua::{Function, Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// What `math.random` draws from: below 2^31 - 1.
+/// Exclusive upper bound of the integers behind `math.random`: 2^31 - 1.
 const RANDOM_MAX: u64 = 0x7FFF_FFFF;
 
 fn text(value: Option<&Value>) -> Option<Vec<u8>> {
@@ -44,7 +44,7 @@ fn single(lua: &Lua, values: &MultiValue, name: &str) -> mlua::Result<Table> {
     Ok(table)
 }
 
-fn redis(lua: &Lua, state: &Rc<State>, version: (&str, u32)) -> mlua::Result<Table> {
+fn redis(lua: &Lua, state: &Rc<ScriptState>, version: (&str, u32)) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (name, value) in [
         ("LOG_DEBUG", 0),
@@ -68,7 +68,7 @@ fn redis(lua: &Lua, state: &Rc<State>, version: (&str, u32)) -> mlua::Result<Tab
     let sha1hex = |lua: &Lua, values: MultiValue| {
         let text = values.front().filter(|_| values.len() == 1).map(|value| lua.coerce_string(value.clone()));
         let Some(text) = text.transpose()? else {
-            return Err(Fault::general("wrong number of arguments").raised());
+            return Err(RaisedError::general("wrong number of arguments").raised());
         };
         Ok(sha1_hex(&text.map_or_else(Vec::new, |text| text.as_bytes().to_vec())))
     };
@@ -76,11 +76,11 @@ fn redis(lua: &Lua, state: &Rc<State>, version: (&str, u32)) -> mlua::Result<Tab
     let own = Rc::clone(state);
     let setresp = lua.create_function(move |lua, values: MultiValue| {
         if values.len() != 1 {
-            return Err(Fault::general("redis.setresp() requires one argument.").raised());
+            return Err(RaisedError::general("redis.setresp() requires one argument.").raised());
         }
         let version = Arguments { lua, values: &values }.number(1).map_or(0, to_int);
         if !(2..=3).contains(&version) {
-            return Err(Fault::general("RESP version must be 2 or 3.").raised());
+            return Err(RaisedError::general("RESP version must be 2 or 3.").raised());
         }
         own.resp3.set(version == 3);
         Ok(())
@@ -89,12 +89,12 @@ fn redis(lua: &Lua, state: &Rc<State>, version: (&str, u32)) -> mlua::Result<Tab
     let set_repl = lua.create_function(|_, values: MultiValue| {
         let flags = values.front().and_then(number::of).map_or(-1, to_int);
         if values.len() != 1 {
-            return Err(Fault::general("redis.set_repl() requires two arguments.").raised());
+            return Err(RaisedError::general("redis.set_repl() requires two arguments.").raised());
         }
         // What a script writes always reaches the replicas and the append-only file: they hold the same.
         if !(0..=3).contains(&flags) {
             let why = "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.";
-            return Err(Fault::general(why).raised());
+            return Err(RaisedError::general(why).raised());
         }
         Ok(())
     })?;
@@ -106,8 +106,9 @@ fn redis(lua: &Lua, state: &Rc<State>, version: (&str, u32)) -> mlua::Result<Tab
     Ok(table)
 }
 
-/// The same numbers for each run of a script, as in Redis: a 48-bit linear congruential generator.
-fn random(lua: &Lua, native: &Table, state: &Rc<State>) -> mlua::Result<()> {
+/// Adds `math.random`: a 48-bit linear congruential generator that gives each run of a script the same numbers, as in
+/// Redis.
+fn random(lua: &Lua, native: &Table, state: &Rc<ScriptState>) -> mlua::Result<()> {
     let own = Rc::clone(state);
     let random = lua.create_function(move |lua, values: MultiValue| {
         let next = own.random.get().wrapping_mul(0x5_DEEC_E66D).wrapping_add(0xB) & 0xFFFF_FFFF_FFFF;
@@ -118,12 +119,12 @@ fn random(lua: &Lua, native: &Table, state: &Rc<State>) -> mlua::Result<()> {
             (0, ..) => return Ok(share),
             (1, Some(high), _) => (1.0, high),
             (2, Some(low), Some(high)) => (low, high),
-            _ => return Err(Fault::at_call(lua, "wrong number of arguments").raised()),
+            _ => return Err(RaisedError::at_call(lua, "wrong number of arguments").raised()),
         };
         if low > high {
             let at = values.len();
             let why = format!("bad argument #{at} to 'random' (interval is empty)");
-            return Err(Fault::at_call(lua, &why).raised());
+            return Err(RaisedError::at_call(lua, &why).raised());
         }
         Ok((share * (high - low + 1.0)).floor() + low)
     })?;
@@ -137,7 +138,7 @@ fn random(lua: &Lua, native: &Table, state: &Rc<State>) -> mlua::Result<()> {
 }
 
 /// `os.clock`. A script that begins again on another thread gets the values that it had before.
-fn clock(lua: &Lua, state: &Rc<State>) -> mlua::Result<Function> {
+fn clock(lua: &Lua, state: &Rc<ScriptState>) -> mlua::Result<Function> {
     let (read, state) = (lua.globals().get::<Table>("os")?.get::<Function>("clock")?, Rc::clone(state));
     lua.create_function(move |_, ()| {
         let now: f64 = read.call(())?;
@@ -145,11 +146,11 @@ fn clock(lua: &Lua, state: &Rc<State>) -> mlua::Result<Function> {
     })
 }
 
-/// What `prelude.lua` asks for.
+/// Builds the table of native functions that `prelude.lua` needs.
 pub(crate) fn native(
     lua: &Lua,
-    state: &Rc<State>,
-    json: &Rc<Cell<json::Settings>>,
+    state: &Rc<ScriptState>,
+    json: &Rc<Cell<json::CjsonSettings>>,
     version: (&str, u32),
 ) -> mlua::Result<Table> {
     let native = lua.create_table()?;
@@ -165,8 +166,8 @@ pub(crate) fn native(
     native.raw_set("give", lua.create_function(readonly::give)?)?;
     // What pcall returns of an error.
     let caught = lua.create_function(|lua, value: Value| match &value {
-        Value::Error(error) => match Fault::of(error) {
-            fault @ Fault::Ended(_) => Err(fault.raised()),
+        Value::Error(error) => match RaisedError::of(error) {
+            fault @ RaisedError::Ended(_) => Err(fault.raised()),
             fault => Ok(Value::String(lua.create_string(fault.text())?)),
         },
         Value::Table(table) => Ok(match table.get::<Value>("err")? {
@@ -178,9 +179,9 @@ pub(crate) fn native(
     native.raw_set("caught", caught)?;
     // What a handler of xpcall is given.
     let seen = lua.create_function(|lua, value: Value| match &value {
-        Value::Error(error) => match Fault::of(error) {
-            fault @ Fault::Ended(_) => Err(fault.raised()),
-            Fault::Message(text) => Ok(Value::String(lua.create_string(text)?)),
+        Value::Error(error) => match RaisedError::of(error) {
+            fault @ RaisedError::Ended(_) => Err(fault.raised()),
+            RaisedError::Message(text) => Ok(Value::String(lua.create_string(text)?)),
             fault => Ok(Value::Table(fault.as_table(lua)?)),
         },
         _ => Ok(value),
@@ -188,7 +189,7 @@ pub(crate) fn native(
     native.raw_set("seen", seen)?;
     let own = Rc::clone(state);
     let failed = lua.create_function(move |lua, value: Value| {
-        own.fail(lua, &Fault::of_value(&value));
+        own.fail(lua, &RaisedError::of_value(&value));
         Ok(())
     })?;
     native.raw_set("failed", failed)?;

@@ -3,8 +3,8 @@
 use crate::fault::Arguments;
 use mlua::{Lua, MultiValue, Table};
 
-/// What is added to a number so that its 32 lowest bits hold it as an integer: this is how the library has always done it, which
-/// shows where a number is beyond 2^51.
+/// Adding this to a double leaves its integer value in the 32 lowest bits. The original library converts this way,
+/// which matters for numbers beyond 2^51.
 const SHIFTED: f64 = 6_755_399_441_055_744.0;
 
 fn number(arguments: &Arguments<'_>, at: usize) -> mlua::Result<i32> {

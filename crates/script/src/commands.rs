@@ -1,20 +1,20 @@
-//! What a script finds in the table `redis` that asks the host: commands, log lines, and whether a command may run.
+//! Functions of the table `redis` that call the server: commands, logging and ACL checks.
 
-use crate::fault::Fault;
+use crate::fault::RaisedError;
 use crate::number::{self, general};
-use crate::reply::Replies;
-use crate::state::{Buffers, MEMORY_MAX, State};
+use crate::reply::ReplyDecoder;
+use crate::state::{CallBuffers, MEMORY_MAX, ScriptState};
 use mlua::{Lua, MultiValue, Table, Value};
 use smallvec::SmallVec;
 use std::rc::Rc;
 
-/// What buffers may keep, bytes.
+/// Largest buffer capacity kept between commands, bytes.
 const BUFFER_KEPT_MAX: usize = 64 << 10;
 
 /// The words of a command, one after the other in `text`.
-fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t [u8]; 8]>, Fault> {
+fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t [u8]; 8]>, RaisedError> {
     if values.is_empty() {
-        return Err(Fault::general("Please specify at least one argument for this redis lib call"));
+        return Err(RaisedError::general("Please specify at least one argument for this redis lib call"));
     }
     text.clear();
     let mut ends = SmallVec::<[usize; 8]>::new();
@@ -25,7 +25,7 @@ fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t
             Value::Number(value) => text.extend_from_slice(general(*value, 17).as_bytes()),
             _ => {
                 let why = "Lua redis lib command arguments must be strings or integers";
-                return Err(Fault::general(why));
+                return Err(RaisedError::general(why));
             }
         }
         ends.push(text.len());
@@ -34,7 +34,7 @@ fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t
     Ok(ends.into_iter().map(|end| &text[std::mem::replace(&mut from, end)..end]).collect())
 }
 
-fn run_command(lua: &Lua, state: &State, values: &MultiValue) -> Result<Value, Fault> {
+fn run_command(lua: &Lua, state: &ScriptState, values: &MultiValue) -> Result<Value, RaisedError> {
     let mut buffers = state.buffers.take();
     let result = call_host(lua, state, values, &mut buffers);
     if buffers.words.capacity().max(buffers.answer.capacity()) <= BUFFER_KEPT_MAX {
@@ -43,23 +43,28 @@ fn run_command(lua: &Lua, state: &State, values: &MultiValue) -> Result<Value, F
     result
 }
 
-fn call_host(lua: &Lua, state: &State, values: &MultiValue, buffers: &mut Buffers) -> Result<Value, Fault> {
+fn call_host(
+    lua: &Lua,
+    state: &ScriptState,
+    values: &MultiValue,
+    buffers: &mut CallBuffers,
+) -> Result<Value, RaisedError> {
     let words = words(values, &mut buffers.words)?;
     let (resp3, answer) = (state.resp3.get(), &mut buffers.answer);
     answer.clear();
     state.host.borrow(|host| host.call(&words, resp3, answer)).ok_or_else(idle)?;
     if let Some(error) = answer.strip_prefix(b"-") {
-        return Err(Fault::Reply(error.strip_suffix(b"\r\n").unwrap_or(error).to_vec()));
+        return Err(RaisedError::Reply(error.strip_suffix(b"\r\n").unwrap_or(error).to_vec()));
     }
-    Replies::new(answer).value(lua).map_err(|error| Fault::of(&error))
+    ReplyDecoder::new(answer).value(lua).map_err(|error| RaisedError::of(&error))
 }
 
-fn idle() -> Fault {
-    Fault::general("redis.call can only be called while a script runs")
+fn idle() -> RaisedError {
+    RaisedError::general("redis.call can only be called while a script runs")
 }
 
-/// `redis.call` and its like.
-pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<State>) -> mlua::Result<()> {
+/// Adds `redis.call` and related functions to the table `redis`.
+pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<ScriptState>) -> mlua::Result<()> {
     for (name, raises) in [("call", true), ("pcall", false)] {
         let state = Rc::clone(state);
         let command = lua.create_function(move |lua, values: MultiValue| {
@@ -76,10 +81,10 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<State>) -> mlua::Result<(
     let own = Rc::clone(state);
     let log = lua.create_function(move |_, values: MultiValue| {
         if values.len() < 2 {
-            return Err(Fault::general("redis.log() requires two arguments or more.").raised());
+            return Err(RaisedError::general("redis.log() requires two arguments or more.").raised());
         }
         let level = values.front().and_then(number::of).filter(|level| (0.0..4.0).contains(level));
-        let Some(level) = level else { return Err(Fault::general("Invalid log level.").raised()) };
+        let Some(level) = level else { return Err(RaisedError::general("Invalid log level.").raised()) };
         let texts: Vec<String> = values.iter().skip(1).filter_map(|value| value.to_string().ok()).collect();
         let told = own.host.borrow(|host| host.log(level as u8, texts.join(" ").as_bytes()));
         told.ok_or_else(|| idle().raised())
@@ -88,9 +93,9 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<State>) -> mlua::Result<(
     let own = Rc::clone(state);
     let check = lua.create_function(move |_, values: MultiValue| {
         let mut text = Vec::new();
-        let words = words(&values, &mut text).map_err(Fault::raised)?;
+        let words = words(&values, &mut text).map_err(RaisedError::raised)?;
         let known = own.host.borrow(|host| host.may_run(&words)).ok_or_else(|| idle().raised())?;
-        known.ok_or_else(|| Fault::general("Invalid command passed to redis.acl_check_cmd()").raised())
+        known.ok_or_else(|| RaisedError::general("Invalid command passed to redis.acl_check_cmd()").raised())
     })?;
     redis.raw_set("acl_check_cmd", check)
 }

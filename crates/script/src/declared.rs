@@ -1,11 +1,11 @@
-//! Whether a script can only touch the keys it is given: then their partitions are all that it needs. Whatever is not plainly so
-//! counts as no: such a script runs alone.
+//! Static check that a script touches only its declared keys, so that it needs only their partitions. A script for
+//! which this cannot be shown runs alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What an argument of a command is.
+/// Role of a command's argument: a key or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Argument {
+pub enum ArgumentRole {
     /// A key.
     Key,
     /// Something else.
@@ -15,16 +15,16 @@ pub enum Argument {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Token<'s> {
+enum LuaToken<'s> {
     Name(&'s str),
     Text(&'s str),
     Other(&'s str),
 }
 
-use Token::{Name, Other, Text};
+use LuaToken::{Name, Other, Text};
 
-/// Cuts a script into tokens; nothing where that is not plain.
-fn tokens(script: &str) -> Option<Vec<Token<'_>>> {
+/// Splits a script into tokens; `None` if it uses syntax that this simple lexer does not handle.
+fn tokens(script: &str) -> Option<Vec<LuaToken<'_>>> {
     let (mut rest, mut found) = (script, Vec::new());
     loop {
         rest = rest.trim_start();
@@ -67,8 +67,8 @@ fn tokens(script: &str) -> Option<Vec<Token<'_>>> {
     }
 }
 
-/// Where the bracket that opens at `open` closes.
-fn closes(tokens: &[Token<'_>], open: usize) -> Option<usize> {
+/// Returns the index of the bracket that closes the one at `open`.
+fn closes(tokens: &[LuaToken<'_>], open: usize) -> Option<usize> {
     let mut depth = 0;
     for (at, token) in tokens.iter().enumerate().skip(open) {
         match token {
@@ -86,7 +86,7 @@ fn closes(tokens: &[Token<'_>], open: usize) -> Option<usize> {
 }
 
 /// The arguments of a call whose bracket opens at `open`, as ranges of tokens.
-fn arguments(tokens: &[Token<'_>], open: usize) -> Option<Vec<(usize, usize)>> {
+fn arguments(tokens: &[LuaToken<'_>], open: usize) -> Option<Vec<(usize, usize)>> {
     let end = closes(tokens, open)?;
     let (mut found, mut from, mut at) = (Vec::new(), open + 1, open + 1);
     while at < end {
@@ -104,10 +104,10 @@ fn arguments(tokens: &[Token<'_>], open: usize) -> Option<Vec<(usize, usize)>> {
     Some(found)
 }
 
-/// How many brackets are open at each token.
-fn depths(tokens: &[Token<'_>]) -> Vec<usize> {
+/// Returns the bracket depth at each token.
+fn depths(tokens: &[LuaToken<'_>]) -> Vec<usize> {
     let mut depth = 0_usize;
-    let enter = |token: &Token<'_>| {
+    let enter = |token: &LuaToken<'_>| {
         match token {
             Other("(" | "{" | "[") => depth += 1,
             Other(")" | "}" | "]") => depth = depth.saturating_sub(1),
@@ -119,7 +119,7 @@ fn depths(tokens: &[Token<'_>]) -> Vec<usize> {
 }
 
 /// Locals that are one of KEYS and never anything else: `local key = KEYS[1]`.
-fn aliases<'s>(tokens: &[Token<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
+fn aliases<'s>(tokens: &[LuaToken<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
     // By name: how often it is declared.
     let mut found = BTreeMap::new();
     for window in tokens.windows(8) {
@@ -153,14 +153,14 @@ fn aliases<'s>(tokens: &[Token<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
     found.into_iter().filter(|(_, declared)| *declared == 1).map(|(name, _)| name).collect()
 }
 
-/// Whether every command of the script names its keys as KEYS. `role` tells what argument `at` (the command is 0) of a call with
-/// `len` words is.
-pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> Argument) -> bool {
+/// True if every command of the script takes its keys from KEYS. `role` classifies an argument by command name and
+/// position (the command is 0).
+pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> ArgumentRole) -> bool {
     let Some(tokens) = std::str::from_utf8(script).ok().and_then(tokens) else { return false };
     // Functions have parameters, which may have any name, and anything may come to be anything else by these.
     const EVASIVE: [&str; 7] =
         ["function", "_G", "loadstring", "load", "setmetatable", "getmetatable", "rawset"];
-    let is_evasive = |token: &Token<'_>| matches!(token, Name(name) if EVASIVE.contains(name));
+    let is_evasive = |token: &LuaToken<'_>| matches!(token, Name(name) if EVASIVE.contains(name));
     let depths = depths(&tokens);
     let aliases = aliases(&tokens, &depths);
     if tokens.iter().any(is_evasive) {
@@ -193,12 +193,12 @@ pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> Argum
             arguments[0].1 == arguments[0].0 + 1
                 && arguments.iter().enumerate().skip(1).all(|(index, (from, to))| {
                     match role(command, index) {
-                        Argument::Key => is_key(*from, *to),
-                        Argument::Other => true,
-                        Argument::Unknown => false,
+                        ArgumentRole::Key => is_key(*from, *to),
+                        ArgumentRole::Other => true,
+                        ArgumentRole::Unknown => false,
                     }
                 })
-                && role(command, 1) != Argument::Unknown
+                && role(command, 1) != ArgumentRole::Unknown
         }
         _ => true,
     })
@@ -210,9 +210,9 @@ mod tests {
 
     fn keeps(script: &str) -> bool {
         keeps_to_declared_keys(script.as_bytes(), |command, at| match (command, at) {
-            ("GET" | "INCR" | "SET" | "EXPIRE", 1) | ("DEL", _) => Argument::Key,
-            ("GET" | "INCR" | "SET" | "EXPIRE", _) => Argument::Other,
-            _ => Argument::Unknown,
+            ("GET" | "INCR" | "SET" | "EXPIRE", 1) | ("DEL", _) => ArgumentRole::Key,
+            ("GET" | "INCR" | "SET" | "EXPIRE", _) => ArgumentRole::Other,
+            _ => ArgumentRole::Unknown,
         })
     }
 

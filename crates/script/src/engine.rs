@@ -1,14 +1,14 @@
 //! One interpreter: compiles scripts, runs them, and keeps them apart from each other.
 
-use crate::answer::Answer;
 use crate::api;
-use crate::fault::Fault;
-use crate::function::{FunctionInfo, Registered};
-use crate::host::{Ending, Host};
-use crate::json::Settings;
+use crate::fault::RaisedError;
+use crate::function::{FunctionInfo, RegisteredFunction};
+use crate::host::{AbortReason, ScriptHost};
+use crate::json::CjsonSettings;
 use crate::libraries::{Libraries, key};
 use crate::library::Library;
-use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, SCRIPT, State};
+use crate::return_value::ReturnValueWriter;
+use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, SCRIPT, ScriptState};
 use mlua::chunk::ChunkMode;
 use mlua::debug::Debug;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState};
@@ -19,31 +19,31 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// How long a library may take to register its functions.
+/// Timeout for a library to register its functions.
 const LOAD_TIME: Duration = Duration::from_millis(500);
 /// Compiled scripts that are kept.
 const COMPILED_MAX: usize = 1000;
 
-/// One run of a script, or of a function.
+/// The input of one run of a script or function: code, keys and arguments.
 #[derive(Clone, Copy, Debug)]
-pub struct Call<'c> {
+pub struct ScriptCall<'c> {
     /// The script; none for a function.
     pub body: Option<&'c [u8]>,
     /// Its hash, in lower case, or the name of the function.
     pub name: &'c str,
-    /// What it finds as KEYS.
+    /// Values of KEYS.
     pub keys: &'c [&'c [u8]],
-    /// What it finds as ARGV.
+    /// Values of ARGV.
     pub args: &'c [&'c [u8]],
 }
 
-/// Why a script did not return.
+/// Reason why a script returned no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum ScriptError {
     /// The error for the client.
     Error(String),
     /// The host has ended it. The interpreter is not to be used again.
-    Ended(Ending),
+    Ended(AbortReason),
 }
 
 /// An interpreter. Each thread that runs scripts has its own.
@@ -53,22 +53,22 @@ pub struct Engine {
     run: Function,
     load: Function,
     call: Function,
-    /// What libraries see.
+    /// Global variables visible to libraries.
     library_globals: Table,
     /// Functions by `key`.
-    functions: HashMap<String, Registered>,
+    functions: HashMap<String, RegisteredFunction>,
     libraries: Libraries,
     /// Bytes that each library has taken.
     library_sizes: HashMap<String, usize>,
     functions_memory: usize,
     compiled: HashMap<String, Function>,
-    /// What `cjson` is told to do, until the next script.
-    json: Rc<Cell<Settings>>,
-    state: Rc<State>,
+    /// Settings of `cjson`, reset for the next script.
+    json: Rc<Cell<CjsonSettings>>,
+    state: Rc<ScriptState>,
 }
 
 impl Engine {
-    /// A fresh interpreter. `version`: what scripts are told of the server.
+    /// Creates an interpreter. `version` is the server version reported to scripts.
     ///
     /// # Errors
     /// When there is no memory for it.
@@ -81,7 +81,7 @@ impl Engine {
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
         // Each interpreter draws other numbers.
         let random = Cell::new(RandomState::new().build_hasher().finish() & 0xFFFF_FFFF_FFFF);
-        let state = Rc::new(State { random, ..State::default() });
+        let state = Rc::new(ScriptState { random, ..ScriptState::default() });
         lua.set_app_data(Rc::clone(&state));
         let json = Rc::default();
         let native = api::native(&lua, &state, &json, version)?;
@@ -136,12 +136,16 @@ impl Engine {
     ///
     /// # Errors
     /// With Redis's texts.
-    pub fn check_library(&mut self, code: &[u8], host: &mut dyn Host) -> Result<Library, String> {
+    pub fn check_library(&mut self, code: &[u8], host: &mut dyn ScriptHost) -> Result<Library, String> {
         let (name, registered) = self.registered(code, host)?;
         Ok(Library { name, functions: registered.into_iter().map(|one| one.info).collect() })
     }
 
-    fn registered(&mut self, code: &[u8], host: &mut dyn Host) -> Result<(String, Vec<Registered>), String> {
+    fn registered(
+        &mut self,
+        code: &[u8],
+        host: &mut dyn ScriptHost,
+    ) -> Result<(String, Vec<RegisteredFunction>), String> {
         let (name, from) = crate::library::read_name(code)?;
         let chunk = self.lua.load(&code[from..]).set_name(LIBRARY).set_mode(ChunkMode::Text);
         let function = chunk.set_environment(self.library_globals.clone()).into_function();
@@ -158,7 +162,7 @@ impl Engine {
         self.state.loads_until.set(None);
         let registered = self.state.registering.take().unwrap_or_default();
         let failure = self.state.failure.take().map(|(text, _)| text);
-        let failure = failure.or_else(|| Some(Fault::of(&ran.err()?).text().to_vec()));
+        let failure = failure.or_else(|| Some(RaisedError::of(&ran.err()?).text().to_vec()));
         if let Some(text) = failure {
             let text = String::from_utf8_lossy(&text).replace(['\r', '\n'], " ");
             return Err(format!("ERR Error registering functions: {text}"));
@@ -169,11 +173,11 @@ impl Engine {
         Ok((name, registered))
     }
 
-    /// Has a library whose functions can be called, in place of the one of that name.
+    /// Loads a library so that its functions can be called, replacing any library of that name.
     ///
     /// # Errors
     /// With Redis's texts.
-    pub fn add_library(&mut self, code: &[u8], host: &mut dyn Host) -> Result<(), String> {
+    pub fn add_library(&mut self, code: &[u8], host: &mut dyn ScriptHost) -> Result<(), String> {
         let before = self.lua.used_memory();
         let (name, registered) = self.registered(code, host)?;
         // Less where it made the collector free what others had left.
@@ -210,7 +214,7 @@ impl Engine {
         &self.libraries
     }
 
-    /// What is known of a function.
+    /// Returns the metadata of a function.
     #[must_use]
     pub fn function_info(&self, name: &str) -> Option<&FunctionInfo> {
         self.functions.get(&*key(name)).map(|function| &function.info)
@@ -234,12 +238,12 @@ impl Engine {
         self.state.random.get()
     }
 
-    /// Has `math.random` go on from here.
+    /// Sets the state of `math.random`.
     pub fn set_random(&mut self, random: u64) {
         self.state.random.set(random);
     }
 
-    /// Forgets what was compiled.
+    /// Clears the cache of compiled scripts.
     pub fn forget(&mut self) {
         self.compiled.clear();
     }
@@ -250,10 +254,10 @@ impl Engine {
     /// When it does not compile, fails, or is ended.
     pub fn run(
         &mut self,
-        call: &Call<'_>,
-        host: &mut dyn Host,
+        call: &ScriptCall<'_>,
+        host: &mut dyn ScriptHost,
         reply: &mut Reply<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ScriptError> {
         let function = match call.body {
             Some(body) => self.function(body, call.name),
             None => {
@@ -261,18 +265,18 @@ impl Engine {
                 function.ok_or_else(|| "ERR Function not found".into())
             }
         };
-        let function = function.map_err(Failure::Error)?;
+        let function = function.map_err(ScriptError::Error)?;
         let position = reply.position();
         let ran = self.run_function(&function, call, host, reply);
         let failure = self.state.failure.take();
         if let Some(ending) = self.state.ended.take() {
             reply.truncate(position);
-            return Err(Failure::Ended(ending));
+            return Err(ScriptError::Ended(ending));
         }
         let (text, place) = match (ran, failure) {
             (Ok(true), _) => return Ok(()),
             (_, Some(failure)) => failure,
-            (Err(error), None) => (Fault::of(&error).text().to_vec(), None),
+            (Err(error), None) => (RaisedError::of(&error).text().to_vec(), None),
             (Ok(false), None) => (b"ERR the script failed".to_vec(), None),
         };
         reply.truncate(position);
@@ -280,19 +284,19 @@ impl Engine {
         let text = String::from_utf8_lossy(&text).replace(['\r', '\n'], " ");
         let info = self.function_info(call.name).filter(|_| call.body.is_none());
         let name = info.map_or(call.name, |info| &info.name);
-        Err(Failure::Error(format!("{text} script: {name}{place}")))
+        Err(ScriptError::Error(format!("{text} script: {name}{place}")))
     }
 
     fn run_function(
         &self,
         function: &Function,
-        call: &Call<'_>,
-        host: &mut dyn Host,
+        call: &ScriptCall<'_>,
+        host: &mut dyn ScriptHost,
         reply: &mut Reply<'_>,
     ) -> mlua::Result<bool> {
         let (lua, state) = (&self.lua, &*self.state);
         state.resp3.set(false);
-        self.json.set(Settings::default());
+        self.json.set(CjsonSettings::default());
         let table = |words: &[&[u8]]| {
             let table = lua.create_table_with_capacity(words.len(), 0)?;
             for (at, word) in words.iter().enumerate() {
@@ -309,17 +313,17 @@ impl Engine {
             lua.set_memory_limit(0)?;
             let (ok, value): (bool, Value) = ran?;
             if ok {
-                Answer { lua, reply, resp3: state.resp3.get() }.value(&value, 0)?;
+                ReturnValueWriter { lua, reply, resp3: state.resp3.get() }.value(&value, 0)?;
             } else if state.failure.borrow().is_none() {
                 // Without memory nobody is told where it happened.
-                state.fail(lua, &Fault::of_value(&value));
+                state.fail(lua, &RaisedError::of_value(&value));
             }
             Ok(ok)
         })
     }
 }
 
-/// What is wrong with a text that does not compile.
+/// Returns the message of a compile error as one line.
 fn syntax(error: mlua::Error) -> String {
     let text = match error {
         mlua::Error::SyntaxError { message, .. } => message,

@@ -1,22 +1,22 @@
 //! A function that a library has registered.
 
-use crate::shebang::Flags;
+use crate::shebang::ScriptFlags;
 use mlua::Function;
 
 /// A function as FUNCTION LIST shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FunctionInfo {
-    /// What FCALL calls it.
+    /// Name used with FCALL.
     pub name: String,
-    /// What its library says of it.
+    /// Description given by the library.
     pub description: Option<String>,
-    /// How it is to be run.
-    pub flags: Flags,
+    /// Flags such as `no-writes`.
+    pub flags: ScriptFlags,
 }
 
 /// A function that a library has registered.
 #[derive(Clone, Debug)]
-pub(crate) struct Registered {
+pub(crate) struct RegisteredFunction {
     pub(crate) info: FunctionInfo,
     pub(crate) callback: Function,
 }

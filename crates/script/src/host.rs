@@ -1,12 +1,12 @@
-//! Who runs the commands of the script that runs now. The functions that scripts call live as long as the interpreter, and a host only
-//! as long as a script.
+//! Interface from a running script to the server. The functions that scripts call live as long as the interpreter, but
+//! a host only as long as one script.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
 use std::ptr::NonNull;
 
 /// Server that a script runs in: it executes the script's commands and takes its log lines.
-pub trait Host {
+pub trait ScriptHost {
     /// Runs a command. Its reply, errors too, goes to `answer`, in RESP3 or RESP2.
     fn call(&mut self, words: &[&[u8]], resp3: bool, answer: &mut Vec<u8>);
 
@@ -14,7 +14,7 @@ pub trait Host {
     fn log(&mut self, level: u8, text: &[u8]);
 
     /// Returns the reason if the script has to end now. Called every few microseconds.
-    fn look(&mut self) -> Option<Ending> {
+    fn look(&mut self) -> Option<AbortReason> {
         None
     }
 
@@ -29,38 +29,40 @@ pub trait Host {
     }
 }
 
-/// Why a script is ended from outside.
+/// Reason why the server aborts a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// Somebody wants it to.
+pub enum AbortReason {
+    /// The script was killed on request.
     Killed,
-    /// It takes long, has changed nothing yet, and begins again elsewhere.
+    /// The script runs long, has written nothing yet, and restarts on another thread.
     Moved,
 }
 
 /// Holds the host of the running script.
 #[derive(Default)]
-pub(crate) struct Slot(Cell<Option<NonNull<dyn Host>>>);
+pub(crate) struct HostCell(Cell<Option<NonNull<dyn ScriptHost>>>);
 
-impl Slot {
+impl HostCell {
     /// Lends the host to `borrow` while `work` runs.
-    pub(crate) fn lend<R>(&self, host: &mut dyn Host, work: impl FnOnce() -> R) -> R {
-        /// Takes it back, whatever happens.
-        struct Loan<'s>(&'s Slot);
-        impl Drop for Loan<'_> {
+    pub(crate) fn lend<R>(&self, host: &mut dyn ScriptHost, work: impl FnOnce() -> R) -> R {
+        /// Guard that takes the host back when dropped, also after a panic.
+        struct LendGuard<'s>(&'s HostCell);
+        impl Drop for LendGuard<'_> {
             fn drop(&mut self) {
                 self.0.0.set(None);
             }
         }
         let host = NonNull::from(host);
-        // SAFETY: only the lifetime changes. `Loan` empties the slot before the borrow of `host` ends.
-        self.0.set(Some(unsafe { std::mem::transmute::<NonNull<dyn Host + '_>, NonNull<dyn Host>>(host) }));
-        let _loan = Loan(self);
+        // SAFETY: only the lifetime changes. `LendGuard` empties the slot before the borrow of `host` ends.
+        self.0.set(Some(unsafe {
+            std::mem::transmute::<NonNull<dyn ScriptHost + '_>, NonNull<dyn ScriptHost>>(host)
+        }));
+        let _loan = LendGuard(self);
         work()
     }
 
-    /// Works with the host. None if nobody has lent one, or it is at work already.
-    pub(crate) fn borrow<R>(&self, work: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
+    /// Calls `work` with the host. `None` if no host is lent, or it is already borrowed.
+    pub(crate) fn borrow<R>(&self, work: impl FnOnce(&mut dyn ScriptHost) -> R) -> Option<R> {
         let mut host = self.0.take()?;
         // SAFETY: `lend` is still running, so the host lives and is borrowed for it alone; taking it out of the slot keeps everybody
         // else from it meanwhile.
@@ -76,7 +78,7 @@ mod tests {
 
     struct Counter(usize);
 
-    impl Host for Counter {
+    impl ScriptHost for Counter {
         fn call(&mut self, _: &[&[u8]], _: bool, _: &mut Vec<u8>) {
             self.0 += 1;
         }
@@ -86,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_host_is_there_while_it_is_lent_and_for_one_at_a_time() {
-        let (slot, mut counter) = (Slot::default(), Counter(0));
+        let (slot, mut counter) = (HostCell::default(), Counter(0));
         assert!(slot.borrow(|_| ()).is_none());
         let twice = slot.lend(&mut counter, || {
             slot.borrow(|host| {

@@ -1,6 +1,6 @@
 //! The library `cjson`.
 
-use crate::fault::{Arguments, Fault, type_name};
+use crate::fault::{Arguments, RaisedError, type_name};
 use crate::number::{self, general};
 use crate::state::converts;
 use mlua::{LightUserData, Lua, MultiValue, Table, Value};
@@ -10,37 +10,37 @@ use std::rc::Rc;
 /// Tables and arrays deeper than this are refused, whatever a script sets: the stack of a thread has to hold them.
 const NESTING_MAX: i32 = 1000;
 
-/// What becomes of numbers that JSON does not have.
+/// Handling of NaN and infinity, which JSON cannot represent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Invalid {
+enum NonFiniteMode {
     Refused,
     Written,
     Null,
 }
 
-/// What scripts may change; the next script finds the defaults again.
+/// Settings of `cjson` that a script may change. Each script starts with the defaults.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct CjsonSettings {
     digits: i32,
     sparse_as_object: bool,
     /// An array may have this many places for each value it has, from `sparse_safe` on; 0: any number.
     sparse_ratio: i32,
     sparse_safe: i32,
-    encode_invalid: Invalid,
+    encode_invalid: NonFiniteMode,
     decode_invalid: bool,
     encode_nesting: i32,
     decode_nesting: i32,
     keep_buffer: bool,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for CjsonSettings {
+    fn default() -> CjsonSettings {
+        CjsonSettings {
             digits: 14,
             sparse_as_object: false,
             sparse_ratio: 2,
             sparse_safe: 10,
-            encode_invalid: Invalid::Refused,
+            encode_invalid: NonFiniteMode::Refused,
             decode_invalid: true,
             encode_nesting: NESTING_MAX,
             decode_nesting: NESTING_MAX,
@@ -49,15 +49,15 @@ impl Default for Settings {
     }
 }
 
-struct Encoder<'l> {
+struct CjsonEncoder<'l> {
     lua: &'l Lua,
-    settings: Settings,
+    settings: CjsonSettings,
     out: Vec<u8>,
 }
 
-impl Encoder<'_> {
+impl CjsonEncoder<'_> {
     fn fail<T>(&self, why: &str) -> mlua::Result<T> {
-        Err(Fault::at_call(self.lua, why).raised())
+        Err(RaisedError::at_call(self.lua, why).raised())
     }
 
     fn text(&mut self, text: &[u8]) {
@@ -84,23 +84,23 @@ impl Encoder<'_> {
     fn number(&mut self, value: f64) -> mlua::Result<()> {
         match self.settings.encode_invalid {
             _ if value.is_finite() => {}
-            Invalid::Refused => return self.fail("Cannot serialise number: must not be NaN or Inf"),
-            Invalid::Null => {
+            NonFiniteMode::Refused => return self.fail("Cannot serialise number: must not be NaN or Inf"),
+            NonFiniteMode::Null => {
                 self.out.extend_from_slice(b"null");
                 return Ok(());
             }
-            Invalid::Written if value.is_nan() => {
+            NonFiniteMode::Written if value.is_nan() => {
                 self.out.extend_from_slice(b"nan");
                 return Ok(());
             }
-            Invalid::Written => {}
+            NonFiniteMode::Written => {}
         }
         let digits = usize::try_from(self.settings.digits).unwrap_or(1);
         self.out.extend_from_slice(general(value, digits).as_bytes());
         Ok(())
     }
 
-    /// How long the table is as an array; none if it is an object.
+    /// Returns the length of the table as an array; `None` if it is an object.
     fn array_len(&self, table: &Table) -> mlua::Result<Option<i64>> {
         let (mut max, mut count) = (0i32, 0i64);
         for pair in table.pairs::<Value, Value>() {
@@ -185,7 +185,7 @@ impl Encoder<'_> {
 }
 
 #[derive(Debug, PartialEq)]
-enum Token {
+enum CjsonToken {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
@@ -200,36 +200,36 @@ enum Token {
     Wrong(&'static str),
 }
 
-impl Token {
+impl CjsonToken {
     fn name(&self) -> &'static str {
         match self {
-            Token::ObjectBegin => "T_OBJ_BEGIN",
-            Token::ObjectEnd => "T_OBJ_END",
-            Token::ArrayBegin => "T_ARR_BEGIN",
-            Token::ArrayEnd => "T_ARR_END",
-            Token::Text(_) => "T_STRING",
-            Token::Number(_) => "T_NUMBER",
-            Token::Boolean(_) => "T_BOOLEAN",
-            Token::Null => "T_NULL",
-            Token::Colon => "T_COLON",
-            Token::Comma => "T_COMMA",
-            Token::End => "T_END",
-            Token::Wrong(why) => why,
+            CjsonToken::ObjectBegin => "T_OBJ_BEGIN",
+            CjsonToken::ObjectEnd => "T_OBJ_END",
+            CjsonToken::ArrayBegin => "T_ARR_BEGIN",
+            CjsonToken::ArrayEnd => "T_ARR_END",
+            CjsonToken::Text(_) => "T_STRING",
+            CjsonToken::Number(_) => "T_NUMBER",
+            CjsonToken::Boolean(_) => "T_BOOLEAN",
+            CjsonToken::Null => "T_NULL",
+            CjsonToken::Colon => "T_COLON",
+            CjsonToken::Comma => "T_COMMA",
+            CjsonToken::End => "T_END",
+            CjsonToken::Wrong(why) => why,
         }
     }
 }
 
-struct Decoder<'l> {
+struct CjsonDecoder<'l> {
     lua: &'l Lua,
     data: &'l [u8],
     at: usize,
-    /// Where the last token began.
+    /// Offset of the start of the last token.
     began: usize,
-    settings: Settings,
+    settings: CjsonSettings,
 }
 
-impl Decoder<'_> {
-    fn token(&mut self) -> Token {
+impl CjsonDecoder<'_> {
+    fn token(&mut self) -> CjsonToken {
         let rest = &self.data[self.at..];
         self.at += rest.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
         self.began = self.at;
@@ -237,31 +237,31 @@ impl Decoder<'_> {
         let word = |text: &[u8]| rest.starts_with(text);
         let (token, len) = match rest.first() {
             // A zero ends it, as a text of C.
-            None | Some(0) => (Token::End, 0),
-            Some(b'{') => (Token::ObjectBegin, 1),
-            Some(b'}') => (Token::ObjectEnd, 1),
-            Some(b'[') => (Token::ArrayBegin, 1),
-            Some(b']') => (Token::ArrayEnd, 1),
-            Some(b':') => (Token::Colon, 1),
-            Some(b',') => (Token::Comma, 1),
+            None | Some(0) => (CjsonToken::End, 0),
+            Some(b'{') => (CjsonToken::ObjectBegin, 1),
+            Some(b'}') => (CjsonToken::ObjectEnd, 1),
+            Some(b'[') => (CjsonToken::ArrayBegin, 1),
+            Some(b']') => (CjsonToken::ArrayEnd, 1),
+            Some(b':') => (CjsonToken::Colon, 1),
+            Some(b',') => (CjsonToken::Comma, 1),
             Some(b'"') => return self.text(),
             Some(b'-' | b'0'..=b'9') if !self.settings.decode_invalid && is_lax(rest) => {
-                (Token::Wrong("invalid number"), 0)
+                (CjsonToken::Wrong("invalid number"), 0)
             }
             Some(b'-' | b'0'..=b'9') => match number(rest) {
-                Some((value, len)) => (Token::Number(value), len),
-                None => (Token::Wrong("invalid number"), 0),
+                Some((value, len)) => (CjsonToken::Number(value), len),
+                None => (CjsonToken::Wrong("invalid number"), 0),
             },
-            Some(b't') if word(b"true") => (Token::Boolean(true), 4),
-            Some(b'f') if word(b"false") => (Token::Boolean(false), 5),
-            Some(b'n') if word(b"null") => (Token::Null, 4),
+            Some(b't') if word(b"true") => (CjsonToken::Boolean(true), 4),
+            Some(b'f') if word(b"false") => (CjsonToken::Boolean(false), 5),
+            Some(b'n') if word(b"null") => (CjsonToken::Null, 4),
             Some(b'+' | b'i' | b'I' | b'n' | b'N') if self.settings.decode_invalid && is_lax(rest) => {
                 match number(rest) {
-                    Some((value, len)) => (Token::Number(value), len),
-                    None => (Token::Wrong("invalid number"), 0),
+                    Some((value, len)) => (CjsonToken::Number(value), len),
+                    None => (CjsonToken::Wrong("invalid number"), 0),
                 }
             }
-            _ => (Token::Wrong("invalid token"), 0),
+            _ => (CjsonToken::Wrong("invalid token"), 0),
         };
         self.at += len;
         token
@@ -272,7 +272,7 @@ impl Decoder<'_> {
         u32::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))
     }
 
-    fn text(&mut self) -> Token {
+    fn text(&mut self) -> CjsonToken {
         let mut text = Vec::new();
         self.at += 1;
         loop {
@@ -281,14 +281,14 @@ impl Decoder<'_> {
             let began = std::mem::replace(&mut self.began, self.at);
             self.at += 1;
             match byte {
-                0 => return Token::Wrong("unexpected end of string"),
+                0 => return CjsonToken::Wrong("unexpected end of string"),
                 b'"' => {
                     self.began = began;
-                    return Token::Text(text);
+                    return CjsonToken::Text(text);
                 }
                 b'\\' => {
                     if let Err(why) = self.escape(&mut text) {
-                        return Token::Wrong(why);
+                        return CjsonToken::Wrong(why);
                     }
                 }
                 _ => text.push(byte),
@@ -297,7 +297,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// What follows a backslash.
+    /// Decodes the escape sequence after a backslash.
     fn escape(&mut self, text: &mut Vec<u8>) -> Result<(), &'static str> {
         let escaped = self.data.get(self.at).copied().unwrap_or(0);
         self.at += 1;
@@ -330,27 +330,27 @@ impl Decoder<'_> {
         char::from_u32(0x1_0000 + ((first - 0xD800) << 10) + low)
     }
 
-    fn expected<T>(&self, what: &str, found: &Token) -> mlua::Result<T> {
+    fn expected<T>(&self, what: &str, found: &CjsonToken) -> mlua::Result<T> {
         let text = format!("Expected {what} but found {} at character {}", found.name(), self.began + 1);
-        Err(Fault::at_call(self.lua, &text).raised())
+        Err(RaisedError::at_call(self.lua, &text).raised())
     }
 
-    fn value(&mut self, token: Token, depth: i32) -> mlua::Result<Value> {
+    fn value(&mut self, token: CjsonToken, depth: i32) -> mlua::Result<Value> {
         converts(self.lua, 0)?;
         if depth >= self.settings.decode_nesting.min(NESTING_MAX)
-            && matches!(token, Token::ObjectBegin | Token::ArrayBegin)
+            && matches!(token, CjsonToken::ObjectBegin | CjsonToken::ArrayBegin)
         {
             let (depth, at) = (depth + 1, self.at);
             let text = format!("Found too many nested data structures ({depth}) at character {at}");
-            return Err(Fault::at_call(self.lua, &text).raised());
+            return Err(RaisedError::at_call(self.lua, &text).raised());
         }
         Ok(match token {
-            Token::Text(text) => Value::String(self.lua.create_string(text)?),
-            Token::Number(value) => Value::Number(value),
-            Token::Boolean(value) => Value::Boolean(value),
-            Token::Null => Value::NULL,
-            Token::ObjectBegin => self.object(depth + 1)?,
-            Token::ArrayBegin => self.array(depth + 1)?,
+            CjsonToken::Text(text) => Value::String(self.lua.create_string(text)?),
+            CjsonToken::Number(value) => Value::Number(value),
+            CjsonToken::Boolean(value) => Value::Boolean(value),
+            CjsonToken::Null => Value::NULL,
+            CjsonToken::ObjectBegin => self.object(depth + 1)?,
+            CjsonToken::ArrayBegin => self.array(depth + 1)?,
             other => return self.expected("value", &other),
         })
     }
@@ -358,20 +358,20 @@ impl Decoder<'_> {
     fn object(&mut self, depth: i32) -> mlua::Result<Value> {
         let table = self.lua.create_table()?;
         let mut token = self.token();
-        if token == Token::ObjectEnd {
+        if token == CjsonToken::ObjectEnd {
             return Ok(Value::Table(table));
         }
         loop {
-            let Token::Text(key) = token else { return self.expected("object key string", &token) };
+            let CjsonToken::Text(key) = token else { return self.expected("object key string", &token) };
             let colon = self.token();
-            if colon != Token::Colon {
+            if colon != CjsonToken::Colon {
                 return self.expected("colon", &colon);
             }
             let first = self.token();
             table.raw_set(self.lua.create_string(key)?, self.value(first, depth)?)?;
             match self.token() {
-                Token::ObjectEnd => return Ok(Value::Table(table)),
-                Token::Comma => token = self.token(),
+                CjsonToken::ObjectEnd => return Ok(Value::Table(table)),
+                CjsonToken::Comma => token = self.token(),
                 other => return self.expected("comma or object end", &other),
             }
         }
@@ -380,14 +380,14 @@ impl Decoder<'_> {
     fn array(&mut self, depth: i32) -> mlua::Result<Value> {
         let table = self.lua.create_table()?;
         let mut token = self.token();
-        if token == Token::ArrayEnd {
+        if token == CjsonToken::ArrayEnd {
             return Ok(Value::Table(table));
         }
         for at in 1.. {
             table.raw_set(at, self.value(token, depth)?)?;
             match self.token() {
-                Token::ArrayEnd => break,
-                Token::Comma => token = self.token(),
+                CjsonToken::ArrayEnd => break,
+                CjsonToken::Comma => token = self.token(),
                 other => return self.expected("comma or array end", &other),
             }
         }
@@ -426,7 +426,7 @@ fn number(text: &[u8]) -> Option<(f64, usize)> {
     Some((negative * value, sign + len))
 }
 
-/// What follows `0x`: digits, with a point and a power of two or without.
+/// Parses the hexadecimal number after `0x`, with optional fraction and binary exponent.
 fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     let digits = |from: usize| text[from..].iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
     let whole = digits(0);
@@ -449,7 +449,7 @@ fn hexadecimal(text: &[u8]) -> Option<(f64, usize)> {
     (whole + fraction > 0).then_some((value, len))
 }
 
-/// Whether this is, or begins like, a number that C takes and JSON does not.
+/// True if the text starts like a number that C accepts and JSON does not.
 fn is_lax(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let word = |word: &[u8]| digits.get(..3).is_some_and(|start| start.eq_ignore_ascii_case(word));
@@ -459,29 +459,29 @@ fn is_lax(text: &[u8]) -> bool {
         || word(b"nan")
 }
 
-fn decode(lua: &Lua, text: &[u8], settings: Settings) -> mlua::Result<Value> {
+fn decode(lua: &Lua, text: &[u8], settings: CjsonSettings) -> mlua::Result<Value> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
-        return Err(Fault::at_call(lua, "JSON parser does not support UTF-16 or UTF-32").raised());
+        return Err(RaisedError::at_call(lua, "JSON parser does not support UTF-16 or UTF-32").raised());
     }
-    let mut decoder = Decoder { lua, data: text, at: 0, began: 0, settings };
+    let mut decoder = CjsonDecoder { lua, data: text, at: 0, began: 0, settings };
     let first = decoder.token();
     let value = decoder.value(first, 0)?;
     match decoder.token() {
-        Token::End => Ok(value),
+        CjsonToken::End => Ok(value),
         other => decoder.expected("the end", &other),
     }
 }
 
 /// Changes a setting as the arguments say, and answers what it is now.
-type Change<T> = fn(&mut Settings, &Arguments<'_>) -> mlua::Result<T>;
+type CjsonSetter<T> = fn(&mut CjsonSettings, &Arguments<'_>) -> mlua::Result<T>;
 
-/// Functions that say a setting without an argument and change it with one.
+/// Registers a function that returns a setting, and changes it if given an argument.
 fn setting<T: mlua::IntoLuaMulti + 'static>(
     lua: &Lua,
     table: &Table,
     name: &str,
-    settings: &Rc<Cell<Settings>>,
-    (most, change): (usize, Change<T>),
+    settings: &Rc<Cell<CjsonSettings>>,
+    (most, change): (usize, CjsonSetter<T>),
 ) -> mlua::Result<()> {
     let settings = Rc::clone(settings);
     let function = lua.create_function(move |lua, values: MultiValue| {
@@ -524,11 +524,11 @@ fn within(arguments: &Arguments<'_>, at: usize, setting: &mut i32, low: i32, hig
     Ok(*setting)
 }
 
-fn add_settings(lua: &Lua, table: &Table, settings: &Rc<Cell<Settings>>) -> mlua::Result<()> {
+fn add_settings(lua: &Lua, table: &Table, settings: &Rc<Cell<CjsonSettings>>) -> mlua::Result<()> {
     let precision =
-        |now: &mut Settings, arguments: &Arguments<'_>| within(arguments, 1, &mut now.digits, 1, 14);
+        |now: &mut CjsonSettings, arguments: &Arguments<'_>| within(arguments, 1, &mut now.digits, 1, 14);
     setting(lua, table, "encode_number_precision", settings, (1, precision))?;
-    let sparse = |now: &mut Settings, arguments: &Arguments<'_>| {
+    let sparse = |now: &mut CjsonSettings, arguments: &Arguments<'_>| {
         Ok((
             flag(arguments, &mut now.sparse_as_object)?,
             within(arguments, 2, &mut now.sparse_ratio, 0, i32::MAX)?,
@@ -536,44 +536,45 @@ fn add_settings(lua: &Lua, table: &Table, settings: &Rc<Cell<Settings>>) -> mlua
         ))
     };
     setting(lua, table, "encode_sparse_array", settings, (3, sparse))?;
-    let invalid = |now: &mut Settings, arguments: &Arguments<'_>| {
+    let invalid = |now: &mut CjsonSettings, arguments: &Arguments<'_>| {
         let is_null = |value: &Value| value.as_string().is_some_and(|text| text.as_bytes() == b"null");
-        let mut written = now.encode_invalid == Invalid::Written;
+        let mut written = now.encode_invalid == NonFiniteMode::Written;
         now.encode_invalid = match arguments.values.front() {
             None | Some(Value::Nil) => now.encode_invalid,
-            Some(value) if is_null(value) => Invalid::Null,
-            _ if flag(arguments, &mut written)? => Invalid::Written,
-            _ => Invalid::Refused,
+            Some(value) if is_null(value) => NonFiniteMode::Null,
+            _ if flag(arguments, &mut written)? => NonFiniteMode::Written,
+            _ => NonFiniteMode::Refused,
         };
         match now.encode_invalid {
-            Invalid::Null => Ok(Value::String(arguments.lua.create_string("null")?)),
-            other => Ok(Value::Boolean(other == Invalid::Written)),
+            NonFiniteMode::Null => Ok(Value::String(arguments.lua.create_string("null")?)),
+            other => Ok(Value::Boolean(other == NonFiniteMode::Written)),
         }
     };
     setting(lua, table, "encode_invalid_numbers", settings, (1, invalid))?;
-    let depth = |now: &mut Settings, arguments: &Arguments<'_>| {
+    let depth = |now: &mut CjsonSettings, arguments: &Arguments<'_>| {
         within(arguments, 1, &mut now.encode_nesting, 1, i32::MAX)
     };
     setting(lua, table, "encode_max_depth", settings, (1, depth))?;
-    let depth = |now: &mut Settings, arguments: &Arguments<'_>| {
+    let depth = |now: &mut CjsonSettings, arguments: &Arguments<'_>| {
         within(arguments, 1, &mut now.decode_nesting, 1, i32::MAX)
     };
     setting(lua, table, "decode_max_depth", settings, (1, depth))?;
-    let invalid = |now: &mut Settings, arguments: &Arguments<'_>| flag(arguments, &mut now.decode_invalid);
+    let invalid =
+        |now: &mut CjsonSettings, arguments: &Arguments<'_>| flag(arguments, &mut now.decode_invalid);
     setting(lua, table, "decode_invalid_numbers", settings, (1, invalid))?;
     // Changes nothing that a script could see.
-    let keep = |now: &mut Settings, arguments: &Arguments<'_>| flag(arguments, &mut now.keep_buffer);
+    let keep = |now: &mut CjsonSettings, arguments: &Arguments<'_>| flag(arguments, &mut now.keep_buffer);
     setting(lua, table, "encode_keep_buffer", settings, (1, keep))
 }
 
-pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<CjsonSettings>>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let own = Rc::clone(settings);
     let encode = lua.create_function(move |lua, values: MultiValue| {
         let (Some(value), 1) = (values.front(), values.len()) else {
             return Err(Arguments { lua, values: &values }.wrong(1, "expected 1 argument"));
         };
-        let mut encoder = Encoder { lua, settings: own.get(), out: Vec::new() };
+        let mut encoder = CjsonEncoder { lua, settings: own.get(), out: Vec::new() };
         encoder.value(value, 0)?;
         lua.create_string(encoder.out)
     })?;

@@ -1,10 +1,10 @@
-//! The libraries of functions that there are, and which of them has a function.
+//! Registry of function libraries, with an index from function to library.
 
 use crate::library::Library;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
-/// The libraries of functions that there are.
+/// Registry of the loaded function libraries.
 #[derive(Clone, Debug, Default)]
 pub struct Libraries {
     by_name: BTreeMap<String, Library>,
@@ -27,7 +27,7 @@ impl Libraries {
         self.by_name.get(name)
     }
 
-    /// All, by their names.
+    /// Returns all libraries, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Library> {
         self.by_name.values()
     }
@@ -76,13 +76,13 @@ impl Libraries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Flags, FunctionInfo};
+    use crate::{FunctionInfo, ScriptFlags};
 
     fn library(name: &str, functions: &[&str]) -> Library {
         let info = |name: &&str| FunctionInfo {
             name: (*name).to_owned(),
             description: None,
-            flags: Flags::default(),
+            flags: ScriptFlags::default(),
         };
         Library { name: name.into(), functions: functions.iter().map(info).collect() }
     }

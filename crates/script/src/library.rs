@@ -1,9 +1,9 @@
 //! Libraries of functions: what their first line says, and what they register.
 
-use crate::fault::Fault;
-use crate::function::{FunctionInfo, Registered};
-use crate::shebang::Flags;
-use crate::state::State;
+use crate::fault::RaisedError;
+use crate::function::{FunctionInfo, RegisteredFunction};
+use crate::shebang::ScriptFlags;
+use crate::state::ScriptState;
 use mlua::{Function, Lua, MultiValue, Table, Value};
 use std::rc::Rc;
 
@@ -52,17 +52,17 @@ pub fn read_name(code: &[u8]) -> Result<(String, usize), String> {
     Ok((name.to_owned(), end + 2))
 }
 
-/// A text, or a number as one.
-fn text(lua: &Lua, value: &Value, what: &str) -> Result<String, Fault> {
+/// Returns an argument as a string, converting a number.
+fn text(lua: &Lua, value: &Value, what: &str) -> Result<String, RaisedError> {
     let text = lua.coerce_string(value.clone()).ok().flatten();
-    let text = text.ok_or_else(|| Fault::general(&format!("{what} must be a string")))?;
+    let text = text.ok_or_else(|| RaisedError::general(&format!("{what} must be a string")))?;
     Ok(text.to_string_lossy())
 }
 
-fn flags(lua: &Lua, table: &Table) -> Result<Flags, Fault> {
-    let mut flags = Flags { declared: true, ..Flags::default() };
+fn flags(lua: &Lua, table: &Table) -> Result<ScriptFlags, RaisedError> {
+    let mut flags = ScriptFlags { declared: true, ..ScriptFlags::default() };
     for flag in table.sequence_values::<Value>() {
-        let flag = flag.map_err(|error| Fault::of(&error))?;
+        let flag = flag.map_err(|error| RaisedError::of(&error))?;
         let flag = text(lua, &flag, "").unwrap_or_default().to_ascii_lowercase();
         *match &*flag {
             "no-writes" => &mut flags.no_writes,
@@ -70,19 +70,19 @@ fn flags(lua: &Lua, table: &Table) -> Result<Flags, Fault> {
             "allow-stale" => &mut flags.allow_stale,
             "no-cluster" => &mut flags.no_cluster,
             "allow-cross-slot-keys" => &mut flags.allow_cross_slot_keys,
-            _ => return Err(Fault::general("unknown flag given")),
+            _ => return Err(RaisedError::general("unknown flag given")),
         } = true;
     }
     Ok(flags)
 }
 
 /// Reads the named arguments of `redis.register_function{...}`.
-fn named(lua: &Lua, arguments: &Table) -> Result<Registered, Fault> {
-    let general = Fault::general;
+fn named(lua: &Lua, arguments: &Table) -> Result<RegisteredFunction, RaisedError> {
+    let general = RaisedError::general;
     let (mut name, mut callback, mut description) = (None, None, None);
-    let mut said = Flags { declared: true, ..Flags::default() };
+    let mut said = ScriptFlags { declared: true, ..ScriptFlags::default() };
     for pair in arguments.pairs::<Value, Value>() {
-        let (key, value) = pair.map_err(|error| Fault::of(&error))?;
+        let (key, value) = pair.map_err(|error| RaisedError::of(&error))?;
         let key = text(lua, &key, "")
             .map_err(|_| general("named argument key given to redis.register_function is not a string"))?;
         let key = key.to_ascii_lowercase();
@@ -103,12 +103,12 @@ fn named(lua: &Lua, arguments: &Table) -> Result<Registered, Fault> {
     }
     let name = name.ok_or_else(|| general("redis.register_function must get a function name argument"))?;
     let callback = callback.ok_or_else(|| general("redis.register_function must get a callback argument"))?;
-    Ok(Registered { info: FunctionInfo { name, description, flags: said }, callback })
+    Ok(RegisteredFunction { info: FunctionInfo { name, description, flags: said }, callback })
 }
 
 /// Reads the arguments of `redis.register_function`.
-fn registered(lua: &Lua, values: &MultiValue) -> Result<Registered, Fault> {
-    let general = Fault::general;
+fn registered(lua: &Lua, values: &MultiValue) -> Result<RegisteredFunction, RaisedError> {
+    let general = RaisedError::general;
     let registered = match values.iter().collect::<Vec<_>>()[..] {
         [Value::Table(arguments)] => named(lua, arguments)?,
         [_] => {
@@ -122,8 +122,11 @@ fn registered(lua: &Lua, values: &MultiValue) -> Result<Registered, Fault> {
             let Value::Function(callback) = callback else {
                 return Err(general("second argument to redis.register_function must be a function"));
             };
-            let flags = Flags { declared: true, ..Flags::default() };
-            Registered { info: FunctionInfo { name, description: None, flags }, callback: callback.clone() }
+            let flags = ScriptFlags { declared: true, ..ScriptFlags::default() };
+            RegisteredFunction {
+                info: FunctionInfo { name, description: None, flags },
+                callback: callback.clone(),
+            }
         }
         _ => return Err(general("wrong number of arguments to redis.register_function")),
     };
@@ -134,17 +137,17 @@ fn registered(lua: &Lua, values: &MultiValue) -> Result<Registered, Fault> {
 }
 
 /// `redis.register_function`.
-pub(crate) fn register(lua: &Lua, state: &Rc<State>) -> mlua::Result<Function> {
+pub(crate) fn register(lua: &Lua, state: &Rc<ScriptState>) -> mlua::Result<Function> {
     let state = Rc::clone(state);
     lua.create_function(move |lua, values: MultiValue| {
         let mut registering = state.registering.borrow_mut();
         let Some(all) = &mut *registering else {
             let why = "redis.register_function can only be called on FUNCTION LOAD command";
-            return Err(Fault::general(why).raised());
+            return Err(RaisedError::general(why).raised());
         };
-        let new = registered(lua, &values).map_err(Fault::raised)?;
+        let new = registered(lua, &values).map_err(RaisedError::raised)?;
         if all.iter().any(|one| one.info.name == new.info.name) {
-            return Err(Fault::general("Function already exists in the library").raised());
+            return Err(RaisedError::general("Function already exists in the library").raised());
         }
         all.push(new);
         Ok(())

@@ -1,6 +1,6 @@
 //! The library `cmsgpack`: MessagePack as Redis's scripts have it.
 
-use crate::fault::{Arguments, Fault};
+use crate::fault::{Arguments, RaisedError};
 use crate::number::{self, to_int};
 use crate::state::{RETURNED_MAX, converts};
 use mlua::{Lua, MultiValue, Table, Value};
@@ -111,15 +111,15 @@ fn put_table(lua: &Lua, out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua:
     })
 }
 
-struct Input<'i> {
+struct MsgpackReader<'i> {
     data: &'i [u8],
     at: usize,
 }
 
-impl<'i> Input<'i> {
+impl<'i> MsgpackReader<'i> {
     fn take(&mut self, lua: &Lua, len: usize) -> mlua::Result<&'i [u8]> {
         let part = self.at.checked_add(len).and_then(|end| self.data.get(self.at..end));
-        let part = part.ok_or_else(|| Fault::at_call(lua, "Missing bytes in input.").raised())?;
+        let part = part.ok_or_else(|| RaisedError::at_call(lua, "Missing bytes in input.").raised())?;
         self.at += len;
         Ok(part)
     }
@@ -135,7 +135,9 @@ impl<'i> Input<'i> {
     fn value(&mut self, lua: &Lua, depth: usize) -> mlua::Result<Value> {
         converts(lua, 0)?;
         if depth > UNPACK_NESTING_MAX {
-            return Err(Fault::at_call(lua, "stack overflow (in function mp_decode_to_lua_type)").raised());
+            return Err(
+                RaisedError::at_call(lua, "stack overflow (in function mp_decode_to_lua_type)").raised()
+            );
         }
         let number = |value: f64| Ok(Value::Number(value));
         match self.take(lua, 1)?[0] {
@@ -169,7 +171,7 @@ impl<'i> Input<'i> {
                 let len = self.number(lua, if tag == 0xDE { 2 } else { 4 })? as usize;
                 self.map(lua, len, depth)
             }
-            _ => Err(Fault::at_call(lua, "Bad data format in input.").raised()),
+            _ => Err(RaisedError::at_call(lua, "Bad data format in input.").raised()),
         }
     }
 
@@ -188,7 +190,7 @@ impl<'i> Input<'i> {
             // What Lua itself says of such keys, and no place.
             if key.is_nil() || number::of(&key).is_some_and(f64::is_nan) {
                 let what = if key.is_nil() { "nil" } else { "NaN" };
-                return Err(Fault::Message(format!("table index is {what}").into_bytes()).raised());
+                return Err(RaisedError::Message(format!("table index is {what}").into_bytes()).raised());
             }
             table.raw_set(key, value)?;
         }
@@ -196,13 +198,13 @@ impl<'i> Input<'i> {
     }
 }
 
-/// Takes apart what the first argument holds. With a limit, or from another place than the first, the place behind what was read comes
-/// first: -1 at the end.
+/// Decodes the first argument. With a limit or an offset, the first result is the offset after the decoded data, or -1
+/// at the end.
 fn unpack(arguments: &Arguments<'_>, limit: i64, offset: i64) -> mlua::Result<MultiValue> {
     let lua = arguments.lua;
     let data = arguments.text(1)?;
     let data = data.as_bytes();
-    let bad = |text: String| Fault::at_call(lua, &text).raised();
+    let bad = |text: String| RaisedError::at_call(lua, &text).raised();
     // Of a double only 32 bits count.
     let (limit, offset) = (limit as i32, offset as i32);
     if limit < 0 || offset < 0 {
@@ -215,7 +217,7 @@ fn unpack(arguments: &Arguments<'_>, limit: i64, offset: i64) -> mlua::Result<Mu
     }
     let takes_all = limit == 0 && offset == 0;
     let most = if takes_all { usize::MAX } else { usize::try_from(limit).unwrap_or_default() };
-    let mut input = Input { data: &data, at: start };
+    let mut input = MsgpackReader { data: &data, at: start };
     let mut found = Vec::new();
     while input.at < data.len() && found.len() < most {
         if found.len() == RETURNED_MAX {

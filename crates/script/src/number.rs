@@ -3,7 +3,7 @@
 use mlua::Value;
 pub(crate) use redoubt_resp::general;
 
-/// A value that is a number.
+/// Returns a Lua value as a double, if it is a number.
 pub(crate) fn of(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(value) => Some(*value as f64),
@@ -12,7 +12,7 @@ pub(crate) fn of(value: &Value) -> Option<f64> {
     }
 }
 
-/// As C converts a double to a 64-bit integer on x86: what does not fit becomes the least one.
+/// Converts a double to an integer as C does on x86: a value out of range becomes `i64::MIN`.
 pub(crate) fn to_int(value: f64) -> i64 {
     if (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&value) {
         value as i64
@@ -21,7 +21,7 @@ pub(crate) fn to_int(value: f64) -> i64 {
     }
 }
 
-/// The same for an unsigned one: 0 from 2^64 on.
+/// Converts a double to an unsigned integer as C does on x86: 0 from 2^64 on.
 pub(crate) fn to_unsigned(value: f64) -> u64 {
     const HALF: f64 = 9_223_372_036_854_775_808.0;
     if value >= HALF { to_int(value - HALF) as u64 ^ 1 << 63 } else { to_int(value) as u64 }

@@ -1,15 +1,15 @@
-//! A reply of the server as a script sees it.
+//! Converts RESP replies to Lua values.
 
 use mlua::{Lua, Table, Value};
 
-/// Takes the replies apart that this server writes. They are whole and well formed.
-pub(crate) struct Replies<'r> {
+/// Decodes this server's own replies, which are always complete and well formed.
+pub(crate) struct ReplyDecoder<'r> {
     bytes: &'r [u8],
 }
 
-impl<'r> Replies<'r> {
-    pub(crate) fn new(bytes: &'r [u8]) -> Replies<'r> {
-        Replies { bytes }
+impl<'r> ReplyDecoder<'r> {
+    pub(crate) fn new(bytes: &'r [u8]) -> ReplyDecoder<'r> {
+        ReplyDecoder { bytes }
     }
 
     fn take(&mut self, len: usize) -> &'r [u8] {

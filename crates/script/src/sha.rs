@@ -2,7 +2,7 @@
 
 use sha1::{Digest, Sha1};
 
-/// The name of a script.
+/// Returns the SHA-1 hash that identifies a script, in hexadecimal.
 #[must_use]
 pub fn sha1_hex(text: &[u8]) -> String {
     let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);

@@ -1,29 +1,29 @@
 //! The first line of a script, where it says how it is to be run: `#!lua flags=no-writes,allow-stale`.
 
-/// What a script says of itself.
+/// Flags that a script declares in its shebang line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Flags {
-    /// There is such a line: commands are judged by the flags, and not one by one.
+pub struct ScriptFlags {
+    /// True if there is a shebang line: the script is then admitted by its flags, not command by command.
     pub declared: bool,
-    /// It changes nothing.
+    /// The script does not write.
     pub no_writes: bool,
-    /// It may run although `maxmemory` is exceeded.
+    /// The script may run although `maxmemory` is exceeded.
     pub allow_oom: bool,
-    /// It may run on a replica whose data are stale.
+    /// The script may run on a replica with stale data.
     pub allow_stale: bool,
-    /// It does not run in a cluster.
+    /// The script must not run in a cluster.
     pub no_cluster: bool,
-    /// It may use keys of several slots.
+    /// The script may use keys of several slots.
     pub allow_cross_slot_keys: bool,
 }
 
-/// Reads them, and where the script itself begins.
+/// Parses the shebang line. Returns the flags and the offset at which the code begins.
 ///
 /// # Errors
 /// With Redis's texts.
-pub fn read(body: &[u8]) -> Result<(Flags, usize), String> {
+pub fn read(body: &[u8]) -> Result<(ScriptFlags, usize), String> {
     if !body.starts_with(b"#!") {
-        return Ok((Flags::default(), 0));
+        return Ok((ScriptFlags::default(), 0));
     }
     let end = body.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
     let line = String::from_utf8_lossy(&body[..end]);
@@ -32,7 +32,7 @@ pub fn read(body: &[u8]) -> Result<(Flags, usize), String> {
     if engine != "#!lua" {
         return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
     }
-    let mut flags = Flags { declared: true, ..Flags::default() };
+    let mut flags = ScriptFlags { declared: true, ..ScriptFlags::default() };
     for word in words {
         let Some(names) = word.strip_prefix("flags=") else {
             return Err(format!("ERR Unknown lua shebang option: {word}"));

@@ -1,62 +1,62 @@
-//! What changes while a script runs, and whether it is to end.
+//! Mutable state of a running script, and the checks that abort it.
 
-use crate::fault::Fault;
-use crate::function::Registered;
-use crate::host::{Ending, Slot};
+use crate::fault::RaisedError;
+use crate::function::RegisteredFunction;
+use crate::host::{AbortReason, HostCell};
 use mlua::{HookTriggers, Lua};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Instant;
 
-/// What scripts and libraries are called in messages.
+/// Chunk names of scripts and libraries in error messages.
 pub(crate) const SCRIPT: &str = "@user_script";
 pub(crate) const LIBRARY: &str = "@user_function";
 /// Memory that one interpreter may take, bytes.
 pub(crate) const MEMORY_MAX: usize = 512 << 20;
 /// Values that one call of a library function may return; Lua's stack has room for 8,000.
 pub(crate) const RETURNED_MAX: usize = 7990;
-/// Instructions between two looks at whether the script is to end.
+/// Number of Lua instructions between two abort checks.
 pub(crate) const LOOK_EVERY: u32 = 10_000;
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
 
 /// Memory for a command and its reply, kept from one to the next.
 #[derive(Default)]
-pub(crate) struct Buffers {
+pub(crate) struct CallBuffers {
     pub(crate) words: Vec<u8>,
     pub(crate) answer: Vec<u8>,
 }
 
-/// What changes while a script runs.
+/// Mutable state of the running script.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct ScriptState {
     /// `redis.setresp`.
     pub(crate) resp3: Cell<bool>,
     pub(crate) random: Cell<u64>,
-    pub(crate) host: Slot,
-    pub(crate) ended: Cell<Option<Ending>>,
-    pub(crate) buffers: Cell<Buffers>,
+    pub(crate) host: HostCell,
+    pub(crate) ended: Cell<Option<AbortReason>>,
+    pub(crate) buffers: Cell<CallBuffers>,
     /// Steps of work outside Lua until the next look at whether the script is to end.
     pub(crate) steps_left: Cell<u32>,
-    /// When a library must have registered its functions.
+    /// Deadline for a library to register its functions.
     pub(crate) loads_until: Cell<Option<Instant>>,
-    /// What the library that is being loaded has registered.
-    pub(crate) registering: RefCell<Option<Vec<Registered>>>,
-    /// Why it failed, and where.
+    /// Functions registered so far by the library being loaded.
+    pub(crate) registering: RefCell<Option<Vec<RegisteredFunction>>>,
+    /// Message and source location of the script's error.
     pub(crate) failure: RefCell<Option<(Vec<u8>, Option<String>)>>,
 }
 
-impl State {
-    /// Ends the script if it is to end.
+impl ScriptState {
+    /// Raises an error if the script must be aborted.
     pub(crate) fn look(&self, lua: &Lua) -> mlua::Result<()> {
         if self.loads_until.get().is_some_and(|until| Instant::now() > until) {
-            return Err(Fault::Ended("ERR FUNCTION LOAD timeout").raised());
+            return Err(RaisedError::Ended("ERR FUNCTION LOAD timeout").raised());
         }
         let Some(ending) = self.host.borrow(|host| host.look()).flatten() else { return Ok(()) };
         self.ended.set(Some(ending));
         // Whatever the script catches: the next instruction ends it again.
         let always = HookTriggers::new().every_nth_instruction(1);
-        lua.set_hook(always, |_, _| Err(Fault::Ended(KILLED).raised()))?;
-        Err(Fault::Ended(KILLED).raised())
+        lua.set_hook(always, |_, _| Err(RaisedError::Ended(KILLED).raised()))?;
+        Err(RaisedError::Ended(KILLED).raised())
     }
 
     /// Counts a step of work that is done outside Lua. Called where there may be many.
@@ -75,9 +75,9 @@ impl State {
     }
 
     /// Notes an error where it is raised: the stack is still there.
-    pub(crate) fn fail(&self, lua: &Lua, fault: &Fault) {
+    pub(crate) fn fail(&self, lua: &Lua, fault: &RaisedError) {
         let text = match fault {
-            Fault::Message(text) => [&b"ERR "[..], text].concat(),
+            RaisedError::Message(text) => [&b"ERR "[..], text].concat(),
             other => other.text().to_vec(),
         };
         let mut place = None;
@@ -98,7 +98,7 @@ impl State {
 /// Called for each value that is converted outside Lua. `taken`: the bytes of all of them together.
 pub(crate) fn converts(lua: &Lua, taken: usize) -> mlua::Result<()> {
     if taken > MEMORY_MAX {
-        return Err(Fault::OUT_OF_MEMORY.raised());
+        return Err(RaisedError::OUT_OF_MEMORY.raised());
     }
-    lua.app_data_ref::<Rc<State>>().map_or(Ok(()), |state| state.tick(lua))
+    lua.app_data_ref::<Rc<ScriptState>>().map_or(Ok(()), |state| state.tick(lua))
 }

@@ -1,31 +1,31 @@
 //! The library `struct`: values as the bytes of C structures.
 
-use crate::fault::{Arguments, Fault};
+use crate::fault::{Arguments, RaisedError};
 use crate::number::{to_int, to_unsigned};
 use crate::state::RETURNED_MAX;
 use mlua::{Lua, MultiValue, Table, Value};
 
 /// Widest integer, bytes.
 const INTEGER_MAX: usize = 32;
-/// What `!` aligns to by itself.
+/// Alignment for `!` without a number.
 const ALIGN_DEFAULT: usize = 8;
 
-/// A format that is being read: text up to a zero.
-struct Format<'f> {
+/// Parser of a format string of Lua's `struct` library. The string ends at a zero byte.
+struct StructFormat<'f> {
     arguments: &'f Arguments<'f>,
     text: &'f [u8],
     big: bool,
     align: usize,
 }
 
-impl<'f> Format<'f> {
-    fn new(arguments: &'f Arguments<'f>, text: &'f [u8]) -> Format<'f> {
+impl<'f> StructFormat<'f> {
+    fn new(arguments: &'f Arguments<'f>, text: &'f [u8]) -> StructFormat<'f> {
         let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
-        Format { arguments, text, big: false, align: 1 }
+        StructFormat { arguments, text, big: false, align: 1 }
     }
 
     fn fail<T>(&self, why: &str) -> mlua::Result<T> {
-        Err(Fault::at_call(self.arguments.lua, why).raised())
+        Err(RaisedError::at_call(self.arguments.lua, why).raised())
     }
 
     fn number(&mut self, default: usize) -> mlua::Result<usize> {
@@ -58,7 +58,7 @@ impl<'f> Format<'f> {
         Ok(Some((option, size)))
     }
 
-    /// What only changes how the rest is read.
+    /// Applies a format option that stands for no value: byte order or alignment.
     fn control(&mut self, option: u8) -> mlua::Result<()> {
         match option {
             b' ' => {}
@@ -106,7 +106,7 @@ fn pack(lua: &Lua, values: &MultiValue) -> mlua::Result<Vec<u8>> {
     }
     let arguments = Arguments { lua, values: &marked };
     let text = arguments.text(1)?.as_bytes().to_vec();
-    let mut format = Format::new(&arguments, &text);
+    let mut format = StructFormat::new(&arguments, &text);
     let (mut out, mut at) = (Vec::new(), 1);
     while let Some((option, size)) = format.next()? {
         out.resize(out.len() + format.padding(out.len(), option, size), 0);
@@ -170,7 +170,7 @@ fn unpack(lua: &Lua, values: &MultiValue) -> mlua::Result<MultiValue> {
     // A negative one is far behind the end.
     let from = (arguments.int_or(3, 1)? as usize).checked_sub(1);
     let mut at = from.ok_or_else(|| arguments.wrong(3, "offset must be 1 or greater"))?;
-    let mut format = Format::new(&arguments, &text);
+    let mut format = StructFormat::new(&arguments, &text);
     let mut found: Vec<Value> = Vec::new();
     let part = |at: usize, size: usize| {
         let part = at.checked_add(size).and_then(|end| data.get(at..end));
@@ -217,7 +217,7 @@ fn size(lua: &Lua, values: &MultiValue) -> mlua::Result<usize> {
     let arguments = Arguments { lua, values };
     let text = arguments.text(1)?;
     let text = text.as_bytes();
-    let mut format = Format::new(&arguments, &text);
+    let mut format = StructFormat::new(&arguments, &text);
     let mut total = 0;
     while let Some((option, size)) = format.next()? {
         total += format.padding(total, option, size);

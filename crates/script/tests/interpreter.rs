@@ -3,13 +3,13 @@
 
 use mlua::Lua;
 use redoubt_resp::Reply;
-use redoubt_script::{Call, Engine, Failure, Host, sha1_hex};
+use redoubt_script::{Engine, ScriptCall, ScriptError, ScriptHost, sha1_hex};
 use std::sync::mpsc;
 use std::time::Duration;
 
-struct Nobody;
+struct StubHost;
 
-impl Host for Nobody {
+impl ScriptHost for StubHost {
     fn call(&mut self, _: &[&[u8]], _: bool, answer: &mut Vec<u8>) {
         answer.extend_from_slice(b"+OK\r\n");
     }
@@ -17,12 +17,12 @@ impl Host for Nobody {
     fn log(&mut self, _: u8, _: &[u8]) {}
 }
 
-fn run(script: &str) -> Result<String, Failure> {
+fn run(script: &str) -> Result<String, ScriptError> {
     let mut engine = Engine::new(("7.4.0", 0x0007_0400)).unwrap();
     let name = sha1_hex(script.as_bytes());
-    let call = Call { body: Some(script.as_bytes()), name: &name, keys: &[], args: &[] };
+    let call = ScriptCall { body: Some(script.as_bytes()), name: &name, keys: &[], args: &[] };
     let mut out = Vec::new();
-    engine.run(&call, &mut Nobody, &mut Reply::new(&mut out, false))?;
+    engine.run(&call, &mut StubHost, &mut Reply::new(&mut out, false))?;
     Ok(String::from_utf8(out).unwrap())
 }
 
@@ -30,7 +30,7 @@ fn run(script: &str) -> Result<String, Failure> {
 #[test]
 fn unpack_refuses_ranges_that_are_too_long() {
     for range in ["-2, 2147483647", "0, 2147483647", "-2147483648, -2", "-2147483648, 2147483647", "1, 1e6"] {
-        let Err(Failure::Error(text)) = run(&format!("return {{unpack({{1, 2, 3}}, {range})}}")) else {
+        let Err(ScriptError::Error(text)) = run(&format!("return {{unpack({{1, 2, 3}}, {range})}}")) else {
             panic!("{range}")
         };
         assert!(text.contains("too many results to unpack"), "{text}");

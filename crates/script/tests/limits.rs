@@ -1,20 +1,20 @@
-//! Whatever a script calls can be ended, and stays within its memory.
+//! Every function that a script calls can be aborted and stays within the memory limit.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_resp::Reply;
-use redoubt_script::{Call, Ending, Engine, Failure, Host, sha1_hex};
+use redoubt_script::{AbortReason, Engine, ScriptCall, ScriptError, ScriptHost, sha1_hex};
 use std::time::{Duration, Instant};
 
-/// Ends the script at this moment.
-struct Impatient(Instant);
+/// Script host that aborts the script at a deadline.
+struct DeadlineHost(Instant);
 
-impl Host for Impatient {
+impl ScriptHost for DeadlineHost {
     fn call(&mut self, _: &[&[u8]], _: bool, answer: &mut Vec<u8>) {
         answer.extend_from_slice(b"+OK\r\n");
     }
 
-    fn look(&mut self) -> Option<Ending> {
-        (Instant::now() > self.0).then_some(Ending::Killed)
+    fn look(&mut self) -> Option<AbortReason> {
+        (Instant::now() > self.0).then_some(AbortReason::Killed)
     }
 
     fn log(&mut self, _: u8, _: &[u8]) {}
@@ -25,16 +25,20 @@ impl Host for Impatient {
 }
 
 /// Runs a script that ends by itself.
-fn run(script: &str) -> Result<String, Failure> {
+fn run(script: &str) -> Result<String, ScriptError> {
     run_within(Duration::from_secs(60), script)
 }
 
-fn run_within(limit: Duration, script: &str) -> Result<String, Failure> {
+fn run_within(limit: Duration, script: &str) -> Result<String, ScriptError> {
     let mut engine = Engine::new(("7.4.0", 0x0007_0400)).unwrap();
-    let call =
-        Call { body: Some(script.as_bytes()), name: &sha1_hex(script.as_bytes()), keys: &[], args: &[] };
+    let call = ScriptCall {
+        body: Some(script.as_bytes()),
+        name: &sha1_hex(script.as_bytes()),
+        keys: &[],
+        args: &[],
+    };
     let mut out = Vec::new();
-    engine.run(&call, &mut Impatient(Instant::now() + limit), &mut Reply::new(&mut out, false))?;
+    engine.run(&call, &mut DeadlineHost(Instant::now() + limit), &mut Reply::new(&mut out, false))?;
     Ok(String::from_utf8(out).unwrap())
 }
 
@@ -63,7 +67,7 @@ fn what_takes_long_is_ended() {
     ] {
         assert_eq!(
             run_within(Duration::from_millis(20), &script),
-            Err(Failure::Ended(Ending::Killed)),
+            Err(ScriptError::Ended(AbortReason::Killed)),
             "{script}"
         );
     }
@@ -81,7 +85,7 @@ fn what_would_take_too_much_is_refused() {
             "C stack overflow",
         ),
     ] {
-        let Err(Failure::Error(text)) = run(script) else { panic!("{script}") };
+        let Err(ScriptError::Error(text)) = run(script) else { panic!("{script}") };
         assert!(text.contains(why), "{text}");
     }
     assert_eq!(run("return #(''):rep(2147483647)"), Ok(":0\r\n".into()));
@@ -103,7 +107,7 @@ fn what_nests_too_deeply_is_refused() {
         ("return cmsgpack.unpack(('\\145'):rep(1e5))".to_owned(), "stack overflow"),
         ("return tostring(loadstring('return ' .. ('{'):rep(1e5)))()".to_owned(), "attempt to call"),
     ] {
-        let Err(Failure::Error(text)) = run(&script) else { panic!("{script}") };
+        let Err(ScriptError::Error(text)) = run(&script) else { panic!("{script}") };
         assert!(text.contains(why), "{text}");
     }
     for innermost in [
@@ -140,7 +144,7 @@ fn there_may_be_any_number_of_values() {
     for script in
         ["return redis.call(many(70, unpack(zeros)))", "return cmsgpack.pack(many(70, unpack(zeros)))"]
     {
-        assert!(matches!(run(&format!("{MANY} {script}")), Err(Failure::Error(_))), "{script}");
+        assert!(matches!(run(&format!("{MANY} {script}")), Err(ScriptError::Error(_))), "{script}");
     }
     let script = "local t = {} for i = 1, 20000 do t['k' .. i] = {i} end return {map = t}";
     assert!(run(script).is_ok_and(|reply| reply.starts_with("*40000\r\n")));
@@ -178,7 +182,7 @@ fn long_texts_are_searched_as_short_ones_are() {
     }
 }
 
-/// What is wrong is said of the line that calls.
+/// Error messages name the calling line.
 #[test]
 fn errors_name_the_place() {
     for (script, why) in [
@@ -189,7 +193,7 @@ fn errors_name_the_place() {
         ("\nreturn (('x'):rep(1e5)):find('[a-')", "user_script:2: malformed pattern (missing ']')"),
         ("table.sort({1, 'x'})", "attempt to compare"),
     ] {
-        let Err(Failure::Error(text)) = run(script) else { panic!("{script}") };
+        let Err(ScriptError::Error(text)) = run(script) else { panic!("{script}") };
         assert!(text.starts_with(&format!("ERR {why}")), "{text}");
     }
 }

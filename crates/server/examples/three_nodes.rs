@@ -6,19 +6,19 @@ use redoubt_server::{Handle, NodeRole, Server, config::Config};
 use std::path::Path;
 use std::time::Duration;
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+type ExampleResult<T> = Result<T, Box<dyn std::error::Error>>;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn main() -> Outcome<()> {
+fn main() -> ExampleResult<()> {
     run([17_300, 17_301, 17_302])
 }
 
-pub(crate) fn run(ports: [u16; 3]) -> Outcome<()> {
+pub(crate) fn run(ports: [u16; 3]) -> ExampleResult<()> {
     let folder = std::env::temp_dir().join(format!("redoubt-three-nodes-{}", std::process::id()));
     let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let nodes = ports.iter().map(|port| start(*port, &peers, &folder));
-    let mut nodes = nodes.collect::<Outcome<Vec<Handle>>>()?;
+    let mut nodes = nodes.collect::<ExampleResult<Vec<Handle>>>()?;
     if !nodes.iter().all(|node| node.wait_until_ready(PATIENCE)) {
         return Err("nobody leads".into());
     }
@@ -35,7 +35,7 @@ pub(crate) fn run(ports: [u16; 3]) -> Outcome<()> {
     Ok(())
 }
 
-fn start(port: u16, peers: &str, folder: &Path) -> Outcome<Handle> {
+fn start(port: u16, peers: &str, folder: &Path) -> ExampleResult<Handle> {
     let dir = folder.join(port.to_string());
     std::fs::create_dir_all(&dir)?;
     let config = Config::new()

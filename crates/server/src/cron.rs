@@ -30,15 +30,15 @@ pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
 
 /// Notices when nothing happens, so that an idle server costs next to nothing.
 #[derive(Default)]
-struct Quiet {
+struct IdleDetector {
     /// Commands run, and the end of the log.
     seen: (u64, u64),
     /// Rounds since they were others.
     rounds: u32,
 }
 
-impl Quiet {
-    /// Whether nothing has happened for some rounds. Once in a second's rounds it says no.
+impl IdleDetector {
+    /// True if the server has been idle for some rounds. Returns false once per second regardless.
     fn look(&mut self, shared: &Shared, hertz: u32) -> bool {
         let now = (shared.stats.commands_processed(), shared.log.end());
         self.rounds = if now == self.seen { self.rounds.wrapping_add(1) } else { 0 };
@@ -50,7 +50,7 @@ impl Quiet {
 fn run(shared: &Arc<Shared>) {
     let mut shrunk = Instant::now();
     let mut indexer = IndexBuilder::default();
-    let mut quiet = Quiet::default();
+    let mut quiet = IdleDetector::default();
     // Whether the last look found anything that will expire.
     let mut may_expire = true;
     let mut totals = shared.totals();

@@ -1,6 +1,6 @@
-//! What the server's parts know of one client beside its session, and what the engine leaves to them.
+//! The server's per-client state outside the session, and its implementation of the engine's `Host` trait.
 
-use crate::ops::{self, Call};
+use crate::ops::{self, ServerCall};
 use redoubt_commands::long_call::ShardCaller;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::Command;
@@ -10,11 +10,11 @@ use redoubt_deployment::cluster;
 use redoubt_deployment::forward::{ForwardingState, may_split};
 use redoubt_deployment::{Shared, admit};
 use redoubt_engine::client::flag;
-use redoubt_engine::session::{Admission, Batch, Host, Outcome, Session};
+use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
 use redoubt_links::ReplicaState;
 use std::sync::Arc;
 
-/// What the subsystems of the server know of one client.
+/// One client's state in the server's subsystems: replication and forwarding.
 pub(crate) struct ClientState {
     pub(crate) shared: Arc<Shared>,
     /// Set if the client is a replica, or waits for replicas.
@@ -47,9 +47,9 @@ impl Host for ClientState {
         op: ServerOp,
         args: &Args<'_>,
         batch: &mut Batch<'_>,
-    ) -> Outcome {
+    ) -> OpResult {
         let ClientState { shared, replica, forwarding } = self;
-        ops::run(op, &mut Call { shared, replica, forwarding, session, args, batch })
+        ops::run(op, &mut ServerCall { shared, replica, forwarding, session, args, batch })
     }
 
     fn route(

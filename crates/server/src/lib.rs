@@ -90,7 +90,7 @@ pub use redoubt_system::tls::check as check_certificates;
 pub use redoubt_system::{process, remote};
 pub use server::{Builder, Handle, Server, StartError};
 
-/// What all threads of a server share.
+/// State shared by all threads of a server.
 #[doc(hidden)]
 pub mod shared {
     pub use redoubt_clock::{steady_ms, unix_ms};

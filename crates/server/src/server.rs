@@ -3,7 +3,7 @@
 use crate::cron;
 use crate::embed::{self, CallError, LocalClient, NodeRole, RoleChanges, Subscription, Value};
 use crate::http;
-use crate::net::entrance::Entrance;
+use crate::net::workers::Workers;
 use crate::net::{accept, worker};
 use crate::shutdown::{Shutdown, shut_down};
 use redoubt_config::{Config, ConfigError};
@@ -13,7 +13,7 @@ use redoubt_deployment::{SecretFiles, Shared, follow_secrets};
 use redoubt_engine::client::flag;
 use redoubt_persistence::disk::Folder;
 use redoubt_store::Garbage;
-use redoubt_system::listen::{self, Listeners, Opened, Places, Reopen};
+use redoubt_system::listen::{self, BoundListeners, ListenAddresses, Listeners, RebindRequest};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 
-/// Why a server could not start.
+/// Reason why a server could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A socket could not be opened; the text names it.
@@ -106,7 +106,7 @@ impl Builder {
             .map_err(|error| abandon(&shared, error))?;
         let (doors, mut threads): (Vec<_>, Vec<_>) =
             workers.into_iter().map(|worker| (worker.door, worker.thread)).unzip();
-        let entrance = Entrance::new(Arc::clone(&shared), doors);
+        let entrance = Workers::new(Arc::clone(&shared), doors);
         if !http.is_empty() {
             threads.push(http::start(&entrance, http).map_err(|error| abandon(&shared, error))?);
         }
@@ -179,7 +179,7 @@ pub struct Handle {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     unix_socket: Option<PathBuf>,
-    entrance: Entrance,
+    entrance: Workers,
     control: Option<JoinHandle<()>>,
 }
 
@@ -259,7 +259,7 @@ impl Handle {
         Subscription::begin(self.client()?, "PSUBSCRIBE", names)
     }
 
-    /// What the server is now.
+    /// Returns the server's current role.
     pub fn role(&self) -> NodeRole {
         embed::role(&self.shared)
     }
@@ -370,7 +370,7 @@ impl Drop for Handle {
 
 /// The control thread accepts connections. Commands never run on it, and it never waits for a partition.
 fn start_control(
-    entrance: Entrance,
+    entrance: Workers,
     workers: Vec<JoinHandle<()>>,
     listeners: Listeners,
 ) -> Result<JoinHandle<()>, StartError> {
@@ -408,16 +408,16 @@ fn start_control(
 }
 
 async fn control(
-    entrance: Entrance,
+    entrance: Workers,
     listeners: Listeners,
-    mut reopen: UnboundedReceiver<Reopen>,
-    ha: Option<redoubt_deployment::ha::Started>,
+    mut reopen: UnboundedReceiver<RebindRequest>,
+    ha: Option<redoubt_deployment::ha::ReadyNode>,
 ) {
     let shared = Arc::clone(entrance.shared());
     let mut tasks = JoinSet::new();
     let mut tcp = JoinSet::new();
     let backlog = shared.values().tcp_backlog;
-    let mut places = Places::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
+    let mut places = ListenAddresses::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
     if ha.is_some() {
         tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
     }
@@ -474,8 +474,8 @@ fn announced_port(sockets: [&[std::net::TcpListener]; 2]) -> usize {
 }
 
 /// Listens on these TCP addresses, on all or none.
-fn listen_on(tasks: &mut JoinSet<()>, places: &Places, entrance: &Entrance) -> std::io::Result<()> {
-    let Opened { clients, sentinel, tls } = places.open()?;
+fn listen_on(tasks: &mut JoinSet<()>, places: &ListenAddresses, entrance: &Workers) -> std::io::Result<()> {
+    let BoundListeners { clients, sentinel, tls } = places.open()?;
     entrance.shared().port.store(announced_port([&clients, &tls]), Relaxed);
     accept_on(tasks, clients, 0, entrance);
     accept_on(tasks, sentinel, flag::SENTINEL, entrance);
@@ -483,7 +483,7 @@ fn listen_on(tasks: &mut JoinSet<()>, places: &Places, entrance: &Entrance) -> s
     Ok(())
 }
 
-fn accept_on(tasks: &mut JoinSet<()>, sockets: Vec<std::net::TcpListener>, flags: u32, entrance: &Entrance) {
+fn accept_on(tasks: &mut JoinSet<()>, sockets: Vec<std::net::TcpListener>, flags: u32, entrance: &Workers) {
     for socket in sockets {
         match tokio::net::TcpListener::from_std(socket) {
             Ok(listener) => {

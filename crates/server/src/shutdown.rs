@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How the server ends.
+/// Options of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shutdown {
-    /// Whether to save the data. Without a choice they are saved if there are `save` rules.
+    /// True to save the data, false not to; `None`: save if there are `save` rules.
     pub save: Option<bool>,
     /// End even if saving fails.
     pub force: bool,
@@ -22,12 +22,12 @@ pub struct Shutdown {
     pub now: bool,
 }
 
-/// How often replicas are asked where they are, and how often their answers are looked at.
+/// Intervals for asking the replicas for their offsets, and for checking their answers.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 impl Shutdown {
-    /// As `shutdown-on-sigterm` and its like say it.
+    /// Parses the words of `shutdown-on-sigterm` and similar settings.
     pub fn from_words(words: &[String]) -> Shutdown {
         let has = |word: &str| words.iter().any(|other| other == word);
         let save = match (has("save"), has("nosave")) {
@@ -39,7 +39,7 @@ impl Shutdown {
     }
 }
 
-/// Holds back writes while it exists.
+/// Guard that pauses clients' writes during a shutdown.
 struct HeldWrites<'s>(&'s Shared, (i64, bool));
 
 impl<'s> HeldWrites<'s> {

@@ -49,15 +49,15 @@ fn apply(shared: &Arc<Shared>, origin: Origin, lines: &[&str]) -> Result<Applier
     applier.feed(&mut stream(lines)).map(|_| applier)
 }
 
-/// What a relay was told: bytes, database, whether the watched key's partition was held.
-type Told = Arc<Mutex<Vec<(Vec<u8>, usize, bool)>>>;
+/// Calls that a relay received: bytes, database, and whether the watched key's partition was locked.
+type RelayCalls = Arc<Mutex<Vec<(Vec<u8>, usize, bool)>>>;
 
-struct Recorder {
+struct RecordingRelay {
     shared: Arc<Shared>,
-    told: Told,
+    told: RelayCalls,
 }
 
-impl Relay for Recorder {
+impl Relay for RecordingRelay {
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64 {
         let space = &self.shared.keyspace;
         let mut partitions = redoubt_store::PartitionSet::EMPTY;
@@ -69,10 +69,10 @@ impl Relay for Recorder {
     }
 }
 
-fn relayed(shared: &Arc<Shared>) -> (Applier, Told) {
-    let told = Told::default();
+fn relayed(shared: &Arc<Shared>) -> (Applier, RelayCalls) {
+    let told = RelayCalls::default();
     let mut applier = Applier::new(shared, Origin::Primary);
-    applier.relay_to(Box::new(Recorder { shared: Arc::clone(shared), told: Arc::clone(&told) }));
+    applier.relay_to(Box::new(RecordingRelay { shared: Arc::clone(shared), told: Arc::clone(&told) }));
     (applier, told)
 }
 

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// The clock is everybody's.
+/// Runs in its own process, because all tests of a process share the clock.
 #[test]
 fn waits_do_not_follow_a_clock_that_is_set() {
     alone("clock::waits_do_not_follow_a_clock_that_is_set", wait_while_the_clock_is_set);

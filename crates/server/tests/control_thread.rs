@@ -1,10 +1,10 @@
-//! Three nodes in this process, whose data threads hold what they hold for long while they copy a large value.
+//! Three nodes in this process, whose data threads hold locks for long, as when they copy a large value.
 
 use redoubt_config::Config;
 use redoubt_engine::log::Consumer;
 use redoubt_server::ha::Role;
 use redoubt_server::{Handle, Server};
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Takes long to take what it is given: the log and the keys are locked meanwhile.
-struct Slow {
+/// Log consumer that stalls while the log and the keys are locked.
+struct SlowConsumer {
     begun: Sender<()>,
     goes_on: parking_lot::Mutex<Receiver<()>>,
 }
 
-impl Consumer for Slow {
+impl Consumer for SlowConsumer {
     fn append(&self, _: u64, frames: &[u8]) {
         if frames.windows(5).any(|word| word == b"large") && self.begun.send(()).is_ok() {
             let _ = self.goes_on.lock().recv();
@@ -26,7 +26,7 @@ impl Consumer for Slow {
     }
 }
 
-fn start(port: u16, peers: &str, folder: &Folder) -> Handle {
+fn start(port: u16, peers: &str, folder: &TestDir) -> Handle {
     let settings = [
         ("port", port.to_string()),
         ("bind", "127.0.0.1".into()),
@@ -48,7 +48,7 @@ fn start(port: u16, peers: &str, folder: &Folder) -> Handle {
 fn the_control_thread_waits_for_no_data() {
     let ports = [(); 3].map(|()| free_port());
     let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let folders = [(); 3].map(|()| Folder::with("note", b""));
+    let folders = [(); 3].map(|()| TestDir::with("note", b""));
     let nodes: Vec<Handle> =
         ports.iter().zip(&folders).map(|(port, folder)| start(*port, &peers, folder)).collect();
     assert!(nodes.iter().all(|node| node.wait_until_ready(PATIENCE)));
@@ -60,7 +60,10 @@ fn the_control_thread_waits_for_no_data() {
 
     let (begun, has_begun) = channel();
     let (go_on, goes_on) = channel();
-    primary.shared().log.attach(Arc::new(Slow { begun, goes_on: parking_lot::Mutex::new(goes_on) }), None);
+    primary
+        .shared()
+        .log
+        .attach(Arc::new(SlowConsumer { begun, goes_on: parking_lot::Mutex::new(goes_on) }), None);
     std::thread::scope(|scope| {
         let written = scope.spawn(|| primary.execute(["SET", "large", "value"]));
         has_begun.recv_timeout(PATIENCE).expect("the write is appended");

@@ -1,4 +1,4 @@
-//! What a program can do with the server inside it.
+//! Tests of the API for programs that embed the server.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_server::config::Config;

@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 /// Kilobytes by which the address space may grow while damaged files of a few are loaded: threads and buffers.
 const GROWTH_KB_MAX: u64 = 600 << 10;
 
-struct Folder(PathBuf);
+struct LoadTestDir(PathBuf);
 
-impl Folder {
-    fn new() -> Folder {
+impl LoadTestDir {
+    fn new() -> LoadTestDir {
         let name = format!("redoubt-damage-{}-{:08x}", std::process::id(), fastrand::u32(..));
         let path = std::env::temp_dir().join(name);
         fs::create_dir_all(&path).expect("a folder can be made");
-        Folder(path)
+        LoadTestDir(path)
     }
 }
 
-impl Drop for Folder {
+impl Drop for LoadTestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -48,7 +48,7 @@ fn request(line: &str) -> Vec<u8> {
 
 /// Files with values of every type, short and long.
 fn files() -> Vec<Vec<u8>> {
-    let folder = Folder::new();
+    let folder = LoadTestDir::new();
     let server = open(&folder.0);
     let mut lines =
         vec!["SET number 12345".to_owned(), format!("SET text {}", "x".repeat(300)), "SET t v".to_owned()];
@@ -90,7 +90,7 @@ fn files() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// How much address space the process has ever had, kilobytes.
+/// Returns the peak address space of the process, kilobytes.
 fn peak_kb() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:"));
@@ -118,14 +118,14 @@ fn load(folder: &Path, bytes: &[u8]) -> Result<usize, String> {
     }
 }
 
-/// How much memory that takes can only be seen where nobody else takes any.
+/// Runs in its own process, so that its memory use can be measured.
 #[test]
 fn damaged_files_are_refused() {
     alone("load::damaged_files_are_refused", refuse_damaged_files);
 }
 
 fn refuse_damaged_files() {
-    let folder = Folder::new();
+    let folder = LoadTestDir::new();
     let mut rng = fastrand::Rng::with_seed(5);
     let files = files();
     for file in &files {

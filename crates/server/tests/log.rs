@@ -9,14 +9,14 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Keeps everything it is given.
+/// Log consumer that records all frames.
 #[derive(Default)]
-struct Recorder {
+struct FrameRecorder {
     frames: Mutex<Vec<u8>>,
     end: Mutex<u64>,
 }
 
-impl Consumer for Recorder {
+impl Consumer for FrameRecorder {
     fn append(&self, offset: u64, frames: &[u8]) {
         let mut end = self.end.lock();
         assert_eq!(*end, offset, "the log has a gap");
@@ -25,7 +25,7 @@ impl Consumer for Recorder {
     }
 }
 
-impl Recorder {
+impl FrameRecorder {
     /// Commands as lines of words.
     fn commands(&self) -> Vec<String> {
         let frames = self.frames.lock().clone();
@@ -42,24 +42,24 @@ impl Recorder {
     }
 }
 
-fn start(holds: bool) -> (Handle, Arc<Recorder>, ReleaseGate) {
+fn start(holds: bool) -> (Handle, Arc<FrameRecorder>, ReleaseGate) {
     let config =
         Config::new().with("port", "0").and_then(|c| c.with("bind", "127.0.0.1")).expect("valid settings");
     let server = Server::builder().config(config).start().expect("a free port");
-    let recorder = Arc::new(Recorder::default());
+    let recorder = Arc::new(FrameRecorder::default());
     let consumer: Arc<dyn Consumer> = Arc::clone(&recorder) as _;
     let hold = server.shared().log.local_hold();
     server.shared().log.attach(consumer, holds.then_some(&hold));
     (server, recorder, hold)
 }
 
-struct Client(TcpStream);
+struct LogTestClient(TcpStream);
 
-impl Client {
-    fn new(server: &Handle) -> Client {
+impl LogTestClient {
+    fn new(server: &Handle) -> LogTestClient {
         let stream = TcpStream::connect(server.addresses()[0]).expect("the server listens");
         stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout can be set");
-        Client(stream)
+        LogTestClient(stream)
     }
 
     fn send(&mut self, line: &str) {
@@ -73,7 +73,7 @@ impl Client {
         assert_eq!(String::from_utf8_lossy(&buffer), reply);
     }
 
-    /// Whether something can be read right now.
+    /// True if the socket is readable right now.
     fn has_reply(&mut self) -> bool {
         self.0.set_nonblocking(true).expect("a socket");
         let peeked = self.0.peek(&mut [0; 1]);
@@ -91,7 +91,7 @@ impl Client {
 #[test]
 fn effects_are_deterministic_and_in_order() {
     let (server, recorder, _hold) = start(false);
-    let mut client = Client::new(&server);
+    let mut client = LogTestClient::new(&server);
     client.send("RPUSH l a b");
     client.expect(":2\r\n");
     client.send("GET nothing");
@@ -145,9 +145,9 @@ fn effects_are_deterministic_and_in_order() {
 #[test]
 fn a_parked_call_that_is_served_logs_what_it_took() {
     let (server, recorder, _hold) = start(false);
-    let mut waiting = Client::new(&server);
+    let mut waiting = LogTestClient::new(&server);
     waiting.send("BLPOP q 0");
-    let mut pushing = Client::new(&server);
+    let mut pushing = LogTestClient::new(&server);
     while server.shared().stats.blocked.load(std::sync::atomic::Ordering::Relaxed) == 0 {
         std::thread::yield_now();
     }
@@ -161,18 +161,18 @@ fn a_parked_call_that_is_served_logs_what_it_took() {
 fn replies_wait_for_the_log_and_nobody_else_does() {
     let (server, recorder, hold) = start(true);
     let log = &server.shared().log;
-    let mut writer = Client::new(&server);
+    let mut writer = LogTestClient::new(&server);
     writer.send("RPUSH held a");
     while log.end() == 0 {
         std::thread::yield_now();
     }
     let written = log.end();
     // A read that saw the write waits too, and a reply behind it keeps its place.
-    let mut reader = Client::new(&server);
+    let mut reader = LogTestClient::new(&server);
     reader.send("LLEN held");
     reader.send("PING");
     // Another partition and the same worker are not held up.
-    let mut other = Client::new(&server);
+    let mut other = LogTestClient::new(&server);
     other.send("LLEN elsewhere");
     other.expect(":0\r\n");
     other.send("PING");
@@ -192,7 +192,7 @@ fn replies_wait_for_the_log_and_nobody_else_does() {
 #[test]
 fn a_hold_that_is_dropped_closes_the_connections_that_wait() {
     let (server, _, hold) = start(true);
-    let mut client = Client::new(&server);
+    let mut client = LogTestClient::new(&server);
     client.send("RPUSH l a");
     while server.shared().log.end() == 0 {
         std::thread::yield_now();
@@ -201,7 +201,7 @@ fn a_hold_that_is_dropped_closes_the_connections_that_wait() {
     std::thread::sleep(Duration::from_millis(50));
     drop(hold);
     assert_eq!(client.0.read(&mut [0; 16]).expect("a close is no error"), 0);
-    let mut later = Client::new(&server);
+    let mut later = LogTestClient::new(&server);
     later.send("LLEN l");
     later.expect(":1\r\n");
 }
@@ -211,23 +211,23 @@ fn a_hold_that_is_dropped_closes_the_connections_that_wait() {
 fn what_a_write_sets_off_waits_for_the_log_too() {
     let (server, recorder, hold) = start(true);
     let log = &server.shared().log;
-    let mut listener = Client::new(&server);
+    let mut listener = LogTestClient::new(&server);
     listener.send("CONFIG SET notify-keyspace-events El");
     listener.expect("+OK\r\n");
     listener.send("SUBSCRIBE __keyevent@0__:rpush");
     listener.expect("*3\r\n$9\r\nsubscribe\r\n$20\r\n__keyevent@0__:rpush\r\n:1\r\n");
-    let mut parked = Client::new(&server);
+    let mut parked = LogTestClient::new(&server);
     parked.send("BLPOP q 0");
     while server.shared().stats.blocked.load(std::sync::atomic::Ordering::Relaxed) == 0 {
         std::thread::yield_now();
     }
-    let mut writer = Client::new(&server);
+    let mut writer = LogTestClient::new(&server);
     writer.send("RPUSH q x");
     while recorder.commands().len() < 3 {
         std::thread::yield_now();
     }
     // Messages have nothing to do with the log, but keep their places.
-    let mut publisher = Client::new(&server);
+    let mut publisher = LogTestClient::new(&server);
     publisher.send("PUBLISH __keyevent@0__:rpush later");
     publisher.expect(":1\r\n");
     std::thread::sleep(Duration::from_millis(20));
@@ -244,17 +244,17 @@ fn what_a_write_sets_off_waits_for_the_log_too() {
     listener.expect(&event("later"));
 }
 
-/// Who publishes after it has written tells of the write.
+/// A message published after a write may reveal that write.
 #[test]
 fn messages_wait_for_what_their_sender_has_written() {
     let (server, recorder, hold) = start(true);
     let log = &server.shared().log;
-    let mut listener = Client::new(&server);
+    let mut listener = LogTestClient::new(&server);
     listener.send("SUBSCRIBE news");
     listener.expect("*3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
     listener.send("SSUBSCRIBE parts");
     listener.expect("*3\r\n$10\r\nssubscribe\r\n$5\r\nparts\r\n:1\r\n");
-    let mut sender = Client::new(&server);
+    let mut sender = LogTestClient::new(&server);
     sender.send("SET k v\r\nPUBLISH news written\r\nSPUBLISH parts of\r\nMULTI\r\nSET k w\r\nPUBLISH news both\r\nEXEC");
     while recorder.commands().len() < 3 {
         std::thread::yield_now();
@@ -271,7 +271,7 @@ fn messages_wait_for_what_their_sender_has_written() {
     listener.expect(&message("smessage", "parts", "of"));
     listener.expect(&message("message", "news", "both"));
     // Nothing of its own is open.
-    let mut other = Client::new(&server);
+    let mut other = LogTestClient::new(&server);
     sender.send("SET k x");
     other.send("PUBLISH news free");
     other.expect(":1\r\n");
@@ -283,16 +283,16 @@ fn replies_that_are_void_close_their_connections() {
     let (server, recorder, disk) = start(true);
     let log = &server.shared().log;
     let copies = log.hold();
-    let mut writer = Client::new(&server);
+    let mut writer = LogTestClient::new(&server);
     writer.send("RPUSH held a");
     while recorder.commands().len() < 2 {
         std::thread::yield_now();
     }
     let written = log.end();
-    let mut reader = Client::new(&server);
+    let mut reader = LogTestClient::new(&server);
     reader.send("LLEN held");
     disk.release(written);
-    let mut other = Client::new(&server);
+    let mut other = LogTestClient::new(&server);
     other.send("LLEN elsewhere");
     other.expect(":0\r\n");
     std::thread::sleep(Duration::from_millis(20));
@@ -301,7 +301,7 @@ fn replies_that_are_void_close_their_connections() {
     for client in [&mut writer, &mut reader] {
         assert_eq!(client.0.read(&mut [0; 16]).expect("a close is no error"), 0);
     }
-    let mut later = Client::new(&server);
+    let mut later = LogTestClient::new(&server);
     later.send("LLEN held");
     later.expect(":1\r\n");
 }
@@ -309,7 +309,7 @@ fn replies_that_are_void_close_their_connections() {
 #[test]
 fn expiry_of_fields_is_logged_as_times_and_removals() {
     let (server, recorder, _hold) = start(false);
-    let mut client = Client::new(&server);
+    let mut client = LogTestClient::new(&server);
     for (line, reply) in [
         ("HSET h a 1 b 2 c 3 d 4", ":4\r\n"),
         ("HEXPIREAT h 9999999999 FIELDS 2 a nosuch", "*2\r\n:1\r\n:-2\r\n"),

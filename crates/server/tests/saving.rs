@@ -6,7 +6,7 @@ use redoubt_persistence::rdb::{Reader, Record};
 use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use redoubt_store::{EncodingLimits, ValueRef};
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -24,11 +24,11 @@ fn start(disk: &Disk) -> Handle {
     Server::builder().config(config).disk(disk.root()).start().expect("a port, and a disk that can be read")
 }
 
-fn connect(server: &Handle) -> Client {
-    Client::connect(server.addresses()[0]).expect("the server listens")
+fn connect(server: &Handle) -> TestClient {
+    TestClient::connect(server.addresses()[0]).expect("the server listens")
 }
 
-fn fill(client: &mut Client, version: u64) {
+fn fill(client: &mut TestClient, version: u64) {
     client.call(&["SET", "version", &version.to_string()]);
     for at in 0..KEYS {
         client.call(&["SET", &format!("key{at}"), &version.to_string().repeat(8000)]);
@@ -59,9 +59,9 @@ fn version(disk: &Disk) -> u64 {
 }
 
 /// Saves; whether it was acknowledged.
-fn save(server: &Handle, client: &mut Client, background: bool) -> bool {
+fn save(server: &Handle, client: &mut TestClient, background: bool) -> bool {
     if !background {
-        return client.line("SAVE") == Reply::Status(b"OK".to_vec());
+        return client.line("SAVE") == TestReply::Status(b"OK".to_vec());
     }
     client.line("BGSAVE");
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -107,8 +107,11 @@ fn a_crash_in_any_step_leaves_the_old_file_or_the_new_one() {
             if seed % 16 == 0 {
                 let again = start(&disk);
                 let found = connect(&again).line("GET version");
-                let expected =
-                    if version == 0 { Reply::Nil } else { Reply::Bulk(version.to_string().into_bytes()) };
+                let expected = if version == 0 {
+                    TestReply::Nil
+                } else {
+                    TestReply::Bulk(version.to_string().into_bytes())
+                };
                 assert_eq!(found, expected, "seed {seed}");
             }
         }

@@ -3,20 +3,20 @@
 
 use redoubt_server::config::Config;
 use redoubt_server::{Handle, SecretFiles, Server};
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
 use redoubt_tests::wait::until;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 use std::fs::write;
 use std::time::Duration;
 
-struct Node {
-    folder: Folder,
+struct SecretsNode {
+    folder: TestDir,
     port: u16,
     server: Option<Handle>,
 }
 
-impl Node {
+impl SecretsNode {
     fn start(&mut self, peers: &str) {
         let (password, users) = (self.folder.0.join("password"), self.folder.0.join("users"));
         let text = std::fs::read_to_string(&password).unwrap().trim_end().to_owned();
@@ -39,26 +39,26 @@ impl Node {
         self.server = Some(Server::builder().config(config).secret_files(files).start().unwrap());
     }
 
-    fn log_in(&self, words: &[&str]) -> Option<Client> {
-        let mut client = Client::connect(([127, 0, 0, 1], self.port).into()).ok()?;
+    fn log_in(&self, words: &[&str]) -> Option<TestClient> {
+        let mut client = TestClient::connect(([127, 0, 0, 1], self.port).into()).ok()?;
         let reply = client.try_call(&[&["AUTH"], words].concat()).ok()?;
-        (reply == Reply::Status("OK".into())).then_some(client)
+        (reply == TestReply::Status("OK".into())).then_some(client)
     }
 
     fn writes(&self, words: &[&str]) -> bool {
-        let set = |mut client: Client| client.try_call(&["SET", "app:1", "x"]).ok();
-        self.log_in(words).and_then(set) == Some(Reply::Status("OK".into()))
+        let set = |mut client: TestClient| client.try_call(&["SET", "app:1", "x"]).ok();
+        self.log_in(words).and_then(set) == Some(TestReply::Status("OK".into()))
     }
 }
 
 #[test]
 fn changed_secrets_reach_the_nodes_and_lock_none_out() {
     let new = |_| {
-        let folder = Folder::with("password", b"old");
+        let folder = TestDir::with("password", b"old");
         write(folder.0.join("users"), "user app on >a ~app:* +set\nuser gone on >g ~* +get\n").unwrap();
-        Node { folder, port: free_port(), server: None }
+        SecretsNode { folder, port: free_port(), server: None }
     };
-    let mut nodes: Vec<Node> = (0..2).map(new).collect();
+    let mut nodes: Vec<SecretsNode> = (0..2).map(new).collect();
     let peers: Vec<String> = nodes.iter().map(|node| format!("127.0.0.1:{}", node.port)).collect();
     let peers = peers.join(",");
     nodes.iter_mut().for_each(|node| node.start(&peers));

@@ -9,7 +9,7 @@ use redoubt_server::log::Consumer;
 use redoubt_server::snapshot::{Format, SnapshotError, Target};
 use redoubt_server::{Handle, Server};
 use redoubt_store::EncodingLimits;
-use redoubt_tests::Client;
+use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -17,28 +17,28 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// Gathers a snapshot. Says the offset of the cut, the bytes and the outcome at the end.
-struct Gather {
+struct MemoryTarget {
     offset: u64,
     bytes: Vec<u8>,
     /// Fails once it has this many bytes.
     room: usize,
-    done: Sender<Gathered>,
+    done: Sender<CapturedSnapshot>,
 }
 
-struct Gathered {
+struct CapturedSnapshot {
     offset: u64,
     bytes: Vec<u8>,
     outcome: Result<(), SnapshotError>,
 }
 
-impl Gather {
-    fn with_room(room: usize) -> (Box<dyn Target>, Receiver<Gathered>) {
+impl MemoryTarget {
+    fn with_room(room: usize) -> (Box<dyn Target>, Receiver<CapturedSnapshot>) {
         let (done, gathered) = channel();
-        (Box::new(Gather { offset: u64::MAX, bytes: Vec::new(), room, done }), gathered)
+        (Box::new(MemoryTarget { offset: u64::MAX, bytes: Vec::new(), room, done }), gathered)
     }
 }
 
-impl Target for Gather {
+impl Target for MemoryTarget {
     fn cut(&mut self, offset: u64) {
         self.offset = offset;
     }
@@ -52,8 +52,8 @@ impl Target for Gather {
     }
 
     fn end(self: Box<Self>, outcome: Result<(), SnapshotError>) {
-        let Gather { offset, bytes, done, .. } = *self;
-        done.send(Gathered { offset, bytes, outcome }).expect("the test waits");
+        let MemoryTarget { offset, bytes, done, .. } = *self;
+        done.send(CapturedSnapshot { offset, bytes, outcome }).expect("the test waits");
     }
 }
 
@@ -64,13 +64,13 @@ fn start() -> Handle {
     Server::builder().config(config.expect("valid settings")).start().expect("a free port")
 }
 
-fn client(server: &Handle) -> Client {
-    Client::connect(server.addresses()[0]).expect("the server listens")
+fn client(server: &Handle) -> TestClient {
+    TestClient::connect(server.addresses()[0]).expect("the server listens")
 }
 
 /// Takes a snapshot in memory.
-fn snapshot(server: &Handle, format: Format) -> Gathered {
-    let (target, gathered) = Gather::with_room(usize::MAX);
+fn snapshot(server: &Handle, format: Format) -> CapturedSnapshot {
+    let (target, gathered) = MemoryTarget::with_room(usize::MAX);
     let shared = server.shared();
     let ticket =
         shared.snapshots.start(shared, format, |_| vec![("aof-base".into(), "0".into())], vec![target]);
@@ -100,7 +100,7 @@ fn number(keys: &BTreeMap<(u64, String), KeyRecord>, name: &str) -> i64 {
 /// Elements of the big collections.
 const BIG: u64 = 6000;
 
-fn fill_big(client: &mut Client) {
+fn fill_big(client: &mut TestClient) {
     let words = |head: [&str; 2], each: fn(u64) -> Vec<String>| {
         let head = head.map(str::to_owned).into_iter();
         head.chain((0..BIG).flat_map(each)).collect::<Vec<_>>()
@@ -173,11 +173,11 @@ fn hammer(server: &Handle, stop: &AtomicBool) {
     }
 }
 
-/// What the log has said since it was attached.
+/// Log consumer that records all frames since it was attached.
 #[derive(Default)]
-struct Effects(Mutex<Vec<u8>>);
+struct RecordedEffects(Mutex<Vec<u8>>);
 
-impl Consumer for Effects {
+impl Consumer for RecordedEffects {
     fn append(&self, _offset: u64, frames: &[u8]) {
         self.0.lock().extend_from_slice(frames);
     }
@@ -199,7 +199,7 @@ fn as_rdb(bytes: Vec<u8>) -> Vec<u8> {
 #[test]
 fn a_snapshot_is_the_data_at_one_moment() {
     let server = start();
-    let effects = Arc::new(Effects::default());
+    let effects = Arc::new(RecordedEffects::default());
     server.shared().log.attach(Arc::clone(&effects) as Arc<dyn Consumer>, None);
     let mut filler = client(&server);
     for number in 0..3000 {
@@ -207,7 +207,7 @@ fn a_snapshot_is_the_data_at_one_moment() {
     }
     fill_big(&mut filler);
     let stop = AtomicBool::new(false);
-    let files: Vec<Gathered> = std::thread::scope(|scope| {
+    let files: Vec<CapturedSnapshot> = std::thread::scope(|scope| {
         (0..3).for_each(|_| drop(scope.spawn(|| hammer(&server, &stop))));
         let format = |at| if at % 4 == 3 { Format::Commands } else { Format::Rdb(Options::default()) };
         let files = (0..20).map(|at| snapshot(&server, format(at))).collect();
@@ -234,7 +234,7 @@ fn a_snapshot_is_the_data_at_one_moment() {
 }
 
 /// Data of all types.
-fn fill(client: &mut Client) {
+fn fill(client: &mut TestClient) {
     let mut call = |line: &str| {
         let reply = client.line(line);
         assert!(!reply.is_error(), "{line}: {reply}");
@@ -288,7 +288,7 @@ fn targets_share_a_snapshot_and_fail_alone() {
     let server = start();
     fill(&mut client(&server));
     let shared = server.shared();
-    let ((small, few), (large, all)) = (Gather::with_room(1000), Gather::with_room(usize::MAX));
+    let ((small, few), (large, all)) = (MemoryTarget::with_room(1000), MemoryTarget::with_room(usize::MAX));
     let format = Format::Rdb(Options { compress: false, ..Options::default() });
     let ticket =
         shared.snapshots.start(shared, format, |_| Vec::new(), vec![small, large]).expect("none runs");
@@ -301,10 +301,10 @@ fn targets_share_a_snapshot_and_fail_alone() {
     assert!(shared.snapshots.running().is_none());
 }
 
-/// Blocks until it is let go.
-struct Slow(Receiver<()>, Sender<Result<(), SnapshotError>>);
+/// Snapshot target that blocks until it is released.
+struct BlockingTarget(Receiver<()>, Sender<Result<(), SnapshotError>>);
 
-impl Target for Slow {
+impl Target for BlockingTarget {
     fn cut(&mut self, _offset: u64) {}
 
     fn write(&mut self, _bytes: &[u8]) -> io::Result<()> {
@@ -324,10 +324,10 @@ fn one_at_a_time_and_it_can_be_cancelled() {
     let ((go, wait), (done, ended)) = (channel(), channel());
     let format = Format::Rdb(Options::default());
     let start = |target| shared.snapshots.start(shared, format, |_| Vec::new(), vec![target]);
-    let ticket = start(Box::new(Slow(wait, done))).expect("none runs");
+    let ticket = start(Box::new(BlockingTarget(wait, done))).expect("none runs");
     shared.snapshots.wait_for_cut(ticket);
     assert_eq!(shared.snapshots.running().expect("it runs").keys.1, 10);
-    assert!(start(Gather::with_room(0).0).is_err());
+    assert!(start(MemoryTarget::with_room(0).0).is_err());
     shared.snapshots.cancel();
     go.send(()).expect("it waits");
     assert!(matches!(ended.recv().expect("an end"), Err(SnapshotError::Cancelled)));

@@ -1,18 +1,20 @@
-//! What a process does in one step: it tells its node (`redoubt_ha::node`) what happens, and carries out what that wants, as
+//! One step of a simulated process: it passes inputs to its node (`redoubt_ha::node`) and carries out the effects, as
 //! the server does.
 //!
 //! Between the control thread and the data threads go orders in one direction and news in the other. Neither waits for the
 //! other, so both may come late; what guards replies (lease, fence, hold) counts at once.
 
-use crate::data::{Ask, DataMessage, Out, Reply};
-use crate::process::{Disk, Message, RunningNode, Setup, StepResult, To};
+use crate::data::{DataMessage, DataOutbox, SimReply, SimRequest};
+use crate::process::{Recipient, RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, RaftEffect};
 use fastrand::Rng;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group;
-use redoubt_ha::node::{Effect, Input, News, Order, Request, Sender, Surroundings};
+use redoubt_ha::node::{
+    DataOrder, DataReport, LocalStatus, MessageSender, NodeEffect, NodeInput, OperatorRequest,
+};
 use redoubt_ha::topology::Topology;
-use redoubt_ha::{Process, Rule, ShardId, Span, Time, message};
+use redoubt_ha::{Process, SafetyRule, ShardId, Time, TimeSpan, message};
 use std::sync::Arc;
 
 /// An idle node gets one in so many ticks of its machine.
@@ -21,11 +23,11 @@ const TICKS_PER_IDLE_HEARTBEAT: u64 = 8;
 /// Entries before a snapshot that are kept all the same.
 const KEPT: usize = 3;
 
-/// A process during one step.
-pub(crate) struct Active<'a> {
+/// A simulated node with its disk and clock, borrowed for one step of the simulation.
+pub(crate) struct ActiveProcess<'a> {
     pub(crate) running: &'a mut RunningNode,
-    pub(crate) disk: &'a mut Disk,
-    pub(crate) setup: &'a Setup,
+    pub(crate) disk: &'a mut SimDisk,
+    pub(crate) setup: &'a SimSetup,
     pub(crate) now: u64,
     pub(crate) local: Time,
     pub(crate) hung: bool,
@@ -33,24 +35,24 @@ pub(crate) struct Active<'a> {
     pub(crate) step: &'a mut StepResult,
 }
 
-impl Active<'_> {
+impl ActiveProcess<'_> {
     pub(crate) fn note(&mut self, text: impl FnOnce() -> String) {
         if self.setup.tracing {
             self.step.notes.push(text());
         }
     }
 
-    pub(crate) fn send(&mut self, to: To, message: Message) {
+    pub(crate) fn send(&mut self, to: Recipient, message: SimMessage) {
         self.step.out.push((to, message, 0));
     }
 
-    pub(crate) fn send_data(&mut self, out: Out) {
+    pub(crate) fn send_data(&mut self, out: DataOutbox) {
         for (to, message, delay) in out {
-            self.step.out.push((To::Node(to), Message::Data(message), delay));
+            self.step.out.push((Recipient::Node(to), SimMessage::Data(message), delay));
         }
     }
 
-    pub(crate) fn tick(&mut self, stalled_for: Span) {
+    pub(crate) fn tick(&mut self, stalled_for: TimeSpan) {
         self.running.ticks += 1;
         self.wake();
         let mut effects = Vec::new();
@@ -58,7 +60,7 @@ impl Active<'_> {
         self.raft_effects(effects);
         self.compact();
         self.apply();
-        if self.running.ticks == 1 || self.setup.rules.hold(Rule::HoldAlone) {
+        if self.running.ticks == 1 || self.setup.rules.hold(SafetyRule::HoldAlone) {
             // What nobody acknowledges is noticed all the same.
             self.news();
         }
@@ -66,14 +68,14 @@ impl Active<'_> {
         let is_due =
             !self.running.node.is_idle() || self.running.ticks.is_multiple_of(TICKS_PER_IDLE_HEARTBEAT);
         self.running.inputs.extend(is_due.then(|| {
-            Input::Tick(Surroundings {
+            NodeInput::Tick(LocalStatus {
                 stalled_for,
                 writable: true,
                 priority: self.setup.priority(self.running.machine),
                 initialised: raft.group.is_some(),
                 cluster: raft.group.map(u128::from),
                 leader_heard: raft.leader_heard(self.local),
-                ..Surroundings::default()
+                ..LocalStatus::default()
             })
         }));
         self.settle();
@@ -90,9 +92,9 @@ impl Active<'_> {
         }
     }
 
-    pub(crate) fn receive(&mut self, message: Message) {
+    pub(crate) fn receive(&mut self, message: SimMessage) {
         match message {
-            Message::Raft(message) => {
+            SimMessage::Raft(message) => {
                 let mut effects = Vec::new();
                 self.running.raft.receive(self.local, message, self.rng, &mut effects);
                 self.raft_effects(effects);
@@ -100,13 +102,15 @@ impl Active<'_> {
                     self.apply();
                 }
             }
-            Message::Node(from, message) => self.running.inputs.push_back(Input::Message(from, message)),
-            Message::Data(message) => self.on_data(message),
-            Message::Propose(entry) => self.propose(PayloadKind::Entry(entry)),
-            Message::Move(message) => self.on_move(message),
-            Message::Request { client, op, ask } => {
+            SimMessage::Node(from, message) => {
+                self.running.inputs.push_back(NodeInput::Message(from, message))
+            }
+            SimMessage::Data(message) => self.on_data(message),
+            SimMessage::Propose(entry) => self.propose(PayloadKind::Entry(entry)),
+            SimMessage::Move(message) => self.on_move(message),
+            SimMessage::Request { client, op, ask } => {
                 let mut out = Vec::new();
-                let (Ask::Read(key) | Ask::Write(key, _)) = ask;
+                let (SimRequest::Read(key) | SimRequest::Write(key, _)) = ask;
                 let is_here = self.running.has_key(key, self.setup);
                 if is_here && self.running.data.request(self.local, client, op, ask, &mut out) {
                     self.send_data(out);
@@ -116,14 +120,14 @@ impl Active<'_> {
                     }
                     self.release();
                 } else {
-                    let reply = if is_here { Reply::Refused } else { self.redirect(key) };
+                    let reply = if is_here { SimReply::Refused } else { self.redirect(key) };
                     self.step.replies.push((client, op, reply));
                 }
             }
         }
     }
 
-    /// Tells the node what has happened, until nothing comes of it any more.
+    /// Passes queued inputs to the node until none are left.
     pub(crate) fn settle(&mut self) {
         while let Some(input) = self.running.inputs.pop_front() {
             let mut effects = Vec::new();
@@ -132,14 +136,14 @@ impl Active<'_> {
         }
     }
 
-    pub(crate) fn request(&mut self, request: Request) -> bool {
+    pub(crate) fn request(&mut self, request: OperatorRequest) -> bool {
         let mut effects = Vec::new();
         let outcome = self.running.node.request(self.local, request, &mut effects);
         self.carry_out(effects);
         outcome.is_ok()
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn carry_out(&mut self, effects: Vec<NodeEffect>) {
         self.note_commit();
         for effect in effects {
             self.carry_out_one(effect);
@@ -148,79 +152,79 @@ impl Active<'_> {
         }
     }
 
-    fn carry_out_one(&mut self, effect: Effect) {
+    fn carry_out_one(&mut self, effect: NodeEffect) {
         match effect {
-            Effect::Tell(nodes, message) => {
+            NodeEffect::Tell(nodes, message) => {
                 for node in nodes {
-                    self.tell(To::Node(node), message.clone());
+                    self.tell(Recipient::Node(node), message.clone());
                 }
             }
-            Effect::TellAt(address, message) => self.tell(To::at(&address), message),
-            Effect::Hello(addresses, hello, promised) => {
+            NodeEffect::TellAt(address, message) => self.tell(Recipient::at(&address), message),
+            NodeEffect::Hello(addresses, hello, promised) => {
                 if let Some(promised) = promised {
                     (self.disk.tries, self.disk.promised) = promised;
                 }
                 for address in addresses {
-                    self.tell(To::at(&address), message::Message::Hello(hello));
+                    self.tell(Recipient::at(&address), message::ControlMessage::Hello(hello));
                 }
             }
-            Effect::Propose(entry) => {
+            NodeEffect::Propose(entry) => {
                 self.note(|| format!("proposes {entry:?}"));
                 self.propose(PayloadKind::Entry(entry));
             }
-            Effect::Regroup(step) => self.regroup(step),
-            Effect::Transfer(to) => self.transfer(to),
-            Effect::Initialise(places) => {
+            NodeEffect::Regroup(step) => self.regroup(step),
+            NodeEffect::Transfer(to) => self.transfer(to),
+            NodeEffect::Initialise(places) => {
                 self.note(|| format!("initialises the group with {places:?}"));
                 let group = self.rng.u64(1..);
                 self.running.raft.initialise(group, places.into_keys().collect(), self.local);
             }
-            Effect::NewLife(incarnation) => {
+            NodeEffect::NewLife(incarnation) => {
                 self.disk.incarnation = incarnation.0;
                 self.note(|| format!("takes a new life, {incarnation}"));
             }
-            Effect::Order(number, order) => self.order(number, order),
-            Effect::Hold(on) => self.running.data.hold(on),
-            Effect::Release(offset) => self.running.data.commit(offset, self.running.committed.1),
-            Effect::Keep(from) => self.running.data.keep(from),
+            NodeEffect::Order(number, order) => self.order(number, order),
+            NodeEffect::Hold(on) => self.running.data.hold(on),
+            NodeEffect::Release(offset) => self.running.data.commit(offset, self.running.committed.1),
+            NodeEffect::Keep(from) => self.running.data.keep(from),
             // Nobody is slow for long here.
-            Effect::InSync(_) => {}
-            Effect::WatchEnd(on) => {
+            NodeEffect::InSync(_) => {}
+            NodeEffect::WatchEnd(on) => {
                 self.running.watches_end = on;
                 if on {
                     self.news();
                 }
             }
-            Effect::Writes(writes) => {
+            NodeEffect::Writes(writes) => {
                 self.running.data.set_writes(writes);
                 self.note(|| format!("writes are {writes:?}"));
             }
-            Effect::Serve(until) => self.running.data.serve(until),
-            Effect::Lapse => {
+            NodeEffect::Serve(until) => self.running.data.serve(until),
+            NodeEffect::Lapse => {
                 self.running.data.lapse();
                 self.note(|| "waits for its next lease".into());
             }
-            Effect::Fence => {
+            NodeEffect::Fence => {
                 self.running.data.fence();
                 self.note(|| "fenced".into());
             }
-            Effect::Drain(number) => {
+            NodeEffect::Drain(number) => {
                 self.running.drain = number;
                 self.news();
             }
-            Effect::Event(event) => self.note(|| format!("{event:?}")),
-            Effect::Meeting(decision) => self.note(|| format!("{decision:?}")),
-            Effect::StartOver => self.step.starts_over = true,
+            NodeEffect::Event(event) => self.note(|| format!("{event:?}")),
+            NodeEffect::Meeting(decision) => self.note(|| format!("{decision:?}")),
+            NodeEffect::StartOver => self.step.starts_over = true,
             // Nodes are found by their ids here, and nobody gives up a majority.
-            Effect::Learn(..) | Effect::Refound(..) | Effect::Rejoin(..) => {}
+            NodeEffect::Learn(..) | NodeEffect::Refound(..) | NodeEffect::Rejoin(..) => {}
         }
     }
 
-    fn tell(&mut self, to: To, message: message::Message) {
+    fn tell(&mut self, to: Recipient, message: message::ControlMessage) {
         let Process { node, .. } = self.running.node.me();
         let cluster = self.running.raft.group.map(u128::from);
-        let from = Sender { node, address: self.setup.address(self.running.machine), cluster };
-        self.send(to, Message::Node(from, message));
+        let from = MessageSender { node, address: self.setup.address(self.running.machine), cluster };
+        self.send(to, SimMessage::Node(from, message));
     }
 
     /// The commit offset moves by what is asked for now, whenever the data plane is told.
@@ -235,7 +239,7 @@ impl Active<'_> {
         }
     }
 
-    /// Replies that may leave do, and those that never will are closed.
+    /// Sends released replies and closes the void ones.
     pub(crate) fn release(&mut self) {
         let (freed, void) = self.running.data.release();
         if !freed.is_empty() {
@@ -253,7 +257,9 @@ impl Active<'_> {
                 self.step.acknowledged.push((pending, epoch, at_once && local));
             }
         }
-        self.step.replies.extend(void.into_iter().map(|pending| (pending.client, pending.op, Reply::Closed)));
+        self.step
+            .replies
+            .extend(void.into_iter().map(|pending| (pending.client, pending.op, SimReply::Closed)));
         self.answer_fills();
     }
 
@@ -278,13 +284,13 @@ impl Active<'_> {
         self.running.told_group = group;
         for effect in effects {
             match effect {
-                RaftEffect::Send(to, message) => self.send(To::Node(to), Message::Raft(message)),
+                RaftEffect::Send(to, message) => self.send(Recipient::Node(to), SimMessage::Raft(message)),
                 RaftEffect::Stands => is_news = true,
             }
         }
         if is_news {
             let standing = self.running.raft.standing();
-            self.running.inputs.push_back(Input::Standing(standing));
+            self.running.inputs.push_back(NodeInput::Standing(standing));
         }
     }
 
@@ -308,13 +314,13 @@ impl Active<'_> {
         }
     }
 
-    fn apply_entry(&mut self, entry: &Entry) {
+    fn apply_entry(&mut self, entry: &TopologyEntry) {
         if Arc::make_mut(&mut self.running.topology).apply(entry, self.setup.rules).is_ok() {
-            self.running.inputs.push_back(Input::Applied(self.running.topology.clone()));
+            self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
         }
     }
 
-    /// What entries have come to, of which some were never seen here: all at once.
+    /// Applies a Raft snapshot that is ahead of the applied entries.
     fn restore(&mut self) {
         let Some(snapshot) = self.running.raft.snapshot.clone() else { return };
         if snapshot.index > self.running.applied {
@@ -322,7 +328,7 @@ impl Active<'_> {
             self.running.applied = snapshot.index;
             self.running.topology = snapshot.facts.clone();
             self.step.restored = true;
-            self.running.inputs.push_back(Input::Applied(self.running.topology.clone()));
+            self.running.inputs.push_back(NodeInput::Applied(self.running.topology.clone()));
         }
     }
 
@@ -336,7 +342,7 @@ impl Active<'_> {
         }
     }
 
-    /// The model of Raft ends what was left half done by itself.
+    /// Carries out one step of a membership change. The Raft model completes half-done changes by itself.
     fn regroup(&mut self, step: group::GroupStep) {
         let group = self.running.raft.members();
         let next = match step {
@@ -349,7 +355,7 @@ impl Active<'_> {
     }
 
     /// Gives an order to the thread that carries them out one after the other.
-    fn order(&mut self, number: u64, order: Order) {
+    fn order(&mut self, number: u64, order: DataOrder) {
         self.running.orders.push_back((number, order));
         if self.setup.thread_lag == 0 && !self.hung {
             self.obey();
@@ -360,30 +366,30 @@ impl Active<'_> {
         }
     }
 
-    /// Carries out what was ordered; not while the data threads hang.
+    /// Carries out queued orders, unless the data threads hang.
     fn obey(&mut self) {
         self.running.orders_at = None;
         while let Some((number, order)) = self.running.orders.pop_front() {
             self.note(|| format!("{order:?}"));
             let data = &mut self.running.data;
             match order {
-                Order::Lead { me, shard, epoch } => {
+                DataOrder::Lead { me, shard, epoch } => {
                     data.lead(me, shard, epoch);
                     self.step.led = Some((shard, epoch));
                 }
-                Order::Follow { me, shard, primary, epoch } => data.follow(me, shard, primary, epoch),
-                Order::Rest => data.rest(),
-                Order::NewLife(me) => data.new_life(me),
-                Order::Discard => {
+                DataOrder::Follow { me, shard, primary, epoch } => data.follow(me, shard, primary, epoch),
+                DataOrder::Rest => data.rest(),
+                DataOrder::NewLife(me) => data.new_life(me),
+                DataOrder::Discard => {
                     data.discard();
                     self.step.discarded = true;
                 }
-                Order::Empty => {
+                DataOrder::Empty => {
                     data.discard();
                     data.loaded = true;
                     self.step.discarded = true;
                 }
-                Order::Settings(_) => {}
+                DataOrder::Settings(_) => {}
             }
             self.running.orders_done = number;
         }
@@ -418,7 +424,7 @@ impl Active<'_> {
             running.drained = running.drain;
         }
         let acks = std::mem::take(&mut running.acks);
-        running.inputs.push_back(Input::News(News {
+        running.inputs.push_back(NodeInput::News(DataReport {
             done: running.orders_done,
             drained: running.drained,
             resync: running.resync.take(),
@@ -459,11 +465,11 @@ impl Active<'_> {
 
     fn acknowledge(&mut self, primary: Process, epoch: redoubt_ha::Epoch) {
         let (from, offset) = (self.running.data.me, self.running.data.log.len());
-        self.send(To::Node(primary.node), Message::Data(DataMessage::Ack { from, epoch, offset }));
+        self.send(Recipient::Node(primary.node), SimMessage::Data(DataMessage::Ack { from, epoch, offset }));
     }
 }
 
-/// How many machines must have a write, as these facts say.
+/// Number of machines that must have a write according to `topology`.
 fn copies(topology: &Topology, shard: ShardId) -> usize {
     topology.shards.get(&shard).map_or(1, |shard| 1 + topology.min_replicas(shard))
 }

@@ -1,59 +1,59 @@
 //! Clients: each has one request under way, to the node it believes to be the primary, and writes values that nobody else
 //! writes.
 
-use crate::data::{Ask, KEYS, Reply};
-use crate::linear::Op;
+use crate::data::{KEYS, SimReply, SimRequest};
+use crate::linear::RegisterOp;
 use fastrand::Rng;
 
-/// A request under way.
+/// A simulated client's request that has no reply yet.
 #[derive(Debug, Clone, Copy)]
-struct Open {
+struct OpenRequest {
     op: u64,
-    ask: Ask,
+    ask: SimRequest,
     invoked: u64,
 }
 
 #[derive(Debug)]
-pub(crate) struct Client {
+pub(crate) struct SimClient {
     /// The node it believes to be the primary, for each group of keys.
     targets: Vec<usize>,
     /// Keys in a group: those of a shard, as long as they stay together.
     grouped: usize,
-    open: Option<Open>,
+    open: Option<OpenRequest>,
     next_op: u64,
     /// Writes acknowledged since the count was last taken, for each group.
     pub(crate) writes: Vec<u64>,
 }
 
-/// How long a client waits for an answer, in microseconds.
+/// A client's timeout, in microseconds.
 pub(crate) const PATIENCE: u64 = 400_000;
 
-impl Client {
-    pub(crate) fn new(target: usize, shards: u64, stay: bool) -> Client {
+impl SimClient {
+    pub(crate) fn new(target: usize, shards: u64, stay: bool) -> SimClient {
         let grouped = if stay { KEYS } else { 1 };
         let groups = shards as usize * KEYS / grouped;
-        Client { targets: vec![target; groups], grouped, open: None, next_op: 0, writes: vec![0; groups] }
+        SimClient { targets: vec![target; groups], grouped, open: None, next_op: 0, writes: vec![0; groups] }
     }
 
     /// The next request: where to, its number, and what it asks.
-    pub(crate) fn invoke(&mut self, now: u64, values: &mut u32, rng: &mut Rng) -> (usize, u64, Ask) {
+    pub(crate) fn invoke(&mut self, now: u64, values: &mut u32, rng: &mut Rng) -> (usize, u64, SimRequest) {
         let group = if self.targets.len() > 1 { rng.usize(0..self.targets.len()) } else { 0 };
         let key = rng.u8(0..self.grouped as u8) + (group * self.grouped) as u8;
         let ask = if rng.bool() {
             *values += 1;
-            Ask::Write(key, *values)
+            SimRequest::Write(key, *values)
         } else {
-            Ask::Read(key)
+            SimRequest::Read(key)
         };
         self.next_op += 1;
-        self.open = Some(Open { op: self.next_op, ask, invoked: now });
+        self.open = Some(OpenRequest { op: self.next_op, ask, invoked: now });
         (self.targets[group], self.next_op, ask)
     }
 
     /// A write that is still under way may have happened.
-    pub(crate) fn unfinished(&self) -> Option<Op> {
-        let Open { ask: Ask::Write(key, value), invoked, .. } = self.open? else { return None };
-        Some(Op { key: u32::from(key), write: true, value, invoked, returned: None })
+    pub(crate) fn unfinished(&self) -> Option<RegisterOp> {
+        let OpenRequest { ask: SimRequest::Write(key, value), invoked, .. } = self.open? else { return None };
+        Some(RegisterOp { key: u32::from(key), write: true, value, invoked, returned: None })
     }
 
     /// Takes an answer; says what goes into the history, and whether the request is over.
@@ -61,37 +61,38 @@ impl Client {
         &mut self,
         now: u64,
         op: u64,
-        reply: Reply,
+        reply: SimReply,
         machines: usize,
         rng: &mut Rng,
-    ) -> (Option<Op>, bool) {
+    ) -> (Option<RegisterOp>, bool) {
         let Some(open) = self.open.filter(|open| open.op == op) else { return (None, false) };
         self.open = None;
         let (key, write, value) = match open.ask {
-            Ask::Read(key) => (key, false, 0),
-            Ask::Write(key, value) => (key, true, value),
+            SimRequest::Read(key) => (key, false, 0),
+            SimRequest::Write(key, value) => (key, true, value),
         };
         let group = key as usize / self.grouped;
-        let known = Op { key: u32::from(key), write, value, invoked: open.invoked, returned: Some(now) };
-        if matches!(reply, Reply::Refused | Reply::Closed) {
+        let known =
+            RegisterOp { key: u32::from(key), write, value, invoked: open.invoked, returned: Some(now) };
+        if matches!(reply, SimReply::Refused | SimReply::Closed) {
             self.targets[group] = rng.usize(0..machines);
         }
-        if let Reply::Moved(machine) = reply {
+        if let SimReply::Moved(machine) = reply {
             self.targets[group] = machine;
         }
         let entry = match reply {
-            Reply::Done(value) => {
+            SimReply::Done(value) => {
                 self.writes[group] += u64::from(write);
-                Some(Op { value, ..known })
+                Some(RegisterOp { value, ..known })
             }
-            Reply::Refused | Reply::Moved(_) => None,
+            SimReply::Refused | SimReply::Moved(_) => None,
             // It may be lost, and what was read with it.
-            Reply::AtOnce(_) => {
+            SimReply::AtOnce(_) => {
                 self.writes[group] += u64::from(write);
-                write.then_some(Op { returned: None, ..known })
+                write.then_some(RegisterOp { returned: None, ..known })
             }
             // A write may still happen; a read without an answer says nothing.
-            Reply::Closed => write.then_some(Op { returned: None, ..known }),
+            SimReply::Closed => write.then_some(RegisterOp { returned: None, ..known }),
         };
         (entry, true)
     }

@@ -2,30 +2,31 @@
 //! disk that holds what the fsync policy says. Its offsets count records.
 
 use fastrand::Rng;
-use redoubt_ha::agent::Writes;
-use redoubt_ha::release::{Keeper, Ledger, ReplyWait};
+use redoubt_ha::agent::WriteAdmission;
+use redoubt_ha::release::{ReleaseLedger, ReleaseSource, ReplyWait};
 use redoubt_ha::topology::ONLY_SHARD;
-use redoubt_ha::{Epoch, NodeId, Position, Process, Rule, Rules, ShardId, Span, Time};
+use redoubt_ha::{Epoch, NodeId, Process, SafetyRule, SafetyRules, ShardId, ShardPosition, Time, TimeSpan};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// Keys that clients use of each shard.
 pub(crate) const KEYS: usize = 4;
 
-/// Records that a node can send again in any case; who is further behind needs everything, unless it was told to keep more.
+/// Number of records always kept for resending. A follower further behind needs a full resync, unless the node was told
+/// to keep more.
 const BACKLOG: usize = 10;
 
-/// How long a follower waits for the stream before it asks again.
-const STREAM_TIMEOUT: Span = Span::millis(300);
+/// Time for which a follower waits for the stream before it asks again.
+const STREAM_TIMEOUT: TimeSpan = TimeSpan::millis(300);
 
-/// How long a primary waits for an acknowledgement before it sends again.
-const RESEND: Span = Span::millis(100);
+/// Time for which a primary waits for an acknowledgement before it resends.
+const RESEND: TimeSpan = TimeSpan::millis(100);
 
-/// How often a primary with nothing to send says so.
-const KEEP_ALIVE: Span = Span::millis(60);
+/// Interval between keep-alives of an idle primary.
+const KEEP_ALIVE: TimeSpan = TimeSpan::millis(60);
 
-/// How long it waits for everything.
-const SNAPSHOT_TIMEOUT: Span = Span::millis(700);
+/// Time for which a follower waits for a snapshot.
+const SNAPSHOT_TIMEOUT: TimeSpan = TimeSpan::millis(700);
 
 /// The most shards that there are at the beginning.
 const SHARDS: usize = 3;
@@ -35,15 +36,15 @@ pub(crate) fn shard_of(key: u8) -> ShardId {
     ShardId(u64::from(key) / KEYS as u64)
 }
 
-/// One write.
+/// One write in the simulated replication log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct WriteRecord {
     pub(crate) epoch: Epoch,
     pub(crate) key: u8,
     pub(crate) value: u32,
 }
 
-/// What reaches the disk, and when.
+/// The simulated fsync policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fsync {
     /// Nothing is written.
@@ -57,41 +58,47 @@ pub(crate) enum Fsync {
 #[derive(Debug, Clone)]
 pub(crate) enum DataMessage {
     /// A follower asks for the stream from its position; from nothing: for everything.
-    Sync { from: Process, epoch: Epoch, session: u64, position: Option<Position>, holds: Option<ShardId> },
-    /// It cannot go on from there.
+    Sync {
+        from: Process,
+        epoch: Epoch,
+        session: u64,
+        position: Option<ShardPosition>,
+        holds: Option<ShardId>,
+    },
+    /// A partial resync from that position is impossible.
     NeedFull { session: u64 },
     /// Everything up to a point.
-    Snapshot { session: u64, records: Rc<[Record]> },
+    Snapshot { session: u64, records: Rc<[WriteRecord]> },
     /// The stream.
-    Records { session: u64, start: usize, records: Rc<[Record]> },
+    Records { session: u64, start: usize, records: Rc<[WriteRecord]> },
     /// A follower has everything up to here.
     Ack { from: Process, epoch: Epoch, offset: usize },
 }
 
-/// What a client asks.
+/// A simulated client's read or write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum SimRequest {
     Read(u8),
     Write(u8, u32),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub(crate) enum SimReply {
     /// The value read or written.
     Done(u32),
     /// The same, of a primary that waits for nobody.
     AtOnce(u32),
-    /// It was not executed.
+    /// The request was not executed.
     Refused,
-    /// It was not executed: the key is served by this machine.
+    /// The request was not executed: the given machine serves the key.
     Moved(usize),
-    /// It may have been executed.
+    /// The request may have been executed.
     Closed,
 }
 
 /// A reply that waits, or has just left.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Pending {
+pub(crate) struct SimHeldReply {
     pub(crate) client: usize,
     pub(crate) op: u64,
     pub(crate) required: usize,
@@ -100,47 +107,47 @@ pub(crate) struct Pending {
 }
 
 #[derive(Debug)]
-struct Follower {
+struct SimReplica {
     process: Process,
     session: u64,
     sent: usize,
     acked: usize,
-    /// When something was last sent.
+    /// Time of the last send.
     fed: Time,
     /// Since when it has acknowledged nothing of what was sent.
     waiting: Time,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Role {
+enum DataRole {
     Rest,
     Follow { primary: Process, epoch: Epoch },
     Lead { epoch: Epoch },
 }
 
-/// What goes out: to whom, what, and how much longer it takes than other messages.
-pub(crate) type Out = Vec<(NodeId, DataMessage, u64)>;
+/// Outgoing messages: recipient, message and extra delay.
+pub(crate) type DataOutbox = Vec<(NodeId, DataMessage, u64)>;
 
 #[derive(Debug)]
-pub(crate) struct Data {
-    pub(crate) log: Vec<Record>,
+pub(crate) struct DataPlane {
+    pub(crate) log: Vec<WriteRecord>,
     /// From where on it could send that to others.
     first: usize,
     /// Others may ask for what comes from there on.
     kept: Option<usize>,
     /// Value and offset of each key's last write.
     latest: [(u32, usize); KEYS * SHARDS],
-    /// Whether the log is whole: not in the middle of a full resync.
+    /// True if the log is complete: no full resync is in progress.
     pub(crate) loaded: bool,
-    pub(crate) disk: Vec<Record>,
-    /// Whose data the disk has.
+    pub(crate) disk: Vec<WriteRecord>,
+    /// The shard whose data is on the disk.
     written: Option<ShardId>,
     fsync: Fsync,
-    rules: Rules,
-    role: Role,
+    rules: SafetyRules,
+    role: DataRole,
     /// The shard it takes part in, once that is known.
     pub(crate) shard: ShardId,
-    /// Whose data this is, if there is some.
+    /// The shard whose data is in memory, if any.
     pub(crate) holds: Option<ShardId>,
     session: u64,
     /// The session with the primary before this one: refused, if the rules hold.
@@ -149,29 +156,29 @@ pub(crate) struct Data {
     /// The data is about to be discarded: nothing is asked for or acknowledged.
     silent: bool,
     heard: Time,
-    followers: BTreeMap<NodeId, Follower>,
+    followers: BTreeMap<NodeId, SimReplica>,
     pub(crate) serving: bool,
     pub(crate) serve_until: Time,
-    /// How many copies were asked for when the commit offset moved last.
+    /// Number of copies required when the commit offset last moved.
     pub(crate) copies: usize,
-    writes: Writes,
-    ledger: Ledger,
+    writes: WriteAdmission,
+    ledger: ReleaseLedger,
     /// The run of the log in which replies began to wait for copies: releases count for that.
     held_run: u64,
-    pending: Vec<Pending>,
+    pending: Vec<SimHeldReply>,
     /// This process, as the data plane knows it.
     pub(crate) me: Process,
 }
 
-impl Data {
+impl DataPlane {
     pub(crate) fn new(
         me: Process,
-        (disk, holds): (Vec<Record>, Option<ShardId>),
+        (disk, holds): (Vec<WriteRecord>, Option<ShardId>),
         fsync: Fsync,
-        rules: Rules,
+        rules: SafetyRules,
         session: u64,
-    ) -> Data {
-        let mut data = Data {
+    ) -> DataPlane {
+        let mut data = DataPlane {
             log: Vec::new(),
             first: 0,
             kept: None,
@@ -181,7 +188,7 @@ impl Data {
             written: holds,
             fsync,
             rules,
-            role: Role::Rest,
+            role: DataRole::Rest,
             shard: holds.unwrap_or(ONLY_SHARD),
             holds,
             session,
@@ -193,8 +200,8 @@ impl Data {
             serving: false,
             serve_until: Time(0),
             copies: 1,
-            writes: Writes::Refused,
-            ledger: Ledger::new(rules),
+            writes: WriteAdmission::Refused,
+            ledger: ReleaseLedger::new(rules),
             held_run: 0,
             pending: Vec::new(),
             me,
@@ -206,14 +213,14 @@ impl Data {
         data
     }
 
-    /// Keeps what comes from there on, as long as others may ask for it.
+    /// Keeps the records from this offset on, for other nodes that may ask for them.
     pub(crate) fn keep(&mut self, from: Option<u64>) {
         self.kept = from.map(|from| from as usize);
     }
 
-    pub(crate) fn position(&self) -> Option<Position> {
+    pub(crate) fn position(&self) -> Option<ShardPosition> {
         let epoch = self.log.last().map_or(Epoch(0), |record| record.epoch);
-        self.loaded.then_some(Position { epoch, offset: self.log.len() as u64 })
+        self.loaded.then_some(ShardPosition { epoch, offset: self.log.len() as u64 })
     }
 
     /// For traces: the stream as both ends see it.
@@ -226,19 +233,19 @@ impl Data {
         format!("session {session} silent {silent} loaded {loaded} followers {followers:?}")
     }
 
-    /// Whether a reply could leave now.
+    /// True if a reply could be sent now.
     pub(crate) fn can_acknowledge(&self, now: Time) -> bool {
-        self.serving && now < self.serve_until && matches!(self.role, Role::Lead { .. })
+        self.serving && now < self.serve_until && matches!(self.role, DataRole::Lead { .. })
     }
 
     pub(crate) fn leads(&self) -> Option<Epoch> {
         match self.role {
-            Role::Lead { epoch } => Some(epoch),
+            DataRole::Lead { epoch } => Some(epoch),
             _ => None,
         }
     }
 
-    fn push(&mut self, record: Record) {
+    fn push(&mut self, record: WriteRecord) {
         self.log.push(record);
         self.latest[record.key as usize] = (record.value, self.log.len());
         let last = self.log.len().saturating_sub(BACKLOG);
@@ -266,8 +273,8 @@ impl Data {
         self.written = self.holds;
     }
 
-    /// What the disk holds after a crash: what was synced, and perhaps a part of the rest.
-    pub(crate) fn crashed(mut self, rng: &mut Rng) -> (Vec<Record>, Option<ShardId>) {
+    /// Returns the disk's content after a crash: the synced records, and perhaps some of the rest.
+    pub(crate) fn crashed(mut self, rng: &mut Rng) -> (Vec<WriteRecord>, Option<ShardId>) {
         if self.fsync == Fsync::EverySecond && self.loaded && rng.bool() {
             let keeps = rng.usize(0..=self.log.len());
             if keeps > self.disk.len() {
@@ -280,22 +287,22 @@ impl Data {
 
     pub(crate) fn lead(&mut self, me: Process, shard: ShardId, epoch: Epoch) {
         (self.me, self.shard) = (me, shard);
-        self.role = Role::Lead { epoch };
+        self.role = DataRole::Lead { epoch };
         self.holds = Some(shard);
         self.followers.clear();
     }
 
     pub(crate) fn follow(&mut self, me: Process, shard: ShardId, primary: Process, epoch: Epoch) {
         (self.me, self.shard) = (me, shard);
-        if let Role::Follow { primary, epoch } = self.role {
+        if let DataRole::Follow { primary, epoch } = self.role {
             self.former = Some((self.session, epoch, primary));
         }
-        self.role = Role::Follow { primary, epoch };
+        self.role = DataRole::Follow { primary, epoch };
         self.end_session();
     }
 
     pub(crate) fn rest(&mut self) {
-        self.role = Role::Rest;
+        self.role = DataRole::Rest;
         self.end_session();
     }
 
@@ -323,20 +330,20 @@ impl Data {
         (self.serving, self.serve_until) = (true, until);
     }
 
-    /// Nothing is served before the next lease, and what waits goes on waiting.
+    /// Stops serving until the next lease. Held replies keep waiting.
     pub(crate) fn lapse(&mut self) {
         self.serving = false;
     }
 
-    /// Nothing is served any more, and what waits is void.
+    /// Stops serving and voids the held replies.
     pub(crate) fn fence(&mut self) {
         self.serving = false;
         self.ledger.end_life();
     }
 
-    /// Whether replies wait for copies that are written from now on.
+    /// Sets whether replies written from now on wait for replicas.
     pub(crate) fn hold(&mut self, on: bool) {
-        self.ledger.ask(Keeper::Copies, on);
+        self.ledger.ask(ReleaseSource::Copies, on);
         if on {
             self.held_run = self.ledger.run();
         }
@@ -344,16 +351,16 @@ impl Data {
 
     /// Everything up to here is committed, when so many copies were asked for.
     pub(crate) fn commit(&mut self, offset: u64, copies: usize) {
-        self.ledger.release(Keeper::Copies, self.held_run, offset);
+        self.ledger.release(ReleaseSource::Copies, self.held_run, offset);
         self.copies = copies;
     }
 
-    pub(crate) fn set_writes(&mut self, writes: Writes) {
+    pub(crate) fn set_writes(&mut self, writes: WriteAdmission) {
         self.writes = writes;
     }
 
     /// Replies that may leave now, and those that never will.
-    pub(crate) fn release(&mut self) -> (Vec<Pending>, Vec<Pending>) {
+    pub(crate) fn release(&mut self) -> (Vec<SimHeldReply>, Vec<SimHeldReply>) {
         if self.pending.is_empty() {
             return Default::default();
         }
@@ -364,22 +371,29 @@ impl Data {
     }
 
     /// Executes a request on a key that is served here; its reply waits, unless it is refused.
-    pub(crate) fn request(&mut self, now: Time, client: usize, op: u64, ask: Ask, out: &mut Out) -> bool {
-        let Role::Lead { epoch } = self.role else { return false };
+    pub(crate) fn request(
+        &mut self,
+        now: Time,
+        client: usize,
+        op: u64,
+        ask: SimRequest,
+        out: &mut DataOutbox,
+    ) -> bool {
+        let DataRole::Lead { epoch } = self.role else { return false };
         if !self.can_acknowledge(now) {
             return false;
         }
         let (value, required) = match ask {
-            Ask::Read(key) => self.latest(key),
-            Ask::Write(key, value) => {
-                if !self.write(now, Record { epoch, key, value }, out) {
+            SimRequest::Read(key) => self.latest(key),
+            SimRequest::Write(key, value) => {
+                if !self.write(now, WriteRecord { epoch, key, value }, out) {
                     return false;
                 }
                 (value, self.log.len())
             }
         };
         let held = self.ledger.held(required as u64);
-        self.pending.push(Pending { client, op, required, held, value });
+        self.pending.push(SimHeldReply { client, op, required, held, value });
         true
     }
 
@@ -388,8 +402,8 @@ impl Data {
         self.latest[key as usize]
     }
 
-    fn write(&mut self, now: Time, record: Record, out: &mut Out) -> bool {
-        if self.writes != Writes::Allowed {
+    fn write(&mut self, now: Time, record: WriteRecord, out: &mut DataOutbox) -> bool {
+        if self.writes != WriteAdmission::Allowed {
             return false;
         }
         self.push(record);
@@ -398,20 +412,20 @@ impl Data {
         true
     }
 
-    /// Gives a key the value that it has elsewhere, or none: what whoever is told of it waits for.
-    pub(crate) fn fill(&mut self, now: Time, key: u8, value: u32, out: &mut Out) -> Option<ReplyWait> {
+    /// Sets or clears a migrating key's value. Returns the wait that the confirmation must observe.
+    pub(crate) fn fill(&mut self, now: Time, key: u8, value: u32, out: &mut DataOutbox) -> Option<ReplyWait> {
         let epoch = self.leads().filter(|_| self.can_acknowledge(now))?;
-        let is_written = self.write(now, Record { epoch, key, value }, out);
+        let is_written = self.write(now, WriteRecord { epoch, key, value }, out);
         is_written.then(|| self.ledger.held(self.log.len() as u64))
     }
 
-    /// Whether what waits for this may leave; nothing: it never will.
+    /// Returns whether a reply with this wait may be sent; `None` if it never can.
     pub(crate) fn frees(&self, held: ReplyWait) -> Option<bool> {
         let released = self.ledger.released();
         (!released.voids(held)).then(|| released.frees(held))
     }
 
-    fn feed(&mut self, now: Time, out: &mut Out) {
+    fn feed(&mut self, now: Time, out: &mut DataOutbox) {
         let end = self.log.len();
         let nodes: Vec<NodeId> = self.followers.keys().copied().collect();
         for node in nodes {
@@ -428,10 +442,10 @@ impl Data {
     }
 
     /// Asks for the stream, or sends again what was not acknowledged.
-    pub(crate) fn tick(&mut self, now: Time, out: &mut Out) {
+    pub(crate) fn tick(&mut self, now: Time, out: &mut DataOutbox) {
         match self.role {
-            Role::Rest => {}
-            Role::Follow { primary, epoch } => {
+            DataRole::Rest => {}
+            DataRole::Follow { primary, epoch } => {
                 let patience = if self.loaded { STREAM_TIMEOUT } else { SNAPSHOT_TIMEOUT };
                 let is_due = now.since(self.heard) > patience || self.heard == Time(0);
                 if is_due && !self.silent {
@@ -443,14 +457,14 @@ impl Data {
                     out.push((primary.node, sync, 0));
                 }
             }
-            Role::Lead { .. } => {
+            DataRole::Lead { .. } => {
                 for follower in self.followers.values_mut() {
                     if follower.acked < follower.sent && now.since(follower.waiting) > RESEND {
                         (follower.sent, follower.waiting) = (follower.acked, now);
                         follower.fed = Time(0);
                     }
                 }
-                let quiet = |follower: &Follower| now.since(follower.fed) > KEEP_ALIVE;
+                let quiet = |follower: &SimReplica| now.since(follower.fed) > KEEP_ALIVE;
                 if self.followers.values().any(quiet) {
                     self.feed(now, out);
                 }
@@ -458,17 +472,17 @@ impl Data {
         }
     }
 
-    fn fits(&self, position: Position) -> bool {
+    fn fits(&self, position: ShardPosition) -> bool {
         let offset = position.offset as usize;
         let matches =
             offset == 0 || self.log.get(offset - 1).is_some_and(|last| last.epoch == position.epoch);
         matches && (self.first..=self.log.len()).contains(&offset)
     }
 
-    pub(crate) fn on_sync(&mut self, now: Time, sync: DataMessage, out: &mut Out, rng: &mut Rng) {
+    pub(crate) fn on_sync(&mut self, now: Time, sync: DataMessage, out: &mut DataOutbox, rng: &mut Rng) {
         let DataMessage::Sync { from, epoch, session, position, holds } = sync else { return };
         // Who has not applied this epoch yet, or knows a newer one, is not served.
-        if self.role != (Role::Lead { epoch }) {
+        if self.role != (DataRole::Lead { epoch }) {
             return;
         }
         // A connection is asked for once, whatever the network does to the message.
@@ -482,21 +496,21 @@ impl Data {
             }
             Some(_) => return out.push((from.node, DataMessage::NeedFull { session }, 0)),
             None => {
-                let records: Rc<[Record]> = self.log[..].into();
+                let records: Rc<[WriteRecord]> = self.log[..].into();
                 let transfer = rng.u64(20_000..200_000);
                 out.push((from.node, DataMessage::Snapshot { session, records }, transfer));
                 self.log.len()
             }
         };
         // A snapshot is under way for a while: the stream is sent again until it is acknowledged.
-        let follower = Follower { process: from, session, sent, acked: sent, fed: now, waiting: now };
+        let follower = SimReplica { process: from, session, sent, acked: sent, fed: now, waiting: now };
         self.followers.insert(from.node, follower);
         self.feed(now, out);
     }
 
     /// On a follower: something of the stream. Gives what to acknowledge, and in which epoch.
     pub(crate) fn on_stream(&mut self, now: Time, message: DataMessage) -> Option<(Process, Epoch)> {
-        let Role::Follow { primary, epoch } = self.role else { return self.on_former(&message) };
+        let DataRole::Follow { primary, epoch } = self.role else { return self.on_former(&message) };
         let session = match &message {
             DataMessage::Records { session, .. } | DataMessage::Snapshot { session, .. } => *session,
             _ => return None,
@@ -525,14 +539,14 @@ impl Data {
     fn on_former(&mut self, message: &DataMessage) -> Option<(Process, Epoch)> {
         let (former, epoch, primary) = self.former?;
         let DataMessage::Records { session, start, records } = message else { return None };
-        if self.rules.hold(Rule::OldStreams) || *session != former || self.streaming {
+        if self.rules.hold(SafetyRule::OldStreams) || *session != former || self.streaming {
             return None;
         }
         self.append(*start, records)?;
         Some((primary, epoch))
     }
 
-    fn append(&mut self, start: usize, records: &[Record]) -> Option<()> {
+    fn append(&mut self, start: usize, records: &[WriteRecord]) -> Option<()> {
         if !self.loaded || start > self.log.len() {
             return None;
         }
@@ -543,15 +557,15 @@ impl Data {
         Some(())
     }
 
-    /// Whether the answer to the current session is that everything is needed, and in which epoch that was said.
+    /// Returns the epoch for which a full resync is needed, if `session` is the current one.
     pub(crate) fn needs_full(&self, session: u64) -> Option<Epoch> {
         match self.role {
-            Role::Follow { epoch, .. } if session == self.session => Some(epoch),
+            DataRole::Follow { epoch, .. } if session == self.session => Some(epoch),
             _ => None,
         }
     }
 
-    /// On a primary.
+    /// Handles a follower's acknowledgement on the primary.
     pub(crate) fn on_ack(&mut self, now: Time, from: Process, offset: usize) {
         if let Some(follower) = self.followers.get_mut(&from.node)
             && follower.process == from

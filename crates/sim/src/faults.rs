@@ -1,7 +1,7 @@
-//! What goes wrong, and when: drawn from the seed.
+//! The faults of a run and their timing, drawn from the seed.
 
 use crate::data::Fsync;
-use crate::network::Weather;
+use crate::network::NetworkQuality;
 use fastrand::Rng;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS};
 
@@ -14,16 +14,16 @@ pub(crate) const LEADER: usize = usize::MAX;
 /// The same: whichever serves as primary then.
 pub(crate) const PRIMARY: usize = usize::MAX - 1;
 
-/// Something that goes wrong. Times are lengths in microseconds.
+/// A fault that the simulator injects. Times are durations in microseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Fault {
+pub(crate) enum SimFault {
     /// A machine reaches nobody.
     Isolate { machine: usize, length: u64 },
     /// A link is cut in one direction.
     OneWay { from: usize, to: usize, length: u64 },
     /// A link is cut.
     Cut { one: usize, other: usize, length: u64 },
-    /// What a machine writes reaches the others no more, one after the other; whatever else they say does.
+    /// A machine's replication streams are cut one after the other; other messages still arrive.
     Starve { machine: usize, pace: u64, length: u64 },
     /// A stream of data is cut in one direction: of the data, or of what acknowledges it.
     Stream { from: usize, to: usize, length: u64 },
@@ -45,14 +45,14 @@ pub(crate) enum Fault {
     /// The data threads make no progress: a slow script, or hung for good.
     Hang { machine: usize, length: u64 },
     /// The network gets better or worse.
-    Weather(Weather),
+    Weather(NetworkQuality),
     /// Not a fault at all.
-    Operator(Order),
+    Operator(OperatorAction),
 }
 
-/// What operators do, and what nodes do that are asked to stop.
+/// An operator's action, including a graceful stop of a node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Order {
+pub(crate) enum OperatorAction {
     /// The Raft leader hands over.
     Transfer { to: usize },
     /// An operator asks the primary to hand over.
@@ -69,9 +69,9 @@ pub(crate) enum Order {
     Resettle { machine: usize, shard: u64 },
 }
 
-/// How a run goes.
+/// Parameters of one simulation run: the deployment's size and the mix of faults.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct SimPlan {
     pub(crate) machines: usize,
     pub(crate) shards: u64,
     /// Number of machines that may not lead.
@@ -81,7 +81,7 @@ pub(crate) struct Plan {
     pub(crate) expect: usize,
     pub(crate) clients: usize,
     pub(crate) fsync: Fsync,
-    /// When the faults end.
+    /// Time at which the faults end.
     pub(crate) calm_at: u64,
     /// Longest time between two faults.
     pub(crate) pace: u64,
@@ -91,11 +91,11 @@ pub(crate) struct Plan {
     pub(crate) compact: usize,
     /// `ha-forget-timeout`.
     pub(crate) forget: Option<u64>,
-    /// How many machines are not there from the beginning.
+    /// Number of machines that start late.
     pub(crate) late: usize,
-    /// Whether `ha-acks local` is tried.
+    /// True if `ha-acks local` is tried.
     pub(crate) local: bool,
-    /// Whether the machines find each other at once.
+    /// True if the machines may not find each other at once.
     pub(crate) rough_start: bool,
     /// Out of a hundred faults, so many destroy memory or disks.
     pub(crate) deadly: u32,
@@ -109,15 +109,15 @@ pub(crate) struct Plan {
     pub(crate) only_elections: bool,
 }
 
-impl Plan {
-    pub(crate) fn new(rng: &mut Rng) -> Plan {
+impl SimPlan {
+    pub(crate) fn new(rng: &mut Rng) -> SimPlan {
         let machines = [1, 2, 3, 3, 3, 3, 3, 3, 4, 5][rng.usize(0..10)];
         let expect = if rng.u8(0..4) == 0 { rng.usize(machines / 2 + 1..=machines) } else { machines };
         let late = rng.usize(0..=machines - expect);
         if rng.u8(0..5) == 0 {
-            return Plan::patient(rng);
+            return SimPlan::patient(rng);
         }
-        Plan {
+        SimPlan {
             machines,
             shards: 1,
             readers: 0,
@@ -143,28 +143,29 @@ impl Plan {
     }
 
     /// Two or three shards, with one to three copies each.
-    pub(crate) fn sharded(rng: &mut Rng) -> Plan {
+    pub(crate) fn sharded(rng: &mut Rng) -> SimPlan {
         let (shards, machines) = [(2, 3), (2, 4), (2, 4), (2, 5), (2, 6), (3, 6), (3, 7)][rng.usize(0..7)];
-        Plan { machines, shards, expect: machines, late: 0, ..Plan::new(rng) }
+        SimPlan { machines, shards, expect: machines, late: 0, ..SimPlan::new(rng) }
     }
 
-    /// The same, with keys that move. What is acknowledged by one node alone may be lost with it, so nothing is.
-    pub(crate) fn moving(rng: &mut Rng) -> Plan {
-        Plan { moves: Some(rng.u64(20_000..500_000)), local: false, ..Plan::sharded(rng) }
+    /// Like `sharded`, with migrating keys. No write is acknowledged by one node alone, since it could be lost with
+    /// that node.
+    pub(crate) fn moving(rng: &mut Rng) -> SimPlan {
+        SimPlan { moves: Some(rng.u64(20_000..500_000)), local: false, ..SimPlan::sharded(rng) }
     }
 
     /// One shard on three to five machines, of which some may not lead.
-    pub(crate) fn with_readers(rng: &mut Rng) -> Plan {
+    pub(crate) fn with_readers(rng: &mut Rng) -> SimPlan {
         let machines = rng.usize(3..=5);
         let readers = rng.usize(1..machines);
-        Plan { machines, expect: machines, late: 0, readers, ..Plan::new(rng) }
+        SimPlan { machines, expect: machines, late: 0, readers, ..SimPlan::new(rng) }
     }
 
     /// A healthy deployment in which, every few seconds, the Raft leader is cut off step by step: what depends on one lease
     /// and one election shows only where nothing else is wrong.
-    fn patient(rng: &mut Rng) -> Plan {
+    fn patient(rng: &mut Rng) -> SimPlan {
         let machines = [3, 3, 5][rng.usize(0..3)];
-        Plan {
+        SimPlan {
             machines,
             shards: 1,
             readers: 0,
@@ -190,14 +191,14 @@ impl Plan {
     }
 
     /// Three healthy nodes, of which one stands for election while a lease is live.
-    pub(crate) fn elections(rng: &mut Rng) -> Plan {
-        Plan { machines: 3, expect: 3, only_elections: true, ..Plan::patient(rng) }
+    pub(crate) fn elections(rng: &mut Rng) -> SimPlan {
+        SimPlan { machines: 3, expect: 3, only_elections: true, ..SimPlan::patient(rng) }
     }
 
     /// The next fault.
-    pub(crate) fn fault(&self, rng: &mut Rng) -> Fault {
+    pub(crate) fn fault(&self, rng: &mut Rng) -> SimFault {
         if self.only_elections {
-            return Fault::Creep { machine: LEADER, pace: rng.u64(100_000..450_000), length: 1_200_000 };
+            return SimFault::Creep { machine: LEADER, pace: rng.u64(100_000..450_000), length: 1_200_000 };
         }
         let machine = rng.usize(0..self.machines);
         let other = rng.usize(0..self.machines);
@@ -206,75 +207,75 @@ impl Plan {
             return self.sly(machine, other, rng);
         }
         if rng.u32(0..100) < self.starved {
-            let all = Fault::Starve { machine: PRIMARY, pace: rng.u64(0..200_000), length: length * 2 };
+            let all = SimFault::Starve { machine: PRIMARY, pace: rng.u64(0..200_000), length: length * 2 };
             let [from, to] = if rng.bool() { [PRIMARY, machine] } else { [machine, PRIMARY] };
-            return if rng.bool() { all } else { Fault::Stream { from, to, length: length * 2 } };
+            return if rng.bool() { all } else { SimFault::Stream { from, to, length: length * 2 } };
         }
         if rng.u32(0..100) < self.operated {
-            return Fault::Operator(self.operated(machine, length, rng));
+            return SimFault::Operator(self.operated(machine, length, rng));
         }
         if rng.u32(0..100) < self.deadly {
             return match rng.u8(0..10) {
-                0 => Fault::PowerCut,
-                1 | 2 => Fault::Wipe { machine, length },
-                _ => Fault::Crash { machine, length },
+                0 => SimFault::PowerCut,
+                1 | 2 => SimFault::Wipe { machine, length },
+                _ => SimFault::Crash { machine, length },
             };
         }
         match rng.u8(0..16) {
-            0..=2 => Fault::Isolate { machine, length },
-            3 | 4 => Fault::OneWay { from: machine, to: other, length },
-            5 | 6 => Fault::Cut { one: machine, other, length },
-            7 => Fault::Heal,
-            8..=10 => Fault::Pause { machine, length },
-            11 | 12 => Fault::Hang { machine, length: if rng.u8(0..3) == 0 { FOR_GOOD } else { length } },
-            13 => Fault::Operator(Order::Transfer { to: machine }),
-            14 => Fault::Operator(Order::HandOver { leaving: rng.bool() }),
-            _ => Fault::Weather(Plan::weather(rng)),
+            0..=2 => SimFault::Isolate { machine, length },
+            3 | 4 => SimFault::OneWay { from: machine, to: other, length },
+            5 | 6 => SimFault::Cut { one: machine, other, length },
+            7 => SimFault::Heal,
+            8..=10 => SimFault::Pause { machine, length },
+            11 | 12 => SimFault::Hang { machine, length: if rng.u8(0..3) == 0 { FOR_GOOD } else { length } },
+            13 => SimFault::Operator(OperatorAction::Transfer { to: machine }),
+            14 => SimFault::Operator(OperatorAction::HandOver { leaving: rng.bool() }),
+            _ => SimFault::Weather(SimPlan::weather(rng)),
         }
     }
 
-    /// What operators do, and what nodes do that are asked to stop.
-    fn operated(&self, machine: usize, length: u64, rng: &mut Rng) -> Order {
+    /// Draws a random operator action.
+    fn operated(&self, machine: usize, length: u64, rng: &mut Rng) -> OperatorAction {
         if self.shards > 1 && rng.u8(0..4) == 0 {
-            return Order::Resettle { machine, shard: rng.u64(0..=self.shards) };
+            return OperatorAction::Resettle { machine, shard: rng.u64(0..=self.shards) };
         }
         match rng.u8(0..10) {
-            0..=2 => Order::Leave { machine, length, stays: rng.u8(0..4) == 0 },
-            3 => Order::Roll { pace: rng.u64(400_000..1_500_000), length: rng.u64(20_000..600_000) },
-            4 => Order::Forget { machine },
-            5 => Order::HandOver { leaving: rng.bool() },
+            0..=2 => OperatorAction::Leave { machine, length, stays: rng.u8(0..4) == 0 },
+            3 => OperatorAction::Roll { pace: rng.u64(400_000..1_500_000), length: rng.u64(20_000..600_000) },
+            4 => OperatorAction::Forget { machine },
+            5 => OperatorAction::HandOver { leaving: rng.bool() },
             6 if self.local => {
                 let value = [None, Some("local"), Some("in-sync")][rng.usize(0..3)];
-                Order::Set { name: ACKS, value }
+                OperatorAction::Set { name: ACKS, value }
             }
             6..=8 => {
                 let value = [None, Some("0"), Some("1"), Some("2")][rng.usize(0..self.machines.clamp(2, 4))];
-                Order::Set { name: MIN_REPLICAS, value }
+                OperatorAction::Set { name: MIN_REPLICAS, value }
             }
-            _ => Order::Transfer { to: machine },
+            _ => OperatorAction::Transfer { to: machine },
         }
     }
 
     /// Faults whose parts come within one lease of each other.
-    fn sly(&self, machine: usize, other: usize, rng: &mut Rng) -> Fault {
+    fn sly(&self, machine: usize, other: usize, rng: &mut Rng) -> SimFault {
         let third = rng.usize(0..self.machines);
         let by_third = rng.bool();
         let after = [rng.u64(450_000..950_000), rng.u64(430_000..560_000)][rng.usize(0..2)];
         match rng.u8(0..6) {
             0..=2 => {
                 let machine = if rng.bool() { LEADER } else { machine };
-                Fault::Creep { machine, pace: after, length: after + rng.u64(500_000..1_500_000) }
+                SimFault::Creep { machine, pace: after, length: after + rng.u64(500_000..1_500_000) }
             }
             3 | 4 => {
                 let length = after + 500_000;
-                Fault::Estrange { one: machine, other, third, by_third, after, length }
+                SimFault::Estrange { one: machine, other, third, by_third, after, length }
             }
-            _ => Fault::Operator(Order::HandOver { leaving: rng.bool() }),
+            _ => SimFault::Operator(OperatorAction::HandOver { leaving: rng.bool() }),
         }
     }
 
-    fn weather(rng: &mut Rng) -> Weather {
-        Weather {
+    fn weather(rng: &mut Rng) -> NetworkQuality {
+        NetworkQuality {
             loss: [0, 0, 20, 150][rng.usize(0..4)],
             doubled: [0, 50][rng.usize(0..2)],
             delay: [800, 800, 5_000, 40_000][rng.usize(0..4)],

@@ -22,12 +22,12 @@ mod process;
 mod raft;
 mod world;
 
-pub use redoubt_ha::{Rule, Rules};
-pub use world::{LIVENESS_BOUND, Outcome};
+pub use redoubt_ha::{SafetyRule, SafetyRules};
+pub use world::{LIVENESS_BOUND, SimOutcome};
 
-/// What kind of deployment a seed is about.
+/// The kind of deployment to simulate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum SimKind {
     /// One shard.
     Single,
     /// Several shards, each with keys of its own.
@@ -42,6 +42,6 @@ pub enum Kind {
 
 /// Runs one seed.
 #[must_use]
-pub fn run(kind: Kind, seed: u64, rules: Rules, tracing: bool) -> Outcome {
-    world::World::new(seed, rules, tracing, kind).run()
+pub fn run(kind: SimKind, seed: u64, rules: SafetyRules, tracing: bool) -> SimOutcome {
+    world::Simulation::new(seed, rules, tracing, kind).run()
 }

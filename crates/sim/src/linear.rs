@@ -9,22 +9,22 @@ pub const UNWRITTEN: u32 = 0;
 
 /// One operation of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Op {
-    /// Which register.
+pub struct RegisterOp {
+    /// The register.
     pub key: u32,
-    /// Whether it writes.
+    /// True for a write.
     pub write: bool,
     /// Written or read.
     pub value: u32,
-    /// When it began, on a clock that all clients share.
+    /// Invocation time, on a clock that all clients share.
     pub invoked: u64,
-    /// When the answer came; a write without one may have happened at any time since, or never.
+    /// Time of the reply. A write without one may have happened at any later time, or never.
     pub returned: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Cluster {
-    /// When the write was invoked, if there was one.
+struct ValueCluster {
+    /// Invocation time of the write, if there was one.
     written: Option<u64>,
     reads: usize,
     acked: bool,
@@ -32,21 +32,22 @@ struct Cluster {
     last_invocation: u64,
 }
 
-/// Why the history is impossible, or nothing if it is linearizable. Reads without an answer must not be in it.
+/// Returns the reason why the history is not linearizable, if any. The history must not contain unanswered reads.
 #[must_use]
-pub fn violation(history: &[Op]) -> Option<String> {
-    let mut keys: BTreeMap<u32, Vec<&Op>> = BTreeMap::new();
+pub fn violation(history: &[RegisterOp]) -> Option<String> {
+    let mut keys: BTreeMap<u32, Vec<&RegisterOp>> = BTreeMap::new();
     for op in history {
         keys.entry(op.key).or_default().push(op);
     }
     keys.into_iter().find_map(|(key, ops)| violation_of(&ops).map(|why| format!("key {key}: {why}")))
 }
 
-fn violation_of(ops: &[&Op]) -> Option<String> {
-    let mut clusters: BTreeMap<u32, Cluster> = BTreeMap::new();
-    let empty = Cluster { written: None, reads: 0, acked: false, first_return: u64::MAX, last_invocation: 0 };
+fn violation_of(ops: &[&RegisterOp]) -> Option<String> {
+    let mut clusters: BTreeMap<u32, ValueCluster> = BTreeMap::new();
+    let empty =
+        ValueCluster { written: None, reads: 0, acked: false, first_return: u64::MAX, last_invocation: 0 };
     // The unwritten register was written before everything.
-    let before = Cluster { written: Some(0), acked: true, first_return: 0, ..empty };
+    let before = ValueCluster { written: Some(0), acked: true, first_return: 0, ..empty };
     clusters.insert(UNWRITTEN, before);
     for op in ops {
         let cluster = clusters.entry(op.value).or_insert(empty);
@@ -73,8 +74,8 @@ fn violation_of(ops: &[&Op]) -> Option<String> {
     collision(&clusters)
 }
 
-fn collision(clusters: &BTreeMap<u32, Cluster>) -> Option<String> {
-    let is_forward = |cluster: &Cluster| cluster.first_return < cluster.last_invocation;
+fn collision(clusters: &BTreeMap<u32, ValueCluster>) -> Option<String> {
+    let is_forward = |cluster: &ValueCluster| cluster.first_return < cluster.last_invocation;
     let mut forward: Vec<(u64, u64, u32)> = clusters
         .iter()
         .filter(|(_, cluster)| is_forward(cluster))
@@ -104,8 +105,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn op(write: bool, value: u32, invoked: u64, returned: u64) -> Op {
-        Op { key: 0, write, value, invoked, returned: Some(returned) }
+    fn op(write: bool, value: u32, invoked: u64, returned: u64) -> RegisterOp {
+        RegisterOp { key: 0, write, value, invoked, returned: Some(returned) }
     }
 
     #[test]
@@ -118,14 +119,14 @@ mod tests {
         assert!(violation(&[r(7, 1, 2)]).is_some(), "out of nowhere");
         assert!(violation(&[r(1, 1, 2), w(1, 3, 4)]).is_some(), "out of the future");
         assert!(violation(&[w(1, 1, 9), r(1, 2, 3), r(0, 4, 5)]).is_some(), "back again");
-        let unknown = Op { returned: None, ..w(2, 3, 0) };
+        let unknown = RegisterOp { returned: None, ..w(2, 3, 0) };
         assert_eq!(violation(&[w(1, 1, 2), unknown, r(1, 4, 5), r(2, 6, 7), r(2, 8, 9)]), None);
         assert!(violation(&[w(1, 1, 2), unknown, r(2, 4, 5), r(1, 6, 7)]).is_some());
         assert_eq!(violation(&[w(1, 1, 2), unknown, r(1, 4, 5)]), None);
     }
 
     /// Tries every order.
-    fn possible(ops: &[Op], done: u32, value: u32) -> bool {
+    fn possible(ops: &[RegisterOp], done: u32, value: u32) -> bool {
         let open = (0..ops.len()).filter(|index| done & (1 << index) == 0);
         if open.clone().all(|index| ops[index].write && ops[index].returned.is_none()) {
             return true;
@@ -141,7 +142,7 @@ mod tests {
         })
     }
 
-    fn histories() -> impl Strategy<Value = Vec<Op>> {
+    fn histories() -> impl Strategy<Value = Vec<RegisterOp>> {
         // Distinct times: simultaneous ends would be a matter of taste.
         let op = (any::<bool>(), 0_u32..4, 1_u64..30, 1_u64..14, any::<bool>());
         proptest::collection::vec(op, 1..8).prop_map(|rows| {
@@ -156,7 +157,7 @@ mod tests {
                     value
                 };
                 let returned = Some(invoked + length * 100 + 1).filter(|_| answered || !write);
-                ops.push(Op { key: 0, write, value, invoked, returned });
+                ops.push(RegisterOp { key: 0, write, value, invoked, returned });
             }
             ops
         })

@@ -1,54 +1,54 @@
 //! One machine: a clock, a disk, and the process that runs on it when it runs.
 
-use crate::active::Active;
-use crate::data::{Data, Record};
-use crate::moves::Moves;
-use crate::process::{Disk, Message, RunningNode, Setup, StepResult};
+use crate::active::ActiveProcess;
+use crate::data::{DataPlane, WriteRecord};
+use crate::moves::KeyMoves;
+use crate::process::{RunningNode, SimDisk, SimMessage, SimSetup, StepResult};
 use crate::raft::{PayloadKind, Raft};
 use fastrand::Rng;
 use redoubt_ha::controller;
-use redoubt_ha::entry::Entry;
-use redoubt_ha::node::{Beginning, Input, Node, Request};
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::node::{HaNode, NodeInput, NodeSetup, OperatorRequest};
 use redoubt_ha::topology::Announcement;
-use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Span, Time};
+use redoubt_ha::{Incarnation, NodeId, Process, ShardId, Time, TimeSpan};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A process that was asked to stop.
+/// State of a simulated node that is shutting down gracefully.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Leaving {
+pub(crate) struct GracefulStop {
     pub(crate) deadline: u64,
-    /// It does not stop after all.
+    /// True if the stop will be cancelled.
     pub(crate) stays: bool,
-    /// How long it is away.
+    /// Duration of the downtime.
     pub(crate) length: u64,
 }
 
 #[derive(Debug)]
-pub(crate) struct Machine {
+pub(crate) struct SimMachine {
     pub(crate) index: usize,
     /// Microseconds the clock is ahead, and by how many millionths it runs fast.
     pub(crate) clock: (u64, i64),
-    pub(crate) disk: Disk,
+    pub(crate) disk: SimDisk,
     pub(crate) running: Option<RunningNode>,
     /// Counts processes, so that ticks of dead ones end.
     pub(crate) life: u32,
     pub(crate) paused_until: u64,
     /// The data threads are hung from one moment to another.
     pub(crate) hung: Option<(u64, u64)>,
-    pub(crate) leaving: Option<Leaving>,
-    pub(crate) inbox: Vec<(usize, Message)>,
-    data_inbox: Vec<(usize, Message)>,
-    setup: Setup,
+    pub(crate) leaving: Option<GracefulStop>,
+    pub(crate) inbox: Vec<(usize, SimMessage)>,
+    data_inbox: Vec<(usize, SimMessage)>,
+    setup: SimSetup,
 }
 
-impl Machine {
-    pub(crate) fn new(index: usize, clock: (u64, i64), setup: Setup) -> Machine {
-        Machine {
+impl SimMachine {
+    pub(crate) fn new(index: usize, clock: (u64, i64), setup: SimSetup) -> SimMachine {
+        SimMachine {
             index,
             clock,
-            disk: Disk::default(),
+            disk: SimDisk::default(),
             running: None,
             life: 0,
             paused_until: 0,
@@ -84,7 +84,7 @@ impl Machine {
         self.disk.incarnation += 1;
         self.life += 1;
         let me = Process { node: id, incarnation: Incarnation(self.disk.incarnation) };
-        let Setup { timing, rules, fsync, expect, shards, .. } = self.setup.clone();
+        let SimSetup { timing, rules, fsync, expect, shards, .. } = self.setup.clone();
         let announcement = Announcement {
             clients: format!("m{}:6379", self.index),
             peers: self.setup.address(self.index),
@@ -97,8 +97,8 @@ impl Machine {
         };
         self.disk.sessions += 1 << 20;
         let held = (std::mem::take(&mut self.disk.data), self.disk.shard);
-        let data = Data::new(me, held, fsync, rules, self.disk.sessions);
-        let beginning = Beginning {
+        let data = DataPlane::new(me, held, fsync, rules, self.disk.sessions);
+        let beginning = NodeSetup {
             me,
             announcement,
             timing,
@@ -113,8 +113,8 @@ impl Machine {
         let addresses = (0..self.setup.machines).map(|machine| self.setup.address(machine)).collect();
         self.running = Some(RunningNode {
             machine: self.index,
-            node: Node::new(local, beginning),
-            inputs: [Input::Addresses(addresses)].into(),
+            node: HaNode::new(local, beginning),
+            inputs: [NodeInput::Addresses(addresses)].into(),
             raft,
             data,
             topology: Arc::default(),
@@ -132,7 +132,7 @@ impl Machine {
             resync: None,
             news_at: None,
             watches_end: false,
-            moves: Moves::default(),
+            moves: KeyMoves::default(),
         });
     }
 
@@ -147,7 +147,7 @@ impl Machine {
         (self.paused_until, self.hung, self.leaving) = (0, None, None);
     }
 
-    /// The process stops in its own time: what it holds goes to the disk first, as far as that is wanted.
+    /// Stops the process gracefully, syncing its data first if persistence is on.
     pub(crate) fn stop(&mut self, rng: &mut Rng) {
         if let Some(running) = &mut self.running {
             running.data.sync();
@@ -156,13 +156,13 @@ impl Machine {
     }
 
     /// All records in memory, if they are complete, and whose they are.
-    pub(crate) fn held(&self) -> Option<(Vec<Record>, Option<ShardId>)> {
+    pub(crate) fn held(&self) -> Option<(Vec<WriteRecord>, Option<ShardId>)> {
         let data = &self.running.as_ref()?.data;
         data.loaded.then(|| (data.log.clone(), data.holds))
     }
 
     pub(crate) fn wipe(&mut self) {
-        self.disk = Disk { sessions: self.disk.sessions, ..Disk::default() };
+        self.disk = SimDisk { sessions: self.disk.sessions, ..SimDisk::default() };
     }
 
     /// Runs `work` on the running process.
@@ -171,13 +171,13 @@ impl Machine {
         now: u64,
         rng: &mut Rng,
         step: &mut StepResult,
-        work: impl FnOnce(&mut Active<'_>) -> R,
+        work: impl FnOnce(&mut ActiveProcess<'_>) -> R,
     ) -> Option<R> {
         let local = self.local(now);
         let hung = self.is_hung(now);
         let running = self.running.as_mut()?;
         let mut active =
-            Active { running, disk: &mut self.disk, setup: &self.setup, now, local, hung, rng, step };
+            ActiveProcess { running, disk: &mut self.disk, setup: &self.setup, now, local, hung, rng, step };
         let outcome = work(&mut active);
         active.settle();
         Some(outcome)
@@ -190,18 +190,19 @@ impl Machine {
                 self.receive(now, from, message, rng, step);
             }
         }
-        self.with(now, rng, step, |active| active.tick(Span(stalled_for)));
+        self.with(now, rng, step, |active| active.tick(TimeSpan(stalled_for)));
     }
 
     pub(crate) fn receive(
         &mut self,
         now: u64,
         from: usize,
-        message: Message,
+        message: SimMessage,
         rng: &mut Rng,
         step: &mut StepResult,
     ) {
-        let is_data = matches!(message, Message::Data(_) | Message::Request { .. } | Message::Move(_));
+        let is_data =
+            matches!(message, SimMessage::Data(_) | SimMessage::Request { .. } | SimMessage::Move(_));
         if is_data && self.is_hung(now) && self.running.is_some() {
             return self.data_inbox.push((from, message));
         }
@@ -213,7 +214,7 @@ impl Machine {
     }
 
     pub(crate) fn hand_over(&mut self, now: u64, leaving: bool, rng: &mut Rng, step: &mut StepResult) {
-        self.with(now, rng, step, |active| active.request(Request::FailOver { to: None, leaving }));
+        self.with(now, rng, step, |active| active.request(OperatorRequest::FailOver { to: None, leaving }));
     }
 
     pub(crate) fn transfer(&mut self, now: u64, to: NodeId, rng: &mut Rng, step: &mut StepResult) {
@@ -237,7 +238,7 @@ impl Machine {
     }
 
     /// An operator has an entry proposed.
-    pub(crate) fn propose(&mut self, now: u64, entry: Entry, rng: &mut Rng, step: &mut StepResult) {
+    pub(crate) fn propose(&mut self, now: u64, entry: TopologyEntry, rng: &mut Rng, step: &mut StepResult) {
         self.with(now, rng, step, |active| active.propose(PayloadKind::Entry(entry)));
     }
 
@@ -245,15 +246,15 @@ impl Machine {
     pub(crate) fn ask(
         &mut self,
         now: u64,
-        request: controller::Request,
+        request: controller::ControllerRequest,
         rng: &mut Rng,
         step: &mut StepResult,
     ) {
         self.with(now, rng, step, |active| match request {
-            controller::Request::Set { name, value } => {
-                active.propose(PayloadKind::Entry(Entry::Set { name, value }));
+            controller::ControllerRequest::Set { name, value } => {
+                active.propose(PayloadKind::Entry(TopologyEntry::Set { name, value }));
             }
-            controller::Request::Forget(node) => drop(active.request(Request::Forget(node))),
+            controller::ControllerRequest::Forget(node) => _ = active.request(OperatorRequest::Forget(node)),
             _ => {}
         });
     }
@@ -263,18 +264,18 @@ impl Machine {
         self.with(now, rng, step, |active| {
             let leads = active.running.node.agent().leads().is_some();
             active.request(match leads {
-                true => Request::FailOver { to: None, leaving: true },
-                false => Request::Leave,
+                true => OperatorRequest::FailOver { to: None, leaving: true },
+                false => OperatorRequest::Leave,
             })
         });
     }
 
-    /// It does not stop after all.
+    /// Cancels a graceful stop.
     pub(crate) fn stay(&mut self, now: u64, rng: &mut Rng, step: &mut StepResult) {
-        self.with(now, rng, step, |active| active.request(Request::Stay));
+        self.with(now, rng, step, |active| active.request(OperatorRequest::Stay));
     }
 
-    /// Whether others count on this process, as far as it knows.
+    /// True if other nodes depend on this process, as far as it knows.
     pub(crate) fn is_missed(&self) -> bool {
         let Some(running) = &self.running else { return false };
         let in_sync = |running: &RunningNode| {

@@ -1,6 +1,6 @@
 //! Runs seeds until one fails or the time is over. `cargo xtask sim` calls it.
 
-use redoubt_sim::{Kind, Outcome, Rule, Rules, run};
+use redoubt_sim::{SafetyRule, SafetyRules, SimKind, SimOutcome, run};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -19,22 +19,22 @@ usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many
 /// Between two lines of progress.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-struct Options {
+struct SimulatorOptions {
     seed: Option<u64>,
     minutes: Option<f64>,
     threads: usize,
-    world: World,
+    world: SimVariant,
 }
 
-/// What runs, and by which rules.
+/// The kind of deployment to simulate, and the rules to enforce.
 #[derive(Clone, Copy)]
-struct World {
-    kind: Kind,
-    rules: Rules,
+struct SimVariant {
+    kind: SimKind,
+    rules: SafetyRules,
 }
 
-impl World {
-    fn run(self, seed: u64, tracing: bool) -> Outcome {
+impl SimVariant {
+    fn run(self, seed: u64, tracing: bool) -> SimOutcome {
         run(self.kind, seed, self.rules, tracing)
     }
 }
@@ -45,18 +45,18 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     match options {
-        Options { seed: Some(seed), minutes: None, world, .. } => replay(seed, world),
-        Options { seed, minutes, threads, world } => {
+        SimulatorOptions { seed: Some(seed), minutes: None, world, .. } => replay(seed, world),
+        SimulatorOptions { seed, minutes, threads, world } => {
             let minutes = Duration::from_secs_f64(minutes.unwrap_or(1.0) * 60.0);
             search(seed.unwrap_or(0), minutes, threads, world)
         }
     }
 }
 
-fn options(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
+fn options(mut arguments: impl Iterator<Item = String>) -> Option<SimulatorOptions> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let world = World { kind: Kind::Single, rules: Rules::default() };
-    let mut options = Options { seed: None, minutes: None, threads, world };
+    let world = SimVariant { kind: SimKind::Single, rules: SafetyRules::default() };
+    let mut options = SimulatorOptions { seed: None, minutes: None, threads, world };
     while let Some(name) = arguments.next() {
         let value = arguments.next()?;
         match name.as_str() {
@@ -65,17 +65,18 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
             "--threads" => options.threads = value.parse().ok().filter(|threads| *threads > 0)?,
             "--shards" => {
                 let kinds = [
-                    ("one", Kind::Single),
-                    ("many", Kind::Sharded),
-                    ("moving", Kind::Moving),
-                    ("elections", Kind::Elections),
-                    ("readers", Kind::Readers),
+                    ("one", SimKind::Single),
+                    ("many", SimKind::Sharded),
+                    ("moving", SimKind::Moving),
+                    ("elections", SimKind::Elections),
+                    ("readers", SimKind::Readers),
                 ];
                 options.world.kind = kinds.into_iter().find(|(name, _)| *name == value)?.1;
             }
             "--without" => {
-                let mut rules = Rule::DESIGN.into_iter().chain(Rule::MENDED).chain(Rule::SLOTS);
-                options.world.rules = Rules::without(rules.find(|rule| format!("{rule:?}") == value)?);
+                let mut rules =
+                    SafetyRule::DESIGN.into_iter().chain(SafetyRule::MENDED).chain(SafetyRule::SLOTS);
+                options.world.rules = SafetyRules::without(rules.find(|rule| format!("{rule:?}") == value)?);
             }
             _ => return None,
         }
@@ -84,7 +85,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
 }
 
 /// Prints everything that happens in one seed.
-fn replay(seed: u64, world: World) -> ExitCode {
+fn replay(seed: u64, world: SimVariant) -> ExitCode {
     let outcome = world.run(seed, true);
     for line in &outcome.trace {
         println!("{line}");
@@ -107,7 +108,7 @@ fn replay(seed: u64, world: World) -> ExitCode {
 }
 
 /// Runs one seed after the other.
-fn search(first: u64, time: Duration, threads: usize, world: World) -> ExitCode {
+fn search(first: u64, time: Duration, threads: usize, world: SimVariant) -> ExitCode {
     let (next, failed, over) = (AtomicU64::new(first), AtomicU64::new(u64::MAX), AtomicBool::new(false));
     let begun = Instant::now();
     let work = || {

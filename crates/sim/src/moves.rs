@@ -1,11 +1,11 @@
-//! What a machine knows of keys that move to another shard; each key stands for a slot.
+//! A machine's state of key migrations between shards. Each key stands for a slot.
 
 use crate::data::{KEYS, shard_of};
 use redoubt_ha::release::ReplyWait;
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::{NodeId, Time, placement};
 
-/// What travels between the two primaries. A message that arrives twice is heard once, as on a connection.
+/// A message between the two primaries of a migration. Duplicates are ignored, as on a connection.
 #[derive(Debug, Clone)]
 pub(crate) enum MoveMessage {
     /// The source fills the key from now on.
@@ -18,9 +18,9 @@ pub(crate) enum MoveMessage {
     Answer { token: u64, number: u32, done: bool },
 }
 
-/// How far the source is.
+/// The phase of a migration on its source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum KeyMoveStage {
     /// Clients go on.
     Copying,
     /// Nobody is served any more, and the last value is on its way.
@@ -29,53 +29,55 @@ pub(crate) enum Stage {
     Agreeing,
 }
 
-/// A key that leaves this node.
+/// Source-side state of a simulated key migration.
 #[derive(Debug)]
-pub(crate) struct Leaving {
+pub(crate) struct KeyExport {
     pub(crate) key: u8,
     pub(crate) token: u64,
     pub(crate) target: NodeId,
     pub(crate) plan: SlotMove,
-    pub(crate) stage: Stage,
+    pub(crate) stage: KeyMoveStage,
     /// Of the last message.
     pub(crate) number: u32,
-    /// When something was last asked for.
+    /// Time of the last request.
     pub(crate) asked: Time,
 }
 
-/// A key that another node fills here, or did.
+/// Target-side state of a simulated key migration.
 #[derive(Debug)]
-pub(crate) struct Fill {
+pub(crate) struct KeyImport {
     pub(crate) source: NodeId,
     pub(crate) token: u64,
     pub(crate) key: u8,
     pub(crate) plan: SlotMove,
     pub(crate) number: u32,
     pub(crate) heard: Time,
-    /// When the source has gone.
+    /// Time at which the source went away.
     pub(crate) left: Option<Time>,
-    /// What this node has to know before it may conclude anything from what it knows.
+    /// Number of Raft entries that this node must apply before it may judge the outcome.
     pub(crate) until: Option<usize>,
 }
 
-/// What moves from here and to here.
+/// A node's outgoing and incoming key migrations.
 #[derive(Debug, Default)]
-pub(crate) struct Moves {
-    pub(crate) leaving: Option<Leaving>,
-    pub(crate) fills: Vec<Fill>,
+pub(crate) struct KeyMoves {
+    pub(crate) leaving: Option<KeyExport>,
+    pub(crate) fills: Vec<KeyImport>,
     /// Answers that wait until all copies have what they tell of.
     pub(crate) answers: Vec<(ReplyWait, usize, NodeId, MoveMessage)>,
 }
 
-impl Moves {
-    /// Whether nothing is under way.
+impl KeyMoves {
+    /// True if no outgoing migration is in progress.
     pub(crate) fn are_over(&self) -> bool {
         self.leaving.is_none()
     }
 
-    /// Whether the key is about to change hands.
+    /// True if the key is blocked because its owner is about to change.
     pub(crate) fn hold(&self, key: u8) -> bool {
-        self.leaving.as_ref().is_some_and(|leaving| leaving.key == key && leaving.stage != Stage::Copying)
+        self.leaving
+            .as_ref()
+            .is_some_and(|leaving| leaving.key == key && leaving.stage != KeyMoveStage::Copying)
     }
 }
 

@@ -1,31 +1,31 @@
 //! Keys move to another shard while clients use them. Step by step what the server does in `deployment/cluster/moving`. What is agreed
 //! on, and what came of it, is decided by `redoubt_ha::slot_move`.
 
-use crate::active::Active;
-use crate::data::{KEYS, Reply};
-use crate::moves::{Fill, Leaving, MoveMessage, Stage, slot_of};
-use crate::process::{Message, To};
+use crate::active::ActiveProcess;
+use crate::data::{KEYS, SimReply};
+use crate::moves::{KeyExport, KeyImport, KeyMoveStage, MoveMessage, slot_of};
+use crate::process::{Recipient, SimMessage};
 use crate::raft::PayloadKind;
-use redoubt_ha::slot_move::{SlotMove, Verdict};
-use redoubt_ha::{NodeId, Rule, ShardId, Span};
+use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
+use redoubt_ha::{NodeId, SafetyRule, ShardId, TimeSpan};
 use std::sync::Arc;
 
-/// How long the source waits for an answer. Then the connection counts as broken.
-const PATIENCE: Span = Span::millis(400);
+/// The source's timeout for an answer, after which the connection counts as broken.
+const PATIENCE: TimeSpan = TimeSpan::millis(400);
 
 /// Between two proposals of a move: what was proposed first has arrived by then, or never will.
-const AGAIN: Span = Span::millis(1_500);
+const AGAIN: TimeSpan = TimeSpan::millis(1_500);
 
-/// How long what may have been decided is waited for once the source has gone.
-const GRACE: Span = Span::millis(200);
+/// Time to wait for a possible decision after the source has gone.
+const GRACE: TimeSpan = TimeSpan::millis(200);
 
-impl Active<'_> {
+impl ActiveProcess<'_> {
     fn serves(&self) -> bool {
         self.running.data.can_acknowledge(self.local)
     }
 
     fn tell_other(&mut self, to: NodeId, message: MoveMessage) {
-        self.send(To::Node(to), Message::Move(message));
+        self.send(Recipient::Node(to), SimMessage::Move(message));
     }
 
     /// The key is to go to another shard, if this node serves it.
@@ -41,8 +41,8 @@ impl Active<'_> {
         let plan = SlotMove { slots: (slot, slot), from: (from, source.epoch), to: (to, target.epoch) };
         let (token, target) = (self.rng.u64(..), target.primary.node);
         self.note(|| format!("moves key {key}: {plan:?}"));
-        let (stage, asked) = (Stage::Copying, self.local);
-        let leaving = Leaving { key, token, target, plan, stage, number: 0, asked };
+        let (stage, asked) = (KeyMoveStage::Copying, self.local);
+        let leaving = KeyExport { key, token, target, plan, stage, number: 0, asked };
         self.running.moves.leaving = Some(leaving);
         self.tell_other(target, MoveMessage::Begin { source: me.node, token, key, plan });
     }
@@ -68,12 +68,12 @@ impl Active<'_> {
         if fills.iter().any(|fill| fill.token == token) {
             return;
         }
-        if self.setup.rules.hold(Rule::LastFills) {
+        if self.setup.rules.hold(SafetyRule::LastFills) {
             let others = fills.iter_mut().filter(|fill| fill.key == key && fill.left.is_none());
             others.for_each(|fill| fill.left = Some(self.local));
         }
         let heard = self.local;
-        fills.push(Fill { source, token, key, plan, number: 0, heard, left: None, until: None });
+        fills.push(KeyImport { source, token, key, plan, number: 0, heard, left: None, until: None });
         let is_asked = self.serves() && self.running.topology.leads(me, plan.to);
         // What an earlier move has left.
         self.fill(key, is_asked.then_some(0), (source, token, 0));
@@ -105,7 +105,7 @@ impl Active<'_> {
         self.release();
     }
 
-    /// Tells sources of what all copies have.
+    /// Confirms to the sources the values that all replicas have.
     pub(crate) fn answer_fills(&mut self) {
         for (held, records, source, answer) in std::mem::take(&mut self.running.moves.answers) {
             match self.running.data.frees(held) {
@@ -125,18 +125,18 @@ impl Active<'_> {
     fn on_answer(&mut self, token: u64, number: u32, done: bool) {
         let serves = self.serves();
         let Some(leaving) = &mut self.running.moves.leaving else { return };
-        if leaving.token != token || leaving.number != number || leaving.stage == Stage::Agreeing {
+        if leaving.token != token || leaving.number != number || leaving.stage == KeyMoveStage::Agreeing {
             return;
         }
         if !done || !serves {
             return self.give_up("refused");
         }
-        if leaving.stage == Stage::Last {
-            leaving.stage = Stage::Agreeing;
+        if leaving.stage == KeyMoveStage::Last {
+            leaving.stage = KeyMoveStage::Agreeing;
             return self.propose_move();
         }
         if number > 0 {
-            leaving.stage = Stage::Last;
+            leaving.stage = KeyMoveStage::Last;
         }
         leaving.number += 1;
         leaving.asked = self.local;
@@ -145,7 +145,7 @@ impl Active<'_> {
         self.tell_other(target, MoveMessage::Value { token, number, value });
     }
 
-    /// The key stays, and that is certain.
+    /// Aborts a migration that is certain not to take effect.
     fn give_up(&mut self, why: &str) {
         let Some(leaving) = self.running.moves.leaving.take() else { return };
         self.note(|| format!("key {} stays: {why}", leaving.key));
@@ -158,21 +158,21 @@ impl Active<'_> {
         let entry = leaving.plan.entry();
         match self.running.raft.leader {
             Some(leader) if leader == self.running.raft.me => self.propose(PayloadKind::Entry(entry)),
-            Some(leader) => self.send(To::Node(leader), Message::Propose(entry)),
+            Some(leader) => self.send(Recipient::Node(leader), SimMessage::Propose(entry)),
             None => {}
         }
     }
 
     /// The answer to a client who asks for a key that is not here.
-    pub(crate) fn redirect(&self, key: u8) -> Reply {
+    pub(crate) fn redirect(&self, key: u8) -> SimReply {
         let facts = &self.running.topology;
         let owner = facts.owner_of(slot_of(key, self.setup.shards)).filter(|_| self.setup.moves);
         let primary = owner.and_then(|owner| facts.shards.get(&owner)).map(|shard| shard.primary);
         let member = primary.filter(|primary| *primary != self.running.node.me());
         let member = member.and_then(|primary| facts.members.get(&primary.node));
-        match member.map(|member| To::at(&member.announcement.clients)) {
-            Some(To::Machine(machine)) => Reply::Moved(machine),
-            _ => Reply::Refused,
+        match member.map(|member| Recipient::at(&member.announcement.clients)) {
+            Some(Recipient::Machine(machine)) => SimReply::Moved(machine),
+            _ => SimReply::Refused,
         }
     }
 
@@ -186,31 +186,31 @@ impl Active<'_> {
         let Some(leaving) = &self.running.moves.leaving else { return };
         let (target, token, key) = (leaving.target, leaving.token, leaving.key);
         let waits_for = self.local.since(leaving.asked);
-        if leaving.stage != Stage::Agreeing {
+        if leaving.stage != KeyMoveStage::Agreeing {
             if waits_for > PATIENCE || !self.serves() {
                 self.give_up("no answer, or not the primary any more");
             }
             return;
         }
         match leaving.plan.verdict(&self.running.topology) {
-            Verdict::Moved => {
+            MoveOutcome::Moved => {
                 self.note(|| format!("key {key} has moved"));
                 self.running.moves.leaving = None;
                 self.tell_other(target, MoveMessage::End { token, moved: true });
             }
-            Verdict::Void(why) => self.give_up(why),
-            Verdict::Open if waits_for > AGAIN => self.propose_move(),
-            Verdict::Open => {}
+            MoveOutcome::Void(why) => self.give_up(why),
+            MoveOutcome::Open if waits_for > AGAIN => self.propose_move(),
+            MoveOutcome::Open => {}
         }
     }
 
-    /// Forgets who has filled keys once it is certain what came of it.
+    /// Drops the imports whose outcome is certain.
     fn end_fills(&mut self) {
         let (now, applied) = (self.local, self.running.applied);
-        let (topology, keeps_open) = (&self.running.topology, self.setup.rules.hold(Rule::OpenMoves));
+        let (topology, keeps_open) = (&self.running.topology, self.setup.rules.hold(SafetyRule::OpenMoves));
         let fills = &mut self.running.moves.fills;
-        let is_known = |fill: &Fill| fill.until.is_some_and(|until| until <= applied);
-        let is_open = |fill: &Fill| keeps_open && fill.plan.verdict(topology) == Verdict::Open;
+        let is_known = |fill: &KeyImport| fill.until.is_some_and(|until| until <= applied);
+        let is_open = |fill: &KeyImport| keeps_open && fill.plan.verdict(topology) == MoveOutcome::Open;
         fills.retain(|fill| !is_known(fill) || is_open(fill));
         for fill in fills {
             if fill.left.is_none() && now.since(fill.heard) > PATIENCE.times(2) {
@@ -221,7 +221,7 @@ impl Active<'_> {
         }
     }
 
-    /// The group has agreed on so many entries. Who knows them knows what was decided before this was asked.
+    /// Records that `agreed` Raft entries are committed. They include every decision made before the query.
     pub(crate) fn settle_fills(&mut self, agreed: usize) {
         let now = self.local;
         let left = self.running.moves.fills.iter_mut().filter(|fill| fill.until.is_none());

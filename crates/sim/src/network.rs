@@ -3,9 +3,9 @@
 
 use fastrand::Rng;
 
-/// How messages fare where nothing is cut.
+/// Loss, duplication and delay on links that are not cut.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkQuality {
     /// Of a thousand messages, so many are lost.
     pub(crate) loss: u32,
     /// Of a thousand messages, so many arrive twice.
@@ -16,23 +16,23 @@ pub(crate) struct Weather {
     pub(crate) slow: u32,
 }
 
-impl Weather {
-    pub(crate) const FAIR: Weather = Weather { loss: 0, doubled: 0, delay: 800, slow: 0 };
+impl NetworkQuality {
+    pub(crate) const FAIR: NetworkQuality = NetworkQuality { loss: 0, doubled: 0, delay: 800, slow: 0 };
 }
 
 #[derive(Debug)]
-pub(crate) struct Network {
-    pub(crate) weather: Weather,
+pub(crate) struct SimNetwork {
+    pub(crate) weather: NetworkQuality,
     /// Until when the link from one to another is cut.
     cut: Vec<Vec<u64>>,
     /// The same for streams of data and their acknowledgements.
     cut_streams: Vec<Vec<u64>>,
 }
 
-impl Network {
-    pub(crate) fn new(machines: usize) -> Network {
-        Network {
-            weather: Weather::FAIR,
+impl SimNetwork {
+    pub(crate) fn new(machines: usize) -> SimNetwork {
+        SimNetwork {
+            weather: NetworkQuality::FAIR,
             cut: vec![vec![0; machines]; machines],
             cut_streams: vec![vec![0; machines]; machines],
         }
@@ -52,7 +52,7 @@ impl Network {
         self.cut.iter_mut().chain(&mut self.cut_streams).flatten().for_each(|end| *end = 0);
     }
 
-    /// When copies of a message sent now arrive.
+    /// Returns the arrival times of the copies of a message sent now.
     pub(crate) fn arrivals(
         &self,
         now: u64,

@@ -1,52 +1,53 @@
-//! What operators do, and processes that are asked to stop: SIGTERM, CLUSTER FORGET, CONFIG SET, a machine set up anew.
+//! Simulated operator actions and graceful stops: SIGTERM, CLUSTER FORGET, CONFIG SET, and reinstalling a machine.
 
-use crate::faults::{Fault, Order};
-use crate::machine::{Leaving, Machine};
-use crate::world::{Event, World};
-use redoubt_ha::controller::Request;
-use redoubt_ha::entry::Entry;
+use crate::faults::{OperatorAction, SimFault};
+use crate::machine::{GracefulStop, SimMachine};
+use crate::world::{SimEvent, Simulation};
+use redoubt_ha::controller::ControllerRequest;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::SHARDS;
 use redoubt_ha::{NodeId, ShardId};
 
-/// How often a process that is to stop looks whether it may.
+/// Interval at which a stopping process checks whether it may exit.
 const LOOK: u64 = 2_000;
 
-/// How long a leader of the Raft group waits for another to take over before it stops.
+/// Time for which a stopping Raft leader waits for its successor.
 const TRANSFER: u64 = 20_000;
 
-/// How long an operator waits before trying again.
+/// Delay before an operator retries.
 const AGAIN: u64 = 250_000;
 
-impl World {
-    pub(crate) fn operate(&mut self, order: Order) {
+impl Simulation {
+    pub(crate) fn operate(&mut self, order: OperatorAction) {
         match order {
-            Order::Transfer { to } => {
+            OperatorAction::Transfer { to } => {
                 let Some(to) = self.machines[to].id() else { return };
                 for machine in 0..self.machines.len() {
                     self.step(machine, |machine, now, rng, step| machine.transfer(now, to, rng, step));
                 }
             }
-            Order::HandOver { leaving } => {
+            OperatorAction::HandOver { leaving } => {
                 let leaving = leaving && self.may_leave();
                 for index in 0..self.machines.len() {
                     self.step(index, |machine, now, rng, step| machine.hand_over(now, leaving, rng, step));
                 }
             }
-            Order::Leave { machine, length, stays } => self.leave(machine, length, stays),
-            Order::Roll { pace, length } => {
+            OperatorAction::Leave { machine, length, stays } => self.leave(machine, length, stays),
+            OperatorAction::Roll { pace, length } => {
                 for machine in 0..self.machines.len() {
                     let at = self.now + pace * machine as u64;
-                    let leave = Order::Leave { machine, length, stays: false };
-                    self.schedule(at, Event::Inflict(Fault::Operator(leave)));
+                    let leave = OperatorAction::Leave { machine, length, stays: false };
+                    self.schedule(at, SimEvent::Inflict(SimFault::Operator(leave)));
                 }
             }
-            Order::Forget { machine } => self.forget(machine),
-            Order::Set { name, value } => self.set(name, value),
-            Order::Resettle { machine, shard } => self.resettle(machine, ShardId(shard)),
+            OperatorAction::Forget { machine } => self.forget(machine),
+            OperatorAction::Set { name, value } => self.set(name, value),
+            OperatorAction::Resettle { machine, shard } => self.resettle(machine, ShardId(shard)),
         }
     }
 
-    /// Nobody stops one of two nodes while the other is gone: its vote would go to nobody.
+    /// True if the operator may stop a node. One of two may not stop while the other is down: nobody could take its
+    /// vote.
     fn may_leave(&self) -> bool {
         self.machines.len() != 2 || self.machines.iter().all(|machine| machine.running.is_some())
     }
@@ -60,26 +61,26 @@ impl World {
         }
         let machine = &mut self.machines[index];
         let deadline = self.now + self.setup.timing.handover.0;
-        machine.leaving = Some(Leaving { deadline, stays, length });
+        machine.leaving = Some(GracefulStop { deadline, stays, length });
         let life = machine.life;
         self.step(index, |machine, now, rng, step| machine.leave(now, rng, step));
-        self.schedule(self.now + LOOK, Event::Leaving { machine: index, life });
+        self.schedule(self.now + LOOK, SimEvent::Leaving { machine: index, life });
     }
 
-    /// It waits until nobody counts on it, hands the Raft group over, and stops.
+    /// Continues a graceful stop: waits until no node depends on the process, transfers Raft leadership, and stops.
     pub(crate) fn go_on_leaving(&mut self, index: usize, life: u32) {
         let machine = &self.machines[index];
         let Some(leaving) = machine.leaving.filter(|_| machine.life == life) else { return };
         let goes_on = machine.is_missed() && self.now < leaving.deadline;
         if goes_on || machine.paused_until > self.now {
-            return self.schedule(self.now + LOOK, Event::Leaving { machine: index, life });
+            return self.schedule(self.now + LOOK, SimEvent::Leaving { machine: index, life });
         }
         if leaving.stays {
             self.note(|| format!("m{index} stays after all"));
             self.machines[index].leaving = None;
             return self.step(index, |machine, now, rng, step| machine.stay(now, rng, step));
         }
-        let leads = |machine: &Machine| {
+        let leads = |machine: &SimMachine| {
             machine.running.as_ref().is_some_and(|running| running.raft.leader == Some(running.raft.me))
         };
         if leads(machine) && self.now < leaving.deadline {
@@ -89,14 +90,14 @@ impl World {
                 self.step(index, |machine, now, rng, step| machine.transfer(now, to, rng, step));
             }
             let deadline = leaving.deadline.min(self.now + TRANSFER);
-            self.machines[index].leaving = Some(Leaving { deadline, ..leaving });
-            return self.schedule(self.now + LOOK, Event::Leaving { machine: index, life });
+            self.machines[index].leaving = Some(GracefulStop { deadline, ..leaving });
+            return self.schedule(self.now + LOOK, SimEvent::Leaving { machine: index, life });
         }
         self.note(|| format!("m{index} stops"));
         self.stop(index, leaving.length);
     }
 
-    /// A process stops in its own time.
+    /// Stops a process gracefully and schedules its restart.
     fn stop(&mut self, machine: usize, start_after: u64) {
         self.machines[machine].stop(&mut self.rng);
         self.gone(machine, start_after);
@@ -110,22 +111,22 @@ impl World {
             return;
         }
         self.oracle.asked_to_forget.insert(node);
-        self.ask(&Request::Forget(node));
+        self.ask(&ControllerRequest::Forget(node));
     }
 
     /// CLUSTER REPLICATE: the node is to hold a copy of another shard.
     fn resettle(&mut self, machine: usize, shard: ShardId) {
         let Some(process) = self.machines[machine].process() else { return };
-        let entry = Entry::Resettle { process, shard };
+        let entry = TopologyEntry::Resettle { process, shard };
         let leader = self.raft_leader();
         self.step(leader, |machine, now, rng, step| machine.propose(now, entry, rng, step));
     }
 
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) {
-        self.ask(&Request::Set { name: name.into(), value: value.map(Into::into) });
+        self.ask(&ControllerRequest::Set { name: name.into(), value: value.map(Into::into) });
     }
 
-    fn ask(&mut self, request: &Request) {
+    fn ask(&mut self, request: &ControllerRequest) {
         for index in 0..self.machines.len() {
             if self.machines[index].paused_until <= self.now {
                 let request = request.clone();
@@ -140,7 +141,7 @@ impl World {
         for name in &names {
             self.set(name, None);
         }
-        self.schedule(self.now + AGAIN, Event::Reset);
+        self.schedule(self.now + AGAIN, SimEvent::Reset);
     }
 
     /// Settings that operators have changed.
@@ -148,16 +149,16 @@ impl World {
         self.oracle.topology.settings.keys().filter(|name| *name != SHARDS)
     }
 
-    pub(crate) fn is_forgotten(&self, machine: &Machine) -> bool {
+    pub(crate) fn is_forgotten(&self, machine: &SimMachine) -> bool {
         machine.id().is_some_and(|id| self.oracle.topology.forgotten.contains(&id))
     }
 
-    /// Nodes were forgotten: whoever runs the deployment sets their machines up anew.
+    /// Schedules the reinstallation of machines whose nodes were forgotten.
     pub(crate) fn note_forgotten(&mut self) {
         for machine in 0..self.machines.len() {
             if self.is_forgotten(&self.machines[machine]) {
                 let at = self.now + self.rng.u64(10_000..1_500_000);
-                self.schedule(at, Event::Readmit { machine });
+                self.schedule(at, SimEvent::Readmit { machine });
             }
         }
     }
@@ -175,11 +176,11 @@ impl World {
             let disk = &mut self.machines[machine].disk;
             ((disk.data, disk.shard), disk.joins) = (data.unwrap_or_default(), true);
         } else {
-            self.schedule(self.now + AGAIN, Event::Readmit { machine });
+            self.schedule(self.now + AGAIN, SimEvent::Readmit { machine });
         }
     }
 
-    /// Whether the Raft group is what the members make of it: an odd number of them votes, and nobody who is gone.
+    /// True if the Raft group matches the members: an odd number of them vote, and no removed node does.
     pub(crate) fn is_group_well(&self) -> bool {
         let leader = &self.machines[self.raft_leader()];
         let Some(group) = leader.running.as_ref().map(|running| running.raft.members()) else { return false };

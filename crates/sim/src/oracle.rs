@@ -1,50 +1,51 @@
-//! What must be true at every instant, seen from outside by one who sees all machines at once.
+//! The invariants that must hold at every instant, checked with a view of all machines.
 
-use crate::data::{Data, Pending, Record, shard_of};
-use crate::linear::Op;
-use crate::machine::Machine;
-use crate::process::Setup;
-use crate::raft::{Logged, PayloadKind};
-use redoubt_ha::entry::{Applied, Entry};
+use crate::data::{DataPlane, SimHeldReply, WriteRecord, shard_of};
+use crate::linear::RegisterOp;
+use crate::machine::SimMachine;
+use crate::process::SimSetup;
+use crate::raft::{PayloadKind, SimLogEntry};
+use redoubt_ha::entry::{TopologyChange, TopologyEntry};
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{Epoch, NodeId, Process, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// All that is known from outside.
+/// Checks the safety invariants from a global view of the simulation.
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     /// Committed entries of the group's log, and the facts they make.
-    entries: Vec<Rc<Logged>>,
+    entries: Vec<Rc<SimLogEntry>>,
     group: Option<u64>,
     pub(crate) topology: Topology,
     /// Nodes that operators wanted to be forgotten.
     pub(crate) asked_to_forget: BTreeSet<NodeId>,
-    /// What is known of each shard.
-    shards: BTreeMap<ShardId, Judged>,
-    /// Which nodes ever held the record of each value, as bits. A machine that has lost its disk is another node.
+    /// The committed history of each shard.
+    shards: BTreeMap<ShardId, ShardRecord>,
+    /// For each value, a bit mask of the nodes that ever held its record. A machine that has lost its disk is another
+    /// node.
     holders: Vec<u64>,
-    /// How much of each machine's log is noted there.
+    /// Number of records of each machine's log that `holders` covers.
     noted: Vec<usize>,
-    pub(crate) history: Vec<Op>,
+    pub(crate) history: Vec<RegisterOp>,
     pub(crate) acknowledged: u64,
     pub(crate) failovers: u64,
 }
 
-/// What clients of a shard may rely on.
+/// A shard's committed writes, on which clients may rely, and its primaries.
 #[derive(Debug, Default)]
-struct Judged {
+struct ShardRecord {
     /// All of it, in order.
-    committed: Vec<Record>,
+    committed: Vec<WriteRecord>,
     leaders: BTreeMap<Epoch, Process>,
     last_epoch: Epoch,
     /// The failures took every copy that the rules promise to keep: histories are not judged any more.
     lossy: bool,
 }
 
-impl Judged {
-    /// How much of the committed part this log has.
-    fn held(&self, log: &[Record]) -> usize {
+impl ShardRecord {
+    /// Number of committed records that `log` has.
+    fn held(&self, log: &[WriteRecord]) -> usize {
         let both = log.len().min(self.committed.len());
         // Logs differ from some point on if they differ at all.
         if both == 0 || log[both - 1] == self.committed[both - 1] {
@@ -55,34 +56,35 @@ impl Judged {
 }
 
 impl Oracle {
-    /// Whether the failures took more of some shard than the rules promise to keep.
+    /// True if faults destroyed more copies of some shard than the rules tolerate.
     pub(crate) fn is_lossy(&self) -> bool {
         self.shards.values().any(|shard| shard.lossy)
     }
 
-    /// How many entries are agreed on.
+    /// Number of committed Raft entries.
     pub(crate) fn agreed(&self) -> usize {
         self.entries.len()
     }
 
-    /// What clients saw of the shards that have lost nothing. `stay`: keys stay in their shards, otherwise they may have been anywhere.
-    pub(crate) fn judged(&self, stay: bool) -> Vec<Op> {
-        let is_lossy = |op: &Op| match stay {
+    /// Returns the client operations on shards that have lost nothing. Unless `stay` is true, keys may have been in any
+    /// shard.
+    pub(crate) fn judged(&self, stay: bool) -> Vec<RegisterOp> {
+        let is_lossy = |op: &RegisterOp| match stay {
             true => self.shards.get(&shard_of(op.key as u8)).is_some_and(|shard| shard.lossy),
             false => self.is_lossy(),
         };
         self.history.iter().filter(|op| !is_lossy(op)).copied().collect()
     }
 
-    /// Somebody asks for a key: it is in one place at most.
+    /// Checks that a requested key is served in at most one place.
     pub(crate) fn on_request(
         &self,
         now: u64,
         key: u8,
-        machines: &[Machine],
-        setup: &Setup,
+        machines: &[SimMachine],
+        setup: &SimSetup,
     ) -> Result<(), String> {
-        let serves = |machine: &&Machine| {
+        let serves = |machine: &&SimMachine| {
             let running = machine.running.as_ref();
             running.is_some_and(|running| {
                 running.data.can_acknowledge(machine.local(now)) && running.has_key(key, setup)
@@ -102,15 +104,15 @@ impl Oracle {
         &mut self,
         now: u64,
         from: usize,
-        (pending, epoch, at_once): (&Pending, Epoch, bool),
-        machines: &[Machine],
+        (pending, epoch, at_once): (&SimHeldReply, Epoch, bool),
+        machines: &[SimMachine],
     ) -> Result<(), String> {
         self.acknowledged += 1;
         let Some(running) = &machines[from].running else { return Err("the dead acknowledge".into()) };
         let id = running.data.shard;
         for other in machines.iter().filter(|other| other.index != from) {
             let local = other.local(now);
-            let could = |data: &Data| data.shard == id && data.can_acknowledge(local);
+            let could = |data: &DataPlane| data.shard == id && data.can_acknowledge(local);
             if other.running.as_ref().is_some_and(|running| could(&running.data)) {
                 return Err(format!("two primaries: m{from} acknowledges while m{} could", other.index));
             }
@@ -143,7 +145,7 @@ impl Oracle {
         &mut self,
         from: usize,
         records: usize,
-        machines: &[Machine],
+        machines: &[SimMachine],
     ) -> Result<(), String> {
         let Some(running) = &machines[from].running else { return Ok(()) };
         let id = running.data.shard;
@@ -157,7 +159,7 @@ impl Oracle {
 
     /// The committed part gets longer. It must agree with what was committed, every member of the set must have it, and so
     /// many machines as the minimum asks for must have had it.
-    fn extend(&mut self, id: ShardId, log: &[Record], machines: &[Machine]) -> Result<(), String> {
+    fn extend(&mut self, id: ShardId, log: &[WriteRecord], machines: &[SimMachine]) -> Result<(), String> {
         let judged = self.shards.entry(id).or_default();
         let known = judged.committed.len();
         if known > 0 && log[known - 1] != judged.committed[known - 1] {
@@ -180,7 +182,7 @@ impl Oracle {
     }
 
     /// So many machines as the minimum asks for must have had what is acknowledged, the acknowledging one among them.
-    fn check_copies(&self, primary: &Machine) -> Result<(), String> {
+    fn check_copies(&self, primary: &SimMachine) -> Result<(), String> {
         let Some(running) = &primary.running else { return Ok(()) };
         let needed = running.data.copies;
         // What a former primary wrote was counted then.
@@ -197,7 +199,7 @@ impl Oracle {
     }
 
     /// Notes what the machine has come to hold, committed or not.
-    pub(crate) fn note_holder(&mut self, machine: &Machine) {
+    pub(crate) fn note_holder(&mut self, machine: &SimMachine) {
         self.noted.resize(self.noted.len().max(machine.index + 1), 0);
         let noted = &mut self.noted[machine.index];
         let log = machine.running.as_ref().map_or(&[][..], |running| &running.data.log);
@@ -214,7 +216,7 @@ impl Oracle {
     pub(crate) fn on_lead(
         &mut self,
         (shard, epoch): (ShardId, Epoch),
-        machine: &Machine,
+        machine: &SimMachine,
     ) -> Result<(), String> {
         let Some(process) = machine.process() else { return Ok(()) };
         self.failovers += 1;
@@ -224,8 +226,8 @@ impl Oracle {
         }
     }
 
-    /// A process has thrown its data away: nobody may count on it any more.
-    pub(crate) fn on_discard(&self, machine: &Machine) -> Result<(), String> {
+    /// Checks that no node relies on a process that has discarded its data.
+    pub(crate) fn on_discard(&self, machine: &SimMachine) -> Result<(), String> {
         let Some(process) = machine.process() else { return Ok(()) };
         let counts_on = |(id, shard): (&ShardId, &Shard)| {
             shard.is_in_sync(process)
@@ -237,8 +239,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Whether of each shard a member of the in-sync set runs and does not hang.
-    pub(crate) fn has_sound_member(&self, now: u64, machines: &[Machine]) -> bool {
+    /// True if each shard has an in-sync member that runs and does not hang.
+    pub(crate) fn has_sound_member(&self, now: u64, machines: &[SimMachine]) -> bool {
         let is_sound = |shard: &Shard| {
             let mut sound = machines.iter().filter(|machine| !machine.is_hung(now));
             sound.any(|machine| machine.process().is_some_and(|process| shard.is_in_sync(process)))
@@ -249,9 +251,9 @@ impl Oracle {
     /// New committed entries of the group's log.
     pub(crate) fn on_committed(
         &mut self,
-        machines: &[Machine],
+        machines: &[SimMachine],
         from: usize,
-        setup: &Setup,
+        setup: &SimSetup,
     ) -> Result<(), String> {
         let Some(running) = &machines[from].running else { return Ok(()) };
         let raft = &running.raft;
@@ -275,8 +277,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// A snapshot was taken over: it must say what the entries have come to.
-    pub(crate) fn on_restored(&self, machine: &Machine) -> Result<(), String> {
+    /// Checks that an installed snapshot equals the result of the entries it replaces.
+    pub(crate) fn on_restored(&self, machine: &SimMachine) -> Result<(), String> {
         let Some(running) = &machine.running else { return Ok(()) };
         if running.applied == self.entries.len() && *running.topology != self.topology {
             return Err(format!("m{} takes over a snapshot that is another's", machine.index));
@@ -284,15 +286,20 @@ impl Oracle {
         Ok(())
     }
 
-    fn on_entry(&mut self, entry: &Entry, machines: &[Machine], setup: &Setup) -> Result<(), String> {
+    fn on_entry(
+        &mut self,
+        entry: &TopologyEntry,
+        machines: &[SimMachine],
+        setup: &SimSetup,
+    ) -> Result<(), String> {
         let epochs: BTreeMap<ShardId, Epoch> =
             self.topology.shards.iter().map(|(&id, shard)| (id, shard.epoch)).collect();
         let applied = self.topology.apply(entry, setup.rules);
         let id = match applied {
-            Ok(Applied::Primary(id)) => id,
-            Ok(Applied::Forgotten) => return self.on_forgotten(entry, machines),
+            Ok(TopologyChange::Primary(id)) => id,
+            Ok(TopologyChange::Forgotten) => return self.on_forgotten(entry, machines),
             // What was there when it was decided may be gone when it counts.
-            Ok(Applied::Set(_) | Applied::Member(_)) => {
+            Ok(TopologyChange::Set(_) | TopologyChange::Member(_)) => {
                 self.on_loss(machines);
                 return Ok(());
             }
@@ -319,7 +326,7 @@ impl Oracle {
 
     /// Copies were destroyed. If no member of the in-sync set has everything any more, neither in memory nor on
     /// its disk, the rules promise nothing for what is missing.
-    pub(crate) fn on_loss(&mut self, machines: &[Machine]) {
+    pub(crate) fn on_loss(&mut self, machines: &[SimMachine]) {
         for (id, shard) in &self.topology.shards {
             let Some(judged) = self.shards.get_mut(id) else { continue };
             let mut best = 0;
@@ -345,8 +352,8 @@ impl Oracle {
     }
 
     /// Operators may give up the last copy; silence alone may not, as long as the disk is there.
-    fn on_forgotten(&mut self, entry: &Entry, machines: &[Machine]) -> Result<(), String> {
-        let Entry::Forget { process, .. } = entry else { return Ok(()) };
+    fn on_forgotten(&mut self, entry: &TopologyEntry, machines: &[SimMachine]) -> Result<(), String> {
+        let TopologyEntry::Forget { process, .. } = entry else { return Ok(()) };
         let was_lossy = self.is_lossy();
         self.on_loss(machines);
         let is_there = machines.iter().any(|machine| machine.id() == Some(process.node));
@@ -356,9 +363,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// Whether all copies of each shard are equal and complete.
-    pub(crate) fn equal_data<'a>(&self, machines: impl Iterator<Item = &'a Machine>) -> bool {
-        let mut logs: BTreeMap<ShardId, &[Record]> = BTreeMap::new();
+    /// True if all copies of each shard are equal and complete.
+    pub(crate) fn equal_data<'a>(&self, machines: impl Iterator<Item = &'a SimMachine>) -> bool {
+        let mut logs: BTreeMap<ShardId, &[WriteRecord]> = BTreeMap::new();
         machines.filter_map(|machine| machine.running.as_ref()).all(|running| {
             let first = *logs.entry(running.data.shard).or_insert(&running.data.log);
             running.data.loaded && running.data.log == first

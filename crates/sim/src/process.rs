@@ -1,76 +1,76 @@
-//! What a process is made of, what its machine keeps for it, and what one step of it brings about.
+//! The state of a simulated process, its disk, and the output of one step.
 
-use crate::data::{Ask, Data, DataMessage, Fsync, Pending, Record, Reply, shard_of};
-use crate::moves::{MoveMessage, Moves, slot_of};
-use crate::raft::{Group, Raft, RaftMessage};
-use redoubt_ha::bootstrap::Attempt;
-use redoubt_ha::entry::Entry;
-use redoubt_ha::node::{Input, Node, Order, Sender};
+use crate::data::{DataMessage, DataPlane, Fsync, SimHeldReply, SimReply, SimRequest, WriteRecord, shard_of};
+use crate::moves::{KeyMoves, MoveMessage, slot_of};
+use crate::raft::{Raft, RaftMessage, SimMembership};
+use redoubt_ha::bootstrap::BootstrapAttempt;
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::node::{DataOrder, HaNode, MessageSender, NodeInput};
 use redoubt_ha::topology::Topology;
-use redoubt_ha::{Epoch, NodeId, Process, Rule, Rules, ShardId, Timing, message};
+use redoubt_ha::{Epoch, NodeId, Process, SafetyRule, SafetyRules, ShardId, Timing, message};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Everything that travels.
+/// A message on the simulated network.
 #[derive(Debug, Clone)]
-pub(crate) enum Message {
+pub(crate) enum SimMessage {
     Raft(RaftMessage),
-    Node(Sender, message::Message),
+    Node(MessageSender, message::ControlMessage),
     Data(DataMessage),
     Request {
         client: usize,
         op: u64,
-        ask: Ask,
+        ask: SimRequest,
     },
     /// For whoever leads the group.
-    Propose(Entry),
+    Propose(TopologyEntry),
     /// About a key that moves to another shard.
     Move(MoveMessage),
 }
 
-/// Where a message goes.
+/// The destination of a message: a node or a machine.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum To {
+pub(crate) enum Recipient {
     Node(NodeId),
     Machine(usize),
 }
 
-impl To {
-    /// Whichever node lives there.
-    pub(crate) fn at(address: &str) -> To {
+impl Recipient {
+    /// Returns the machine at this address.
+    pub(crate) fn at(address: &str) -> Recipient {
         let name = address.split(':').next().unwrap_or_default();
-        To::Machine(name.trim_start_matches('m').parse().expect("addresses are those of machines"))
+        Recipient::Machine(name.trim_start_matches('m').parse().expect("addresses are those of machines"))
     }
 }
 
-/// What a machine does in one step, beside changing itself.
+/// The output of one step of a machine: messages, replies and notifications.
 #[derive(Debug, Default)]
 pub(crate) struct StepResult {
     /// Length of the log up to which keys of another shard were acknowledged to their source.
     pub(crate) imported: Option<usize>,
-    pub(crate) out: Vec<(To, Message, u64)>,
+    pub(crate) out: Vec<(Recipient, SimMessage, u64)>,
     /// Replies that leave, with the epoch they are acknowledged in, and whether at once: then nothing is promised.
-    pub(crate) acknowledged: Vec<(Pending, Epoch, bool)>,
-    pub(crate) replies: Vec<(usize, u64, Reply)>,
+    pub(crate) acknowledged: Vec<(SimHeldReply, Epoch, bool)>,
+    pub(crate) replies: Vec<(usize, u64, SimReply)>,
     pub(crate) led: Option<(ShardId, Epoch)>,
     pub(crate) discarded: bool,
     /// A snapshot was taken over.
     pub(crate) restored: bool,
-    /// It wants to know how far the group's log is agreed on.
+    /// True if the node asks for the Raft group's commit index.
     pub(crate) settles: bool,
     /// The node was forgotten, and knows it.
     pub(crate) starts_over: bool,
-    /// When the machine wants to go on by itself.
+    /// Times at which the machine wants to be woken.
     pub(crate) wakes: Vec<u64>,
     pub(crate) notes: Vec<String>,
 }
 
-/// What is the same for all machines of a run.
+/// Settings common to all machines of a run.
 #[derive(Debug, Clone)]
-pub(crate) struct Setup {
+pub(crate) struct SimSetup {
     pub(crate) timing: Timing,
-    pub(crate) rules: Rules,
+    pub(crate) rules: SafetyRules,
     pub(crate) fsync: Fsync,
     pub(crate) expect: usize,
     pub(crate) shards: u64,
@@ -82,79 +82,79 @@ pub(crate) struct Setup {
     pub(crate) compact: usize,
     pub(crate) tracing: bool,
     pub(crate) machines: usize,
-    /// Whether keys move from one shard to another.
+    /// True if keys migrate between shards.
     pub(crate) moves: bool,
     /// Number of machines that may not lead.
     pub(crate) readers: usize,
 }
 
-impl Setup {
+impl SimSetup {
     /// `replica-priority`.
     pub(crate) fn priority(&self, machine: usize) -> u32 {
         if machine < self.readers { 0 } else { 100 }
     }
 
-    /// Where nodes find the node of a machine.
+    /// Returns the peer address of a machine's node.
     pub(crate) fn address(&self, machine: usize) -> String {
         format!("m{machine}:16379")
     }
 }
 
-/// What survives a crash.
+/// The state of a simulated machine that survives a crash.
 #[derive(Debug, Default)]
-pub(crate) struct Disk {
+pub(crate) struct SimDisk {
     pub(crate) id: Option<NodeId>,
     pub(crate) incarnation: u64,
     pub(crate) raft: Option<Raft>,
-    pub(crate) data: Vec<Record>,
-    /// Whose data that is.
+    pub(crate) data: Vec<WriteRecord>,
+    /// The shard that the data belongs to.
     pub(crate) shard: Option<ShardId>,
     pub(crate) tries: u64,
-    pub(crate) promised: Option<Attempt>,
+    pub(crate) promised: Option<BootstrapAttempt>,
     pub(crate) sessions: u64,
     /// Its node never begins a deployment.
     pub(crate) joins: bool,
 }
 
-/// A running process.
+/// In-memory state of a simulated node while its process runs.
 #[derive(Debug)]
 pub(crate) struct RunningNode {
     pub(crate) machine: usize,
-    pub(crate) node: Node,
-    /// What the node is to be told.
-    pub(crate) inputs: VecDeque<Input>,
+    pub(crate) node: HaNode,
+    /// Queued inputs for the node.
+    pub(crate) inputs: VecDeque<NodeInput>,
     pub(crate) raft: Raft,
-    pub(crate) data: Data,
+    pub(crate) data: DataPlane,
     pub(crate) topology: Arc<Topology>,
     pub(crate) applied: usize,
     pub(crate) apply_at: u64,
     /// The group the node knows.
-    pub(crate) told_group: Rc<Group>,
+    pub(crate) told_group: Rc<SimMembership>,
     pub(crate) ticks: u64,
-    pub(crate) orders: VecDeque<(u64, Order)>,
+    pub(crate) orders: VecDeque<(u64, DataOrder)>,
     pub(crate) orders_done: u64,
     pub(crate) orders_at: Option<u64>,
     /// The last drain that was asked for, and the last that is over.
     pub(crate) drain: u64,
     pub(crate) drained: u64,
-    /// What is committed, and how many copies were asked for then.
+    /// The commit offset, and the number of copies required at that time.
     pub(crate) committed: (usize, usize),
-    /// What the data plane has told since it was last looked at, and when that will be.
+    /// Acknowledgements that the data plane has received since its last report.
     pub(crate) acks: Vec<(Process, Epoch, usize)>,
     pub(crate) resync: Option<Epoch>,
     pub(crate) news_at: Option<u64>,
     /// Every write is news.
     pub(crate) watches_end: bool,
-    pub(crate) moves: Moves,
+    pub(crate) moves: KeyMoves,
 }
 
 impl RunningNode {
-    /// Whether the key is this node's shard's, and clients may use it.
-    pub(crate) fn has_key(&self, key: u8, setup: &Setup) -> bool {
+    /// True if the key belongs to this node's shard and clients may use it.
+    pub(crate) fn has_key(&self, key: u8, setup: &SimSetup) -> bool {
         if !setup.moves {
             return shard_of(key) == self.data.shard;
         }
-        let is_held = self.moves.hold(key) && setup.rules.hold(Rule::MoveHolds);
+        let is_held = self.moves.hold(key) && setup.rules.hold(SafetyRule::MoveHolds);
         self.topology.owner_of(slot_of(key, setup.shards)) == Some(self.data.shard) && !is_held
     }
 }

@@ -1,38 +1,38 @@
 //! The world of one seed: virtual time, machines, network, clients, faults. Everything that happens is an event in one queue.
 
-use crate::Kind;
-use crate::client::{Client, PATIENCE};
-use crate::data::{Ask, KEYS, Reply};
-use crate::faults::{FOR_GOOD, Fault, LEADER, Order, PRIMARY, Plan};
+use crate::SimKind;
+use crate::client::{PATIENCE, SimClient};
+use crate::data::{KEYS, SimReply, SimRequest};
+use crate::faults::{FOR_GOOD, LEADER, OperatorAction, PRIMARY, SimFault, SimPlan};
 use crate::linear;
-use crate::machine::Machine;
-use crate::network::{Network, Weather};
+use crate::machine::SimMachine;
+use crate::network::{NetworkQuality, SimNetwork};
 use crate::oracle::Oracle;
-use crate::process::{Message, Setup, StepResult, To};
-use crate::raft::Group;
+use crate::process::{Recipient, SimMessage, SimSetup, StepResult};
+use crate::raft::SimMembership;
 use fastrand::Rng;
-use redoubt_ha::{NodeId, Rules, ShardId, Span, Timing};
+use redoubt_ha::{NodeId, SafetyRules, ShardId, TimeSpan, Timing};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::rc::Rc;
 
-/// How long a deployment may take, once all faults are over, to have one primary, equal copies, everybody in sync and writes
-/// that are acknowledged. 16 times `ha-node-timeout`; most of it is waiting for replica timeouts and full resyncs one after another.
+/// Time allowed after the last fault to reach one primary, equal copies, all nodes in sync and acknowledged writes. 16
+/// times `ha-node-timeout`, mostly for consecutive replica timeouts and full resyncs.
 pub const LIVENESS_BOUND: u64 = 8_000_000;
 
-/// When, after the last fault, processes that hang for good are restarted if nobody else is in sync.
+/// Delay after the last fault before permanently hung processes are restarted, if no other is in sync.
 const OPERATOR_AFTER: u64 = 3_500_000;
 
 /// Between two ticks of a process.
 const TICK: u64 = 12_500;
 
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum SimEvent {
     Deliver {
         to: usize,
         from: usize,
         node: Option<NodeId>,
-        message: Message,
+        message: SimMessage,
     },
     Tick {
         machine: usize,
@@ -67,14 +67,14 @@ pub(crate) enum Event {
         machine: usize,
     },
     /// A part of a fault that takes time.
-    Inflict(Fault),
+    Inflict(SimFault),
     Invoke {
         client: usize,
     },
     Reply {
         client: usize,
         op: u64,
-        reply: Reply,
+        reply: SimReply,
     },
     GiveUp {
         client: usize,
@@ -87,7 +87,7 @@ struct Scheduled {
     at: u64,
     order: u64,
     /// Apart, since the queue moves its entries about.
-    event: Box<Event>,
+    event: Box<SimEvent>,
 }
 
 impl PartialEq for Scheduled {
@@ -110,56 +110,56 @@ impl Ord for Scheduled {
     }
 }
 
-/// What came of a seed.
+/// The result of simulating one seed.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct SimOutcome {
     /// The first thing that must not happen, if it did.
     pub violation: Option<String>,
-    /// What happened, line by line, if it was asked for.
+    /// The trace of events, if requested.
     pub trace: Vec<String>,
     /// Replies that left primaries.
     pub acknowledged: u64,
     /// Epochs that began.
     pub failovers: u64,
-    /// Whether the failures took more than the rules promise to keep.
+    /// True if faults destroyed more copies than the rules tolerate.
     pub lossy: bool,
     /// Microseconds from the end of the faults until all was well.
     pub healed_after: u64,
 }
 
-pub(crate) struct World {
+pub(crate) struct Simulation {
     pub(crate) now: u64,
     order: u64,
     queue: BinaryHeap<Reverse<Scheduled>>,
     pub(crate) rng: Rng,
-    plan: Plan,
-    pub(crate) setup: Setup,
-    pub(crate) machines: Vec<Machine>,
-    /// Which machine a node lives or lived on.
+    plan: SimPlan,
+    pub(crate) setup: SimSetup,
+    pub(crate) machines: Vec<SimMachine>,
+    /// The machine on which each node runs or ran.
     owners: Vec<usize>,
-    network: Network,
-    clients: Vec<Client>,
+    network: SimNetwork,
+    clients: Vec<SimClient>,
     values: u32,
     pub(crate) oracle: Oracle,
     trace: Vec<String>,
     violation: Option<String>,
 }
 
-impl World {
-    pub(crate) fn new(seed: u64, rules: Rules, tracing: bool, kind: Kind) -> World {
+impl Simulation {
+    pub(crate) fn new(seed: u64, rules: SafetyRules, tracing: bool, kind: SimKind) -> Simulation {
         let mut rng = Rng::with_seed(seed);
         let plan = match kind {
-            Kind::Single => Plan::new(&mut rng),
-            Kind::Sharded => Plan::sharded(&mut rng),
-            Kind::Moving => Plan::moving(&mut rng),
-            Kind::Elections => Plan::elections(&mut rng),
-            Kind::Readers => Plan::with_readers(&mut rng),
+            SimKind::Single => SimPlan::new(&mut rng),
+            SimKind::Sharded => SimPlan::sharded(&mut rng),
+            SimKind::Moving => SimPlan::moving(&mut rng),
+            SimKind::Elections => SimPlan::elections(&mut rng),
+            SimKind::Readers => SimPlan::with_readers(&mut rng),
         };
         // Scripts of the simulator are as short as its runs, and the dead are replaced within them.
-        let (stall_timeout, replace) = (Span::millis(2500), Span::millis(2500));
-        let forget_timeout = plan.forget.map(Span);
+        let (stall_timeout, replace) = (TimeSpan::millis(2500), TimeSpan::millis(2500));
+        let forget_timeout = plan.forget.map(TimeSpan);
         let timing = Timing { stall_timeout, replace, forget_timeout, ..Timing::default() };
-        let setup = Setup {
+        let setup = SimSetup {
             timing,
             rules,
             fsync: plan.fsync,
@@ -175,14 +175,14 @@ impl World {
         };
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =
-            (0..plan.machines).map(|index| Machine::new(index, clock(&mut rng), setup.clone())).collect();
-        let client = |_| Client::new(rng.usize(0..plan.machines), plan.shards, plan.moves.is_none());
+            (0..plan.machines).map(|index| SimMachine::new(index, clock(&mut rng), setup.clone())).collect();
+        let client = |_| SimClient::new(rng.usize(0..plan.machines), plan.shards, plan.moves.is_none());
         let clients = (0..plan.clients).map(client).collect();
-        let mut world = World {
+        let mut world = Simulation {
             now: 0,
             order: 0,
             queue: BinaryHeap::new(),
-            network: Network::new(plan.machines),
+            network: SimNetwork::new(plan.machines),
             rng,
             plan,
             setup,
@@ -204,7 +204,7 @@ impl World {
         for machine in 0..self.plan.machines {
             let is_late = machine >= self.plan.machines - self.plan.late;
             let at = if is_late { self.rng.u64(1_000_000..5_000_000) } else { self.rng.u64(0..300_000) };
-            self.schedule(at, Event::Start { machine });
+            self.schedule(at, SimEvent::Start { machine });
             for other in 0..self.plan.machines {
                 if self.plan.rough_start && self.rng.bool() {
                     let until = self.rng.u64(0..2_500_000);
@@ -213,15 +213,15 @@ impl World {
             }
         }
         for client in 0..self.plan.clients {
-            self.schedule(1_000_000, Event::Invoke { client });
+            self.schedule(1_000_000, SimEvent::Invoke { client });
         }
-        self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, Event::Fault);
+        self.schedule(if self.plan.rough_start { 100_000 } else { 1_500_000 }, SimEvent::Fault);
         if self.plan.moves.is_some() {
-            self.schedule(1_000_000, Event::MoveKey);
+            self.schedule(1_000_000, SimEvent::MoveKey);
         }
     }
 
-    pub(crate) fn schedule(&mut self, at: u64, event: Event) {
+    pub(crate) fn schedule(&mut self, at: u64, event: SimEvent) {
         self.order += 1;
         self.queue.push(Reverse(Scheduled { at, order: self.order, event: Box::new(event) }));
     }
@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Runs until something is wrong or everything has healed.
-    pub(crate) fn run(mut self) -> Outcome {
+    pub(crate) fn run(mut self) -> SimOutcome {
         let mut healed = None;
         let (mut calm, mut operated) = (false, false);
         while self.violation.is_none() && healed.is_none() {
@@ -260,14 +260,14 @@ impl World {
                 self.violation.get_or_insert(why);
             }
         }
-        self.oracle.history.extend(self.clients.iter().filter_map(Client::unfinished));
+        self.oracle.history.extend(self.clients.iter().filter_map(SimClient::unfinished));
         if self.violation.is_none() {
             self.violation = linear::violation(&self.oracle.judged(!self.setup.moves));
         }
         if let Some(why) = self.violation.clone() {
             self.note(|| format!("VIOLATION: {why}"));
         }
-        Outcome {
+        SimOutcome {
             violation: self.violation,
             trace: self.trace,
             acknowledged: self.oracle.acknowledged,
@@ -283,83 +283,83 @@ impl World {
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: SimEvent) {
         match event {
-            Event::Deliver { to, from, node, message } => {
+            SimEvent::Deliver { to, from, node, message } => {
                 if node.is_none_or(|node| self.machines[to].id() == Some(node)) {
                     self.deliver(to, from, message);
                 }
             }
-            Event::Tick { machine, life } => {
+            SimEvent::Tick { machine, life } => {
                 if self.machines[machine].life == life && self.machines[machine].running.is_some() {
-                    self.schedule(self.now + TICK, Event::Tick { machine, life });
+                    self.schedule(self.now + TICK, SimEvent::Tick { machine, life });
                     if self.machines[machine].paused_until <= self.now {
                         self.step(machine, |machine, now, rng, step| machine.tick(now, rng, step));
                     }
                 }
             }
-            Event::Wake { machine, life } => {
+            SimEvent::Wake { machine, life } => {
                 let one = &self.machines[machine];
                 if one.life == life && one.running.is_some() && one.paused_until <= self.now {
                     self.step(machine, |machine, now, rng, step| machine.wake(now, rng, step));
                 }
             }
-            Event::Start { machine } => self.start(machine),
-            Event::Leaving { machine, life } => self.go_on_leaving(machine, life),
-            Event::Readmit { machine } => self.readmit(machine),
-            Event::Reset => self.reset(),
-            Event::Resume { machine } => {
+            SimEvent::Start { machine } => self.start(machine),
+            SimEvent::Leaving { machine, life } => self.go_on_leaving(machine, life),
+            SimEvent::Readmit { machine } => self.readmit(machine),
+            SimEvent::Reset => self.reset(),
+            SimEvent::Resume { machine } => {
                 if self.machines[machine].paused_until <= self.now {
                     for (from, message) in std::mem::take(&mut self.machines[machine].inbox) {
                         self.deliver(machine, from, message);
                     }
                 }
             }
-            Event::Fault => {
+            SimEvent::Fault => {
                 if self.now < self.plan.calm_at {
                     let fault = self.plan.fault(&mut self.rng);
                     self.note(|| format!("fault: {fault:?}"));
                     self.inflict(fault);
                     let next = self.now + self.rng.u64(20_000..self.plan.pace);
-                    self.schedule(next, Event::Fault);
+                    self.schedule(next, SimEvent::Fault);
                 }
             }
-            Event::MoveKey => self.move_key(),
-            Event::SettleFills { machine } => {
+            SimEvent::MoveKey => self.move_key(),
+            SimEvent::SettleFills { machine } => {
                 let agreed = self.oracle.agreed();
                 self.step(machine, |machine, now, rng, step| machine.settle_fills(now, agreed, rng, step));
             }
-            Event::Inflict(fault) => {
+            SimEvent::Inflict(fault) => {
                 if self.now < self.plan.calm_at {
                     self.note(|| format!("fault: {fault:?}"));
                     self.inflict(fault);
                 }
             }
-            Event::Invoke { client } => self.invoke(client),
-            Event::Reply { client, op, reply } => self.answer(client, op, reply),
-            Event::GiveUp { client, op } => self.answer(client, op, Reply::Closed),
+            SimEvent::Invoke { client } => self.invoke(client),
+            SimEvent::Reply { client, op, reply } => self.answer(client, op, reply),
+            SimEvent::GiveUp { client, op } => self.answer(client, op, SimReply::Closed),
         }
     }
 
-    fn deliver(&mut self, to: usize, from: usize, message: Message) {
+    fn deliver(&mut self, to: usize, from: usize, message: SimMessage) {
         if self.machines[to].paused_until > self.now {
             if self.machines[to].running.is_some() {
                 self.machines[to].inbox.push((from, message));
             }
             return;
         }
-        if let Message::Request { ask: Ask::Read(key) | Ask::Write(key, _), .. } = message {
+        if let SimMessage::Request { ask: SimRequest::Read(key) | SimRequest::Write(key, _), .. } = message {
             let served = self.oracle.on_request(self.now, key, &self.machines, &self.setup);
             self.check(served);
         }
         self.step(to, |machine, now, rng, step| machine.receive(now, from, message, rng, step));
     }
 
-    /// Lets a machine do something, and sees to what comes of it.
+    /// Runs `work` on a machine and processes its output.
     pub(crate) fn step(
         &mut self,
         index: usize,
-        work: impl FnOnce(&mut Machine, u64, &mut Rng, &mut StepResult),
+        work: impl FnOnce(&mut SimMachine, u64, &mut Rng, &mut StepResult),
     ) {
         let mut step = StepResult::default();
         work(&mut self.machines[index], self.now, &mut self.rng, &mut step);
@@ -375,7 +375,7 @@ impl World {
             self.note_forgotten();
         }
         if step.settles {
-            self.schedule(self.now + 1, Event::SettleFills { machine: index });
+            self.schedule(self.now + 1, SimEvent::SettleFills { machine: index });
         }
         if step.restored {
             let restored = self.oracle.on_restored(&self.machines[index]);
@@ -383,14 +383,14 @@ impl World {
         }
         let (machine, life) = (index, self.machines[index].life);
         for at in step.wakes {
-            self.schedule(at, Event::Wake { machine, life });
+            self.schedule(at, SimEvent::Wake { machine, life });
         }
         if step.discarded {
             let discarded = self.oracle.on_discard(&self.machines[index]);
             self.check(discarded);
         }
         if step.starts_over {
-            self.schedule(self.now + 1, Event::Readmit { machine });
+            self.schedule(self.now + 1, SimEvent::Readmit { machine });
         }
         if let Some(led) = step.led {
             let led = self.oracle.on_lead(led, &self.machines[index]);
@@ -400,7 +400,7 @@ impl World {
             let told = (&pending, epoch, at_once);
             let result = self.oracle.on_acknowledged(self.now, index, told, &self.machines);
             self.check(result);
-            let reply = if at_once { Reply::AtOnce(pending.value) } else { Reply::Done(pending.value) };
+            let reply = if at_once { SimReply::AtOnce(pending.value) } else { SimReply::Done(pending.value) };
             self.reply(pending.client, pending.op, reply);
         }
         if let Some(records) = step.imported {
@@ -415,31 +415,31 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: usize, to: To, message: Message, delay: u64) {
+    fn send(&mut self, from: usize, to: Recipient, message: SimMessage, delay: u64) {
         match to {
-            To::Node(node) => {
+            Recipient::Node(node) => {
                 let Some(&owner) = self.owners.get(node.0 as usize) else { return };
                 self.send_one(from, owner, Some(node), message, delay);
             }
-            To::Machine(machine) => self.send_one(from, machine, None, message, delay),
+            Recipient::Machine(machine) => self.send_one(from, machine, None, message, delay),
         }
     }
 
-    fn send_one(&mut self, from: usize, to: usize, node: Option<NodeId>, message: Message, delay: u64) {
-        let is_stream = matches!(message, Message::Data(_) | Message::Move(_));
+    fn send_one(&mut self, from: usize, to: usize, node: Option<NodeId>, message: SimMessage, delay: u64) {
+        let is_stream = matches!(message, SimMessage::Data(_) | SimMessage::Move(_));
         let [first, second] = self.network.arrivals(self.now, (from, to), is_stream, &mut self.rng);
         // A proposal goes over a connection, and is made again only when the first cannot arrive any more.
-        if let Some(at) = second.filter(|_| !matches!(message, Message::Propose(_))) {
-            self.schedule(at + delay, Event::Deliver { to, from, node, message: message.clone() });
+        if let Some(at) = second.filter(|_| !matches!(message, SimMessage::Propose(_))) {
+            self.schedule(at + delay, SimEvent::Deliver { to, from, node, message: message.clone() });
         }
         if let Some(at) = first {
-            self.schedule(at + delay, Event::Deliver { to, from, node, message });
+            self.schedule(at + delay, SimEvent::Deliver { to, from, node, message });
         }
     }
 
-    fn reply(&mut self, client: usize, op: u64, reply: Reply) {
+    fn reply(&mut self, client: usize, op: u64, reply: SimReply) {
         let at = self.now + self.rng.u64(50..500);
-        self.schedule(at, Event::Reply { client, op, reply });
+        self.schedule(at, SimEvent::Reply { client, op, reply });
     }
 
     fn move_key(&mut self) {
@@ -453,28 +453,28 @@ impl World {
             }
         }
         let next = self.now + self.rng.u64(10_000..pace.max(10_001));
-        self.schedule(next, Event::MoveKey);
+        self.schedule(next, SimEvent::MoveKey);
     }
 
     fn invoke(&mut self, client: usize) {
         let (target, op, ask) = self.clients[client].invoke(self.now, &mut self.values, &mut self.rng);
         let at = self.now + self.rng.u64(50..500);
-        let message = Message::Request { client, op, ask };
+        let message = SimMessage::Request { client, op, ask };
         if self.machines[target].running.is_some() {
-            self.schedule(at, Event::Deliver { to: target, from: target, node: None, message });
-            self.schedule(self.now + PATIENCE, Event::GiveUp { client, op });
+            self.schedule(at, SimEvent::Deliver { to: target, from: target, node: None, message });
+            self.schedule(self.now + PATIENCE, SimEvent::GiveUp { client, op });
         } else {
-            self.schedule(at, Event::Reply { client, op, reply: Reply::Refused });
+            self.schedule(at, SimEvent::Reply { client, op, reply: SimReply::Refused });
         }
     }
 
-    fn answer(&mut self, client: usize, op: u64, reply: Reply) {
+    fn answer(&mut self, client: usize, op: u64, reply: SimReply) {
         let machines = self.machines.len();
         let (entry, over) = self.clients[client].answered(self.now, op, reply, machines, &mut self.rng);
         self.oracle.history.extend(entry);
         if over {
             let next = self.now + self.rng.u64(2_000..40_000);
-            self.schedule(next, Event::Invoke { client });
+            self.schedule(next, SimEvent::Invoke { client });
         }
     }
 
@@ -493,7 +493,7 @@ impl World {
         self.note(|| format!("m{index} starts as {process:?}"));
         self.step(index, |machine, now, rng, step| machine.tick(now, rng, step));
         let at = self.now + self.rng.u64(1..TICK);
-        self.schedule(at, Event::Tick { machine, life });
+        self.schedule(at, SimEvent::Tick { machine, life });
     }
 
     pub(crate) fn crash(&mut self, machine: usize, wipe: bool, start_after: u64) {
@@ -508,80 +508,83 @@ impl World {
     pub(crate) fn gone(&mut self, machine: usize, start_after: u64) {
         self.oracle.note_holder(&self.machines[machine]);
         self.oracle.on_loss(&self.machines);
-        self.schedule(self.now + start_after, Event::Start { machine });
+        self.schedule(self.now + start_after, SimEvent::Start { machine });
     }
 
-    fn inflict(&mut self, fault: Fault) {
+    fn inflict(&mut self, fault: SimFault) {
         let now = self.now;
         match fault {
-            Fault::Isolate { machine, length } => {
+            SimFault::Isolate { machine, length } => {
                 for other in (0..self.machines.len()).filter(|other| *other != machine) {
                     self.network.cut(machine, other, now + length);
                     self.network.cut(other, machine, now + length);
                 }
             }
-            Fault::OneWay { from, to, length } => self.network.cut(from, to, now + length),
-            Fault::Cut { one, other, length } => {
+            SimFault::OneWay { from, to, length } => self.network.cut(from, to, now + length),
+            SimFault::Cut { one, other, length } => {
                 self.network.cut(one, other, now + length);
                 self.network.cut(other, one, now + length);
             }
-            Fault::Starve { machine, pace, length } => {
+            SimFault::Starve { machine, pace, length } => {
                 let machine = self.named(machine);
                 let mut at = now;
                 for to in (0..self.machines.len()).filter(|other| *other != machine) {
-                    self.schedule(at, Event::Inflict(Fault::Stream { from: machine, to, length }));
+                    self.schedule(at, SimEvent::Inflict(SimFault::Stream { from: machine, to, length }));
                     at += pace;
                 }
             }
-            Fault::Stream { from, to, length } => {
+            SimFault::Stream { from, to, length } => {
                 self.network.cut_stream(self.named(from), self.named(to), now + length);
             }
-            Fault::Creep { machine, pace, length } => {
+            SimFault::Creep { machine, pace, length } => {
                 let machine = self.named(machine);
                 let mut at = now;
                 for other in (0..self.machines.len()).filter(|other| *other != machine) {
-                    self.schedule(at, Event::Inflict(Fault::Cut { one: machine, other, length }));
+                    self.schedule(at, SimEvent::Inflict(SimFault::Cut { one: machine, other, length }));
                     at += pace;
                 }
             }
-            Fault::Estrange { one, other, third, by_third, after, length } => {
-                self.inflict(Fault::Cut { one, other, length });
+            SimFault::Estrange { one, other, third, by_third, after, length } => {
+                self.inflict(SimFault::Cut { one, other, length });
                 let to = if by_third { third } else { other };
-                self.schedule(now + after, Event::Inflict(Fault::Operator(Order::Transfer { to })));
+                self.schedule(
+                    now + after,
+                    SimEvent::Inflict(SimFault::Operator(OperatorAction::Transfer { to })),
+                );
                 if !by_third && third != one && third != other {
-                    let crash = Fault::Crash { machine: third, length: 30_000 };
-                    self.schedule(now + after, Event::Inflict(crash));
+                    let crash = SimFault::Crash { machine: third, length: 30_000 };
+                    self.schedule(now + after, SimEvent::Inflict(crash));
                 }
             }
-            Fault::Heal => self.network.heal(),
-            Fault::Crash { machine, length } => self.crash(machine, false, length),
-            Fault::PowerCut => {
+            SimFault::Heal => self.network.heal(),
+            SimFault::Crash { machine, length } => self.crash(machine, false, length),
+            SimFault::PowerCut => {
                 for machine in 0..self.machines.len() {
                     let length = self.rng.u64(20_000..1_500_000);
                     self.crash(machine, false, length);
                 }
             }
-            Fault::Wipe { machine, length } => {
+            SimFault::Wipe { machine, length } => {
                 if self.may_wipe(machine) && self.keeps_quorum_once_forgotten(machine) {
                     self.crash(machine, true, length);
                 }
             }
-            Fault::Pause { machine, length } => {
+            SimFault::Pause { machine, length } => {
                 if self.machines[machine].running.is_some() {
                     self.machines[machine].paused_until = now + length;
-                    self.schedule(now + length, Event::Resume { machine });
+                    self.schedule(now + length, SimEvent::Resume { machine });
                 }
             }
-            Fault::Hang { machine, length } => self.hang(machine, length),
-            Fault::Weather(weather) => self.network.weather = weather,
-            Fault::Operator(order) => self.operate(order),
+            SimFault::Hang { machine, length } => self.hang(machine, length),
+            SimFault::Weather(weather) => self.network.weather = weather,
+            SimFault::Operator(order) => self.operate(order),
         }
     }
 
     fn hang(&mut self, index: usize, length: u64) {
         // For good only one: the others must be enough for a primary and its minimum.
         let hangs_for_good =
-            |machine: &Machine| machine.hung.is_some_and(|(from, until)| until - from >= FOR_GOOD);
+            |machine: &SimMachine| machine.hung.is_some_and(|(from, until)| until - from >= FOR_GOOD);
         let copies = self.machines.len() as u64 / self.setup.shards;
         let too_many = length >= FOR_GOOD && (self.machines.iter().any(hangs_for_good) || copies < 3);
         if self.machines[index].running.is_some() && !too_many {
@@ -600,7 +603,7 @@ impl World {
 
     /// The machine that leads the group, by the newest term.
     pub(crate) fn raft_leader(&self) -> usize {
-        let term = |machine: &Machine| {
+        let term = |machine: &SimMachine| {
             let raft = &machine.running.as_ref()?.raft;
             (raft.leader == Some(raft.me)).then_some(raft.term)
         };
@@ -613,11 +616,11 @@ impl World {
         let groups = self.groups_without(machine);
         let lives = |node| node != id && groups.iter().any(|(other, _)| *other == node);
         // So many nodes that know of no deployment would begin another where they do not reach it.
-        let is_blank = |other: &&Machine| !other.disk.joins && other.id().is_none_or(|id| !lives(id));
+        let is_blank = |other: &&SimMachine| !other.disk.joins && other.id().is_none_or(|id| !lives(id));
         self.may_replace(machine) && self.machines.iter().filter(is_blank).count() < self.plan.expect
     }
 
-    /// The same for a node that was forgotten and begins anew: it begins no deployment.
+    /// Like `may_wipe`, for a forgotten node that starts over and founds no deployment.
     pub(crate) fn may_replace(&self, machine: usize) -> bool {
         let Some(id) = self.machines[machine].id() else { return false };
         let groups = self.groups_without(machine);
@@ -625,8 +628,8 @@ impl World {
         !groups.is_empty() && groups.iter().all(|(_, group)| group.has_quorum(lives))
     }
 
-    /// Whether most voters keep their disks also when those are gone whose forgetting was asked for: that may begin before
-    /// anybody has missed the one that lost its disk.
+    /// True if most voters keep their disks even after the requested removals, which may begin before the lost disk is
+    /// noticed.
     fn keeps_quorum_once_forgotten(&self, machine: usize) -> bool {
         let groups = self.groups_without(machine);
         let lives = |node| groups.iter().any(|(other, _)| *other == node);
@@ -636,8 +639,8 @@ impl World {
 
     /// All machines but one that have a disk: their nodes, and the group as they know it. What the forgotten know is of no
     /// account any more.
-    fn groups_without(&self, machine: usize) -> Vec<(NodeId, Rc<Group>)> {
-        let group = |other: &Machine| {
+    fn groups_without(&self, machine: usize) -> Vec<(NodeId, Rc<SimMembership>)> {
+        let group = |other: &SimMachine| {
             let running = other.running.as_ref().map(|running| running.raft.members());
             let group = running.or_else(|| other.disk.raft.as_ref().map(|raft| raft.members()))?;
             group.voters().next()?;
@@ -651,19 +654,20 @@ impl World {
     fn calm(&mut self) {
         self.note(|| "calm".into());
         self.network.heal();
-        self.network.weather = Weather::FAIR;
+        self.network.weather = NetworkQuality::FAIR;
         for machine in 0..self.machines.len() {
             self.machines[machine].paused_until = self.machines[machine].paused_until.min(self.now);
-            self.schedule(self.now, Event::Resume { machine });
-            self.schedule(self.now, Event::Start { machine });
+            self.schedule(self.now, SimEvent::Resume { machine });
+            self.schedule(self.now, SimEvent::Start { machine });
         }
         self.clients.iter_mut().for_each(|client| client.writes.fill(0));
-        self.schedule(self.now + 1, Event::Reset);
+        self.schedule(self.now + 1, SimEvent::Reset);
     }
 
-    /// Where a hung process alone has everything, or may lead, nothing can be done without it: its operator restarts it.
+    /// Restarts a hung process, as an operator would, if it alone has all data or may lead.
     fn restart_hung(&mut self) {
-        let may_lead = |machine: &Machine| machine.index >= self.plan.readers && !machine.is_hung(self.now);
+        let may_lead =
+            |machine: &SimMachine| machine.index >= self.plan.readers && !machine.is_hung(self.now);
         if self.oracle.has_sound_member(self.now, &self.machines) && self.machines.iter().any(may_lead) {
             return;
         }
@@ -675,7 +679,7 @@ impl World {
         }
     }
 
-    fn is_primary(&self, machine: &Machine) -> bool {
+    fn is_primary(&self, machine: &SimMachine) -> bool {
         let local = machine.local(self.now);
         machine.running.as_ref().is_some_and(|running| running.data.can_acknowledge(local))
     }
@@ -688,7 +692,7 @@ impl World {
         if !(0..groups).all(is_served) {
             return false;
         }
-        let hung = |machine: &Machine| machine.hung.is_some_and(|(_, until)| until > now);
+        let hung = |machine: &SimMachine| machine.hung.is_some_and(|(_, until)| until > now);
         let sound = self.machines.iter().filter(|machine| !hung(machine));
         let all_up = self.machines.iter().all(|machine| machine.running.is_some());
         let in_sync: Vec<_> = self.oracle.in_sync().collect();
@@ -702,12 +706,12 @@ impl World {
         let is_led = led.into_iter().eq(held.map(|(id, _)| *id));
         let settled = self.settings().next().is_none() && self.is_group_well();
         let is_still =
-            |machine: &Machine| machine.running.as_ref().is_some_and(|running| running.moves.are_over());
+            |machine: &SimMachine| machine.running.as_ref().is_some_and(|running| running.moves.are_over());
         all_up && sound.clone().all(is_still) && are_in && settled && is_led && self.oracle.equal_data(sound)
     }
 
     fn state(&self) -> String {
-        let machine = |machine: &Machine| {
+        let machine = |machine: &SimMachine| {
             let running = machine.running.as_ref();
             format!(
                 "m{} {:?} raft {:?} leads {:?} follows {:?} log {:?} hung {} data {:?}",

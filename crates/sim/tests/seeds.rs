@@ -1,10 +1,10 @@
 //! Thousands of histories in which everything holds, and, with each rule broken, one in which something does not.
 
-use redoubt_sim::{Kind, Rule, Rules, run};
+use redoubt_sim::{SafetyRule, SafetyRules, SimKind, run};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a pull request must pass.
+/// Number of seeds that a pull request must pass.
 const SEEDS: u64 = 3_000;
 
 /// Seeds beyond those that once failed.
@@ -38,7 +38,7 @@ fn first<T: Send>(seeds: Range<u64>, work: impl Fn(u64) -> Option<T> + Sync) -> 
 }
 
 fn violation(seed: u64) -> Option<String> {
-    run(Kind::Single, seed, Rules::default(), false).violation
+    run(SimKind::Single, seed, SafetyRules::default(), false).violation
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn thousands_of_seeds_hold() {
 /// Deployments of two or three shards, whose replicas find their places by themselves.
 #[test]
 fn a_thousand_seeds_with_several_shards_hold() {
-    let violation = |seed| run(Kind::Sharded, seed, Rules::default(), false).violation;
+    let violation = |seed| run(SimKind::Sharded, seed, SafetyRules::default(), false).violation;
     if let Some((seed, violation)) = first(0..1_000, violation) {
         panic!("seed {seed}: {violation}\n`cargo xtask sim --shards many --seed {seed}` shows how");
     }
@@ -60,7 +60,7 @@ fn a_thousand_seeds_with_several_shards_hold() {
 /// The same, while keys move from one shard to another.
 #[test]
 fn a_thousand_seeds_with_keys_that_move_hold() {
-    let violation = |seed| run(Kind::Moving, seed, Rules::default(), false).violation;
+    let violation = |seed| run(SimKind::Moving, seed, SafetyRules::default(), false).violation;
     if let Some((seed, violation)) = first(0..1_000, violation) {
         panic!("seed {seed}: {violation}\n`cargo xtask sim --shards moving --seed {seed}` shows how");
     }
@@ -69,7 +69,7 @@ fn a_thousand_seeds_with_keys_that_move_hold() {
 /// Some nodes may not lead, and hand what only they have to one that may.
 #[test]
 fn a_thousand_seeds_with_nodes_that_may_not_lead_hold() {
-    let violation = |seed| run(Kind::Readers, seed, Rules::default(), false).violation;
+    let violation = |seed| run(SimKind::Readers, seed, SafetyRules::default(), false).violation;
     if let Some((seed, violation)) = first(0..1_000, violation) {
         panic!("seed {seed}: {violation}\n`cargo xtask sim --shards readers --seed {seed}` shows how");
     }
@@ -80,9 +80,9 @@ fn seeds_that_failed_once_hold() {
     for seed in REGRESSIONS {
         assert_eq!(violation(*seed), None, "seed {seed}");
     }
-    for (kind, seeds) in [(Kind::Sharded, SHARDED_REGRESSIONS), (Kind::Moving, MOVING_REGRESSIONS)] {
+    for (kind, seeds) in [(SimKind::Sharded, SHARDED_REGRESSIONS), (SimKind::Moving, MOVING_REGRESSIONS)] {
         for seed in seeds {
-            assert_eq!(run(kind, *seed, Rules::default(), false).violation, None, "seed {seed}");
+            assert_eq!(run(kind, *seed, SafetyRules::default(), false).violation, None, "seed {seed}");
         }
     }
 }
@@ -90,31 +90,34 @@ fn seeds_that_failed_once_hold() {
 #[test]
 fn the_same_seed_is_the_same_history() {
     for seed in 0..20 {
-        let trace = || run(Kind::Single, seed, Rules::default(), true).trace;
+        let trace = || run(SimKind::Single, seed, SafetyRules::default(), true).trace;
         assert_eq!(trace(), trace());
     }
 }
 
 /// One of these seeds shows that the rule is needed. Where that takes many seeds, the range is about one that does;
 /// `cargo xtask sim --without RULE --minutes 5` finds another when histories have changed.
-fn is_missed(rule: Rule, kind: Kind, seeds: Range<u64>) {
-    let found = first(seeds.clone(), |seed| run(kind, seed, Rules::without(rule), false).violation);
+fn is_missed(rule: SafetyRule, kind: SimKind, seeds: Range<u64>) {
+    let found = first(seeds.clone(), |seed| run(kind, seed, SafetyRules::without(rule), false).violation);
     let (seed, violation) = found.unwrap_or_else(|| panic!("seeds {seeds:?} do not miss {rule:?}"));
     println!("without {rule:?}, seed {seed}: {}", violation.lines().next().unwrap_or_default());
 }
 
 #[test]
 fn rule_2_voters_keep_their_promise() {
-    is_missed(Rule::VoterPromise, Kind::Elections, 0..1_000);
-    assert_eq!(first(0..100, |seed| run(Kind::Elections, seed, Rules::default(), false).violation), None);
+    is_missed(SafetyRule::VoterPromise, SimKind::Elections, 0..1_000);
+    assert_eq!(
+        first(0..100, |seed| run(SimKind::Elections, seed, SafetyRules::default(), false).violation),
+        None
+    );
 }
 
 macro_rules! missed {
     ($($name:ident: $rule:ident in $seeds:expr;)*) => {
         $(#[test]
         fn $name() {
-            let kind = if Rule::SLOTS.contains(&Rule::$rule) { Kind::Moving } else { Kind::Single };
-            is_missed(Rule::$rule, kind, $seeds);
+            let kind = if SafetyRule::SLOTS.contains(&SafetyRule::$rule) { SimKind::Moving } else { SimKind::Single };
+            is_missed(SafetyRule::$rule, kind, $seeds);
         })*
     };
 }

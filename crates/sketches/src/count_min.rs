@@ -48,7 +48,7 @@ impl CountMin {
         CountMin::new((2.0 / error).ceil() as u64, depth as u64, limit)
     }
 
-    /// A sketch made of what a file says; `None` if there are not as many counters as it should have.
+    /// Builds a sketch from the contents of a file; `None` if the number of counters is wrong.
     pub fn from_bytes(width: u64, depth: u64, count: u64, counters: &[u8]) -> Option<CountMin> {
         let (counters, rest) = counters.as_chunks::<4>();
         let fits = !counters.is_empty() && rest.is_empty();

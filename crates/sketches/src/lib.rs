@@ -16,7 +16,7 @@ pub use pieces::CHUNK_MAX;
 pub use t_digest::TDigest;
 pub use top_k::TopK;
 
-/// Reason why a sketch does not take something.
+/// The reason why a sketch rejects an operation: it is full, or would be too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The filter is full, and was told not to grow.
@@ -87,11 +87,11 @@ impl Sketch {
     }
 }
 
-/// A family of sketches.
+/// One type of sketch, such as a Bloom filter, which converts to and from `Sketch`.
 pub trait Family: Into<Sketch> {
     /// The sketch, if it is of this family.
     fn of(sketch: &Sketch) -> Option<&Self>;
-    /// As `of`, for change.
+    /// Returns the sketch as this type for changing it; `None` if it has another type.
     fn of_mut(sketch: &mut Sketch) -> Option<&mut Self>;
 }
 
@@ -125,7 +125,7 @@ macro_rules! families {
 
 families! { Bloom Cuckoo CountMin TopK TDigest }
 
-/// A number of bytes if it is within a limit, for whoever is about to allocate them.
+/// Checks an allocation size against `limit` and returns it.
 fn within(bytes: Option<u64>, limit: usize) -> Result<usize, Refusal> {
     let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
     bytes.filter(|bytes| *bytes <= limit).ok_or(Refusal::TooLarge)

@@ -3,9 +3,9 @@
 /// Most bytes of a piece.
 pub const CHUNK_MAX: usize = 16 << 20;
 
-/// Reason why a piece does not belong where it should go.
+/// Reason why a loaded chunk does not fit into a filter at its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Misplaced {
+pub(crate) enum ChunkError {
     /// A place behind the end.
     Outside,
     /// A piece that ends in another layer than it begins in.
@@ -30,17 +30,17 @@ pub(crate) fn load<'a>(
     layers: impl Iterator<Item = &'a mut Box<[u8]>>,
     mut at: u64,
     chunk: &[u8],
-) -> Result<(), Misplaced> {
+) -> Result<(), ChunkError> {
     for layer in layers {
         let len = layer.len() as u64;
         if at < len {
             let place = layer[at as usize..].get_mut(..chunk.len());
-            place.ok_or(Misplaced::TooLong)?.copy_from_slice(chunk);
+            place.ok_or(ChunkError::TooLong)?.copy_from_slice(chunk);
             return Ok(());
         }
         at -= len;
     }
-    Err(Misplaced::Outside)
+    Err(ChunkError::Outside)
 }
 
 #[cfg(test)]
@@ -54,8 +54,8 @@ mod tests {
         assert_eq!([at(&layers, 0), at(&layers, 2), at(&layers, 3)], [vec![1, 2, 3], vec![3], vec![4, 5]]);
         assert!(at(&layers, 5).is_empty() && at(&layers, u64::MAX).is_empty());
         assert_eq!(load(layers.iter_mut(), 3, &[9]), Ok(()));
-        assert_eq!(load(layers.iter_mut(), 2, &[9, 9]), Err(Misplaced::TooLong));
-        assert_eq!(load(layers.iter_mut(), 5, &[9]), Err(Misplaced::Outside));
+        assert_eq!(load(layers.iter_mut(), 2, &[9, 9]), Err(ChunkError::TooLong));
+        assert_eq!(load(layers.iter_mut(), 5, &[9]), Err(ChunkError::Outside));
         assert_eq!(*layers[1], [9, 5]);
     }
 }

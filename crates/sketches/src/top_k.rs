@@ -27,30 +27,30 @@ pub struct Shape {
 
 /// Count of the item that holds a bucket.
 #[derive(Clone, Copy)]
-struct Bucket {
+struct TopKBucket {
     /// Hash of the item.
     fingerprint: u32,
     /// Its count; 0 if there is no item.
     count: u32,
 }
 
-/// A bucket as files have it: both numbers little-endian.
-type Packed = [u8; 8];
+/// A top-k bucket in its RDB encoding: fingerprint and count, little-endian.
+type BucketBytes = [u8; 8];
 
-impl Bucket {
+impl TopKBucket {
     #[inline]
-    fn unpack(packed: Packed) -> Bucket {
+    fn unpack(packed: BucketBytes) -> TopKBucket {
         let word = u64::from_le_bytes(packed);
-        Bucket { fingerprint: word as u32, count: (word >> 32) as u32 }
+        TopKBucket { fingerprint: word as u32, count: (word >> 32) as u32 }
     }
 
     #[inline]
-    fn pack(self) -> Packed {
+    fn pack(self) -> BucketBytes {
         (u64::from(self.count) << 32 | u64::from(self.fingerprint)).to_le_bytes()
     }
 }
 
-/// Place of the list.
+/// An entry of a top-k list: item, fingerprint and count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listed {
     /// Hash of the item.
@@ -66,7 +66,7 @@ pub struct Listed {
 pub struct TopK {
     shape: Shape,
     /// Row by row.
-    buckets: Box<[Packed]>,
+    buckets: Box<[BucketBytes]>,
     /// A heap: no place has a higher count than the two behind it, at twice its number.
     heap: Box<[Listed]>,
     /// State that the next chance is drawn from.
@@ -102,16 +102,16 @@ impl TopK {
         let narrow = |number: u64| u32::try_from(number).map_err(|_| Refusal::TooLarge);
         let shape = Shape { k: narrow(k)?, width: narrow(width)?, depth: narrow(depth)?, decay };
         let (buckets, places) = (width.checked_mul(depth), size_of::<Listed>() as u64);
-        let bytes = buckets.and_then(|buckets| buckets.checked_mul(size_of::<Packed>() as u64));
+        let bytes = buckets.and_then(|buckets| buckets.checked_mul(size_of::<BucketBytes>() as u64));
         within(bytes.and_then(|bytes| bytes.checked_add(k.checked_mul(places)?)), limit)?;
         if depth > ROWS_MAX {
             return Err(Refusal::TooLarge);
         }
-        let buckets = vec![Packed::default(); width as usize * depth as usize];
+        let buckets = vec![BucketBytes::default(); width as usize * depth as usize];
         Ok(TopK::with(shape, buckets, vec![Listed::default(); k as usize], 0))
     }
 
-    fn with(shape: Shape, buckets: Vec<Packed>, heap: Vec<Listed>, random: u64) -> TopK {
+    fn with(shape: Shape, buckets: Vec<BucketBytes>, heap: Vec<Listed>, random: u64) -> TopK {
         let mut chance = 1.0;
         let chances = std::iter::from_fn(|| {
             let parts = parts(chance);
@@ -122,7 +122,7 @@ impl TopK {
         TopK { shape, buckets: buckets.into_boxed_slice(), heap: heap.into_boxed_slice(), random, chances }
     }
 
-    /// A list made of what a file says; `None` if its parts do not fit together.
+    /// Builds a list from the contents of a file; `None` if the parts are inconsistent.
     pub fn from_parts(shape: Shape, buckets: &[u8], heap: Vec<Listed>, random: u64) -> Option<TopK> {
         let (buckets, []) = buckets.as_chunks::<8>() else { return None };
         let count = u64::from(shape.width) * u64::from(shape.depth);
@@ -131,7 +131,7 @@ impl TopK {
         (fits && is_sound).then(|| TopK::with(shape, buckets.to_vec(), heap, random))
     }
 
-    /// Settings it was made with.
+    /// Returns the list's parameters.
     pub fn shape(&self) -> Shape {
         self.shape
     }
@@ -185,7 +185,7 @@ impl TopK {
         let least = if is_listed { self.heap[0].count } else { 0 };
         let mut highest = 0;
         for_each_cell(item, self.shape.width, self.shape.depth, |cell| {
-            let bucket = Bucket::unpack(self.buckets[cell]);
+            let bucket = TopKBucket::unpack(self.buckets[cell]);
             if bucket.fingerprint == fingerprint && bucket.count >= least {
                 highest = highest.max(bucket.count);
             }
@@ -197,15 +197,16 @@ impl TopK {
     #[inline]
     pub fn add(&mut self, item: &[u8], by: u32) -> Option<Box<[u8]>> {
         let fingerprint = murmur_32(item, FINGERPRINT_SEED);
-        let mut chance = Chance { random: &mut self.random, ready: &self.chances, decay: self.shape.decay };
+        let mut chance =
+            DecaySampler { random: &mut self.random, ready: &self.chances, decay: self.shape.decay };
         let mut highest = 0;
         for_each_cell(item, self.shape.width, self.shape.depth, |cell| {
             let packed = &mut self.buckets[cell];
-            let mut bucket = Bucket::unpack(*packed);
+            let mut bucket = TopKBucket::unpack(*packed);
             if by == 1 {
                 bucket = chance.count_once(bucket, fingerprint);
             } else if bucket.count == 0 {
-                bucket = Bucket { fingerprint, count: by };
+                bucket = TopKBucket { fingerprint, count: by };
             } else if bucket.fingerprint == fingerprint {
                 bucket.count = bucket.count.saturating_add(by);
             } else {
@@ -231,7 +232,7 @@ impl TopK {
         old.item
     }
 
-    /// Moves a place whose count has risen to where it belongs.
+    /// Sifts an entry whose count has risen down the heap.
     fn sink(&mut self, mut at: usize) {
         let count = self.heap[at].count;
         // At the first step a place also changes with one of the same count: files of Redis have this order.
@@ -252,14 +253,14 @@ impl TopK {
     }
 }
 
-/// Draws whether an item lowers the count of another.
-struct Chance<'a> {
+/// Decides at random whether a colliding item decrements a top-k bucket.
+struct DecaySampler<'a> {
     random: &'a mut u64,
     ready: &'a [u32],
     decay: f64,
 }
 
-impl Chance<'_> {
+impl DecaySampler<'_> {
     /// A random number (SplitMix64).
     #[inline]
     fn draw(&mut self) -> u64 {
@@ -282,7 +283,7 @@ impl Chance<'_> {
     /// Returns the bucket after an item has come once, with the draws of `contest`. Whose bucket it is and what is drawn cannot be
     /// predicted, so nothing branches on it.
     #[inline(always)]
-    fn count_once(&mut self, bucket: Bucket, fingerprint: u32) -> Bucket {
+    fn count_once(&mut self, bucket: TopKBucket, fingerprint: u32) -> TopKBucket {
         let is_own = (bucket.count == 0) | (bucket.fingerprint == fingerprint);
         let chance = self.of(select_unpredictable(is_own, 0, bucket.count));
         let before = *self.random;
@@ -294,7 +295,7 @@ impl Chance<'_> {
             bucket.count.saturating_add(1),
             bucket.count.wrapping_sub(hits.into()),
         );
-        Bucket {
+        TopKBucket {
             fingerprint: select_unpredictable(is_own | (count == 0), fingerprint, bucket.fingerprint),
             count: count.max(1),
         }
@@ -302,12 +303,12 @@ impl Chance<'_> {
 
     /// Tries so many times to lower the count of a bucket, and takes it at zero.
     #[inline]
-    fn contest(&mut self, bucket: &mut Bucket, fingerprint: u32, mut tries: u32) {
+    fn contest(&mut self, bucket: &mut TopKBucket, fingerprint: u32, mut tries: u32) {
         while tries > 0 {
             let Some(needed) = self.tries_until_hit(self.of(bucket.count), tries) else { return };
             bucket.count -= 1;
             if bucket.count == 0 {
-                *bucket = Bucket { fingerprint, count: tries - (needed - 1) };
+                *bucket = TopKBucket { fingerprint, count: tries - (needed - 1) };
                 return;
             }
             tries -= needed;
@@ -360,9 +361,9 @@ mod tests {
             let ready = TopK::new(1, 1, 1, decay, 1000).expect("it is small").chances;
             let (mut quick, mut plain) = (0, 0);
             for count in (1..300).cycle().take(9000) {
-                let mut bucket = Bucket { fingerprint: 1, count };
-                let once = Chance { random: &mut quick, ready: &ready, decay }.count_once(bucket, 2);
-                Chance { random: &mut plain, ready: &ready, decay }.contest(&mut bucket, 2, 1);
+                let mut bucket = TopKBucket { fingerprint: 1, count };
+                let once = DecaySampler { random: &mut quick, ready: &ready, decay }.count_once(bucket, 2);
+                DecaySampler { random: &mut plain, ready: &ready, decay }.contest(&mut bucket, 2, 1);
                 assert_eq!((once.pack(), quick), (bucket.pack(), plain));
             }
         }
@@ -416,7 +417,7 @@ mod tests {
     #[test]
     fn many_tries_hit_as_often_as_single_ones() {
         let mut random = 1;
-        let mut chance = Chance { random: &mut random, ready: &[], decay: 0.9 };
+        let mut chance = DecaySampler { random: &mut random, ready: &[], decay: 0.9 };
         let one_percent = parts(0.01);
         let mut waits = |most| {
             let hits = (0..100_000).filter_map(|_| chance.tries_until_hit(one_percent, most));

@@ -6,14 +6,14 @@
 const LFU_INITIAL: u32 = 5;
 const CLOCK_MASK: u32 = 0x00ff_ffff;
 
-/// How accesses are noted and read; a copy per transaction.
+/// The LRU and LFU clocks and settings for recording key accesses. Each transaction has a copy.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessClock {
     /// Seconds, 24 bits.
     lru: u32,
     /// Minutes, 16 bits.
     minutes: u32,
-    /// Whether the policy is one of the LFU ones.
+    /// True if the eviction policy is an LFU policy.
     pub lfu: bool,
     /// True if only changes count as accesses, as the LRM policies want it.
     pub lrm: bool,

@@ -1,5 +1,4 @@
-//! What an allocation of a given size really takes, so that buffers grow to full size classes and MEMORY USAGE is
-//! honest.
+//! The allocator's size classes, so that buffers grow to fill them and MEMORY USAGE is accurate.
 
 /// Bytes the allocator sets aside for a request of `bytes`: size classes of jemalloc with a quantum of 8, as the server is
 /// built with (`.cargo/config.toml`): steps of 8 up to 64, then four per doubling.

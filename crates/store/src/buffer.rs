@@ -1,4 +1,4 @@
-//! The bytes of a small collection: its own, or those of the entry it lies in while somebody reads it there.
+//! The bytes of a small collection: owned, or borrowed from the entry that stores it inline.
 #![allow(unsafe_code)]
 
 use std::ptr::NonNull;
@@ -6,10 +6,10 @@ use std::ptr::NonNull;
 /// A buffer up to this size is not given back when most of it is unused: it is likely to serve the next change.
 pub(crate) const SPARE_BYTES: usize = 1024;
 
-/// Bytes that are copied before they change if they are not its own.
+/// A copy-on-write byte buffer.
 pub(crate) enum Buffer {
     Own(Vec<u8>),
-    /// Alive and unchanged as long as the buffer is in use: whoever called `lent` sees to that.
+    /// Borrowed bytes. The caller of `lent` keeps them alive and unchanged while the buffer is in use.
     Lent {
         at: NonNull<u8>,
         len: usize,

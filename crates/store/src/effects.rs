@@ -1,15 +1,16 @@
-//! What a transaction leaves in the replication log: deterministic commands, in order, as they will stand there.
+//! The deterministic commands that a transaction appends to the replication log, in order.
 
 use smallvec::SmallVec;
 
 /// Memory that is kept for what comes next, bytes.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// Commands as RESP arrays, one after the other in one buffer. Empty and free of cost while nobody listens.
+/// A transaction's commands for the replication log, as RESP arrays in one buffer. Empty and free of cost while
+/// recording is off.
 #[derive(Debug, Default)]
 pub struct Effects {
     enabled: bool,
-    /// They have nothing to do with each other: a replica may see one without the next.
+    /// True if the commands are independent, so a replica may see one without the next.
     apart: bool,
     /// Database of each command and where it ends.
     commands: SmallVec<[(usize, usize); 4]>,
@@ -17,7 +18,7 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Whether effects are recorded.
+    /// True if effects are recorded.
     #[inline]
     pub fn is_enabled(&self) -> bool {
         self.enabled
@@ -29,12 +30,12 @@ impl Effects {
         self.enabled = on;
     }
 
-    /// Says whether what is recorded until the next `clear` need not be seen at once.
+    /// Sets whether the commands recorded until the next `clear` may be applied non-atomically.
     pub fn set_apart(&mut self, apart: bool) {
         self.apart = apart;
     }
 
-    /// Whether they must be seen at once: there are several, which belong to each other.
+    /// True if there are several commands that must be applied atomically.
     pub fn is_whole(&self) -> bool {
         self.commands.len() > 1 && !self.apart
     }
@@ -44,7 +45,7 @@ impl Effects {
         self.commands.len()
     }
 
-    /// Whether nothing is recorded.
+    /// True if no command is recorded.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()

@@ -28,7 +28,7 @@ const KIND_SHIFT: u32 = 24;
 const KIND_MASK: u32 = 0xf << KIND_SHIFT;
 /// The bit that the kinds with an aligned payload have in common.
 const ALIGNED: u32 = 8 << KIND_SHIFT;
-/// Which of two phases an entry is in: see `cut`.
+/// The bit that holds an entry's snapshot phase; see `cut`.
 pub(crate) const PHASE: u32 = 1 << 28;
 /// The lengths of a flat entry have four bytes each.
 const WIDE: u32 = 1 << 29;
@@ -40,7 +40,7 @@ const STAMP: u32 = CLOCK_MASK | PHASE | BLESSED;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
-pub(crate) enum Kind {
+pub(crate) enum EntryKind {
     Int = 0,
     Embedded = 1,
     SmallList = 2,
@@ -107,7 +107,7 @@ impl<'a> Str<'a> {
         }
     }
 
-    /// Whether the text is empty.
+    /// True if the string is empty.
     pub fn is_empty(&self) -> bool {
         matches!(self, Str::Bytes([]))
     }
@@ -118,48 +118,49 @@ impl<'a> Str<'a> {
     }
 }
 
-/// A small collection as an entry holds it.
+/// A small collection stored inline in its entry.
 #[derive(Clone, Copy)]
-pub(crate) struct Small<'a> {
+pub(crate) struct InlineCollection<'a> {
     /// `SmallList` and the like.
-    pub(crate) kind: Kind,
+    pub(crate) kind: EntryKind,
     /// Packed entries, or integers; the first byte of a document.
     pub(crate) count: u8,
     pub(crate) bytes: &'a [u8],
 }
 
 /// Payload handed to a new entry.
-pub(crate) enum Payload<'a> {
+pub(crate) enum InitialPayload<'a> {
     Int(i64),
     Embedded(&'a [u8]),
-    Small(Small<'a>),
+    Small(InlineCollection<'a>),
     Raw(Vec<u8>),
     /// A long text in the buffer of the request that brought it.
     Received(Bytes),
     Collection(Collection),
 }
 
-/// Pointer to an entry. Copyable like any pointer: whoever removes it from its table frees it, once.
+/// Pointer to the allocation that holds one key and its value. Copyable; the code that removes it from its table frees
+/// it, once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Entry(NonNull<u8>);
+pub(crate) struct KeyEntry(NonNull<u8>);
 
-/// Where the parts of a flat entry are.
+/// Offsets and lengths of the parts of a flat entry.
 #[derive(Clone, Copy)]
-struct Flat {
-    /// Where the lengths begin.
+struct FlatLayout {
+    /// Offset of the lengths.
     lengths: usize,
-    /// Where the key begins; the value follows it.
+    /// Offset of the key; the value follows it.
     key: usize,
     key_len: usize,
     value_len: usize,
 }
 
-impl Flat {
+impl FlatLayout {
     #[inline]
-    fn new(meta: u32, key_len: usize, value_len: usize) -> Flat {
+    fn new(meta: u32, key_len: usize, value_len: usize) -> FlatLayout {
         let lengths = if meta & HAS_EXPIRE != 0 { 12 } else { 4 };
         let key = lengths + if meta & WIDE != 0 { 8 } else { 2 };
-        Flat { lengths, key, key_len, value_len }
+        FlatLayout { lengths, key, key_len, value_len }
     }
 
     #[inline]
@@ -179,7 +180,7 @@ const fn align8(n: usize) -> usize {
     (n + 7) & !7
 }
 
-/// Where the payload of an aligned entry begins.
+/// Returns the offset of the payload in an aligned entry.
 #[inline]
 fn payload_at(meta: u32) -> usize {
     if meta & HAS_EXPIRE != 0 { 16 } else { 8 }
@@ -192,31 +193,44 @@ fn allocate(size: usize) -> NonNull<u8> {
     NonNull::new(base).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
-impl Entry {
+impl KeyEntry {
     /// Allocates an entry. `stamp` is the access clock (24 bits) with the phase, and whether the key is blessed.
-    pub(crate) fn new(key: &[u8], payload: Payload<'_>, expire_ms: Option<i64>, stamp: u32) -> Entry {
+    pub(crate) fn new(
+        key: &[u8],
+        payload: InitialPayload<'_>,
+        expire_ms: Option<i64>,
+        stamp: u32,
+    ) -> KeyEntry {
         let flag = if expire_ms.is_some() { HAS_EXPIRE } else { 0 };
         let meta = (stamp & STAMP) | flag;
         match payload {
-            Payload::Int(value) => Entry::flat(meta, Kind::Int, key, [&value.to_ne_bytes(), &[]], expire_ms),
-            Payload::Embedded(bytes) => Entry::flat(meta, Kind::Embedded, key, [bytes, &[]], expire_ms),
-            Payload::Small(small) => {
-                Entry::flat(meta, small.kind, key, [&[small.count], small.bytes], expire_ms)
+            InitialPayload::Int(value) => {
+                KeyEntry::flat(meta, EntryKind::Int, key, [&value.to_ne_bytes(), &[]], expire_ms)
             }
-            Payload::Raw(bytes) => Entry::aligned(meta, Kind::Raw, key, bytes, expire_ms),
-            Payload::Received(bytes) => Entry::aligned(meta, Kind::Received, key, bytes, expire_ms),
-            Payload::Collection(value) => Entry::aligned(meta, Kind::Collection, key, value, expire_ms),
+            InitialPayload::Embedded(bytes) => {
+                KeyEntry::flat(meta, EntryKind::Embedded, key, [bytes, &[]], expire_ms)
+            }
+            InitialPayload::Small(small) => {
+                KeyEntry::flat(meta, small.kind, key, [&[small.count], small.bytes], expire_ms)
+            }
+            InitialPayload::Raw(bytes) => KeyEntry::aligned(meta, EntryKind::Raw, key, bytes, expire_ms),
+            InitialPayload::Received(bytes) => {
+                KeyEntry::aligned(meta, EntryKind::Received, key, bytes, expire_ms)
+            }
+            InitialPayload::Collection(value) => {
+                KeyEntry::aligned(meta, EntryKind::Collection, key, value, expire_ms)
+            }
         }
     }
 
     #[inline]
-    fn flat(meta: u32, kind: Kind, key: &[u8], value: [&[u8]; 2], expire_ms: Option<i64>) -> Entry {
+    fn flat(meta: u32, kind: EntryKind, key: &[u8], value: [&[u8]; 2], expire_ms: Option<i64>) -> KeyEntry {
         let value_len = value[0].len() + value[1].len();
         let wide = if key.len().max(value_len) > usize::from(u8::MAX) { WIDE } else { 0 };
         let meta = meta | ((kind as u32) << KIND_SHIFT) | wide;
         let key_len = u32::try_from(key.len()).expect("a key is at most 512 MB");
-        let flat = Flat::new(meta, key.len(), value_len);
-        let entry = Entry(allocate(flat.size()));
+        let flat = FlatLayout::new(meta, key.len(), value_len);
+        let entry = KeyEntry(allocate(flat.size()));
         // SAFETY: every write lies within `flat.size()` bytes; the fresh allocation is nobody else's.
         unsafe {
             entry.0.cast::<u32>().write(meta);
@@ -239,7 +253,7 @@ impl Entry {
     /// # Safety
     /// `flat` is of this entry, whose allocation has room for the value, and no part of the value lies in it.
     #[inline]
-    unsafe fn write_value(self, flat: Flat, value: [&[u8]; 2]) {
+    unsafe fn write_value(self, flat: FlatLayout, value: [&[u8]; 2]) {
         let len = value[0].len() + value[1].len();
         // SAFETY: by the caller.
         unsafe {
@@ -254,7 +268,7 @@ impl Entry {
         }
     }
 
-    fn aligned<T>(meta: u32, kind: Kind, key: &[u8], payload: T, expire_ms: Option<i64>) -> Entry {
+    fn aligned<T>(meta: u32, kind: EntryKind, key: &[u8], payload: T, expire_ms: Option<i64>) -> KeyEntry {
         let key_len = u32::try_from(key.len()).expect("a key is at most 512 MB");
         let meta = meta | ((kind as u32) << KIND_SHIFT);
         let at = payload_at(meta);
@@ -270,15 +284,15 @@ impl Entry {
             base.add(at).cast::<T>().write(payload);
             ptr::copy_nonoverlapping(key.as_ptr(), base.add(at + size_of::<T>()).as_ptr(), key.len());
         }
-        Entry(base)
+        KeyEntry(base)
     }
 
     /// # Safety
     /// `bits` came from `to_bits` of an entry that has not been freed.
     #[inline]
-    pub(crate) unsafe fn from_bits(bits: u64) -> Entry {
+    pub(crate) unsafe fn from_bits(bits: u64) -> KeyEntry {
         // SAFETY: by the caller; an entry's address is never null.
-        unsafe { Entry(NonNull::new_unchecked(ptr::with_exposed_provenance_mut(bits as usize))) }
+        unsafe { KeyEntry(NonNull::new_unchecked(ptr::with_exposed_provenance_mut(bits as usize))) }
     }
 
     #[inline]
@@ -288,7 +302,7 @@ impl Entry {
 
     #[inline]
     fn meta(self) -> u32 {
-        // SAFETY: an `Entry` in hand points to a live allocation (freed only by `free`, which consumes the last copy).
+        // SAFETY: a `KeyEntry` in hand points to a live allocation (freed only by `free`, which consumes the last copy).
         unsafe { self.0.cast::<u32>().read() }
     }
 
@@ -299,27 +313,27 @@ impl Entry {
     }
 
     #[inline]
-    pub(crate) fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> EntryKind {
         match (self.meta() & KIND_MASK) >> KIND_SHIFT {
-            0 => Kind::Int,
-            1 => Kind::Embedded,
-            2 => Kind::SmallList,
-            3 => Kind::SmallHash,
-            4 => Kind::SmallSet,
-            5 => Kind::SmallInts,
-            6 => Kind::SmallSortedSet,
-            7 => Kind::SmallJson,
-            8 => Kind::Raw,
-            10 => Kind::Received,
-            _ => Kind::Collection,
+            0 => EntryKind::Int,
+            1 => EntryKind::Embedded,
+            2 => EntryKind::SmallList,
+            3 => EntryKind::SmallHash,
+            4 => EntryKind::SmallSet,
+            5 => EntryKind::SmallInts,
+            6 => EntryKind::SmallSortedSet,
+            7 => EntryKind::SmallJson,
+            8 => EntryKind::Raw,
+            10 => EntryKind::Received,
+            _ => EntryKind::Collection,
         }
     }
 
     /// The parts of this entry, which is a flat one.
     #[inline]
-    fn parts(self) -> Flat {
+    fn parts(self) -> FlatLayout {
         let meta = self.meta();
-        let lengths = Flat::new(meta, 0, 0).lengths;
+        let lengths = FlatLayout::new(meta, 0, 0).lengths;
         // SAFETY: the lengths of a flat entry are there, as wide as the flag says.
         let (key_len, value_len) = unsafe {
             if meta & WIDE != 0 {
@@ -330,7 +344,7 @@ impl Entry {
                 (usize::from(at.read()), usize::from(at.add(1).read()))
             }
         };
-        Flat::new(meta, key_len, value_len)
+        FlatLayout::new(meta, key_len, value_len)
     }
 
     /// Value of a flat entry.
@@ -351,8 +365,8 @@ impl Entry {
     #[inline]
     fn payload_len(self) -> usize {
         match self.kind() {
-            Kind::Raw => size_of::<Vec<u8>>(),
-            Kind::Received => size_of::<Bytes>(),
+            EntryKind::Raw => size_of::<Vec<u8>>(),
+            EntryKind::Received => size_of::<Bytes>(),
             _ => size_of::<Collection>(),
         }
     }
@@ -373,7 +387,7 @@ impl Entry {
         unsafe { std::slice::from_raw_parts(self.0.add(at).as_ptr(), len) }
     }
 
-    /// Where the expiry is, if there is one.
+    /// Returns a pointer to the expiry, if there is one.
     #[inline]
     fn expire_at(self) -> Option<NonNull<i64>> {
         let meta = self.meta();
@@ -413,7 +427,7 @@ impl Entry {
         }
     }
 
-    /// The phase it is in: `PHASE` or 0.
+    /// Returns the entry's snapshot phase: `PHASE` or 0.
     #[inline]
     pub(crate) fn phase(self) -> u32 {
         self.meta() & PHASE
@@ -423,7 +437,7 @@ impl Entry {
         self.set_meta((self.meta() & !PHASE) | (phase & PHASE));
     }
 
-    /// Access clock with the phase and the blessing, as `new` takes it.
+    /// Returns the access clock with the phase and no-eviction bits, as `new` takes it.
     pub(crate) fn stamp(self) -> u32 {
         self.meta() & STAMP
     }
@@ -448,36 +462,36 @@ impl Entry {
     #[inline]
     pub(crate) fn as_str<'a>(self) -> Option<Str<'a>> {
         match self.kind() {
-            Kind::Embedded => Some(Str::Bytes(self.value())),
-            Kind::Int => {
+            EntryKind::Embedded => Some(Str::Bytes(self.value())),
+            EntryKind::Int => {
                 let bytes = self.value().first_chunk().expect("an integer has 8 bytes");
                 Some(Str::Int(i64::from_ne_bytes(*bytes)))
             }
             // SAFETY: the kind says what was written; lifetime as in `key`.
-            Kind::Raw => Some(Str::Bytes(unsafe { self.payload().cast::<Vec<u8>>().as_ref() })),
+            EntryKind::Raw => Some(Str::Bytes(unsafe { self.payload().cast::<Vec<u8>>().as_ref() })),
             // SAFETY: as above.
-            Kind::Received => Some(Str::Bytes(unsafe { self.payload().cast::<Bytes>().as_ref() })),
+            EntryKind::Received => Some(Str::Bytes(unsafe { self.payload().cast::<Bytes>().as_ref() })),
             _ => None,
         }
     }
 
     /// The small collection, if it is one.
     #[inline]
-    pub(crate) fn as_small<'a>(self) -> Option<Small<'a>> {
+    pub(crate) fn as_small<'a>(self) -> Option<InlineCollection<'a>> {
         let kind = self.kind();
         if !matches!(
             kind,
-            Kind::SmallList
-                | Kind::SmallHash
-                | Kind::SmallSet
-                | Kind::SmallInts
-                | Kind::SmallSortedSet
-                | Kind::SmallJson
+            EntryKind::SmallList
+                | EntryKind::SmallHash
+                | EntryKind::SmallSet
+                | EntryKind::SmallInts
+                | EntryKind::SmallSortedSet
+                | EntryKind::SmallJson
         ) {
             return None;
         }
         let (&count, bytes) = self.value().split_first().expect("a small collection begins with a count");
-        Some(Small { kind, count, bytes })
+        Some(InlineCollection { kind, count, bytes })
     }
 
     /// The collection with memory of its own, if it is one.
@@ -487,17 +501,19 @@ impl Entry {
     #[inline]
     pub(crate) unsafe fn collection_mut<'a>(self) -> Option<&'a mut Collection> {
         // SAFETY: the kind says what was written; exclusive by the caller.
-        (self.kind() == Kind::Collection).then(|| unsafe { self.payload().cast::<Collection>().as_mut() })
+        (self.kind() == EntryKind::Collection)
+            .then(|| unsafe { self.payload().cast::<Collection>().as_mut() })
     }
 
-    /// The same for reading.
+    /// Returns the entry's collection for reading, if it holds one.
     ///
     /// # Safety
     /// No mutable reference to it lives while this one does.
     #[inline]
     pub(crate) unsafe fn collection<'a>(self) -> Option<&'a Collection> {
         // SAFETY: as above.
-        (self.kind() == Kind::Collection).then(|| unsafe { self.payload().cast::<Collection>().as_ref() })
+        (self.kind() == EntryKind::Collection)
+            .then(|| unsafe { self.payload().cast::<Collection>().as_ref() })
     }
 
     /// The growable buffer of a raw string.
@@ -506,16 +522,16 @@ impl Entry {
     /// As `collection_mut`.
     pub(crate) unsafe fn raw_mut<'a>(self) -> Option<&'a mut Vec<u8>> {
         // SAFETY: as above.
-        (self.kind() == Kind::Raw).then(|| unsafe { self.payload().cast::<Vec<u8>>().as_mut() })
+        (self.kind() == EntryKind::Raw).then(|| unsafe { self.payload().cast::<Vec<u8>>().as_mut() })
     }
 
     /// Bytes that the buffer of a string has room for, if it has one of its own; 0 for other entries.
     pub(crate) fn text_capacity(self) -> usize {
         match self.kind() {
             // SAFETY: as in `as_str`.
-            Kind::Raw => unsafe { self.payload().cast::<Vec<u8>>().as_ref() }.capacity(),
+            EntryKind::Raw => unsafe { self.payload().cast::<Vec<u8>>().as_ref() }.capacity(),
             // SAFETY: as above.
-            Kind::Received => unsafe { self.payload().cast::<Bytes>().as_ref() }.len(),
+            EntryKind::Received => unsafe { self.payload().cast::<Bytes>().as_ref() }.len(),
             _ => 0,
         }
     }
@@ -523,17 +539,17 @@ impl Entry {
     /// Overwrites the value in place with one of the same kind; false if it has another kind or needs another allocation.
     /// No part of the new value may lie in the entry.
     #[inline]
-    pub(crate) fn overwrite(self, payload: &Payload<'_>) -> bool {
+    pub(crate) fn overwrite(self, payload: &InitialPayload<'_>) -> bool {
         match payload {
-            Payload::Int(value) => self.overwrite_flat(Kind::Int, [&value.to_ne_bytes(), &[]]),
-            Payload::Embedded(bytes) => self.overwrite_flat(Kind::Embedded, [bytes, &[]]),
-            Payload::Small(small) => self.overwrite_flat(small.kind, [&[small.count], small.bytes]),
-            Payload::Raw(_) | Payload::Received(_) | Payload::Collection(_) => false,
+            InitialPayload::Int(value) => self.overwrite_flat(EntryKind::Int, [&value.to_ne_bytes(), &[]]),
+            InitialPayload::Embedded(bytes) => self.overwrite_flat(EntryKind::Embedded, [bytes, &[]]),
+            InitialPayload::Small(small) => self.overwrite_flat(small.kind, [&[small.count], small.bytes]),
+            InitialPayload::Raw(_) | InitialPayload::Received(_) | InitialPayload::Collection(_) => false,
         }
     }
 
     #[inline]
-    fn overwrite_flat(self, kind: Kind, value: [&[u8]; 2]) -> bool {
+    fn overwrite_flat(self, kind: EntryKind, value: [&[u8]; 2]) -> bool {
         if self.kind() != kind {
             return false;
         }
@@ -542,7 +558,7 @@ impl Entry {
         let wide = self.meta() & WIDE != 0;
         let fits = value_len == flat.value_len
             || (wide || value_len <= usize::from(u8::MAX))
-                && flat.size() == Flat { value_len, ..flat }.size();
+                && flat.size() == FlatLayout { value_len, ..flat }.size();
         if fits {
             // SAFETY: the new total has the same size, so it lies within the allocation, and the lengths have room.
             unsafe { self.write_value(flat, value) };
@@ -554,7 +570,7 @@ impl Entry {
     ///
     /// # Safety
     /// The entry is in no table any more and no reference into it lives.
-    pub(crate) unsafe fn into_payload<'a>(self, scratch: &'a mut Vec<u8>) -> Payload<'a> {
+    pub(crate) unsafe fn into_payload<'a>(self, scratch: &'a mut Vec<u8>) -> InitialPayload<'a> {
         let mut keep = |bytes: &[u8]| {
             scratch.clear();
             scratch.extend_from_slice(bytes);
@@ -562,19 +578,21 @@ impl Entry {
         let (kind, small) = (self.kind(), self.as_small());
         match small {
             Some(small) => keep(small.bytes),
-            None if kind == Kind::Embedded => keep(self.value()),
+            None if kind == EntryKind::Embedded => keep(self.value()),
             None => {}
         }
         // SAFETY: each read moves out what the kind says was written; the memory is then freed without dropping it.
         unsafe {
             let payload = match (kind, self.as_str()) {
-                (Kind::Int, Some(Str::Int(value))) => Payload::Int(value),
-                (Kind::Raw, _) => Payload::Raw(self.payload().cast::<Vec<u8>>().read()),
-                (Kind::Received, _) => Payload::Received(self.payload().cast::<Bytes>().read()),
-                (Kind::Collection, _) => Payload::Collection(self.payload().cast::<Collection>().read()),
+                (EntryKind::Int, Some(Str::Int(value))) => InitialPayload::Int(value),
+                (EntryKind::Raw, _) => InitialPayload::Raw(self.payload().cast::<Vec<u8>>().read()),
+                (EntryKind::Received, _) => InitialPayload::Received(self.payload().cast::<Bytes>().read()),
+                (EntryKind::Collection, _) => {
+                    InitialPayload::Collection(self.payload().cast::<Collection>().read())
+                }
                 _ => match small {
-                    Some(small) => Payload::Small(Small { bytes: scratch, ..small }),
-                    None => Payload::Embedded(scratch),
+                    Some(small) => InitialPayload::Small(InlineCollection { bytes: scratch, ..small }),
+                    None => InitialPayload::Embedded(scratch),
                 },
             };
             self.release();
@@ -590,9 +608,9 @@ impl Entry {
         // SAFETY: by the caller; the kind says what to drop.
         unsafe {
             match self.kind() {
-                Kind::Raw => ptr::drop_in_place(self.payload().cast::<Vec<u8>>().as_ptr()),
-                Kind::Received => ptr::drop_in_place(self.payload().cast::<Bytes>().as_ptr()),
-                Kind::Collection => ptr::drop_in_place(self.payload().cast::<Collection>().as_ptr()),
+                EntryKind::Raw => ptr::drop_in_place(self.payload().cast::<Vec<u8>>().as_ptr()),
+                EntryKind::Received => ptr::drop_in_place(self.payload().cast::<Bytes>().as_ptr()),
+                EntryKind::Collection => ptr::drop_in_place(self.payload().cast::<Collection>().as_ptr()),
                 _ => {}
             }
             self.release();

@@ -33,7 +33,7 @@ pub enum Class {
     Module,
     /// `a`
     Array,
-    /// No event: the key is not what it was. For clients that keep copies.
+    /// Not a published event: marks any change of a key, for client-side caching.
     Changed,
 }
 
@@ -64,7 +64,7 @@ impl Class {
     }
 }
 
-/// Something that happened to a key.
+/// A keyspace notification: database, class, event name and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// Database.
@@ -78,6 +78,6 @@ pub struct Event {
 }
 
 impl Event {
-    /// Name of what stands for a change of all keys of a database.
+    /// Name of the event that stands for a change of all keys of a database.
     pub const EMPTIED: &str = "emptied";
 }

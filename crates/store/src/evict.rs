@@ -1,9 +1,9 @@
 //! Expiry cycles and eviction by sampling.
 //! Rules: <https://redis.io/docs/latest/develop/reference/eviction/>
 
-use crate::entry::Entry;
+use crate::entry::KeyEntry;
 use crate::key::slot_of;
-use crate::table::Table;
+use crate::table::KeyTable;
 use crate::txn::Txn;
 
 /// `maxmemory-policy`.
@@ -24,7 +24,7 @@ pub enum EvictionPolicy {
 }
 
 impl EvictionPolicy {
-    /// Only keys with an expiry may go.
+    /// True if the policy evicts only keys with an expiry.
     pub fn is_volatile(self) -> bool {
         use EvictionPolicy::{VolatileLfu, VolatileLrm, VolatileLru, VolatileRandom, VolatileTtl};
         matches!(self, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl)
@@ -130,8 +130,8 @@ impl Txn<'_> {
         let count = &database.counts[partition];
         let hidden = self.keyspace().hidden();
         // Of what comes from another server, that decides.
-        let is_own = |entry: &Entry| hidden.is_empty() || !hidden.has(slot_of(entry.key()));
-        let fits = |entry: &Entry| {
+        let is_own = |entry: &KeyEntry| hidden.is_empty() || !hidden.has(slot_of(entry.key()));
+        let fits = |entry: &KeyEntry| {
             (!volatile || entry.expire_ms().is_some()) && !entry.is_blessed() && is_own(entry)
         };
         let mut drawn = Vec::with_capacity(samples);
@@ -143,7 +143,8 @@ impl Txn<'_> {
             for _ in 0..samples {
                 let start = self.rng.usize(0..tables.len());
                 let mut from_there = tables[start..].iter().chain(&tables[..start]);
-                let has_any = |table: &&Table| if volatile { table.expires() > 0 } else { table.len() > 0 };
+                let has_any =
+                    |table: &&KeyTable| if volatile { table.expires() > 0 } else { table.len() > 0 };
                 let Some(table) = from_there.find(has_any) else { break };
                 drawn.extend((0..DRAWS_MAX).find_map(|_| table.random(&mut self.rng).filter(fits)));
             }
@@ -164,7 +165,7 @@ impl Txn<'_> {
         alive
     }
 
-    fn score(&mut self, entry: Entry, policy: EvictionPolicy) -> u64 {
+    fn score(&mut self, entry: KeyEntry, policy: EvictionPolicy) -> u64 {
         use EvictionPolicy as P;
         match policy {
             P::AllkeysLru | P::VolatileLru | P::AllkeysLrm | P::VolatileLrm => {
@@ -176,8 +177,8 @@ impl Txn<'_> {
         }
     }
 
-    /// Removes what has expired in one held partition of every database, keys and fields of hashes; stops after
-    /// `removals_max`. Returns how many went and whether some may be left.
+    /// Removes expired keys and hash fields from one locked partition of every database, up to `removals_max`. Returns
+    /// the number removed and whether more may remain.
     pub fn expire_partition(&mut self, partition: usize, removals_max: usize) -> (usize, bool) {
         let mut removed = 0;
         let before = self.db();
@@ -195,7 +196,7 @@ impl Txn<'_> {
         (removed, removed >= removals_max)
     }
 
-    /// The keys of the current database. May go beyond `removals_max` by those of one slot.
+    /// Removes expired keys of the current database. May exceed `removals_max` by the keys of one slot.
     fn expire_keys(&mut self, partition: usize, removals_max: usize) -> usize {
         let database = self.database_of(self.db());
         if database.is_none_or(|database| database.counts[partition].expires.get() == 0) {

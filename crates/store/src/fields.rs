@@ -1,89 +1,93 @@
-//! Expiry of single fields of hashes and members of sets: which values have due ones, and taking those out. Members are
-//! fields here.
+//! Expiry of single hash fields and set members: tracks the values that have them, and removes expired ones. "Field"
+//! includes set members here.
 //!
 //! Each partition keeps, per database, such values by the time of the soonest expiry in them, so that active expiry visits
 //! only values that have something due. A time may be too early (the field was set anew since), never too late.
 #![allow(unsafe_code)]
 
-use crate::entry::{Collection, Entry};
+use crate::entry::{Collection, KeyEntry};
 use crate::events::Class;
 use crate::key::Key;
-use crate::keyspace::{DueKeys, DueParts};
+use crate::keyspace::{DueKeys, FieldExpiryIndex};
 use crate::txn::{ChangedPart, Txn};
 use crate::types::hash::Hash;
 use crate::types::set::Set;
 
-/// A value whose parts may expire.
-enum Parts<'a> {
+/// A hash or set whose fields or members may expire.
+enum ExpiringValue<'a> {
     Hash(&'a mut Hash),
     Set(&'a mut Set),
 }
 
-impl Parts<'_> {
+impl ExpiringValue<'_> {
     #[inline]
     fn registered(&self) -> Option<i64> {
         match self {
-            Parts::Hash(hash) => hash.registered(),
-            Parts::Set(set) => set.registered(),
+            ExpiringValue::Hash(hash) => hash.registered(),
+            ExpiringValue::Set(set) => set.registered(),
         }
     }
 
     #[inline]
     fn set_registered(&mut self, at: Option<i64>) {
         match self {
-            Parts::Hash(hash) => hash.set_registered(at),
-            Parts::Set(set) => set.set_registered(at),
+            ExpiringValue::Hash(hash) => hash.set_registered(at),
+            ExpiringValue::Set(set) => set.set_registered(at),
         }
     }
 
     #[inline]
     fn next_expiry(&self) -> Option<i64> {
         match self {
-            Parts::Hash(hash) => hash.next_expiry(),
-            Parts::Set(set) => set.next_expiry(),
+            ExpiringValue::Hash(hash) => hash.next_expiry(),
+            ExpiringValue::Set(set) => set.next_expiry(),
         }
     }
 
     fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
         match self {
-            Parts::Hash(hash) => hash.pop_due(now_ms),
-            Parts::Set(set) => set.pop_due(now_ms),
+            ExpiringValue::Hash(hash) => hash.pop_due(now_ms),
+            ExpiringValue::Set(set) => set.pop_due(now_ms),
         }
     }
 
     fn is_empty(&self) -> bool {
         match self {
-            Parts::Hash(hash) => hash.is_empty(),
-            Parts::Set(set) => set.is_empty(),
+            ExpiringValue::Hash(hash) => hash.is_empty(),
+            ExpiringValue::Set(set) => set.is_empty(),
         }
     }
 
     /// Returns the index of keys of this type that have expiring parts.
-    fn register<'d>(&self, due: &'d mut DueParts) -> &'d mut DueKeys {
+    fn register<'d>(&self, due: &'d mut FieldExpiryIndex) -> &'d mut DueKeys {
         match self {
-            Parts::Hash(_) => &mut due.hashes,
-            Parts::Set(_) => &mut due.sets,
+            ExpiringValue::Hash(_) => &mut due.hashes,
+            ExpiringValue::Set(_) => &mut due.sets,
         }
     }
 
     /// Returns the command and the event that tell of expired parts.
-    fn names(&self) -> Gone {
+    fn names(&self) -> FieldExpiryNames {
         match self {
-            Parts::Hash(_) => Gone { command: b"HDEL", class: Class::Hash, event: "hexpired" },
-            Parts::Set(_) => Gone { command: b"SREM", class: Class::Set, event: "sexpired" },
+            ExpiringValue::Hash(_) => {
+                FieldExpiryNames { command: b"HDEL", class: Class::Hash, event: "hexpired" }
+            }
+            ExpiringValue::Set(_) => {
+                FieldExpiryNames { command: b"SREM", class: Class::Set, event: "sexpired" }
+            }
         }
     }
 }
 
 /// Command that removes expired parts at the replicas, and its keyspace event.
-struct Gone {
+struct FieldExpiryNames {
     command: &'static [u8],
     class: Class,
     event: &'static str,
 }
 
 impl Txn<'_> {
-    fn with_due<R>(&self, key: &Key<'_>, work: impl FnOnce(&mut DueParts) -> R) -> Option<R> {
+    fn with_due<R>(&self, key: &Key<'_>, work: impl FnOnce(&mut FieldExpiryIndex) -> R) -> Option<R> {
         let cell = &self.database(key.slot)?.due_parts[self.space.partition_of(key.slot)];
         let mut due = cell.take();
         let result = work(&mut due);
@@ -92,18 +96,18 @@ impl Txn<'_> {
     }
 
     /// The hash or set of an entry that is in a table, for change.
-    fn parts_of<'a>(&self, entry: Entry) -> Option<Parts<'a>> {
+    fn parts_of<'a>(&self, entry: KeyEntry) -> Option<ExpiringValue<'a>> {
         // SAFETY: the entry's partition is held, and callers in this file let go of the value before they look again.
         match unsafe { entry.collection_mut() } {
-            Some(Collection::Hash(hash)) => Some(Parts::Hash(hash)),
-            Some(Collection::Set(set)) => Some(Parts::Set(set)),
+            Some(Collection::Hash(hash)) => Some(ExpiringValue::Hash(hash)),
+            Some(Collection::Set(set)) => Some(ExpiringValue::Set(set)),
             _ => None,
         }
     }
 
     /// An entry leaves its table: its fields need no looking after.
     #[inline]
-    pub(crate) fn forget_fields(&mut self, key: &Key<'_>, entry: Entry) {
+    pub(crate) fn forget_fields(&mut self, key: &Key<'_>, entry: KeyEntry) {
         if let Some(mut parts) = self.parts_of(entry)
             && let Some(at) = parts.registered()
         {
@@ -112,16 +116,16 @@ impl Txn<'_> {
         }
     }
 
-    /// An entry came into its table, whatever its value was registered as elsewhere.
+    /// Registers the field expiries of a newly inserted entry, regardless of any earlier registration of its value.
     #[inline]
-    pub(crate) fn adopt_fields(&mut self, key: &Key<'_>, entry: Entry) {
+    pub(crate) fn adopt_fields(&mut self, key: &Key<'_>, entry: KeyEntry) {
         if let Some(mut parts) = self.parts_of(entry) {
             parts.set_registered(None);
             self.register_fields(key, parts);
         }
     }
 
-    fn register_fields(&self, key: &Key<'_>, mut parts: Parts<'_>) {
+    fn register_fields(&self, key: &Key<'_>, mut parts: ExpiringValue<'_>) {
         let (before, next) = (parts.registered(), parts.next_expiry());
         // Too early does no harm, and costs less than keeping up with every change.
         let Some(next) = next.filter(|next| before.is_none_or(|before| *next < before)) else { return };
@@ -135,7 +139,7 @@ impl Txn<'_> {
         parts.set_registered(Some(next));
     }
 
-    /// Tells that a field of the hash or a member of the set at the key may expire sooner than any did before.
+    /// Signals that a field or member of the value at `key` may now expire sooner than any did before.
     pub fn fields_expire(&mut self, key: &Key<'_>) {
         if let Some(entry) = self.find_entry(key)
             && let Some(parts) = self.parts_of(entry)
@@ -144,8 +148,8 @@ impl Txn<'_> {
         }
     }
 
-    /// Takes those of the fields out that are due, and the key with its last field. Does nothing where what has expired
-    /// stays.
+    /// Removes the expired ones among `fields`, and the key with its last field. Does nothing while expired data is
+    /// kept.
     #[cold]
     pub fn expire_fields(&mut self, key: &Key<'_>, fields: &[&[u8]]) {
         if self.keep_expired {
@@ -153,16 +157,16 @@ impl Txn<'_> {
         }
         let Some(entry) = self.find_entry(key) else { return };
         self.preserve(entry);
-        let Some(Parts::Hash(hash)) = self.parts_of(entry) else { return };
+        let Some(ExpiringValue::Hash(hash)) = self.parts_of(entry) else { return };
         let now_ms = self.judged_ms();
         let gone: Vec<&[u8]> =
             fields.iter().copied().filter(|field| hash.remove_due(field, now_ms)).collect();
-        let (empty, names) = (hash.is_empty(), Parts::Hash(hash).names());
+        let (empty, names) = (hash.is_empty(), ExpiringValue::Hash(hash).names());
         self.expired_fields(key, &gone, empty, &names);
     }
 
-    /// Takes up to `count` due fields out, and the key with its last field. Returns how many went: none where what has
-    /// expired stays.
+    /// Removes up to `count` expired fields, and the key with its last field. Returns the number removed: 0 while
+    /// expired data is kept.
     #[cold]
     pub fn expire_due_fields(&mut self, key: &Key<'_>, count: usize) -> usize {
         if self.keep_expired {
@@ -172,7 +176,7 @@ impl Txn<'_> {
         found.map_or(0, |place| self.expire_due_parts(key, place.entry(), count))
     }
 
-    fn expire_due_parts(&mut self, key: &Key<'_>, entry: Entry, count: usize) -> usize {
+    fn expire_due_parts(&mut self, key: &Key<'_>, entry: KeyEntry, count: usize) -> usize {
         self.preserve(entry);
         let Some(mut parts) = self.parts_of(entry) else { return 0 };
         let now_ms = self.judged_ms();
@@ -183,8 +187,8 @@ impl Txn<'_> {
         gone.len()
     }
 
-    /// Whether a hash of the current database in the held partitions has a field that expires. Those whose fields lost their
-    /// expiries since are not looked after any more.
+    /// True if a hash in the locked partitions of the current database has a field with an expiry. Unregisters hashes
+    /// that no longer have one.
     pub fn any_field_expires(&mut self) -> bool {
         let Some(database) = self.database_of(self.db) else { return false };
         for partition in self.held().iter() {
@@ -204,8 +208,8 @@ impl Txn<'_> {
         false
     }
 
-    /// What the expiry of fields sets off.
-    fn expired_fields(&mut self, key: &Key<'_>, gone: &[&[u8]], empty: bool, names: &Gone) {
+    /// Records the consequences of expired fields: log commands and keyspace events.
+    fn expired_fields(&mut self, key: &Key<'_>, gone: &[&[u8]], empty: bool, names: &FieldExpiryNames) {
         if gone.is_empty() {
             return;
         }
@@ -226,7 +230,7 @@ impl Txn<'_> {
 
     /// True for a set with expired members.
     #[inline]
-    pub(crate) fn has_due_members(&self, entry: Entry) -> bool {
+    pub(crate) fn has_due_members(&self, entry: KeyEntry) -> bool {
         // SAFETY: read under the partition's lock; the reference ends here.
         match unsafe { entry.collection() } {
             Some(Collection::Set(set)) => set.next_expiry().is_some_and(|at| at <= self.judged_ms()),
@@ -238,7 +242,7 @@ impl Txn<'_> {
     ///
     /// Where what has expired stays, as on a replica, they are seen until the primary says that they went.
     #[cold]
-    pub(crate) fn drop_due_members(&mut self, key: &Key<'_>, entry: Entry) -> bool {
+    pub(crate) fn drop_due_members(&mut self, key: &Key<'_>, entry: KeyEntry) -> bool {
         if !self.keep_expired {
             self.expire_due_parts(key, entry, usize::MAX);
         }

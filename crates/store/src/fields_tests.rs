@@ -1,6 +1,6 @@
 //! Tests of the register of hashes whose fields expire.
 
-use super::Parts;
+use super::ExpiringValue;
 use crate::{EncodingLimits, Hash, Keyspace, Set, Txn, Value, ValueRef};
 
 /// A hash of fields "0", "1"... that expire at these times, 0 meaning never.
@@ -72,7 +72,7 @@ fn hashes_without_expiries_are_not_among_those_that_have_some() {
     for key in ["one", "two"] {
         let key = txn.key(key.as_bytes());
         let Some(entry) = txn.find_entry(&key) else { panic!("it is there") };
-        let Some(Parts::Hash(hash)) = txn.parts_of(entry) else { panic!("another type") };
+        let Some(ExpiringValue::Hash(hash)) = txn.parts_of(entry) else { panic!("another type") };
         hash.set_expiry(b"0", None);
         assert_eq!(txn.any_field_expires(), key.bytes == b"one");
     }

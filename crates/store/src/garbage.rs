@@ -1,7 +1,7 @@
 //! Values taken out of the keyspace and not dropped yet, so that dropping can happen elsewhere.
 
 use crate::alloc_size::SAMPLES;
-use crate::table::Detached;
+use crate::table::DetachedTable;
 use crate::value::Value;
 use redoubt_search::SearchIndex;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Garbage {
         }
     }
 
-    /// Keys it is made of.
+    /// Number of keys to be freed.
     pub fn objects(&self) -> u64 {
         match self {
             Garbage::Value(_) | Garbage::Indexes(_) => 1,
@@ -47,10 +47,10 @@ pub struct FlushedTables {
     /// Keys in them.
     pub(crate) keys: usize,
     #[expect(dead_code, reason = "held to be dropped")]
-    pub(crate) tables: Vec<Detached>,
+    pub(crate) tables: Vec<DetachedTable>,
 }
 
-/// Which removals leave a large value to `Txn::garbage` instead of dropping it at once.
+/// Selects the removals that leave a large value to `Txn::garbage` instead of dropping it at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lazy {
     /// Those of expired keys (`lazyfree-lazy-expire`).
@@ -62,7 +62,7 @@ pub struct Lazy {
 }
 
 impl Lazy {
-    /// The command that tells others of a removal, so that they take it as lightly.
+    /// Returns the command that replicates a removal, so that replicas free the value in the same way.
     pub fn removal(lazy: bool) -> &'static [u8] {
         if lazy { b"UNLINK" } else { b"DEL" }
     }

@@ -3,7 +3,7 @@
 //! Rules: <https://redis.io/docs/latest/commands/keys/>. `*` any run, `?` any byte, `[ab]` `[^ab]` `[a-z]` one byte,
 //! `\` takes the next byte as it is. A class left open ends with the pattern. Matching is over bytes, not characters.
 
-/// Whether the whole of `text` fits `pattern`.
+/// True if the whole of `text` matches `pattern`.
 ///
 /// At most one step per pair of bytes (`pattern.len() * text.len()`): only the last `*` is ever retried, because an
 /// earlier one that stretched further could only leave less text for the same rest of the pattern.

@@ -1,9 +1,9 @@
-//! What can be told of an entry: its value by type, a copy of it, its encoding, its memory.
+//! Inspection of an entry: its typed value, a copy of it, its encoding and its memory use.
 #![allow(unsafe_code)]
 
 use crate::alloc_size::{SAMPLES, alloc_size};
 use crate::buffer::Buffer;
-use crate::entry::{Collection, Entry, Kind, Str};
+use crate::entry::{Collection, EntryKind, KeyEntry, Str};
 use crate::value::{Value, ValueRef};
 use redoubt_json::Node;
 use std::cell::OnceCell;
@@ -11,16 +11,16 @@ use std::cell::OnceCell;
 /// Bytes of a string, a sketch or a document that count as one element.
 pub(crate) const BYTES_EACH: usize = 128;
 
-/// Where a small collection is while it is read.
-pub(crate) type Holder = OnceCell<Collection>;
+/// Temporary storage for the view of an inline collection while it is read.
+pub(crate) type ViewCell = OnceCell<Collection>;
 
 impl Collection {
-    /// Whether dropping it is worth another thread's time.
+    /// True if the collection is large enough to be dropped on another thread.
     pub(crate) fn is_heavy(&self) -> bool {
         self.elements() > 64
     }
 
-    /// Elements, those of a stream with what its groups wait for.
+    /// Number of elements. For a stream this includes the pending entries of its groups.
     fn elements(&self) -> usize {
         match self {
             Collection::List(list) => list.len(),
@@ -38,7 +38,7 @@ impl Collection {
         }
     }
 
-    /// Goes on with moving members to a table of another size, if it has begun.
+    /// Advances a running rehash of the collection.
     #[inline]
     pub(crate) fn settle(&mut self) {
         if let Collection::Hash(hash) = self {
@@ -47,13 +47,13 @@ impl Collection {
     }
 }
 
-impl Entry {
-    /// Whether its value takes long to drop, copy or write.
+impl KeyEntry {
+    /// True if the value takes long to drop, copy or write.
     pub(crate) fn is_heavy(self) -> bool {
         match self.kind() {
-            Kind::Raw | Kind::Received => true,
+            EntryKind::Raw | EntryKind::Received => true,
             // SAFETY: read under the partition's lock, no mutable reference lives.
-            Kind::Collection => unsafe { self.collection() }.is_some_and(Collection::is_heavy),
+            EntryKind::Collection => unsafe { self.collection() }.is_some_and(Collection::is_heavy),
             _ => false,
         }
     }
@@ -61,27 +61,28 @@ impl Entry {
     /// Elements of a collection. A string with a buffer of its own counts as one for every so many bytes.
     pub(crate) fn elements(self) -> usize {
         match (self.kind(), self.as_str()) {
-            (Kind::Raw | Kind::Received, Some(text)) => text.len() / BYTES_EACH,
+            (EntryKind::Raw | EntryKind::Received, Some(text)) => text.len() / BYTES_EACH,
             // SAFETY: read under the partition's lock, no mutable reference lives.
-            (Kind::Collection, _) => unsafe { self.collection() }.map_or(0, Collection::elements),
+            (EntryKind::Collection, _) => unsafe { self.collection() }.map_or(0, Collection::elements),
             _ => self.as_small().map_or(0, |small| small.elements()),
         }
     }
 
-    /// The value for reading. A small collection is read where it lies; `holder`, which is empty, has what refers to it.
+    /// Returns the value for reading. An inline collection is read in place, through a view stored in `holder`, which
+    /// must be empty.
     #[inline]
-    pub(crate) fn view(self, holder: &Holder) -> ValueRef<'_> {
+    pub(crate) fn view(self, holder: &ViewCell) -> ValueRef<'_> {
         self.view_in(|| holder)
     }
 
-    /// The same where many are read: `holder` is called when one is needed.
+    /// Like `view`, for reading many entries: `holder` is called only when a cell is needed.
     #[inline]
-    pub(crate) fn view_in<'a>(self, holder: impl FnOnce() -> &'a Holder) -> ValueRef<'a> {
+    pub(crate) fn view_in<'a>(self, holder: impl FnOnce() -> &'a ViewCell) -> ValueRef<'a> {
         if let Some(string) = self.as_str() {
             return ValueRef::Str(string);
         }
         if let Some(small) = self.as_small() {
-            if small.kind == Kind::SmallJson {
+            if small.kind == EntryKind::SmallJson {
                 return ValueRef::Json(Node::root(self.value()));
             }
             // SAFETY: the partition's lock is held as long as anybody looks at the result, and no look outlasts it.
@@ -92,14 +93,14 @@ impl Entry {
     }
 
     /// Another entry of the same contents.
-    pub(crate) fn copy(self) -> Entry {
-        Entry::new(self.key(), self.clone_value().payload(), self.expire_ms(), self.stamp())
+    pub(crate) fn copy(self) -> KeyEntry {
+        KeyEntry::new(self.key(), self.clone_value().payload(), self.expire_ms(), self.stamp())
     }
 
     pub(crate) fn clone_value(self) -> Value {
-        match (self.view(&Holder::new()), self.kind()) {
+        match (self.view(&ViewCell::new()), self.kind()) {
             (ValueRef::Str(Str::Int(value)), _) => Value::Int(value),
-            (ValueRef::Str(Str::Bytes(bytes)), Kind::Raw) => Value::Raw(bytes.to_vec()),
+            (ValueRef::Str(Str::Bytes(bytes)), EntryKind::Raw) => Value::Raw(bytes.to_vec()),
             (ValueRef::Str(Str::Bytes(bytes)), _) => Value::Bytes(bytes.to_vec()),
             (ValueRef::List(list), _) => Value::List(list.clone()),
             (ValueRef::Hash(hash), _) => Value::Hash(hash.clone()),
@@ -116,9 +117,11 @@ impl Entry {
     pub(crate) fn encoding(self) -> &'static str {
         /// Longest string that Redis keeps beside its object header.
         const EMBSTR_BYTES_MAX: usize = 44;
-        match (self.view(&Holder::new()), self.kind()) {
+        match (self.view(&ViewCell::new()), self.kind()) {
             (ValueRef::Str(Str::Int(_)), _) => "int",
-            (ValueRef::Str(Str::Bytes(bytes)), Kind::Embedded) if bytes.len() <= EMBSTR_BYTES_MAX => "embstr",
+            (ValueRef::Str(Str::Bytes(bytes)), EntryKind::Embedded) if bytes.len() <= EMBSTR_BYTES_MAX => {
+                "embstr"
+            }
             (ValueRef::Str(_) | ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_), _) => "raw",
             (ValueRef::List(list), _) => list.encoding(),
             (ValueRef::Hash(hash), _) => hash.encoding(),
@@ -134,8 +137,8 @@ impl Entry {
     }
 
     pub(crate) fn memory_estimate(self, samples: usize) -> usize {
-        let beside = match (self.view(&Holder::new()), self.kind()) {
-            (ValueRef::Str(_), Kind::Raw | Kind::Received) => alloc_size(self.text_capacity()),
+        let beside = match (self.view(&ViewCell::new()), self.kind()) {
+            (ValueRef::Str(_), EntryKind::Raw | EntryKind::Received) => alloc_size(self.text_capacity()),
             // Nothing of a small collection is its own.
             (ValueRef::Str(_), _) => 0,
             (ValueRef::List(list), _) => list.mem_estimate(samples),

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hasher};
 /// Number of hash slots. <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>
 pub const SLOTS: usize = 16384;
 
-/// A key as look-ups need it: computed once per call.
+/// A key's name with its hash and slot, computed once per call.
 #[derive(Clone, Copy, Debug)]
 pub struct Key<'a> {
     /// The bytes.
@@ -112,7 +112,7 @@ pub fn hash_tag(key: &[u8]) -> &[u8] {
     if opens { inner_tag(key) } else { key }
 }
 
-/// Whether one of the eight bytes is `{`: most keys have none, and it must not take a look at each byte to say so.
+/// True if one of the eight bytes is `{`. Tests all at once, since most keys have none.
 #[inline]
 fn has_open(word: u64) -> bool {
     const ONES: u64 = u64::MAX / 0xff;

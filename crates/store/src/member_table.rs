@@ -24,11 +24,11 @@ const AT_ONCE: usize = 512;
 /// Bit of a tag that marks a member whose home is an earlier bucket.
 const FOREIGN: u8 = 0x80;
 
-/// What a `MemberTable` holds.
+/// An element of a `MemberTable`, identified by its bytes.
 pub trait Member {
-    /// The bytes it is found by. They must not change while it is in a table.
+    /// Returns the member's lookup key, which must not change while the member is in a table.
     fn key(&self) -> &[u8];
-    /// Where the memory of `key` begins, for a prefetch. Nothing is read there.
+    /// Returns the address of the memory of `key` for a prefetch, without reading it.
     fn key_address(&self) -> *const u8;
     /// Bytes on the heap.
     fn mem_usage(&self) -> usize;
@@ -55,7 +55,7 @@ pub fn member_hash(key: &[u8]) -> u64 {
     SEED.hash_one(key)
 }
 
-type Bucket<T> = TaggedBucket<Option<T>, SLOTS, 8>;
+type MemberBucket<T> = TaggedBucket<Option<T>, SLOTS, 8>;
 type Buckets<T> = BucketArray<Option<T>, SLOTS, 8, FOREIGN>;
 
 /// Returns the test for the slot of the member with these bytes.
@@ -94,9 +94,8 @@ impl<T: Member> Buckets<T> {
         self.in_order().flat_map(|bucket| bucket.slots().iter().flatten())
     }
 
-    /// All buckets. The processor is asked for the members of a bucket while those of the one before it are used: one by
-    /// one they would be waited for.
-    fn in_order(&self) -> impl Iterator<Item = &Bucket<T>> + Clone {
+    /// Iterates over all buckets, prefetching the members of the next while the current one is used.
+    fn in_order(&self) -> impl Iterator<Item = &MemberBucket<T>> + Clone {
         self.all.iter().enumerate().map(|(at, bucket)| {
             let next = self.all.get(at + 1).into_iter();
             next.flat_map(|next| next.slots().iter().flatten())
@@ -106,18 +105,18 @@ impl<T: Member> Buckets<T> {
     }
 }
 
-/// What is left of a table that is being resized: its members move on a few buckets at a time.
+/// The old buckets during an incremental rehash. Members move out a few buckets at a time.
 #[derive(Clone)]
-struct Leaving<T: Member> {
+struct RehashSource<T: Member> {
     buckets: Buckets<T>,
     /// Buckets before this one are empty. Lookups still walk past them.
     next: usize,
 }
 
-/// Members found by their bytes. Empty tables take no memory.
+/// A hash table of collection members, keyed by their bytes. Empty tables take no memory.
 pub struct MemberTable<T: Member> {
     main: Buckets<T>,
-    leaving: Option<Box<Leaving<T>>>,
+    leaving: Option<Box<RehashSource<T>>>,
     len: usize,
 }
 
@@ -153,7 +152,7 @@ impl<T: Member> MemberTable<T> {
         self.len
     }
 
-    /// Whether there are no members.
+    /// True if there are no members.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
@@ -177,14 +176,14 @@ impl<T: Member> MemberTable<T> {
         }
     }
 
-    /// Moves the members of a few buckets on, if the table is on its way to another size. Changes do so by themselves;
-    /// with the reads of whoever owns the table calling this, one that is used at all gets there.
+    /// Advances a running rehash by a few buckets. Changes do so themselves; the owner calls this on reads, so that any
+    /// table in use finishes.
     #[inline]
     pub fn settle(&mut self) {
         self.migrate(STEP);
     }
 
-    /// Whether no members are on their way to a table of another size.
+    /// True if no rehash is in progress.
     pub fn is_settled(&self) -> bool {
         self.leaving.is_none()
     }
@@ -203,7 +202,7 @@ impl<T: Member> MemberTable<T> {
         }
     }
 
-    /// Asks the processor for the memory that finding these members takes, one step for all of them after the other.
+    /// Prefetches the memory needed to look up these members, one stage at a time for all of them.
     pub fn look_ahead(&self, members: &[&[u8]]) {
         if self.main.all.is_empty() {
             return;
@@ -214,7 +213,7 @@ impl<T: Member> MemberTable<T> {
         candidates.for_each(|member| prefetch::<SOON>(member.key_address()));
     }
 
-    /// Whether a member has these bytes.
+    /// True if a member has these bytes.
     #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.get(key).is_some()
@@ -286,7 +285,7 @@ impl<T: Member> MemberTable<T> {
             return;
         }
         let at_once = left.all.len() <= AT_ONCE;
-        self.leaving = Some(Box::new(Leaving { buckets: left, next: 0 }));
+        self.leaving = Some(Box::new(RehashSource { buckets: left, next: 0 }));
         if at_once {
             self.migrate(usize::MAX);
         }
@@ -324,7 +323,7 @@ impl<T: Member> MemberTable<T> {
     /// All members by value.
     pub fn into_members(self) -> impl Iterator<Item = T> {
         let leaving = self.leaving.into_iter().flat_map(|leaving| leaving.buckets.all);
-        leaving.chain(self.main.all).flat_map(Bucket::into_slots).flatten()
+        leaving.chain(self.main.all).flat_map(MemberBucket::into_slots).flatten()
     }
 
     /// Visits the members of one home bucket; begins at cursor 0 and is complete when it returns 0.

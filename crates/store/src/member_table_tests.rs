@@ -5,21 +5,21 @@ use crate::thin::ThinBytes;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-type Table = MemberTable<ThinBytes>;
+type BytesTable = MemberTable<ThinBytes>;
 
 fn text(number: u32) -> Vec<u8> {
     format!("member:{number}").into_bytes()
 }
 
-fn filled(count: u32) -> Table {
-    let mut table = Table::new();
+fn filled(count: u32) -> BytesTable {
+    let mut table = BytesTable::new();
     table.extend((0..count).map(|number| ThinBytes::new(&text(number))));
     table
 }
 
 #[test]
 fn a_bucket_is_one_cache_line() {
-    assert_eq!(size_of::<Bucket<ThinBytes>>(), 64);
+    assert_eq!(size_of::<MemberBucket<ThinBytes>>(), 64);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn random_reaches_every_member_about_equally() {
 }
 
 /// Members visited by a scan during which `change` is applied after every step.
-fn scan_with(table: &mut Table, mut change: impl FnMut(&mut Table, usize)) -> BTreeSet<Vec<u8>> {
+fn scan_with(table: &mut BytesTable, mut change: impl FnMut(&mut BytesTable, usize)) -> BTreeSet<Vec<u8>> {
     let mut seen = BTreeSet::new();
     let mut cursor = 0;
     for step in 0.. {
@@ -92,7 +92,7 @@ fn scan_sees_everything_once_when_nothing_changes() {
 }
 
 /// A table in the middle of moving to twice the buckets, and how many members it has.
-fn growing() -> (Table, u32) {
+fn growing() -> (BytesTable, u32) {
     let mut count = 6 * 1024 + 1;
     let mut table = filled(count);
     while table.leaving.is_none() {
@@ -176,7 +176,7 @@ fn scan_keeps_its_promise_while_the_table_grows_and_shrinks() {
 proptest! {
     #[test]
     fn behaves_like_a_set(ops in proptest::collection::vec((any::<bool>(), 0u32..300), 0..2000)) {
-        let mut table = Table::new();
+        let mut table = BytesTable::new();
         let mut model = BTreeSet::new();
         for (add, number) in ops {
             let member = text(number);
@@ -205,7 +205,7 @@ fn a_table_on_its_way_gets_there_whatever_it_is_used_for() {
         }
         table
     };
-    let uses: [fn(&mut Table); 5] = [
+    let uses: [fn(&mut BytesTable); 5] = [
         |table| table.settle(),
         |table| assert!(table.get_mut(&text(7)).is_some()),
         |table| assert!(table.remove(b"not there").is_none()),

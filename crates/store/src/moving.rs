@@ -1,11 +1,11 @@
-//! The keys of one slot, for who copies them while clients go on.
+//! Scans the keys of one slot for a migration, while clients keep using them.
 
-use crate::inspect::Holder;
+use crate::inspect::ViewCell;
 use crate::key::Key;
 use crate::txn::Txn;
 use crate::value::ValueRef;
 
-/// For how long a key stays.
+/// A key's expiry and its protection from eviction.
 #[derive(Clone, Copy, Debug)]
 pub struct Lasting {
     /// Its expiry, Unix milliseconds.
@@ -15,9 +15,9 @@ pub struct Lasting {
 }
 
 impl Txn<'_> {
-    /// One step of a walk over the live keys of a slot, whose partition is held. Returns the next place, 0 at the end. What is there
-    /// from the first step to the last is visited at least once: keys go by [`Key::place`], and those before the next place were
-    /// visited. No value is shown that has this many elements, or takes as long to copy.
+    /// Runs one step of a scan over the live keys of a slot whose partition is locked. Returns the next cursor, 0 at
+    /// the end. Keys present throughout are visited at least once: all whose [`Key::place`] is before the cursor have
+    /// been. Values of `elements` elements or more, or as slow to copy, are passed as `None`.
     pub fn walk_slot(
         &self,
         slot: u16,
@@ -29,7 +29,7 @@ impl Txn<'_> {
         let Some(database) = self.database_of(self.db()) else { return 0 };
         database.tables[usize::from(slot)].scan(place, &mut |entry| {
             if self.is_live(entry) {
-                let holder = Holder::new();
+                let holder = ViewCell::new();
                 let value = (entry.elements() < elements).then(|| entry.view(&holder));
                 let lasting = Lasting { expire_ms: entry.expire_ms(), is_blessed: entry.is_blessed() };
                 visit(&self.space.key(entry.key()), value, lasting);
@@ -43,7 +43,7 @@ mod tests {
     use crate::{EncodingLimits, EvictionPolicy, EvictionPool, Expiry, Hash, Keyspace, Txn, Value, slot_of};
     use std::collections::HashSet;
 
-    /// Whoever copies a slot while it changes tells by the place of a key whether that was copied.
+    /// A migration tells from a key's place whether the key was already copied.
     #[test]
     fn a_walk_visits_keys_by_their_places() {
         let space = Keyspace::new(1, 8, 1);
@@ -80,7 +80,7 @@ mod tests {
         }
     }
 
-    /// Its keys are another server's: that says when they go.
+    /// Hidden keys belong to another server, which decides when they are removed.
     #[test]
     fn what_is_hidden_neither_expires_nor_is_evicted() {
         let space = Keyspace::new(1, 8, 1);

@@ -12,31 +12,31 @@ mod from;
 
 use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
-pub(crate) use format::{Encoded, decode};
+pub(crate) use format::{EncodedEntry, decode};
 pub use format::{Needle, PackedValue, Pos};
 use format::{entry_at, entry_before};
 
-/// A sequence of entries in one buffer.
+/// A sequence of strings and integers in one buffer, like Redis's listpack.
 #[derive(Clone, Default)]
 pub struct Packed {
-    inner: Inner,
+    inner: PackedInner,
 }
 
 #[derive(Default)]
-struct Inner {
+struct PackedInner {
     /// `start` unused bytes, then the entries.
     buf: Buffer,
     start: u32,
     count: u32,
 }
 
-impl Clone for Inner {
-    fn clone(&self) -> Inner {
-        Inner { buf: Buffer::Own(self.entries().to_vec()), start: 0, count: self.count }
+impl Clone for PackedInner {
+    fn clone(&self) -> PackedInner {
+        PackedInner { buf: Buffer::Own(self.entries().to_vec()), start: 0, count: self.count }
     }
 }
 
-impl Inner {
+impl PackedInner {
     #[inline]
     fn entries(&self) -> &[u8] {
         &self.buf[self.start as usize..]
@@ -143,7 +143,7 @@ impl Packed {
         self.inner.count as usize
     }
 
-    /// Whether there are no entries.
+    /// True if there are no entries.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.inner.count == 0
@@ -162,7 +162,7 @@ impl Packed {
 
     /// `count` encoded entries, as `as_encoded` gave them.
     pub(crate) fn from_parts(buf: Buffer, count: usize) -> Packed {
-        Packed { inner: Inner { buf, start: 0, count: count as u32 } }
+        Packed { inner: PackedInner { buf, start: 0, count: count as u32 } }
     }
 
     /// The allocation of the entries.
@@ -178,7 +178,7 @@ impl Packed {
     /// Bytes an entry of `text` would take.
     #[inline]
     pub fn entry_size(text: &[u8]) -> usize {
-        Encoded::new(text).len()
+        EncodedEntry::new(text).len()
     }
 
     /// Gives back memory that is not used.
@@ -192,13 +192,13 @@ impl Packed {
 
     /// Removes all entries.
     pub fn clear(&mut self) {
-        self.inner = Inner::default();
+        self.inner = PackedInner::default();
     }
 
     /// Adds an entry at the end.
     #[inline]
     pub fn push_back(&mut self, text: &[u8]) {
-        let entry = Encoded::new(text);
+        let entry = EncodedEntry::new(text);
         self.inner.reserve_back(entry.len());
         entry.append(self.inner.buf.to_mut());
         self.inner.count += 1;
@@ -207,7 +207,7 @@ impl Packed {
     /// Adds an entry at the beginning.
     #[inline]
     pub fn push_front(&mut self, text: &[u8]) {
-        let entry = Encoded::new(text);
+        let entry = EncodedEntry::new(text);
         let size = entry.len();
         self.inner.reserve_front(size);
         let start = self.inner.start as usize;
@@ -296,13 +296,13 @@ impl Packed {
         if pos >= self.end() {
             return self.push_back(text);
         }
-        self.put(pos, 0, &Encoded::new(text));
+        self.put(pos, 0, &EncodedEntry::new(text));
         self.inner.count += 1;
     }
 
     /// An insertion before the first entry that leaves no gap for more: small maps do not grow at the front.
     fn push_front_compact(&mut self, text: &[u8]) {
-        let entry = Encoded::new(text);
+        let entry = EncodedEntry::new(text);
         if self.inner.start as usize >= entry.len() {
             return self.push_front(text);
         }
@@ -313,7 +313,7 @@ impl Packed {
     /// Replaces the entry at `pos`; at the end it does nothing.
     pub fn replace_at(&mut self, pos: Pos, text: &[u8]) {
         if let Some((_, next)) = self.at(pos) {
-            self.put(pos, next.0 - pos.0, &Encoded::new(text));
+            self.put(pos, next.0 - pos.0, &EncodedEntry::new(text));
         }
     }
 
@@ -385,7 +385,7 @@ impl Packed {
         }
     }
 
-    fn put(&mut self, pos: Pos, old: usize, entry: &Encoded<'_>) {
+    fn put(&mut self, pos: Pos, old: usize, entry: &EncodedEntry<'_>) {
         let size = entry.len();
         self.inner.resize_range(self.inner.start as usize + pos.0, old, size);
         let at = self.inner.start as usize + pos.0;

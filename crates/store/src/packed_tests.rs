@@ -73,7 +73,7 @@ fn pairs_are_found_by_field_only() {
 }
 
 #[derive(Clone, Debug)]
-enum Op {
+enum PackedOp {
     PushBack(Vec<u8>),
     PushFront(Vec<u8>),
     Insert(usize, Vec<u8>),
@@ -93,34 +93,34 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn op() -> impl Strategy<Value = PackedOp> {
     prop_oneof![
-        3 => text().prop_map(Op::PushBack),
-        3 => text().prop_map(Op::PushFront),
-        2 => (0usize..40, text()).prop_map(|(at, t)| Op::Insert(at, t)),
-        2 => (-20isize..20, text()).prop_map(|(at, t)| Op::Replace(at, t)),
-        4 => (0usize..20, 0usize..4).prop_map(|(at, n)| Op::Remove(at, n)),
-        1 => (0usize..20).prop_map(Op::Split),
-        1 => Just(Op::Shrink),
-        1 => any::<u8>().prop_map(Op::Retain),
+        3 => text().prop_map(PackedOp::PushBack),
+        3 => text().prop_map(PackedOp::PushFront),
+        2 => (0usize..40, text()).prop_map(|(at, t)| PackedOp::Insert(at, t)),
+        2 => (-20isize..20, text()).prop_map(|(at, t)| PackedOp::Replace(at, t)),
+        4 => (0usize..20, 0usize..4).prop_map(|(at, n)| PackedOp::Remove(at, n)),
+        1 => (0usize..20).prop_map(PackedOp::Split),
+        1 => Just(PackedOp::Shrink),
+        1 => any::<u8>().prop_map(PackedOp::Retain),
     ]
 }
 
-fn apply(op: Op, packed: &mut Packed, model: &mut VecDeque<Vec<u8>>) {
+fn apply(op: PackedOp, packed: &mut Packed, model: &mut VecDeque<Vec<u8>>) {
     match op {
-        Op::PushBack(t) => {
+        PackedOp::PushBack(t) => {
             packed.push_back(&t);
             model.push_back(t);
         }
-        Op::PushFront(t) => {
+        PackedOp::PushFront(t) => {
             packed.push_front(&t);
             model.push_front(t);
         }
-        Op::Insert(at, t) => {
+        PackedOp::Insert(at, t) => {
             packed.insert(at, &t);
             model.insert(at.min(model.len()), t);
         }
-        Op::Replace(at, t) => {
+        PackedOp::Replace(at, t) => {
             let index = if at < 0 { model.len() as isize + at } else { at };
             let there = index >= 0 && (index as usize) < model.len();
             assert_eq!(packed.replace(at, &t), there);
@@ -128,17 +128,17 @@ fn apply(op: Op, packed: &mut Packed, model: &mut VecDeque<Vec<u8>>) {
                 model[index as usize] = t;
             }
         }
-        Op::Remove(at, n) => {
+        PackedOp::Remove(at, n) => {
             packed.remove(at, n);
             model.drain(at.min(model.len())..(at + n).min(model.len()));
         }
-        Op::Split(at) => {
+        PackedOp::Split(at) => {
             let tail = packed.split_off(at);
             assert_eq!(tail.len(), model.len().saturating_sub(at));
             packed.append(&tail);
         }
-        Op::Shrink => packed.shrink(),
-        Op::Retain(least) => {
+        PackedOp::Shrink => packed.shrink(),
+        PackedOp::Retain(least) => {
             packed.retain(|v| v.to_vec().first().is_some_and(|&byte| byte >= least));
             model.retain(|text| text.first().is_some_and(|&byte| byte >= least));
         }

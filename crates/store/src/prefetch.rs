@@ -1,10 +1,10 @@
-//! Asking for memory before it is used.
+//! CPU prefetch hints.
 #![allow(unsafe_code)]
 
-/// Of a prefetch: what it asks for is used at once. The nearest cache takes it, which has room for few requests under
-/// way and drops further ones.
+/// Prefetch hint for memory that is used at once. Targets the L1 cache, which allows few outstanding requests and drops
+/// further ones.
 pub(crate) const NOW: bool = true;
-/// Of a prefetch: what it asks for is used after others. The second cache takes it, which keeps many under way.
+/// Prefetch hint for memory that is used later. Targets the L2 cache, which allows many outstanding requests.
 pub(crate) const SOON: bool = false;
 
 /// Asks for the cache line at `address`, `NOW` or `SOON`; any address is fine.

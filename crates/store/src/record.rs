@@ -11,7 +11,7 @@ pub struct Touch {
     pub db: usize,
     /// Key.
     pub key: Box<[u8]>,
-    /// Whether it was made, changed or removed, or lent out for change.
+    /// True if the key was created, changed, removed or mutably borrowed.
     pub write: bool,
 }
 

@@ -4,7 +4,7 @@ use crate::key::SLOTS;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
 
-/// A bit for each slot.
+/// A set of hash slots as an atomic bitmap.
 #[derive(Debug)]
 pub struct SlotSet {
     words: [AtomicU64; SLOTS / 64],
@@ -28,7 +28,7 @@ impl SlotSnapshot {
         self.0[usize::from(slot) / 64] & (1 << (slot % 64)) != 0
     }
 
-    /// Adds those of another one.
+    /// Adds all slots of `others`.
     pub fn add(&mut self, others: &SlotSnapshot) {
         self.0.iter_mut().zip(others.0).for_each(|(word, more)| *word |= more);
     }
@@ -40,19 +40,19 @@ impl SlotSet {
         SlotSnapshot(std::array::from_fn(|word| self.words[word].load(Acquire)))
     }
 
-    /// Whether the slot is in it.
+    /// True if the slot is in the set.
     #[inline]
     pub fn has(&self, slot: u16) -> bool {
         self.words[usize::from(slot) / 64].load(Acquire) & (1 << (slot % 64)) != 0
     }
 
-    /// Whether there is none in it.
+    /// True if the set is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         !self.filled.load(Acquire)
     }
 
-    /// These are in it from now on, and no others.
+    /// Replaces the contents of the set with `slots`.
     pub fn set(&self, slots: impl Iterator<Item = u16>) {
         let mut words = [0u64; SLOTS / 64];
         for slot in slots {

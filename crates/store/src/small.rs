@@ -1,11 +1,11 @@
-//! Small collections: what is short enough lies in one piece with its key, and is a collection of its own only while somebody
-//! looks at it or changes it.
+//! Small collections are stored inline with their key, and become collection objects only while they are read or
+//! changed.
 
 use crate::buffer::{Buffer, SPARE_BYTES};
-use crate::entry::{Collection, Entry, Kind, Payload, Small};
-use crate::inspect::{BYTES_EACH, Holder};
+use crate::entry::{Collection, EntryKind, InitialPayload, InlineCollection, KeyEntry};
+use crate::inspect::{BYTES_EACH, ViewCell};
 use crate::packed::Packed;
-use crate::table::Place;
+use crate::table::EntryLocation;
 use crate::types::intset::IntSet;
 use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet};
 use crate::value::ValueRef;
@@ -15,12 +15,12 @@ use std::cell::Cell;
 /// Most bytes of the elements of a small collection. Each change copies them twice.
 const BYTES_MAX: usize = 512;
 
-impl Small<'_> {
+impl InlineCollection<'_> {
     /// Number of elements.
     pub(crate) fn elements(&self) -> usize {
         match self.kind {
-            Kind::SmallHash | Kind::SmallSortedSet => usize::from(self.count) / 2,
-            Kind::SmallJson => self.bytes.len() / BYTES_EACH,
+            EntryKind::SmallHash | EntryKind::SmallSortedSet => usize::from(self.count) / 2,
+            EntryKind::SmallJson => self.bytes.len() / BYTES_EACH,
             _ => usize::from(self.count),
         }
     }
@@ -30,28 +30,28 @@ impl Small<'_> {
     pub(crate) fn with(&self, buffer: Buffer) -> Collection {
         let count = usize::from(self.count);
         match self.kind {
-            Kind::SmallList => Collection::List(List::from_packed(Packed::from_parts(buffer, count))),
-            Kind::SmallHash => Collection::Hash(Hash::from_packed(Packed::from_parts(buffer, count))),
-            Kind::SmallSet => Collection::Set(Set::from_packed(Packed::from_parts(buffer, count))),
-            Kind::SmallInts => Collection::Set(Set::from_ints(IntSet::from_bytes(buffer, count))),
+            EntryKind::SmallList => Collection::List(List::from_packed(Packed::from_parts(buffer, count))),
+            EntryKind::SmallHash => Collection::Hash(Hash::from_packed(Packed::from_parts(buffer, count))),
+            EntryKind::SmallSet => Collection::Set(Set::from_packed(Packed::from_parts(buffer, count))),
+            EntryKind::SmallInts => Collection::Set(Set::from_ints(IntSet::from_bytes(buffer, count))),
             _ => Collection::SortedSet(SortedSet::from_packed(Packed::from_parts(buffer, count))),
         }
     }
 
     /// A collection of its own.
     pub(crate) fn to_collection(self) -> Collection {
-        if self.kind == Kind::SmallJson {
+        if self.kind == EntryKind::SmallJson {
             return self.take_out(Vec::new());
         }
         self.with(Buffer::Own(self.bytes.to_vec()))
     }
 
-    /// The same, with room for a further element or two in `buffer`.
+    /// Copies the collection into `buffer`, with room for another element or two.
     pub(crate) fn take_out(self, mut buffer: Vec<u8>) -> Collection {
         const ROOM: usize = 64;
         buffer.clear();
         buffer.reserve(self.bytes.len() + ROOM);
-        if self.kind == Kind::SmallJson {
+        if self.kind == EntryKind::SmallJson {
             buffer.push(self.count);
             buffer.extend_from_slice(self.bytes);
             return Collection::Json(Document::from_bytes(buffer));
@@ -64,18 +64,18 @@ impl Small<'_> {
 impl<'a> ValueRef<'a> {
     /// The value as an entry holds it, if it is a small collection.
     #[inline]
-    pub(crate) fn as_small(self) -> Option<Small<'a>> {
+    pub(crate) fn as_small(self) -> Option<InlineCollection<'a>> {
         let (kind, packed) = match self {
-            ValueRef::List(list) => (Kind::SmallList, list.as_packed()?),
-            ValueRef::Hash(hash) => (Kind::SmallHash, hash.as_packed()?),
-            ValueRef::SortedSet(zset) => (Kind::SmallSortedSet, zset.as_packed()?),
+            ValueRef::List(list) => (EntryKind::SmallList, list.as_packed()?),
+            ValueRef::Hash(hash) => (EntryKind::SmallHash, hash.as_packed()?),
+            ValueRef::SortedSet(zset) => (EntryKind::SmallSortedSet, zset.as_packed()?),
             ValueRef::Set(set) => match set.as_ints() {
-                Some(ints) => return small(Kind::SmallInts, ints.len(), ints.as_bytes()),
-                None => (Kind::SmallSet, set.as_packed()?),
+                Some(ints) => return small(EntryKind::SmallInts, ints.len(), ints.as_bytes()),
+                None => (EntryKind::SmallSet, set.as_packed()?),
             },
             ValueRef::Json(document) => {
                 let (first, rest) = document.document_bytes().split_first().expect("a value has a byte");
-                return small(Kind::SmallJson, usize::from(*first), rest);
+                return small(EntryKind::SmallJson, usize::from(*first), rest);
             }
             ValueRef::Str(_)
             | ValueRef::Stream(_)
@@ -88,9 +88,9 @@ impl<'a> ValueRef<'a> {
 }
 
 #[inline]
-fn small(kind: Kind, count: usize, bytes: &[u8]) -> Option<Small<'_>> {
+fn small(kind: EntryKind, count: usize, bytes: &[u8]) -> Option<InlineCollection<'_>> {
     let count = u8::try_from(count).ok()?;
-    (bytes.len() <= BYTES_MAX).then_some(Small { kind, count, bytes })
+    (bytes.len() <= BYTES_MAX).then_some(InlineCollection { kind, count, bytes })
 }
 
 impl Collection {
@@ -137,7 +137,7 @@ impl Collection {
         self.packed_mut().map(|packed| std::mem::take(packed).into_vec())
     }
 
-    /// Gives back what is left of a buffer that was ready for more.
+    /// Releases the buffer's spare capacity.
     pub(crate) fn shrink(&mut self) {
         match self {
             Collection::Json(document) => document.shrink(),
@@ -151,29 +151,30 @@ impl Collection {
 }
 
 /// A small collection that was taken out of its entry to be changed, or another that may become a small one.
-pub(crate) struct Opened {
-    pub(crate) place: Place,
+pub(crate) struct OpenedCollection {
+    pub(crate) place: EntryLocation,
     /// Nothing for one that changes where it is.
     pub(crate) taken: Option<Collection>,
 }
 
-impl Opened {
-    /// What the entry at `place` has to be replaced with after the change, if it was not enough to write into it. `spare` gets
-    /// the buffer that was taken out.
-    pub(crate) fn close(self, spare: &Cell<Vec<u8>>) -> Option<Entry> {
+impl OpenedCollection {
+    /// Finishes the change. Returns the replacement for the entry at `place`, unless it could be updated in place.
+    /// `spare` receives the temporary buffer.
+    pub(crate) fn close(self, spare: &Cell<Vec<u8>>) -> Option<KeyEntry> {
         let old = self.place.entry();
-        let replace = |payload: Payload<'_>| Entry::new(old.key(), payload, old.expire_ms(), old.stamp());
+        let replace =
+            |payload: InitialPayload<'_>| KeyEntry::new(old.key(), payload, old.expire_ms(), old.stamp());
         let Some(mut taken) = self.taken else {
             // Some way below the limit: it may grow again.
-            let holder = Holder::new();
+            let holder = ViewCell::new();
             let small = old.view(&holder).as_small().filter(|small| small.bytes.len() <= BYTES_MAX / 2);
-            return small.map(|small| replace(Payload::Small(small)));
+            return small.map(|small| replace(InitialPayload::Small(small)));
         };
         let Some(small) = taken.as_ref().as_small() else {
             taken.shrink();
-            return Some(replace(Payload::Collection(taken)));
+            return Some(replace(InitialPayload::Collection(taken)));
         };
-        let payload = Payload::Small(small);
+        let payload = InitialPayload::Small(small);
         let new = (!old.overwrite(&payload)).then(|| replace(payload));
         if let Some(buffer) = taken.into_vec()
             && buffer.capacity() <= SPARE_BYTES

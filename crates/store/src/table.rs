@@ -9,7 +9,7 @@
 
 mod bucket;
 
-use crate::entry::Entry;
+use crate::entry::KeyEntry;
 use crate::prefetch::{NOW, SOON, prefetch};
 use bucket::{Bucket, tag_of};
 use crossbeam_epoch::{self as epoch};
@@ -19,16 +19,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Acquire, Ordering::Rel
 
 /// Entries per bucket at which the array grows: above this, chains grow common.
 const GROW_LOAD: usize = 8;
-/// Size of the smallest array (`Array::len`).
+/// Size of the smallest array (`KeyBuckets::len`).
 const SMALLEST: u32 = 1;
 /// Buckets of an array that is worth freeing soon.
 const LARGE_ARRAY: u64 = 64;
 
-/// Number of arrays that have been replaced and wait for those who may still look at them.
+/// Number of replaced arrays that wait for concurrent readers before they are freed.
 static REPLACED: AtomicUsize = AtomicUsize::new(0);
 
-/// Frees the arrays of hash tables that were replaced and that nobody looks at any more. Look-ups do that, too, but only as long as there are
-/// some: after much data was loaded most of them would stay.
+/// Frees replaced hash table arrays that no thread can still read. Lookups do this too, but without them most arrays
+/// would stay after a large load.
 pub fn free_replaced_arrays() {
     // An array can go once the epoch has moved on twice.
     const ROUNDS: usize = 3;
@@ -43,30 +43,30 @@ pub fn free_replaced_arrays() {
     }
 }
 
-/// Where an entry stands: its bucket and way. Valid until the table is next changed.
+/// The bucket and way that hold an entry. Valid until the table is next changed.
 #[derive(Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct EntryLocation {
     bucket: *const Bucket,
     way: usize,
 }
 
 /// The hash table of one slot.
-pub(crate) struct Table {
+pub(crate) struct KeyTable {
     /// Address of the array (64-byte aligned) with its size in the low six bits; 0 = no array.
     word: AtomicU64,
     len: Cell<u32>,
     expires: Cell<u32>,
 }
 
-/// A table's array, detached: freed entry by entry by whoever takes it.
-pub(crate) struct Detached {
-    array: Option<Array>,
+/// The bucket array taken out of a table. Its new owner frees the entries one by one.
+pub(crate) struct DetachedTable {
+    array: Option<KeyBuckets>,
 }
 
 // SAFETY: a detached array is reachable only through this handle; entries are Send (their values are).
-unsafe impl Send for Detached {}
+unsafe impl Send for DetachedTable {}
 
-/// Whether two keys are the same. Most are short: two words that overlap are compared without a call.
+/// True if two keys are equal. Short keys, the usual case, are compared inline as two overlapping words.
 #[inline]
 fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len()
@@ -84,21 +84,21 @@ fn ends<const N: usize>(key: &[u8]) -> Option<(&[u8; N], &[u8; N])> {
     key.first_chunk().zip(key.last_chunk())
 }
 
-/// An array of buckets, as the word of a table names it.
+/// Pointer to the bucket array of a key table, packed with its size into one word.
 #[derive(Clone, Copy)]
-struct Array {
+struct KeyBuckets {
     word: u64,
 }
 
-impl Array {
-    fn new(size: u32) -> Array {
-        let array = Array { word: u64::from(size) };
-        Array { word: bucket::allocate(array.len() as usize).expose_provenance() as u64 | array.word }
+impl KeyBuckets {
+    fn new(size: u32) -> KeyBuckets {
+        let array = KeyBuckets { word: u64::from(size) };
+        KeyBuckets { word: bucket::allocate(array.len() as usize).expose_provenance() as u64 | array.word }
     }
 
     #[inline]
-    fn from_word(word: u64) -> Option<Array> {
-        (word != 0).then_some(Array { word })
+    fn from_word(word: u64) -> Option<KeyBuckets> {
+        (word != 0).then_some(KeyBuckets { word })
     }
 
     fn size(self) -> u32 {
@@ -130,13 +130,13 @@ impl Array {
         unsafe { &*self.first().add(index as usize) }
     }
 
-    fn add(self, hash: u64, entry: Entry) {
+    fn add(self, hash: u64, entry: KeyEntry) {
         // SAFETY: the caller owns the array and holds the lock; the index is below the length.
         unsafe { self.bucket(self.index_of(hash)) }.add(tag_of(hash), entry);
     }
 
-    /// Visits the entries of a bucket, asking for those of the next.
-    fn visit(self, index: u64, visit: &mut dyn FnMut(Entry)) {
+    /// Visits the entries of a bucket and prefetches those of the next.
+    fn visit(self, index: u64, visit: &mut dyn FnMut(KeyEntry)) {
         // SAFETY: the caller owns the array and holds the lock; both indices are below the length.
         unsafe {
             if index + 1 < self.len() {
@@ -146,7 +146,7 @@ impl Array {
         }
     }
 
-    fn for_each(self, mut visit: impl FnMut(Entry)) {
+    fn for_each(self, mut visit: impl FnMut(KeyEntry)) {
         (0..self.len()).for_each(|index| self.visit(index, &mut visit));
     }
 
@@ -171,7 +171,7 @@ impl Array {
     }
 }
 
-impl Place {
+impl EntryLocation {
     #[inline]
     fn bucket(&self) -> &Bucket {
         // SAFETY: a Place is used before the table changes, under the lock: its bucket is live.
@@ -179,21 +179,21 @@ impl Place {
     }
 
     #[inline]
-    pub(crate) fn entry(&self) -> Entry {
+    pub(crate) fn entry(&self) -> KeyEntry {
         self.bucket().entry(self.way)
     }
 
     /// Puts another entry (of the same key) in this place and returns the old one.
-    pub(crate) fn replace(&self, entry: Entry) -> Entry {
+    pub(crate) fn replace(&self, entry: KeyEntry) -> KeyEntry {
         let old = self.entry();
         self.bucket().replace(self.way, entry);
         old
     }
 }
 
-impl Table {
-    pub(crate) const fn new() -> Table {
-        Table { word: AtomicU64::new(0), len: Cell::new(0), expires: Cell::new(0) }
+impl KeyTable {
+    pub(crate) const fn new() -> KeyTable {
+        KeyTable { word: AtomicU64::new(0), len: Cell::new(0), expires: Cell::new(0) }
     }
 
     #[inline]
@@ -210,10 +210,10 @@ impl Table {
         self.expires.set(self.expires.get().wrapping_add_signed(delta));
     }
 
-    /// The array, for whoever holds the lock.
+    /// Returns the bucket array. The caller holds the partition's lock.
     #[inline]
-    fn array(&self) -> Option<Array> {
-        Array::from_word(self.word.load(Relaxed))
+    fn array(&self) -> Option<KeyBuckets> {
+        KeyBuckets::from_word(self.word.load(Relaxed))
     }
 
     /// Asks the processor for the bucket a scan begins with.
@@ -224,7 +224,7 @@ impl Table {
     /// Asks the processor for the bucket of `hash`. Needs no lock, but an epoch guard.
     #[inline]
     pub(crate) fn prefetch_bucket(&self, hash: u64, _guard: &epoch::Guard) {
-        if let Some(array) = Array::from_word(self.word.load(Acquire)) {
+        if let Some(array) = KeyBuckets::from_word(self.word.load(Acquire)) {
             prefetch::<SOON>(array.first().wrapping_add(array.index_of(hash) as usize).cast());
         }
     }
@@ -232,7 +232,7 @@ impl Table {
     /// Asks the processor for the entry that probably belongs to `hash`. Needs no lock, but an epoch guard.
     #[inline]
     pub(crate) fn prefetch_entry<const WHEN: bool>(&self, hash: u64, _guard: &epoch::Guard) {
-        let Some(array) = Array::from_word(self.word.load(Acquire)) else { return };
+        let Some(array) = KeyBuckets::from_word(self.word.load(Acquire)) else { return };
         // SAFETY: the guard keeps any array seen through `word` from being freed.
         let bucket = unsafe { array.bucket(array.index_of(hash)) };
         if let Some(way) = bucket.matching(tag_of(hash)).next() {
@@ -242,7 +242,7 @@ impl Table {
 
     /// Finds a key.
     #[inline(always)]
-    pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Place> {
+    pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<EntryLocation> {
         let array = self.array()?;
         let tag = tag_of(hash);
         // SAFETY: the lock is held: the array is this table's own and live.
@@ -250,7 +250,7 @@ impl Table {
         loop {
             for way in bucket.matching(tag) {
                 if same(bucket.entry(way).key(), key) {
-                    return Some(Place { bucket, way });
+                    return Some(EntryLocation { bucket, way });
                 }
             }
             bucket = bucket.next()?;
@@ -258,7 +258,7 @@ impl Table {
     }
 
     /// Adds an entry whose key is not in the table. `rehash` gives the hash of a key, for growing.
-    pub(crate) fn insert(&self, hash: u64, entry: Entry, rehash: impl Fn(&[u8]) -> u64) {
+    pub(crate) fn insert(&self, hash: u64, entry: KeyEntry, rehash: impl Fn(&[u8]) -> u64) {
         let array = match self.array() {
             None => self.resize(SMALLEST, rehash),
             Some(array) if self.len() >= array.len() as usize * GROW_LOAD => {
@@ -271,7 +271,7 @@ impl Table {
     }
 
     /// Takes the entry out; the caller frees it. Gives memory back when the table has become sparse.
-    pub(crate) fn remove(&self, place: Place, rehash: impl Fn(&[u8]) -> u64) -> Entry {
+    pub(crate) fn remove(&self, place: EntryLocation, rehash: impl Fn(&[u8]) -> u64) -> KeyEntry {
         let entry = place.entry();
         place.bucket().clear(place.way);
         self.len.set(self.len.get() - 1);
@@ -285,8 +285,8 @@ impl Table {
         entry
     }
 
-    fn resize(&self, size: u32, rehash: impl Fn(&[u8]) -> u64) -> Array {
-        let (old, new) = (self.array(), Array::new(size));
+    fn resize(&self, size: u32, rehash: impl Fn(&[u8]) -> u64) -> KeyBuckets {
+        let (old, new) = (self.array(), KeyBuckets::new(size));
         if let Some(old) = old {
             old.for_each(|entry| new.add(rehash(entry.key()), entry));
         }
@@ -298,15 +298,15 @@ impl Table {
     }
 
     /// Detaches everything, leaving the table empty.
-    pub(crate) fn take(&self) -> Detached {
+    pub(crate) fn take(&self) -> DetachedTable {
         let word = self.word.swap(0, Release);
         self.len.set(0);
         self.expires.set(0);
-        Detached { array: Array::from_word(word) }
+        DetachedTable { array: KeyBuckets::from_word(word) }
     }
 
     /// Exchanges the contents of two tables.
-    pub(crate) fn swap(&self, other: &Table) {
+    pub(crate) fn swap(&self, other: &KeyTable) {
         let mine = self.word.load(Relaxed);
         self.word.store(other.word.load(Relaxed), Release);
         other.word.store(mine, Release);
@@ -318,7 +318,7 @@ impl Table {
     ///
     /// A cursor is the lowest hash (its upper half) that was not visited yet. So whatever stands in the table during a whole
     /// round is visited at least once, although it may grow or shrink between calls.
-    pub(crate) fn scan(&self, cursor: u64, visit: &mut dyn FnMut(Entry)) -> u64 {
+    pub(crate) fn scan(&self, cursor: u64, visit: &mut dyn FnMut(KeyEntry)) -> u64 {
         let Some(array) = self.array() else { return 0 };
         let index = array.index_of(cursor << 32);
         if index == 0 {
@@ -331,14 +331,14 @@ impl Table {
     }
 
     /// Visits every entry.
-    pub(crate) fn for_each(&self, visit: impl FnMut(Entry)) {
+    pub(crate) fn for_each(&self, visit: impl FnMut(KeyEntry)) {
         if let Some(array) = self.array() {
             array.for_each(visit);
         }
     }
 
     /// A random entry; buckets are drawn until one is not empty.
-    pub(crate) fn random(&self, rng: &mut fastrand::Rng) -> Option<Entry> {
+    pub(crate) fn random(&self, rng: &mut fastrand::Rng) -> Option<KeyEntry> {
         let array = self.array().filter(|_| self.len() > 0)?;
         loop {
             // SAFETY: the lock is held, and the index is below the length.
@@ -360,15 +360,15 @@ impl Table {
     }
 }
 
-impl Drop for Table {
+impl Drop for KeyTable {
     fn drop(&mut self) {
         drop(self.take());
     }
 }
 
-impl Detached {
+impl DetachedTable {
     /// Visits the entries of one bucket; false where there is none of this number.
-    pub(crate) fn visit_bucket(&self, number: u64, visit: &mut dyn FnMut(Entry)) -> bool {
+    pub(crate) fn visit_bucket(&self, number: u64, visit: &mut dyn FnMut(KeyEntry)) -> bool {
         let array = self.array.filter(|array| number < array.len());
         if let Some(array) = array {
             array.visit(number, visit);
@@ -377,7 +377,7 @@ impl Detached {
     }
 }
 
-impl Drop for Detached {
+impl Drop for DetachedTable {
     fn drop(&mut self) {
         if let Some(array) = self.array {
             // SAFETY: the entries are in no table any more.

@@ -77,7 +77,7 @@ impl ThinBytes {
         Some(ThinBytes { ptr: self.ptr })
     }
 
-    /// Where the allocation begins, for a prefetch.
+    /// Returns the address of the allocation, for a prefetch.
     #[inline]
     pub(crate) fn address(&self) -> *const u8 {
         self.ptr.as_ptr()

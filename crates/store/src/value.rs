@@ -1,15 +1,15 @@
 //! Values as the rest of the server sees them: owned, borrowed for reading, borrowed for change.
 
 use crate::alloc_size::alloc_size;
-use crate::entry::{Collection, EMBED_BYTES_MAX, Entry, Payload, Str};
-use crate::table::Place;
+use crate::entry::{Collection, EMBED_BYTES_MAX, InitialPayload, KeyEntry, Str};
+use crate::table::EntryLocation;
 use crate::types::{array::Array, hash::Hash, list::List, set::Set, sorted_set::SortedSet, stream::Stream};
 use redoubt_json::{Document, Node};
 use redoubt_sketches::Sketch;
 use redoubt_vectors::VectorSet;
 use std::marker::PhantomData;
 
-/// A value outside the keyspace.
+/// An owned value of any Redis type that is not stored in the keyspace.
 #[derive(Clone, Debug)]
 pub enum Value {
     /// An integer string.
@@ -38,7 +38,7 @@ pub enum Value {
     Array(Array),
 }
 
-/// A value for reading.
+/// A shared borrow of a stored value, by type.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the types of values")]
 pub enum ValueRef<'a> {
@@ -54,7 +54,7 @@ pub enum ValueRef<'a> {
     Array(&'a Array),
 }
 
-/// A value for change.
+/// A mutable borrow of a stored value, by type.
 #[expect(missing_docs, reason = "the types of values")]
 pub enum ValueMut<'a> {
     Str(StrMut<'a>),
@@ -115,44 +115,44 @@ impl Value {
         }
     }
 
-    pub(crate) fn payload(&mut self) -> Payload<'_> {
+    pub(crate) fn payload(&mut self) -> InitialPayload<'_> {
         if self.as_ref().as_small().is_some() {
-            return Payload::Small(self.as_ref().as_small().expect("it is one"));
+            return InitialPayload::Small(self.as_ref().as_small().expect("it is one"));
         }
         match self {
-            Value::Int(value) => Payload::Int(*value),
-            Value::Raw(bytes) => Payload::Raw(std::mem::take(bytes)),
+            Value::Int(value) => InitialPayload::Int(*value),
+            Value::Raw(bytes) => InitialPayload::Raw(std::mem::take(bytes)),
             Value::Bytes(bytes) => match bytes.len() {
-                0..=EMBED_BYTES_MAX => Payload::Embedded(bytes),
-                _ => Payload::Raw(std::mem::take(bytes)),
+                0..=EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
+                _ => InitialPayload::Raw(std::mem::take(bytes)),
             },
-            Value::List(list) => Payload::Collection(Collection::List(std::mem::take(list))),
-            Value::Hash(hash) => Payload::Collection(Collection::Hash(std::mem::take(hash))),
-            Value::Set(set) => Payload::Collection(Collection::Set(std::mem::take(set))),
-            Value::SortedSet(zset) => Payload::Collection(Collection::SortedSet(std::mem::take(zset))),
-            Value::Stream(stream) => Payload::Collection(Collection::Stream(std::mem::take(stream))),
-            Value::Array(array) => Payload::Collection(Collection::Array(std::mem::take(array))),
+            Value::List(list) => InitialPayload::Collection(Collection::List(std::mem::take(list))),
+            Value::Hash(hash) => InitialPayload::Collection(Collection::Hash(std::mem::take(hash))),
+            Value::Set(set) => InitialPayload::Collection(Collection::Set(std::mem::take(set))),
+            Value::SortedSet(zset) => InitialPayload::Collection(Collection::SortedSet(std::mem::take(zset))),
+            Value::Stream(stream) => InitialPayload::Collection(Collection::Stream(std::mem::take(stream))),
+            Value::Array(array) => InitialPayload::Collection(Collection::Array(std::mem::take(array))),
             Value::Sketch(_) | Value::Vectors(_) => match std::mem::replace(self, Value::Int(0)) {
-                Value::Sketch(sketch) => Payload::Collection(Collection::Sketch(sketch)),
-                Value::Vectors(set) => Payload::Collection(Collection::Vectors(set)),
+                Value::Sketch(sketch) => InitialPayload::Collection(Collection::Sketch(sketch)),
+                Value::Vectors(set) => InitialPayload::Collection(Collection::Vectors(set)),
                 _ => unreachable!("it has just been seen to be one of these"),
             },
             Value::Json(document) => {
                 let mut document = std::mem::take(document);
                 document.shrink();
-                Payload::Collection(Collection::Json(document))
+                InitialPayload::Collection(Collection::Json(document))
             }
         }
     }
 
-    pub(crate) fn from_payload(payload: Payload<'_>) -> Value {
+    pub(crate) fn from_payload(payload: InitialPayload<'_>) -> Value {
         match payload {
-            Payload::Int(value) => Value::Int(value),
-            Payload::Embedded(bytes) => Value::Bytes(bytes.to_vec()),
-            Payload::Raw(bytes) => Value::Raw(bytes),
-            Payload::Received(bytes) => Value::Bytes(bytes.into()),
-            Payload::Small(small) => small.to_collection().into(),
-            Payload::Collection(collection) => collection.into(),
+            InitialPayload::Int(value) => Value::Int(value),
+            InitialPayload::Embedded(bytes) => Value::Bytes(bytes.to_vec()),
+            InitialPayload::Raw(bytes) => Value::Raw(bytes),
+            InitialPayload::Received(bytes) => Value::Bytes(bytes.into()),
+            InitialPayload::Small(small) => small.to_collection().into(),
+            InitialPayload::Collection(collection) => collection.into(),
         }
     }
 }
@@ -189,9 +189,9 @@ impl From<Collection> for Value {
     }
 }
 
-/// A string being changed where it is.
+/// A stored string, borrowed for modification in place.
 pub struct StrMut<'a> {
-    place: Place,
+    place: EntryLocation,
     /// Borrows the transaction: while it lives, nothing else can move or free the entry.
     borrow: PhantomData<&'a mut ()>,
 }
@@ -199,30 +199,30 @@ pub struct StrMut<'a> {
 #[allow(unsafe_code)]
 impl StrMut<'_> {
     /// The caller has checked that the entry at `place` is a string.
-    pub(crate) fn new(place: Place) -> Self {
+    pub(crate) fn new(place: EntryLocation) -> Self {
         StrMut { place, borrow: PhantomData }
     }
 
-    /// The string as it is.
+    /// Returns the current string.
     pub fn get(&self) -> Str<'_> {
         self.place.entry().as_str().expect("only strings are wrapped")
     }
 
-    /// Makes it the integer `value`.
+    /// Sets the string to the integer `value`.
     #[inline]
     pub fn set_int(&mut self, value: i64) {
-        if !self.place.entry().overwrite(&Payload::Int(value)) {
-            self.replace(Payload::Int(value));
+        if !self.place.entry().overwrite(&InitialPayload::Int(value)) {
+            self.replace(InitialPayload::Int(value));
         }
     }
 
-    /// Makes it `bytes`, stored as an integer when they are one.
+    /// Sets the string to `bytes`, stored as an integer if they are one.
     pub fn set_bytes(&mut self, bytes: &[u8]) {
         match crate::number::parse_i64(bytes) {
             Some(value) => self.set_int(value),
-            None if bytes.len() > EMBED_BYTES_MAX => self.replace(Payload::Raw(bytes.to_vec())),
-            None if self.place.entry().overwrite(&Payload::Embedded(bytes)) => {}
-            None => self.replace(Payload::Embedded(bytes)),
+            None if bytes.len() > EMBED_BYTES_MAX => self.replace(InitialPayload::Raw(bytes.to_vec())),
+            None if self.place.entry().overwrite(&InitialPayload::Embedded(bytes)) => {}
+            None => self.replace(InitialPayload::Embedded(bytes)),
         }
     }
 
@@ -231,14 +231,14 @@ impl StrMut<'_> {
         // SAFETY: `borrow` makes this the only reference into the entry.
         if unsafe { self.place.entry().raw_mut() }.is_none() {
             let text = self.get().to_vec();
-            self.replace(Payload::Raw(text));
+            self.replace(InitialPayload::Raw(text));
         }
         // SAFETY: as above.
         unsafe { self.place.entry().raw_mut() }.expect("made raw above")
     }
 
-    /// The same with room for a text of `len` bytes. One that grows gets as much room again, but no more than a megabyte, as in Redis: a large
-    /// text would take twice its size otherwise.
+    /// Converts the string to a raw buffer with room for `len` bytes. As in Redis, a growing string gets as much spare
+    /// room again, but at most a megabyte, so that a large one does not take twice its size.
     pub fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
         const SPARE_BYTES_MAX: usize = 1 << 20;
         let text = self.make_raw();
@@ -248,9 +248,9 @@ impl StrMut<'_> {
         text
     }
 
-    fn replace(&mut self, payload: Payload<'_>) {
+    fn replace(&mut self, payload: InitialPayload<'_>) {
         let old = self.place.entry();
-        let new = Entry::new(old.key(), payload, old.expire_ms(), old.stamp());
+        let new = KeyEntry::new(old.key(), payload, old.expire_ms(), old.stamp());
         let old = self.place.replace(new);
         // SAFETY: `old` is out of the table, and no reference into it lives.
         unsafe { old.free() };

@@ -1,9 +1,9 @@
-//! What hangs on keys beside their values: WATCH marks, parked clients, offsets in the log.
+//! A transaction's access to WATCH marks, blocked clients and log offsets.
 #![allow(unsafe_code)]
 
 use crate::key::Key;
-use crate::side::{Waiter, WatchMark};
 use crate::txn::Txn;
+use crate::watchers::{Waiter, WatchMark};
 use std::sync::Arc;
 
 // SAFETY note for the whole file: as in `txn`.

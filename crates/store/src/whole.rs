@@ -1,12 +1,12 @@
-//! What a transaction does to whole databases: flush, swap, count, walk, scan.
+//! Operations on whole databases: flush, swap, count, walk, scan.
 #![allow(unsafe_code)]
 
-use crate::entry::{Collection, Entry};
+use crate::entry::{Collection, KeyEntry};
 use crate::garbage::{FlushedTables, Garbage};
-use crate::inspect::Holder;
-use crate::side::Signal;
+use crate::inspect::ViewCell;
 use crate::txn::Txn;
 use crate::value::ValueRef;
+use crate::watchers::Signal;
 use redoubt_search::Catalog;
 
 // SAFETY note for the whole file: as in `txn`.
@@ -122,7 +122,7 @@ impl Txn<'_> {
         assert!(self.held().contains_all(&self.space.all_partitions()), "needs every partition");
     }
 
-    fn held_count(&self, db: usize, of: impl Fn(&crate::keyspace::Count) -> usize) -> usize {
+    fn held_count(&self, db: usize, of: impl Fn(&crate::keyspace::KeyCounts) -> usize) -> usize {
         let Some(database) = self.database_of(db) else { return 0 };
         self.held().iter().map(|partition| of(&database.counts[partition])).sum()
     }
@@ -132,7 +132,7 @@ impl Txn<'_> {
         self.held_count(db, |count| count.keys.get())
     }
 
-    /// The same without hidden ones: what clients are told.
+    /// Number of keys of a database that clients can see, without hidden ones.
     pub fn visible_len(&self, db: usize) -> usize {
         let (hidden, space) = (self.space.hidden(), self.space);
         let Some(database) = self.database_of(db).filter(|_| !hidden.is_empty()) else { return self.len(db) };
@@ -140,7 +140,7 @@ impl Txn<'_> {
         slots.filter(|slot| !hidden.has(*slot as u16)).map(|slot| database.tables[slot].len()).sum()
     }
 
-    /// Whether a database has no key in the held partitions.
+    /// True if a database has no key in the held partitions.
     pub fn is_empty(&self, db: usize) -> bool {
         self.len(db) == 0
     }
@@ -150,8 +150,8 @@ impl Txn<'_> {
         self.held_count(db, |count| count.expires.get())
     }
 
-    /// Hashes with fields and sets with members that expire of a database in the held partitions (those whose fields lost their expiries
-    /// since may be among them until the time comes).
+    /// Number of hashes and sets with expiring fields or members in a database's held partitions. One whose expiries
+    /// were removed may still count until their time.
     pub fn expiring_hashes(&self, db: usize) -> usize {
         let Some(database) = self.database_of(db) else { return 0 };
         self.held()
@@ -165,7 +165,7 @@ impl Txn<'_> {
             .sum()
     }
 
-    pub(crate) fn is_live(&self, entry: Entry) -> bool {
+    pub(crate) fn is_live(&self, entry: KeyEntry) -> bool {
         entry.expire_ms().is_none_or(|at| at > self.judged_ms())
     }
 
@@ -176,7 +176,7 @@ impl Txn<'_> {
         for slot in slots.filter(|slot| !self.space.hidden().has(*slot as u16)) {
             database.tables[slot].for_each(|entry| {
                 if self.is_live(entry) {
-                    visit(entry.key(), entry.view(&Holder::new()), entry.expire_ms());
+                    visit(entry.key(), entry.view(&ViewCell::new()), entry.expire_ms());
                 }
             });
         }
@@ -201,7 +201,7 @@ impl Txn<'_> {
     /// The cursor is the slot in its low 14 bits and the place in the slot's table above. A key never changes its
     /// slot and a slot is visited under its lock, so the guarantee of a table's scan is that of the whole.
     pub fn scan(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], ValueRef<'_>)) -> u64 {
-        self.scan_entries(cursor, count, |entry| visit(entry.key(), entry.view(&Holder::new())))
+        self.scan_entries(cursor, count, |entry| visit(entry.key(), entry.view(&ViewCell::new())))
     }
 
     /// As `scan`, for the keys that are never evicted alone.
@@ -213,7 +213,7 @@ impl Txn<'_> {
         })
     }
 
-    fn scan_entries(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(Entry)) -> u64 {
+    fn scan_entries(&mut self, cursor: u64, count: usize, mut visit: impl FnMut(KeyEntry)) -> u64 {
         let walks = self.held().is_empty();
         if !walks {
             self.assert_all_held();
@@ -249,14 +249,14 @@ impl Txn<'_> {
         if slot >= crate::key::SLOTS { 0 } else { place << 14 | slot as u64 }
     }
 
-    /// How many keys of the current database are in a slot. Either all partitions are held or none.
+    /// Number of keys of the current database in a slot. Either all partitions are held or none.
     pub fn slot_len(&mut self, slot: u16) -> usize {
         let walks = self.held().is_empty();
         self.walk_to(usize::from(slot), walks);
         self.held_slot_len(slot)
     }
 
-    /// The same, where the slot's partition is held.
+    /// Number of keys of the current database in a slot whose partition is held.
     pub fn held_slot_len(&self, slot: u16) -> usize {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
         self.database_of(self.db).map_or(0, |database| database.tables[usize::from(slot)].len())
@@ -269,7 +269,7 @@ impl Txn<'_> {
         self.held_slot_keys(slot, most)
     }
 
-    /// The same, where the slot's partition is held.
+    /// Returns up to `most` keys of a slot whose partition is held.
     pub fn held_slot_keys(&self, slot: u16, most: usize) -> Vec<Box<[u8]>> {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
         let (mut found, mut place) = (Vec::new(), 0);

@@ -23,7 +23,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::{LookupSpan, Registry};
 use tracing_subscriber::reload;
 
-/// What the process is to others, a letter in every text line.
+/// Role of the process, shown as a letter in every text line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Not serving yet.
@@ -85,7 +85,7 @@ pub fn init(values: &Values) -> Result<(), String> {
             .map_err(|error| format!("Can't open the log file: {}", redoubt_config::os_reason(&error)))?;
     }
     let (level, handle) = reload::Layer::new(filter(values.loglevel));
-    let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(Target(path));
+    let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(LogTarget(path));
     let lines: Box<dyn Layer<_> + Send + Sync> = match values.log_format {
         LogFormat::Text => layer.event_format(TextLine).boxed(),
         LogFormat::Logfmt => layer.event_format(PairsLine).boxed(),
@@ -95,7 +95,7 @@ pub fn init(values: &Values) -> Result<(), String> {
     };
     let system = values.syslog_enabled.then(|| {
         let target = SystemLog::new(SYSTEM_LOG, &values.syslog_ident, values.syslog_facility);
-        tracing_subscriber::fmt::layer().with_ansi(false).event_format(Bare).with_writer(target)
+        tracing_subscriber::fmt::layer().with_ansi(false).event_format(MessageOnlyLine).with_writer(target)
     });
     let subscriber = Registry::default().with(level).with(lines).with(system);
     tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())?;
@@ -133,15 +133,15 @@ const LOGO: [&str; 5] = [
     "|____|_|____|",
 ];
 
-/// Where lines go: a file, or standard output.
-struct Target(Option<PathBuf>);
+/// Destination of log lines: a file, or standard output.
+struct LogTarget(Option<PathBuf>);
 
 /// Opens the log for one line. Like Redis, the file is opened for every line: a rotated log is followed at once.
 fn open(path: &std::path::Path) -> io::Result<std::fs::File> {
     std::fs::OpenOptions::new().create(true).append(true).open(path)
 }
 
-impl MakeWriter<'_> for Target {
+impl MakeWriter<'_> for LogTarget {
     type Writer = Box<dyn Write>;
 
     fn make_writer(&self) -> Box<dyn Write> {
@@ -155,7 +155,7 @@ impl MakeWriter<'_> for Target {
     }
 }
 
-/// Redis's line.
+/// Formats log lines as Redis does.
 struct TextLine;
 
 impl<S, N> FormatEvent<S, N> for TextLine
@@ -245,9 +245,9 @@ fn mark(level: &Level) -> char {
 }
 
 /// The message alone, for the system log, which adds the rest.
-struct Bare;
+struct MessageOnlyLine;
 
-impl<S, N> FormatEvent<S, N> for Bare
+impl<S, N> FormatEvent<S, N> for MessageOnlyLine
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -262,7 +262,7 @@ where
     }
 }
 
-/// Where the system takes log messages.
+/// Path of the syslog socket.
 const SYSTEM_LOG: &str = "/dev/log";
 
 /// The system log's socket. Format of a message: RFC 3164, section 4.1.

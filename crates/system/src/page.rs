@@ -2,20 +2,20 @@
 
 use std::fmt::{Display, Write};
 
-/// Text of sections.
+/// Builds the text of an INFO reply.
 #[derive(Default)]
-pub struct Page {
+pub struct InfoPage {
     /// The lines written so far.
     pub text: String,
 }
 
-impl Page {
-    /// One line.
+impl InfoPage {
+    /// Appends one `name:value` line.
     pub fn field(&mut self, name: &str, value: impl Display) {
         let _ = write!(self.text, "{name}:{value}\r\n");
     }
 
-    /// The same number for several names.
+    /// Appends one line for each name, all with the same value.
     pub fn same(&mut self, names: &[&str], value: impl Display + Copy) {
         names.iter().for_each(|name| self.field(name, value));
     }

@@ -1,4 +1,4 @@
-//! What a server process asks of the operating system: signals, the background, limits, local time.
+//! Operating system services for a server process: signals, daemonizing, limits, local time.
 //!
 //! For programs that are the server (`redoubt-server`); embedding it in another program needs none of this.
 #![allow(unsafe_code, reason = "plain calls of libc, each with its own argument why it is sound")]
@@ -79,7 +79,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// Its name in logs.
+    /// Returns the name of the signal, for the log.
     pub fn name(self) -> &'static str {
         match self {
             Signal::Int => "SIGINT",
@@ -143,7 +143,7 @@ pub fn hold_huge_pages(for_ever: bool) {
     AWAITS_HUGE_PAGES.store(!for_ever, Relaxed);
 }
 
-/// Hears how many bytes of memory are in use.
+/// Allows huge pages once memory use (`used`, bytes) is high enough.
 pub fn grown_to(used: u64) {
     if used >= HUGE_PAGES_FROM && AWAITS_HUGE_PAGES.swap(false, Relaxed) {
         permit_huge_pages(true);
@@ -160,7 +160,7 @@ fn permit_huge_pages(permitted: bool) {
     let _ = permitted;
 }
 
-/// How ready the kernel is to end a process when memory runs out, from -1000 to 1000.
+/// The process's adjustment for the kernel's out-of-memory killer, from -1000 to 1000.
 #[derive(Clone, Copy)]
 struct OomScore {
     /// Before the server changed it.
@@ -217,8 +217,8 @@ pub fn files_reserved(is_node: bool) -> u64 {
     FILES_RESERVED + if is_node { FILES_FOR_NODES } else { 0 }
 }
 
-/// Whether a node has this descriptor to give to a client, or to a connection it opens for one. The system gives the lowest
-/// that is free: one so high says how many there are.
+/// True if a node can spare this descriptor for a client or its forwarded connection. The system hands out the lowest
+/// free one, so its number shows how many are in use.
 #[must_use]
 pub fn is_for_clients(fd: i32) -> bool {
     let limit = OPEN_FILES.load(Relaxed);
@@ -262,7 +262,7 @@ pub struct CpuSeconds {
     pub user: f64,
 }
 
-/// Whose processor time.
+/// Scope of a measurement of processor time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
     /// All threads of this process.

@@ -15,12 +15,12 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long each Sentinel may take at most.
+/// Timeout for each Sentinel.
 const SENTINEL_PATIENCE: Duration = Duration::from_secs(2);
 /// Longest reply that is read, bytes.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
-/// A connection to a server.
+/// A blocking client connection to a Redis-compatible server.
 pub struct Client {
     stream: PeerSocket,
     input: Vec<u8>,
@@ -46,7 +46,7 @@ impl Client {
         Client::connect_over(Some(config), host, port, patience)
     }
 
-    /// The same, encrypted if there is a configuration for that.
+    /// Like `connect`, with TLS if a configuration is given.
     pub fn connect_over(
         tls: Option<Arc<ClientConfig>>,
         host: &str,
@@ -167,7 +167,7 @@ impl Remote {
         Ok(Remote { source: source.clone(), tls })
     }
 
-    /// The same from a server, with its certificates.
+    /// Like `new`, using this server's certificates.
     pub fn of_server(source: &Source, tls: &Tls) -> io::Result<Remote> {
         let missing =
             || io::Error::other("TLS to another server needs tls-cert-file and tls-ca-cert-file here");

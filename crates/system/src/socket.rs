@@ -1,6 +1,6 @@
-//! What a connection reads from and writes to: a socket, TCP or unix, or memory.
+//! Transports of a connection: a TCP or unix socket, or memory.
 
-use crate::tls::{Known, Terms, TlsSocket, UnknownSocket};
+use crate::tls::{AcceptedSocket, ListenerTls, MaybeTlsSocket, TlsSocket};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use socket2::{Domain, Protocol, SockRef, Type};
@@ -24,13 +24,13 @@ pub enum Socket {
     /// TLS over TCP.
     Tls(Box<TlsSocket>),
     /// Encrypted or not: the first byte will tell.
-    Unknown(Box<UnknownSocket>),
+    Unknown(Box<MaybeTlsSocket>),
     /// The other end belongs to the program that the server is part of.
     Memory(DuplexStream),
 }
 
 /// A socket accepted on one thread, to be registered on another.
-pub enum Accepted {
+pub enum UnregisteredSocket {
     /// Plain TCP.
     Tcp(std::net::TcpStream),
     /// A Unix domain socket.
@@ -38,24 +38,24 @@ pub enum Accepted {
     /// TCP, with the configuration for the TLS handshake.
     Tls(std::net::TcpStream, Arc<ServerConfig>),
     /// Encrypted or not.
-    Unknown(std::net::TcpStream, Terms),
+    Unknown(std::net::TcpStream, ListenerTls),
     /// A pipe to a client inside this process.
     Memory(DuplexStream),
 }
 
-impl Accepted {
+impl UnregisteredSocket {
     /// Registers the socket with the runtime of this thread.
     pub fn register(self) -> io::Result<Socket> {
         Ok(match self {
-            Accepted::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream)?),
-            Accepted::Unix(stream) => Socket::Unix(UnixStream::from_std(stream)?),
-            Accepted::Tls(stream, config) => {
+            UnregisteredSocket::Tcp(stream) => Socket::Tcp(TcpStream::from_std(stream)?),
+            UnregisteredSocket::Unix(stream) => Socket::Unix(UnixStream::from_std(stream)?),
+            UnregisteredSocket::Tls(stream, config) => {
                 Socket::Tls(Box::new(TlsSocket::accept(TcpStream::from_std(stream)?, config)))
             }
-            Accepted::Unknown(stream, terms) => {
-                Socket::Unknown(Box::new(UnknownSocket::new(TcpStream::from_std(stream)?, terms)))
+            UnregisteredSocket::Unknown(stream, terms) => {
+                Socket::Unknown(Box::new(MaybeTlsSocket::new(TcpStream::from_std(stream)?, terms)))
             }
-            Accepted::Memory(stream) => Socket::Memory(stream),
+            UnregisteredSocket::Memory(stream) => Socket::Memory(stream),
         })
     }
 }
@@ -71,7 +71,7 @@ impl Socket {
         })
     }
 
-    /// Whether the other end has closed nothing and said nothing.
+    /// True if the peer has neither closed the connection nor sent anything.
     pub fn is_quiet(&self) -> bool {
         let read = match self {
             Socket::Tcp(stream) => stream.try_read(&mut [0]),
@@ -84,7 +84,7 @@ impl Socket {
         read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Its file descriptor; -1 if it has none.
+    /// Returns the file descriptor; -1 if there is none.
     pub fn fd(&self) -> i32 {
         match self {
             Socket::Tcp(stream) => stream.as_raw_fd(),
@@ -94,19 +94,19 @@ impl Socket {
         }
     }
 
-    /// Whom the certificate of a client names that has just been read from for the first time.
+    /// Returns the client's TLS certificate, which is available after the first read.
     #[inline]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         if let Socket::Tls(socket) = self { socket.certificate() } else { None }
     }
 
-    /// Waits until it is known what it is. Until then nothing is written: the client speaks first.
+    /// Waits for the first byte, which shows whether the client uses TLS. Nothing is written until then.
     #[cold]
     fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Socket::Unknown(socket) = self {
             *self = match ready!(socket.poll_known(cx))? {
-                Known::Plain(stream) => Socket::Tcp(stream),
-                Known::Encrypted(socket) => Socket::Tls(socket),
+                AcceptedSocket::Plain(stream) => Socket::Tcp(stream),
+                AcceptedSocket::Encrypted(socket) => Socket::Tls(socket),
             };
         }
         Poll::Ready(Ok(()))
@@ -174,7 +174,7 @@ impl AsyncRead for Socket {
     }
 }
 
-/// What was written has left: there is nothing to flush.
+/// Writes are not buffered, so flushing does nothing.
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Socket::poll_write(self.get_mut(), cx, bytes)

@@ -1,4 +1,4 @@
-//! What workers do beside running commands, for INFO: how often they wake, read and write, and how long they are busy.
+//! Statistics of the workers for INFO: wake-ups, reads, writes and busy time.
 
 use crate::process::{CpuSeconds, cpu_seconds_of, thread_id};
 use parking_lot::RwLock;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::runtime::RuntimeMetrics;
 
-/// The activity of one worker. Nobody else writes it.
+/// I/O counters and runtime metrics of one worker thread, which alone writes them.
 pub struct WorkerActivity {
     reads: AtomicU64,
     writes: AtomicU64,
@@ -17,7 +17,7 @@ pub struct WorkerActivity {
     thread: Option<i32>,
 }
 
-/// What all workers have done since the start.
+/// Activity of all workers since the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ActivityTotals {
     /// Reads from sockets.
@@ -28,23 +28,23 @@ pub struct ActivityTotals {
     pub buffers_given_back: u64,
     /// Buffers that connections have acquired.
     pub buffers_taken: u64,
-    /// How often a worker had nothing more to do, and waited.
+    /// Number of times that a worker became idle and waited.
     pub cycles: u64,
     /// Time between those waits, microseconds.
     pub busy_micros: u64,
 }
 
-/// Those of all workers.
+/// The activity counters of all workers.
 #[derive(Default)]
 pub struct Activities(RwLock<Vec<Arc<WorkerActivity>>>);
 
-/// One more. The counter has one writer.
+/// Increments a counter that has a single writer.
 fn count(counter: &AtomicU64) {
     counter.store(counter.load(Relaxed) + 1, Relaxed);
 }
 
 impl WorkerActivity {
-    /// That of the calling thread, which is a worker with this runtime.
+    /// Creates the counters of the calling worker thread, which has this runtime.
     pub fn new(metrics: RuntimeMetrics) -> WorkerActivity {
         let thread = thread_id();
         WorkerActivity {
@@ -92,13 +92,13 @@ impl Activities {
         self.0.write().push(worker);
     }
 
-    /// That of the worker which started first; Redis has one thread that everything happens on.
+    /// Returns the counters of the first worker, which stands for Redis's main thread.
     #[inline]
     pub fn first(&self) -> Option<Arc<WorkerActivity>> {
         self.0.read().first().cloned()
     }
 
-    /// Of all workers, or of all but the first.
+    /// Sums the counters of all workers, or of all but the first.
     pub fn totals(&self, but_first: bool) -> ActivityTotals {
         let workers = self.0.read();
         workers.iter().skip(usize::from(but_first)).fold(ActivityTotals::default(), |totals, worker| {

@@ -1,14 +1,14 @@
 //! Members of the JSON objects that elements have as attributes, found without reading the rest. As in Redis, a text that is no JSON is as good as
 //! its beginning.
 
-use crate::value::Value;
+use crate::value::FilterValue;
 use redoubt_json::{Document, Node, View};
 use std::borrow::Cow;
 
 /// Deepest nesting that is passed over.
 const NESTING_MAX: usize = 128;
 
-/// Reads a text from its beginning.
+/// Scans the JSON text of an element's attributes.
 struct Scanner<'a>(&'a [u8]);
 
 impl<'a> Scanner<'a> {
@@ -69,7 +69,7 @@ impl<'a> Scanner<'a> {
 }
 
 /// The member of an object that has this name, if it is a number, a string, a boolean, null, or an array of these.
-pub(crate) fn member<'a>(text: &'a [u8], name: &[u8]) -> Option<Value<'a>> {
+pub(crate) fn member<'a>(text: &'a [u8], name: &[u8]) -> Option<FilterValue<'a>> {
     let mut scanner = Scanner(text);
     scanner.take(b'{')?;
     loop {
@@ -93,26 +93,26 @@ fn unquoted(string: &[u8]) -> Option<Cow<'_, [u8]>> {
     Some(Document::parse(string).ok()?.root().string()?.to_vec().into())
 }
 
-fn read(value: &[u8]) -> Option<Value<'_>> {
+fn read(value: &[u8]) -> Option<FilterValue<'_>> {
     match value.first()? {
-        b'"' => unquoted(value).map(Value::Text),
-        b'-' | b'0'..=b'9' => str::from_utf8(value).ok()?.parse().ok().map(Value::Number),
+        b'"' => unquoted(value).map(FilterValue::Text),
+        b'-' | b'0'..=b'9' => str::from_utf8(value).ok()?.parse().ok().map(FilterValue::Number),
         b'[' => {
             let document = Document::parse(value).ok()?;
             let elements = document.root().array()?.iter().map(scalar);
-            elements.collect::<Option<Vec<_>>>().map(|elements| Value::List(elements.into()))
+            elements.collect::<Option<Vec<_>>>().map(|elements| FilterValue::List(elements.into()))
         }
         _ => scalar(Document::parse(value).ok()?.root()),
     }
 }
 
-fn scalar(node: Node<'_>) -> Option<Value<'static>> {
+fn scalar(node: Node<'_>) -> Option<FilterValue<'static>> {
     match node.view() {
-        View::Null => Some(Value::Null),
-        View::Bool(is_true) => Some(Value::Number(f64::from(u8::from(is_true)))),
+        View::Null => Some(FilterValue::Null),
+        View::Bool(is_true) => Some(FilterValue::Number(f64::from(u8::from(is_true)))),
         _ => match (node.number(), node.string()) {
-            (Some(number), _) => Some(Value::Number(number.as_f64())),
-            (_, Some(text)) => Some(Value::Text(text.to_vec().into())),
+            (Some(number), _) => Some(FilterValue::Number(number.as_f64())),
+            (_, Some(text)) => Some(FilterValue::Text(text.to_vec().into())),
             _ => None,
         },
     }
@@ -125,12 +125,17 @@ mod tests {
     #[test]
     fn members_are_found_wherever_they_are() {
         let text = br#" { "o":{"y":[1,{"y":2}]}, "y" : 7 , "l":["q",true,null,-1.5e1], "t":false,"na\u006de":"a\nb", "n":[[1]], "y":8 } "#;
-        let number = |number| Some(Value::Number(number));
+        let number = |number| Some(FilterValue::Number(number));
         assert_eq!(member(text, b"y"), number(7.0));
         assert_eq!(member(text, b"t"), number(0.0));
-        assert_eq!(member(text, b"name"), Some(Value::Text(b"a\nb".into())));
-        let list = vec![Value::Text(b"q".into()), Value::Number(1.0), Value::Null, Value::Number(-15.0)];
-        assert_eq!(member(text, b"l"), Some(Value::List(list.into())));
+        assert_eq!(member(text, b"name"), Some(FilterValue::Text(b"a\nb".into())));
+        let list = vec![
+            FilterValue::Text(b"q".into()),
+            FilterValue::Number(1.0),
+            FilterValue::Null,
+            FilterValue::Number(-15.0),
+        ];
+        assert_eq!(member(text, b"l"), Some(FilterValue::List(list.into())));
         for name in ["o", "n", "missing", ""] {
             assert_eq!(member(text, name.as_bytes()), None, "{name}");
         }
@@ -138,9 +143,9 @@ mod tests {
 
     #[test]
     fn what_is_no_json_counts_up_to_the_fault() {
-        assert_eq!(member(br#"{"a":1, bad, "b":2}"#, b"a"), Some(Value::Number(1.0)));
+        assert_eq!(member(br#"{"a":1, bad, "b":2}"#, b"a"), Some(FilterValue::Number(1.0)));
         assert_eq!(member(br#"{"a":1, bad, "b":2}"#, b"b"), None);
-        assert_eq!(member(br#"{"a":5"#, b"a"), Some(Value::Number(5.0)));
+        assert_eq!(member(br#"{"a":5"#, b"a"), Some(FilterValue::Number(5.0)));
         let deep = "[".repeat(1000);
         for text in ["", "bad", "[1]", "{", r#"{"a"#, r#"{"a":"#, r#"{"a":"x"#, r#"{"a":"\"#, "{1:2}", &deep]
         {

@@ -13,7 +13,7 @@ pub(crate) const NIBBLE_BLOCK: usize = 64;
 /// A function of two vectors in the form that clients send.
 pub(crate) type RawKernel = fn(&[u8], &[u8]) -> f32;
 
-/// Products for one instruction set.
+/// Dot product and Hamming distance functions for one CPU instruction set.
 #[derive(Clone, Copy)]
 pub(crate) struct Kernels {
     /// Scalar product.

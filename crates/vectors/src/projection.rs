@@ -1,6 +1,6 @@
 //! Random projection: long vectors become shorter ones that are about as far from each other.
 
-/// A matrix that shortens vectors.
+/// Projection matrix that reduces the dimensions of vectors.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Projection {
     /// Numbers of a vector that comes in.
@@ -40,7 +40,7 @@ impl Projection {
         self.matrix.iter().flat_map(|number| number.to_le_bytes()).collect()
     }
 
-    /// Numbers of a vector that it takes.
+    /// Returns the dimension of input vectors.
     pub fn input(&self) -> usize {
         self.input
     }

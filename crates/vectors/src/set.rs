@@ -27,7 +27,7 @@ pub struct Shape {
     pub links: usize,
 }
 
-/// Length of a vector that does not fit into its set.
+/// Error: a vector's dimension differs from that of its set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mismatch {
     /// Numbers of the vector.
@@ -36,10 +36,10 @@ pub struct Mismatch {
     pub expected: usize,
 }
 
-/// A direction to look for, as a set compares it.
+/// A query vector, normalized and quantized like those of the set.
 pub type Query = Packed;
 
-/// Terms of a search.
+/// Parameters of a nearest-neighbour search.
 #[derive(Debug)]
 pub struct Search<'f> {
     /// Elements wanted.
@@ -129,7 +129,7 @@ impl VectorSet {
         self.described
     }
 
-    /// The vector as this set compares it.
+    /// Converts a vector to the form in which this set compares it.
     ///
     /// # Errors
     /// If its length is not that of the others.

@@ -38,7 +38,7 @@ impl Quantization {
     }
 }
 
-/// A vector of length 1 in the precision of its set.
+/// A normalized vector in the quantization of its set, with its original norm.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Packed {
     numbers: Numbers,
@@ -127,7 +127,7 @@ impl Packed {
 /// The vectors of a set, under the numbers of its elements.
 #[derive(Clone, Debug)]
 pub(crate) struct Space {
-    rows: RowsOf,
+    rows: QuantizedRows,
     dimensions: usize,
     norms: Rows<f32>,
     /// Only where numbers are bytes.
@@ -136,7 +136,7 @@ pub(crate) struct Space {
 }
 
 #[derive(Clone, Debug)]
-enum RowsOf {
+enum QuantizedRows {
     Floats(Rows<f32>),
     Bytes(Rows<i8>),
     Bits(Rows<u64>),
@@ -151,9 +151,9 @@ impl std::fmt::Debug for Kernels {
 impl Space {
     pub(crate) fn new(dimensions: usize, quantization: Quantization) -> Space {
         let rows = match quantization {
-            Quantization::Floats => RowsOf::Floats(Rows::new(dimensions)),
-            Quantization::Bytes => RowsOf::Bytes(Rows::new(dimensions)),
-            Quantization::Bits => RowsOf::Bits(Rows::new(dimensions.div_ceil(64))),
+            Quantization::Floats => QuantizedRows::Floats(Rows::new(dimensions)),
+            Quantization::Bytes => QuantizedRows::Bytes(Rows::new(dimensions)),
+            Quantization::Bits => QuantizedRows::Bits(Rows::new(dimensions.div_ceil(64))),
         };
         Space { rows, dimensions, norms: Rows::new(1), ranges: Rows::new(1), kernels: kernels() }
     }
@@ -164,21 +164,21 @@ impl Space {
 
     pub(crate) fn quantization(&self) -> Quantization {
         match self.rows {
-            RowsOf::Floats(_) => Quantization::Floats,
-            RowsOf::Bytes(_) => Quantization::Bytes,
-            RowsOf::Bits(_) => Quantization::Bits,
+            QuantizedRows::Floats(_) => Quantization::Floats,
+            QuantizedRows::Bytes(_) => Quantization::Bytes,
+            QuantizedRows::Bits(_) => Quantization::Bits,
         }
     }
 
     /// Adds a vector that was packed for this set.
     pub(crate) fn push(&mut self, vector: &Packed) {
         match (&mut self.rows, &vector.numbers) {
-            (RowsOf::Floats(rows), Numbers::Floats(numbers)) => rows.push(numbers),
-            (RowsOf::Bytes(rows), Numbers::Bytes(numbers)) => {
+            (QuantizedRows::Floats(rows), Numbers::Floats(numbers)) => rows.push(numbers),
+            (QuantizedRows::Bytes(rows), Numbers::Bytes(numbers)) => {
                 rows.push(numbers);
                 self.ranges.push(&[vector.range]);
             }
-            (RowsOf::Bits(rows), Numbers::Bits(words)) => rows.push(words),
+            (QuantizedRows::Bits(rows), Numbers::Bits(words)) => rows.push(words),
             _ => unreachable!("vectors are packed for their set"),
         }
         self.norms.push(&[vector.norm]);
@@ -187,21 +187,21 @@ impl Space {
     /// Removes a vector. The last one takes its number.
     pub(crate) fn swap_remove(&mut self, element: u32) {
         match &mut self.rows {
-            RowsOf::Floats(rows) => rows.swap_remove(element),
-            RowsOf::Bytes(rows) => {
+            QuantizedRows::Floats(rows) => rows.swap_remove(element),
+            QuantizedRows::Bytes(rows) => {
                 rows.swap_remove(element);
                 self.ranges.swap_remove(element);
             }
-            RowsOf::Bits(rows) => rows.swap_remove(element),
+            QuantizedRows::Bits(rows) => rows.swap_remove(element),
         }
         self.norms.swap_remove(element);
     }
 
     pub(crate) fn get(&self, element: u32) -> Packed {
         let numbers = match &self.rows {
-            RowsOf::Floats(rows) => Numbers::Floats(rows.get(element).to_vec()),
-            RowsOf::Bytes(rows) => Numbers::Bytes(rows.get(element).to_vec()),
-            RowsOf::Bits(rows) => Numbers::Bits(rows.get(element).to_vec()),
+            QuantizedRows::Floats(rows) => Numbers::Floats(rows.get(element).to_vec()),
+            QuantizedRows::Bytes(rows) => Numbers::Bytes(rows.get(element).to_vec()),
+            QuantizedRows::Bits(rows) => Numbers::Bits(rows.get(element).to_vec()),
         };
         let range = if self.ranges.len() == 0 { 0.0 } else { self.ranges.get(element)[0] };
         Packed { numbers, norm: self.norms.get(element)[0], range }
@@ -211,12 +211,12 @@ impl Space {
     #[inline]
     pub(crate) fn between(&self, a: u32, b: u32) -> f32 {
         match &self.rows {
-            RowsOf::Floats(rows) => self.of_floats(rows.get(a), rows.get(b)),
-            RowsOf::Bytes(rows) => {
+            QuantizedRows::Floats(rows) => self.of_floats(rows.get(a), rows.get(b)),
+            QuantizedRows::Bytes(rows) => {
                 let ranges = self.ranges.get(a)[0] * self.ranges.get(b)[0];
                 self.of_bytes(rows.get(a), rows.get(b), ranges)
             }
-            RowsOf::Bits(rows) => self.of_bits(rows.get(a), rows.get(b)),
+            QuantizedRows::Bits(rows) => self.of_bits(rows.get(a), rows.get(b)),
         }
     }
 
@@ -224,11 +224,13 @@ impl Space {
     #[inline]
     pub(crate) fn distance(&self, vector: &Packed, element: u32) -> f32 {
         match (&self.rows, &vector.numbers) {
-            (RowsOf::Floats(rows), Numbers::Floats(numbers)) => self.of_floats(numbers, rows.get(element)),
-            (RowsOf::Bytes(rows), Numbers::Bytes(numbers)) => {
+            (QuantizedRows::Floats(rows), Numbers::Floats(numbers)) => {
+                self.of_floats(numbers, rows.get(element))
+            }
+            (QuantizedRows::Bytes(rows), Numbers::Bytes(numbers)) => {
                 self.of_bytes(numbers, rows.get(element), vector.range * self.ranges.get(element)[0])
             }
-            (RowsOf::Bits(rows), Numbers::Bits(words)) => self.of_bits(words, rows.get(element)),
+            (QuantizedRows::Bits(rows), Numbers::Bits(words)) => self.of_bits(words, rows.get(element)),
             _ => unreachable!("vectors are packed for their set"),
         }
     }
@@ -252,9 +254,9 @@ impl Space {
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
         let rows = match &self.rows {
-            RowsOf::Floats(rows) => rows.mem_usage(),
-            RowsOf::Bytes(rows) => rows.mem_usage(),
-            RowsOf::Bits(rows) => rows.mem_usage(),
+            QuantizedRows::Floats(rows) => rows.mem_usage(),
+            QuantizedRows::Bytes(rows) => rows.mem_usage(),
+            QuantizedRows::Bits(rows) => rows.mem_usage(),
         };
         rows + self.norms.mem_usage() + self.ranges.mem_usage()
     }
@@ -276,9 +278,9 @@ impl Probe for (&Space, &Packed) {
     #[inline]
     fn prefetch(&self, element: u32, bytes: usize) {
         match &self.0.rows {
-            RowsOf::Floats(rows) => prefetch(rows.get(element), bytes),
-            RowsOf::Bytes(rows) => prefetch(rows.get(element), bytes),
-            RowsOf::Bits(rows) => prefetch(rows.get(element), bytes),
+            QuantizedRows::Floats(rows) => prefetch(rows.get(element), bytes),
+            QuantizedRows::Bytes(rows) => prefetch(rows.get(element), bytes),
+            QuantizedRows::Bits(rows) => prefetch(rows.get(element), bytes),
         }
     }
 }

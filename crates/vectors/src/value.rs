@@ -5,43 +5,43 @@ use std::sync::Arc;
 
 /// A value that an expression works with. Booleans are 1 and 0.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Value<'a> {
+pub(crate) enum FilterValue<'a> {
     Null,
     Number(f64),
     Text(Cow<'a, [u8]>),
-    List(Arc<[Value<'static>]>),
+    List(Arc<[FilterValue<'static>]>),
 }
 
-impl<'a> Value<'a> {
-    pub(crate) fn truth(is_true: bool) -> Value<'a> {
-        Value::Number(f64::from(u8::from(is_true)))
+impl<'a> FilterValue<'a> {
+    pub(crate) fn truth(is_true: bool) -> FilterValue<'a> {
+        FilterValue::Number(f64::from(u8::from(is_true)))
     }
 
     /// The same value without a copy of its text.
-    pub(crate) fn borrowed(&self) -> Value<'_> {
+    pub(crate) fn borrowed(&self) -> FilterValue<'_> {
         match self {
-            Value::Null => Value::Null,
-            Value::Number(number) => Value::Number(*number),
-            Value::Text(text) => Value::Text(Cow::Borrowed(text)),
-            Value::List(elements) => Value::List(Arc::clone(elements)),
+            FilterValue::Null => FilterValue::Null,
+            FilterValue::Number(number) => FilterValue::Number(*number),
+            FilterValue::Text(text) => FilterValue::Text(Cow::Borrowed(text)),
+            FilterValue::List(elements) => FilterValue::List(Arc::clone(elements)),
         }
     }
 
     pub(crate) fn is_true(&self) -> bool {
         match self {
-            Value::Null => false,
-            Value::Number(number) => *number != 0.0,
-            Value::Text(text) => !text.is_empty(),
-            Value::List(_) => true,
+            FilterValue::Null => false,
+            FilterValue::Number(number) => *number != 0.0,
+            FilterValue::Text(text) => !text.is_empty(),
+            FilterValue::List(_) => true,
         }
     }
 
     /// The value as a number: 0 if it is none.
     pub(crate) fn number(&self) -> f64 {
         match self {
-            Value::Number(number) => *number,
-            Value::Text(text) => text_number(text).unwrap_or(0.0),
-            Value::Null | Value::List(_) => 0.0,
+            FilterValue::Number(number) => *number,
+            FilterValue::Text(text) => text_number(text).unwrap_or(0.0),
+            FilterValue::Null | FilterValue::List(_) => 0.0,
         }
     }
 }
@@ -56,20 +56,20 @@ fn text_number(text: &[u8]) -> Option<f64> {
 }
 
 /// Texts are compared as such, all else by its number.
-pub(crate) fn is_equal(a: &Value<'_>, b: &Value<'_>) -> bool {
+pub(crate) fn is_equal(a: &FilterValue<'_>, b: &FilterValue<'_>) -> bool {
     match (a, b) {
-        (Value::Text(a), Value::Text(b)) => a == b,
-        (Value::Null, b) => *b == Value::Null,
-        (_, Value::Null) => false,
+        (FilterValue::Text(a), FilterValue::Text(b)) => a == b,
+        (FilterValue::Null, b) => *b == FilterValue::Null,
+        (_, FilterValue::Null) => false,
         _ => a.number() == b.number(),
     }
 }
 
 /// True for an element of a list, and for a part of a text.
-pub(crate) fn is_in(value: &Value<'_>, whole: &Value<'_>) -> bool {
+pub(crate) fn is_in(value: &FilterValue<'_>, whole: &FilterValue<'_>) -> bool {
     match (value, whole) {
-        (_, Value::List(elements)) => elements.iter().any(|element| is_equal(value, element)),
-        (Value::Text(part), Value::Text(text)) => {
+        (_, FilterValue::List(elements)) => elements.iter().any(|element| is_equal(value, element)),
+        (FilterValue::Text(part), FilterValue::Text(text)) => {
             part.is_empty() || text.windows(part.len()).any(|window| window == &**part)
         }
         _ => false,

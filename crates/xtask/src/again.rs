@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 const TESTS_MAX: usize = 3;
 
 /// Failed tests of one program.
-pub(crate) struct Failure {
+pub(crate) struct FailedTests {
     /// Name of the program.
     part: String,
     command: Command,
@@ -19,10 +19,10 @@ pub(crate) struct Failure {
 }
 
 /// Runs a program with tests, whose output is printed as it comes.
-pub(crate) fn run(part: &str, mut command: Command) -> Option<Failure> {
+pub(crate) fn run(part: &str, mut command: Command) -> Option<FailedTests> {
     let mut tests = Vec::new();
     let outcome = print_and_note(&mut command, &mut tests).with_context(|| part.to_owned());
-    outcome.err().map(|error| Failure { part: part.to_owned(), command, tests, error })
+    outcome.err().map(|error| FailedTests { part: part.to_owned(), command, tests, error })
 }
 
 fn print_and_note(command: &mut Command, failed: &mut Vec<String>) -> Result<()> {
@@ -44,7 +44,7 @@ fn failed_test(line: &str) -> Option<&str> {
     line.strip_prefix("test ")?.strip_suffix(" ... FAILED")
 }
 
-impl Failure {
+impl FailedTests {
     /// Runs the failed tests alone, if they are few.
     ///
     /// # Errors

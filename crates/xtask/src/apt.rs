@@ -12,7 +12,7 @@ pub(crate) struct Apt {
 }
 
 impl Apt {
-    /// For packages of this release of Debian.
+    /// Prepares apt in `folder` for packages of the Debian release `suite`.
     ///
     /// # Errors
     /// When this is not a Debian with package sources.

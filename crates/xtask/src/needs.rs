@@ -1,4 +1,4 @@
-//! What the tests compare with and the clients they use: found, or installed where that is possible.
+//! Finds, or installs where possible, the reference servers and client libraries that the tests need.
 
 use crate::process::{find_program, output, run as run_program, target_dir};
 use anyhow::{Context, Result, ensure};
@@ -250,7 +250,7 @@ fn apt_install(packages: &[&str]) -> Result<()> {
     run_program(install.env("RUNLEVEL", "1").env("DEBIAN_FRONTEND", "noninteractive"))
 }
 
-/// An interpreter that can import the client.
+/// A Python interpreter that can import the Redis client library.
 struct Python {
     program: PathBuf,
     /// Folder of the package, where it is not in the interpreter's own.

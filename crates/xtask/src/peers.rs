@@ -12,8 +12,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A server, by its folder.
-struct Peer {
+/// A reference server: its folder, program and Debian packages.
+struct PeerPackage {
     folder: &'static str,
     /// Its program, which says whether it works.
     program: &'static str,
@@ -27,20 +27,20 @@ struct Suite {
     libraries: &'static [&'static str],
 }
 
-const PEERS: &[Peer] = &[
-    Peer {
+const PEERS: &[PeerPackage] = &[
+    PeerPackage {
         folder: "valkey9",
         program: "valkey-server",
         packages: &["valkey-server", "valkey-tools"],
         suite: &CURRENT,
     },
-    Peer {
+    PeerPackage {
         folder: "redis8",
         program: "redis-server",
         packages: &["redis-server", "redis-tools"],
         suite: &CURRENT,
     },
-    Peer {
+    PeerPackage {
         folder: "redis6",
         program: "redis-server",
         packages: &["redis-server", "redis-tools"],

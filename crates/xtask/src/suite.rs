@@ -2,7 +2,7 @@
 
 use crate::again;
 use crate::process::{find_program, show};
-use crate::times::Times;
+use crate::times::StepTimer;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 /// Folders of the packages whose tests start servers, and wait for them.
 const PATIENT: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
 
-/// What `cargo xtask test --quick` leaves out: tests whose names have one of these words, or the whole program.
+/// Tests that `cargo xtask test --quick` skips: those with one of these words in their name, or the whole program.
 const SLOW: [(&str, &[&str]); 4] = [
     ("e2e: deployments", &[]),
     ("sim: seeds", &[]),
@@ -36,12 +36,12 @@ const SLOW: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// A program with tests.
+/// A compiled test executable, with the arguments to run it.
 pub(crate) struct Binary {
     program: PathBuf,
     /// Of its package.
     folder: PathBuf,
-    /// What cargo calls it, with its package.
+    /// Cargo's name for the program, with its package.
     name: String,
     arguments: Vec<&'static str>,
 }
@@ -74,7 +74,7 @@ impl Binary {
         !words.is_empty()
     }
 
-    /// As cargo runs it, with the variables of `like`.
+    /// Returns the command that runs these tests as cargo would, with the environment of `like`.
     fn command(&self, like: &Command) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
@@ -84,7 +84,7 @@ impl Binary {
     }
 }
 
-/// The same command, which leaves the processors to everybody else.
+/// Returns the same command with low scheduling priority.
 fn politely(command: &Command) -> Command {
     let mut polite = match find_program("nice") {
         Some(nice) => {
@@ -108,7 +108,7 @@ fn politely(command: &Command) -> Command {
 }
 
 /// Runs a command whenever nobody else needs the processors. What it wrote is printed at its end, so that no other lines are between.
-fn run_politely(name: &str, command: &Command, times: &Times) -> Result<()> {
+fn run_politely(name: &str, command: &Command, times: &StepTimer) -> Result<()> {
     let output = times.take(name, || politely(command).output()).with_context(|| name.to_owned())?;
     let text = [output.stdout, output.stderr].concat();
     println!("---- {name}\n{}", String::from_utf8_lossy(&text));
@@ -139,7 +139,7 @@ pub(crate) fn run(
     programs: &[Binary],
     fillers: &[(&str, Command)],
     like: &Command,
-    times: &Times,
+    times: &StepTimer,
 ) -> Result<()> {
     let (patient, computing): (Vec<&Binary>, Vec<&Binary>) =
         programs.iter().partition(|program| program.is_patient());

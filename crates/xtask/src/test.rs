@@ -1,7 +1,7 @@
 //! `cargo xtask test`: everything CI checks, on a machine that may have nothing but Rust.
 
 use crate::process::{cargo, find_program, root, run as run_program, target_dir};
-use crate::times::Times;
+use crate::times::StepTimer;
 use crate::{needs, suite};
 use anyhow::{Context, Result};
 use std::process::Command;
@@ -12,7 +12,7 @@ use std::process::Command;
 /// # Errors
 /// When anything fails.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let times = Times::new();
+    let times = StepTimer::new();
     let outcome = match arguments {
         [] => all(&times),
         [quick] if quick == "--quick" => some_at_once(&times),
@@ -22,7 +22,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     outcome
 }
 
-fn all(times: &Times) -> Result<()> {
+fn all(times: &StepTimer) -> Result<()> {
     check_dependencies()?;
     let (programs, tests) = std::thread::scope(|scope| {
         let needs = scope.spawn(|| times.take("what the tests compare with", needs::get));
@@ -39,14 +39,14 @@ fn all(times: &Times) -> Result<()> {
 }
 
 /// The tests that take little time, without what they need from elsewhere.
-fn some_at_once(times: &Times) -> Result<()> {
+fn some_at_once(times: &StepTimer) -> Result<()> {
     let mut programs = times.take("build", || suite::build(&mut whole("test")))?;
     programs.retain_mut(suite::Binary::hurry);
     suite::run(&programs, &[], &tests(Vec::new()), times)
 }
 
-/// What `cargo test` makes of these arguments, with all that the tests need.
-fn some(arguments: &[String], times: &Times) -> Result<()> {
+/// Runs `cargo test` with these arguments, after providing everything that the tests need.
+fn some(arguments: &[String], times: &StepTimer) -> Result<()> {
     // It builds the server too: the tests of its command line need it.
     times.take("build", || suite::build(&mut whole("test")))?;
     let mut tests = tests(needs::get());

@@ -1,4 +1,4 @@
-//! How long the parts of a long command take: said when each begins, and at the end.
+//! Timing of the steps of a long command, reported as each begins and at the end.
 
 use crate::process::show;
 use anyhow::{Context, Result, ensure};
@@ -6,15 +6,15 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Parts by name, in the order in which they ended.
-pub(crate) struct Times {
+/// The durations of a command's steps, by name, in order of completion.
+pub(crate) struct StepTimer {
     began: Instant,
     parts: Mutex<Vec<(String, Duration)>>,
 }
 
-impl Times {
-    pub(crate) fn new() -> Times {
-        Times { began: Instant::now(), parts: Mutex::default() }
+impl StepTimer {
+    pub(crate) fn new() -> StepTimer {
+        StepTimer { began: Instant::now(), parts: Mutex::default() }
     }
 
     /// Does a part, and remembers how long it took.

@@ -1,7 +1,7 @@
 //! Changes to lists, hashes, sets and sorted sets on both sides.
 
-use crate::input::Input;
-use crate::model::{Model, Plain, plain};
+use crate::input::FuzzInput;
+use crate::model::{KeyspaceModel, ModelValue, plain};
 use redoubt_store::{EncodingLimits, List, SortedSet, Txn, Value, ValueMut, ValueRef};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const BULK_MAX: u16 = 4000;
 
 /// Makes sure that key holds a collection of the type that the input chooses; true if so.
-fn make(txn: &mut Txn<'_>, model: &mut Model, name: &[u8], kind: u8) -> bool {
+fn make(txn: &mut Txn<'_>, model: &mut KeyspaceModel, name: &[u8], kind: u8) -> bool {
     if model.get(name).is_some() {
-        return !matches!(model.get(name), Some(Plain::Str(_)));
+        return !matches!(model.get(name), Some(ModelValue::Str(_)));
     }
     let (plain, new) = match kind % 4 {
-        0 => (Plain::List(Default::default()), Value::List(Default::default())),
-        1 => (Plain::Hash(Default::default()), Value::Hash(Default::default())),
-        2 => (Plain::Set(Default::default()), Value::Set(Default::default())),
-        _ => (Plain::SortedSet(Default::default()), Value::SortedSet(Default::default())),
+        0 => (ModelValue::List(Default::default()), Value::List(Default::default())),
+        1 => (ModelValue::Hash(Default::default()), Value::Hash(Default::default())),
+        2 => (ModelValue::Set(Default::default()), Value::Set(Default::default())),
+        _ => (ModelValue::SortedSet(Default::default()), Value::SortedSet(Default::default())),
     };
     txn.insert(&txn.key(name), new, None);
     model.keys.insert((model.db, name.to_vec()), (plain, None));
@@ -26,7 +26,7 @@ fn make(txn: &mut Txn<'_>, model: &mut Model, name: &[u8], kind: u8) -> bool {
 }
 
 /// One change to a collection.
-pub(crate) fn change(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+pub(crate) fn change(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let name = input.key();
     if !make(txn, model, &name, input.byte()) {
         return;
@@ -34,8 +34,8 @@ pub(crate) fn change(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>
     let (limits, key) = (model.limits, txn.key(&name));
     let expected = model.get(&name).expect("made above");
     match (txn.get_mut(&key).expect("made above"), &mut *expected) {
-        (ValueMut::List(list), Plain::List(plain)) => change_list(list, plain, &limits, input),
-        (ValueMut::Hash(hash), Plain::Hash(plain)) => {
+        (ValueMut::List(list), ModelValue::List(plain)) => change_list(list, plain, &limits, input),
+        (ValueMut::Hash(hash), ModelValue::Hash(plain)) => {
             let (field, text) = (input.text(), input.text());
             if input.byte().is_multiple_of(3) {
                 assert_eq!(hash.remove(&field), plain.remove(&field).is_some());
@@ -44,7 +44,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>
             }
             assert_eq!(hash.get(&field, 0).map(|value| value.to_vec()), plain.get(&field).cloned());
         }
-        (ValueMut::Set(set), Plain::Set(plain)) => {
+        (ValueMut::Set(set), ModelValue::Set(plain)) => {
             let member = input.text();
             if input.byte().is_multiple_of(3) {
                 assert_eq!(set.remove(&member), plain.remove(&member));
@@ -56,7 +56,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>
                 set.compact_ints(&limits);
             }
         }
-        (ValueMut::SortedSet(set), Plain::SortedSet(plain)) => {
+        (ValueMut::SortedSet(set), ModelValue::SortedSet(plain)) => {
             change_sorted_set(set, plain, &limits, input);
         }
         _ => panic!("a key holds another type than the model's"),
@@ -66,11 +66,11 @@ pub(crate) fn change(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>
         assert!(plain(stored) == *expected, "{stored:?} is not {expected:?}");
     }
     let empty = match expected {
-        Plain::Str(_) => false,
-        Plain::List(list) => list.is_empty(),
-        Plain::Hash(hash) => hash.is_empty(),
-        Plain::Set(set) => set.is_empty(),
-        Plain::SortedSet(set) => set.is_empty(),
+        ModelValue::Str(_) => false,
+        ModelValue::List(list) => list.is_empty(),
+        ModelValue::Hash(hash) => hash.is_empty(),
+        ModelValue::Set(set) => set.is_empty(),
+        ModelValue::SortedSet(set) => set.is_empty(),
     };
     assert_eq!(txn.remove_if_empty(&key), empty);
     if empty {
@@ -82,7 +82,7 @@ fn change_list(
     list: &mut List,
     plain: &mut VecDeque<Vec<u8>>,
     limits: &EncodingLimits,
-    input: &mut Input<'_>,
+    input: &mut FuzzInput<'_>,
 ) {
     let (how, at, text) = (input.byte(), usize::from(input.byte()), input.text());
     match how % 9 {
@@ -137,7 +137,7 @@ fn change_sorted_set(
     set: &mut SortedSet,
     plain: &mut BTreeMap<Vec<u8>, f64>,
     limits: &EncodingLimits,
-    input: &mut Input<'_>,
+    input: &mut FuzzInput<'_>,
 ) {
     let (member, score) = (input.text(), input.score());
     match input.byte() % 8 {
@@ -174,7 +174,7 @@ fn change_sorted_set(
 }
 
 /// Many members at once: tables and trees of members grow and shrink, and are walked on the way.
-pub(crate) fn bulk(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+pub(crate) fn bulk(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let name = input.key();
     let kind = input.byte();
     if !make(txn, model, &name, kind) {
@@ -188,30 +188,32 @@ pub(crate) fn bulk(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) 
         let member = format!("m{number}").into_bytes();
         let score = f64::from(number % 50);
         match (txn.get_mut(&key).expect("made above"), &mut *expected) {
-            (ValueMut::Hash(hash), Plain::Hash(plain)) if adds => {
+            (ValueMut::Hash(hash), ModelValue::Hash(plain)) if adds => {
                 assert_eq!(
                     hash.insert(&member, b"1", &limits),
                     plain.insert(member, b"1".to_vec()).is_none()
                 );
             }
-            (ValueMut::Hash(hash), Plain::Hash(plain)) => {
+            (ValueMut::Hash(hash), ModelValue::Hash(plain)) => {
                 assert_eq!(hash.remove(&member), plain.remove(&member).is_some());
             }
-            (ValueMut::Set(set), Plain::Set(plain)) if adds => {
+            (ValueMut::Set(set), ModelValue::Set(plain)) if adds => {
                 assert_eq!(set.insert(&member, &limits), plain.insert(member));
             }
-            (ValueMut::Set(set), Plain::Set(plain)) => assert_eq!(set.remove(&member), plain.remove(&member)),
-            (ValueMut::SortedSet(set), Plain::SortedSet(plain)) if adds => {
+            (ValueMut::Set(set), ModelValue::Set(plain)) => {
+                assert_eq!(set.remove(&member), plain.remove(&member))
+            }
+            (ValueMut::SortedSet(set), ModelValue::SortedSet(plain)) if adds => {
                 assert_eq!(set.insert(&member, score, &limits), plain.insert(member, score));
             }
-            (ValueMut::SortedSet(set), Plain::SortedSet(plain)) => {
+            (ValueMut::SortedSet(set), ModelValue::SortedSet(plain)) => {
                 assert_eq!(set.remove(&member), plain.remove(&member));
             }
-            (ValueMut::List(list), Plain::List(plain)) if adds => {
+            (ValueMut::List(list), ModelValue::List(plain)) if adds => {
                 list.push_back(&member, &limits);
                 plain.push_back(member);
             }
-            (ValueMut::List(list), Plain::List(plain)) => {
+            (ValueMut::List(list), ModelValue::List(plain)) => {
                 list.remove_front(1, &limits);
                 plain.pop_front();
             }
@@ -227,7 +229,7 @@ pub(crate) fn bulk(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) 
 }
 
 /// The scan of a collection sees all of it.
-fn walk(stored: ValueRef<'_>, expected: &Plain) {
+fn walk(stored: ValueRef<'_>, expected: &ModelValue) {
     let (mut cursor, mut seen) = (0, BTreeSet::new());
     loop {
         cursor = match stored {
@@ -247,9 +249,9 @@ fn walk(stored: ValueRef<'_>, expected: &Plain) {
         }
     }
     let complete = match expected {
-        Plain::Hash(hash) => hash.keys().all(|field| seen.contains(field)),
-        Plain::Set(set) => set.iter().all(|member| seen.contains(member)),
-        Plain::SortedSet(set) => set.keys().all(|member| seen.contains(member)),
+        ModelValue::Hash(hash) => hash.keys().all(|field| seen.contains(field)),
+        ModelValue::Set(set) => set.iter().all(|member| seen.contains(member)),
+        ModelValue::SortedSet(set) => set.keys().all(|member| seen.contains(member)),
         _ => true,
     };
     assert!(complete, "a scan of a collection missed a member");

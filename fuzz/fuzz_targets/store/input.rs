@@ -1,13 +1,13 @@
 //! Reads choices from the fuzzer's bytes; when they are used up, every choice is the first.
 
-/// See the module's text.
-pub(crate) struct Input<'a> {
+/// Reads choices from the fuzzer's bytes.
+pub(crate) struct FuzzInput<'a> {
     left: &'a [u8],
 }
 
-impl<'a> Input<'a> {
-    pub(crate) fn new(data: &'a [u8]) -> Input<'a> {
-        Input { left: data }
+impl<'a> FuzzInput<'a> {
+    pub(crate) fn new(data: &'a [u8]) -> FuzzInput<'a> {
+        FuzzInput { left: data }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -10,9 +10,9 @@ mod input;
 mod model;
 mod operations;
 
-use input::Input;
+use input::FuzzInput;
 use libfuzzer_sys::fuzz_target;
-use model::Model;
+use model::KeyspaceModel;
 use redoubt_store::{EncodingLimits, Keyspace, Txn};
 
 /// Operations per input: enough for tables to grow and shrink, few enough for many inputs per second.
@@ -22,7 +22,7 @@ const OPERATIONS_MAX: usize = 400;
 const FLUSHES: usize = 64;
 
 fuzz_target!(|data: &[u8]| {
-    let mut input = Input::new(data);
+    let mut input = FuzzInput::new(data);
     let entries = [4, 16, 128][usize::from(input.byte()) % 3];
     let limits = EncodingLimits {
         list_listpack_size: [4, 16, -1, -2][usize::from(input.byte()) % 4],
@@ -36,7 +36,7 @@ fuzz_target!(|data: &[u8]| {
         ..EncodingLimits::default()
     };
     SPACE.with(|space| {
-        let mut model = Model::new(limits);
+        let mut model = KeyspaceModel::new(limits);
         for _ in 0..OPERATIONS_MAX {
             if input.is_empty() {
                 break;

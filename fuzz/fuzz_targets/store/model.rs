@@ -1,11 +1,11 @@
-//! What the keyspace should hold, in the standard library's collections.
+//! A reference model of the keyspace, in the standard library's collections.
 
 use redoubt_store::{EncodingLimits, Keyspace, Str, Txn, ValueRef};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A value of the model.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Plain {
+pub(crate) enum ModelValue {
     Str(Vec<u8>),
     List(VecDeque<Vec<u8>>),
     Hash(BTreeMap<Vec<u8>, Vec<u8>>),
@@ -14,21 +14,21 @@ pub(crate) enum Plain {
 }
 
 /// Values with their expiries by database and key, and the time.
-pub(crate) struct Model {
+pub(crate) struct KeyspaceModel {
     pub(crate) limits: EncodingLimits,
     pub(crate) now_ms: i64,
     pub(crate) db: usize,
-    pub(crate) keys: BTreeMap<(usize, Vec<u8>), (Plain, Option<i64>)>,
+    pub(crate) keys: BTreeMap<(usize, Vec<u8>), (ModelValue, Option<i64>)>,
     pub(crate) turn: u64,
 }
 
-impl Model {
-    pub(crate) fn new(limits: EncodingLimits) -> Model {
-        Model { limits, now_ms: 1_000_000, db: 0, keys: BTreeMap::new(), turn: 0 }
+impl KeyspaceModel {
+    pub(crate) fn new(limits: EncodingLimits) -> KeyspaceModel {
+        KeyspaceModel { limits, now_ms: 1_000_000, db: 0, keys: BTreeMap::new(), turn: 0 }
     }
 
     /// The value of a key that is alive.
-    pub(crate) fn get(&mut self, key: &[u8]) -> Option<&mut Plain> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> Option<&mut ModelValue> {
         self.expire();
         self.keys.get_mut(&(self.db, key.to_vec())).map(|(value, _)| value)
     }
@@ -57,27 +57,27 @@ impl Model {
 }
 
 /// A stored value in the model's terms; checks on the way that its parts agree with each other.
-pub(crate) fn plain(value: ValueRef<'_>) -> Plain {
+pub(crate) fn plain(value: ValueRef<'_>) -> ModelValue {
     match value {
-        ValueRef::Str(text) => Plain::Str(text.to_vec()),
+        ValueRef::Str(text) => ModelValue::Str(text.to_vec()),
         ValueRef::List(list) => {
             let elements: VecDeque<Vec<u8>> = list.iter().map(|element| element.to_vec()).collect();
             let mut backwards: Vec<Vec<u8>> = list.iter().rev().map(|element| element.to_vec()).collect();
             backwards.reverse();
             assert!(elements == backwards, "a list reads differently from its end");
             assert_eq!(elements.len(), list.len());
-            Plain::List(elements)
+            ModelValue::List(elements)
         }
         ValueRef::Hash(hash) => {
             let fields: BTreeMap<Vec<u8>, Vec<u8>> =
                 hash.iter(0).map(|(field, value)| (field.to_vec(), value.to_vec())).collect();
             assert_eq!(fields.len(), hash.len());
-            Plain::Hash(fields)
+            ModelValue::Hash(fields)
         }
         ValueRef::Set(set) => {
             let members: BTreeSet<Vec<u8>> = set.iter().map(|member| member.to_vec()).collect();
             assert_eq!(members.len(), set.len());
-            Plain::Set(members)
+            ModelValue::Set(members)
         }
         ValueRef::SortedSet(set) => {
             let members: Vec<(Vec<u8>, f64)> =
@@ -85,14 +85,14 @@ pub(crate) fn plain(value: ValueRef<'_>) -> Plain {
             let sorted = members.is_sorted_by(|a, b| a.1 < b.1 || (a.1 == b.1 && a.0 < b.0));
             assert!(sorted, "a sorted set is out of order: {members:?}");
             assert_eq!(members.len(), set.len());
-            Plain::SortedSet(members.into_iter().collect())
+            ModelValue::SortedSet(members.into_iter().collect())
         }
         #[allow(unreachable_patterns, reason = "types that the model does not know are never made")]
         _ => unreachable!("a type that no operation makes"),
     }
 }
 
-/// Whether a stored string has this text.
+/// True if a stored string equals this text.
 pub(crate) fn has_text(string: Str<'_>, text: &[u8]) -> bool {
     string.to_vec() == text && string.len() == text.len()
 }

@@ -1,13 +1,13 @@
 //! One operation on both sides, and a comparison of what it answered.
 
 use crate::collections;
-use crate::input::Input;
-use crate::model::{Model, Plain, has_text};
+use crate::input::FuzzInput;
+use crate::model::{KeyspaceModel, ModelValue, has_text};
 use redoubt_store::{Expiry, Keyspace, Txn, ValueMut};
 use std::collections::BTreeSet;
 
 /// Runs the operation that the input describes.
-pub(crate) fn run(space: &Keyspace, model: &mut Model, input: &mut Input<'_>) {
+pub(crate) fn run(space: &Keyspace, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     model.turn += 1;
     let mut txn = Txn::new(space, model.now_ms, fastrand::Rng::with_seed(model.turn));
     txn.set_db(model.db);
@@ -38,7 +38,7 @@ pub(crate) fn run(space: &Keyspace, model: &mut Model, input: &mut Input<'_>) {
     }
 }
 
-fn set_string(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn set_string(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let (name, text) = (input.key(), input.text());
     let expiry = match input.byte() % 4 {
         0 => Expiry::At(model.now_ms + 1 + i64::from(input.byte())),
@@ -53,15 +53,15 @@ fn set_string(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
         Expiry::Clear => None,
     };
     txn.set_string(&txn.key(&name), &text, expiry);
-    model.keys.insert((model.db, name), (Plain::Str(text), expires));
+    model.keys.insert((model.db, name), (ModelValue::Str(text), expires));
 }
 
-fn change_string(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn change_string(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let (name, text, how) = (input.key(), input.text(), input.byte());
     let key = txn.key(&name);
     let plain = model.get(&name);
     let stored = txn.get_mut(&key).and_then(ValueMut::into_str);
-    let Some(Plain::Str(expected)) = plain else {
+    let Some(ModelValue::Str(expected)) = plain else {
         assert!(stored.is_none(), "a string where the model has none");
         return;
     };
@@ -84,7 +84,7 @@ fn change_string(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
     assert!(has_text(stored.get(), expected));
 }
 
-fn remove(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn remove(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let name = input.key();
     let key = txn.key(&name);
     let there = model.get(&name).is_some();
@@ -93,7 +93,7 @@ fn remove(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
     model.keys.remove(&(model.db, name));
 }
 
-fn rename(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn rename(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let (from, to) = (input.key(), input.key());
     model.expire();
     let taken = txn.take(&txn.key(&from));
@@ -106,7 +106,7 @@ fn rename(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
     }
 }
 
-fn copy(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn copy(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let (from, to) = (input.key(), input.key());
     model.expire();
     let copied = txn.copy_of(&txn.key(&from));
@@ -119,7 +119,7 @@ fn copy(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
     }
 }
 
-fn set_expire(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn set_expire(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let name = input.key();
     let expires = (!input.byte().is_multiple_of(3)).then(|| model.now_ms + 1 + i64::from(input.short()));
     model.expire();
@@ -130,8 +130,8 @@ fn set_expire(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
     }
 }
 
-/// What is done to whole databases.
-fn whole(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+/// Runs an operation on whole databases.
+fn whole(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     match input.byte() % 8 {
         0 => {
             let db = usize::from(input.byte()) % 2;
@@ -165,7 +165,7 @@ fn whole(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
 }
 
 /// A whole SCAN, with keys added and removed between its steps: what is there throughout is seen.
-fn scan(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn scan(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     model.expire();
     let db = model.db;
     let all = model.keys.keys().filter(|(of, _)| *of == db).map(|(_, key)| key.clone());
@@ -186,7 +186,7 @@ fn scan(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
                 must.remove(&name);
             } else {
                 txn.set_string(&txn.key(&name), b"new", Expiry::Clear);
-                model.keys.insert((db, name), (Plain::Str(b"new".to_vec()), None));
+                model.keys.insert((db, name), (ModelValue::Str(b"new".to_vec()), None));
             }
         }
     }
@@ -194,13 +194,13 @@ fn scan(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
 }
 
 /// Many keys of one slot, so that its table grows or shrinks.
-fn keys_in_bulk(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
+fn keys_in_bulk(txn: &mut Txn<'_>, model: &mut KeyspaceModel, input: &mut FuzzInput<'_>) {
     let (from, count, adds) = (input.short() % 2048, input.short() % 1024, input.byte().is_multiple_of(2));
     for number in from..from.saturating_add(count).min(2048) {
         let name = format!("{{x}}{number}").into_bytes();
         if adds {
             txn.set_string(&txn.key(&name), &name, Expiry::Clear);
-            model.keys.insert((model.db, name.clone()), (Plain::Str(name), None));
+            model.keys.insert((model.db, name.clone()), (ModelValue::Str(name), None));
         } else {
             txn.remove(&txn.key(&name));
             model.keys.remove(&(model.db, name));
@@ -209,7 +209,7 @@ fn keys_in_bulk(txn: &mut Txn<'_>, model: &mut Model, input: &mut Input<'_>) {
 }
 
 /// Looks ahead without the lock, as a worker does.
-fn prefetch(space: &Keyspace, model: &Model, input: &mut Input<'_>) {
+fn prefetch(space: &Keyspace, model: &KeyspaceModel, input: &mut FuzzInput<'_>) {
     let name = input.key();
     let key = space.key(&name);
     let ahead = space.lookahead(model.db);

@@ -1,11 +1,11 @@
-//! What must be true of a history, and of what is there in the end.
+//! Checks a history of requests, and the final data, against the guarantees.
 
 use crate::clock;
-use crate::history::{Ack, History, Kind, Outcome, Record, Sample};
-use crate::link::Link;
+use crate::history::{Ack, ClientAction, ClientHistory, NodeSample, RequestOutcome, RequestRecord};
+use crate::link::E2eConnection;
 use anyhow::{Result, bail};
-use redoubt_sim::linear::{self, Op};
-use redoubt_tests::Reply;
+use redoubt_sim::linear::{self, RegisterOp};
+use redoubt_tests::TestReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,57 +14,57 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// So many of a kind are told.
 const TOLD: usize = 5;
 
-/// The data in the end.
+/// The data read from a server at the end of a test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Final {
+pub struct FinalData {
     registers: BTreeMap<u32, u32>,
     sets: BTreeMap<u32, BTreeSet<u32>>,
     counters: BTreeMap<u32, u32>,
     lists: BTreeMap<u32, Vec<u32>>,
-    /// When it was read.
+    /// Start and end time of the read.
     read: (u64, u64),
 }
 
-impl Final {
+impl FinalData {
     /// Reads what a history has left at a server.
     ///
     /// # Errors
     /// When the server does not answer, or with an error.
-    pub fn read(address: SocketAddr, history: &History) -> Result<Final> {
-        Final::through(Link::connect(address, PATIENCE)?, history)
+    pub fn read(address: SocketAddr, history: &ClientHistory) -> Result<FinalData> {
+        FinalData::through(E2eConnection::connect(address, PATIENCE)?, history)
     }
 
     /// As `read`, of a replica's own data.
     ///
     /// # Errors
     /// As `read`.
-    pub fn read_local(address: SocketAddr, history: &History) -> Result<Final> {
-        let mut link = Link::connect(address, PATIENCE)?;
+    pub fn read_local(address: SocketAddr, history: &ClientHistory) -> Result<FinalData> {
+        let mut link = E2eConnection::connect(address, PATIENCE)?;
         // Who does not know it has no other data than its own.
         link.call(&["READONLY"], PATIENCE)?;
-        Final::through(link, history)
+        FinalData::through(link, history)
     }
 
-    fn through(mut link: Link, history: &History) -> Result<Final> {
-        let mut keys: BTreeSet<(Kind, u32)> = BTreeSet::new();
+    fn through(mut link: E2eConnection, history: &ClientHistory) -> Result<FinalData> {
+        let mut keys: BTreeSet<(ClientAction, u32)> = BTreeSet::new();
         for record in &history.records {
-            let kind = if record.kind == Kind::Get { Kind::Set } else { record.kind };
+            let kind = if record.kind == ClientAction::Get { ClientAction::Set } else { record.kind };
             keys.insert((kind, record.key));
         }
-        let mut data = Final { read: (clock::now(), 0), ..Final::default() };
+        let mut data = FinalData { read: (clock::now(), 0), ..FinalData::default() };
         for (kind, key) in keys {
             let name = |name| format!("{}:{name}:{key}", history.tag);
             match kind {
-                Kind::Set | Kind::Get => {
+                ClientAction::Set | ClientAction::Get => {
                     data.registers.insert(key, number(&ask(&mut link, &["GET", &name("reg")])?)?);
                 }
-                Kind::Count => {
+                ClientAction::Count => {
                     data.counters.insert(key, number(&ask(&mut link, &["GET", &name("count")])?)?);
                 }
-                Kind::Add => {
+                ClientAction::Add => {
                     data.sets.insert(key, numbers(&ask(&mut link, &["SMEMBERS", &name("set")])?)?);
                 }
-                Kind::Append => {
+                ClientAction::Append => {
                     data.lists.insert(key, numbers(&ask(&mut link, &["LRANGE", &name("list"), "0", "-1"])?)?);
                 }
             }
@@ -73,29 +73,29 @@ impl Final {
         Ok(data)
     }
 
-    /// Whether two servers have the same data.
-    pub fn agrees(&self, other: &Final) -> bool {
-        Final { read: other.read, ..self.clone() } == *other
+    /// True if both servers have the same data.
+    pub fn agrees(&self, other: &FinalData) -> bool {
+        FinalData { read: other.read, ..self.clone() } == *other
     }
 }
 
-fn ask(link: &mut Link, words: &[&str]) -> Result<Reply> {
+fn ask(link: &mut E2eConnection, words: &[&str]) -> Result<TestReply> {
     match link.call(words, PATIENCE)? {
-        Reply::Error(text) => bail!("{} was answered with {text}", words.join(" ")),
+        TestReply::Error(text) => bail!("{} was answered with {text}", words.join(" ")),
         reply => Ok(reply),
     }
 }
 
-fn number(reply: &Reply) -> Result<u32> {
+fn number(reply: &TestReply) -> Result<u32> {
     if reply.is_nil() { Ok(0) } else { Ok(reply.text().parse()?) }
 }
 
-fn numbers<C: FromIterator<u32>>(reply: &Reply) -> Result<C> {
+fn numbers<C: FromIterator<u32>>(reply: &TestReply) -> Result<C> {
     reply.list().iter().map(number).collect()
 }
 
-/// What is wrong with a history; nothing, if all promises were kept.
-pub fn check(history: &History, data: &Final) -> Vec<String> {
+/// Returns the violations in a history; empty if all guarantees held.
+pub fn check(history: &ClientHistory, data: &FinalData) -> Vec<String> {
     let mut wrong = lost(history, data);
     wrong.extend(counted(history, data));
     wrong.extend(appended(history, data));
@@ -105,31 +105,33 @@ pub fn check(history: &History, data: &Final) -> Vec<String> {
     wrong
 }
 
-/// How many acknowledged writes are not there.
-pub fn count_lost(history: &History, data: &Final) -> usize {
-    let acked = history.records.iter().filter(|record| record.outcome == Outcome::Acked);
+/// Number of acknowledged writes that are missing.
+pub fn count_lost(history: &ClientHistory, data: &FinalData) -> usize {
+    let acked = history.records.iter().filter(|record| record.outcome == RequestOutcome::Acked);
     acked.filter(|record| is_missing(record, data)).count()
 }
 
-fn is_missing(record: &Record, data: &Final) -> bool {
+fn is_missing(record: &RequestRecord, data: &FinalData) -> bool {
     match record.kind {
-        Kind::Add => data.sets.get(&record.key).is_none_or(|set| !set.contains(&record.value)),
-        Kind::Append => data.lists.get(&record.key).is_none_or(|list| !list.contains(&record.value)),
+        ClientAction::Add => data.sets.get(&record.key).is_none_or(|set| !set.contains(&record.value)),
+        ClientAction::Append => data.lists.get(&record.key).is_none_or(|list| !list.contains(&record.value)),
         _ => false,
     }
 }
 
-fn lost(history: &History, data: &Final) -> Vec<String> {
-    let adds = history.records.iter().filter(|record| record.kind == Kind::Add);
-    let (missing, other): (Vec<&Record>, Vec<&Record>) = adds.partition(|record| is_missing(record, data));
-    let mut wrong = few("acknowledged and lost", missing, Outcome::Acked);
-    wrong.extend(few("refused, and there", other, Outcome::Refused));
+fn lost(history: &ClientHistory, data: &FinalData) -> Vec<String> {
+    let adds = history.records.iter().filter(|record| record.kind == ClientAction::Add);
+    let (missing, other): (Vec<&RequestRecord>, Vec<&RequestRecord>) =
+        adds.partition(|record| is_missing(record, data));
+    let mut wrong = few("acknowledged and lost", missing, RequestOutcome::Acked);
+    wrong.extend(few("refused, and there", other, RequestOutcome::Refused));
     wrong
 }
 
 /// The first of those with the outcome, in words.
-fn few(what: &str, records: Vec<&Record>, outcome: Outcome) -> Vec<String> {
-    let matching: Vec<&Record> = records.into_iter().filter(|record| record.outcome == outcome).collect();
+fn few(what: &str, records: Vec<&RequestRecord>, outcome: RequestOutcome) -> Vec<String> {
+    let matching: Vec<&RequestRecord> =
+        records.into_iter().filter(|record| record.outcome == outcome).collect();
     if matching.is_empty() {
         return Vec::new();
     }
@@ -138,13 +140,14 @@ fn few(what: &str, records: Vec<&Record>, outcome: Outcome) -> Vec<String> {
 }
 
 /// Counters never give a number twice, nor a smaller one later.
-fn counted(history: &History, data: &Final) -> Vec<String> {
+fn counted(history: &ClientHistory, data: &FinalData) -> Vec<String> {
     let mut wrong = Vec::new();
     for (&key, &end) in &data.counters {
-        let all = history.records.iter().filter(|record| (record.kind, record.key) == (Kind::Count, key));
-        let (acked, others): (Vec<&Record>, Vec<&Record>) =
-            all.partition(|record| record.outcome == Outcome::Acked);
-        let open = others.iter().filter(|record| record.outcome == Outcome::Unknown).count();
+        let all =
+            history.records.iter().filter(|record| (record.kind, record.key) == (ClientAction::Count, key));
+        let (acked, others): (Vec<&RequestRecord>, Vec<&RequestRecord>) =
+            all.partition(|record| record.outcome == RequestOutcome::Acked);
+        let open = others.iter().filter(|record| record.outcome == RequestOutcome::Unknown).count();
         let highest = acked.iter().map(|record| record.value).max().unwrap_or(0);
         if end < highest || end as usize > acked.len() + open {
             wrong.push(format!(
@@ -158,10 +161,10 @@ fn counted(history: &History, data: &Final) -> Vec<String> {
 }
 
 /// Two replies whose numbers contradict the order of time.
-fn out_of_order(mut acked: Vec<&Record>) -> Option<String> {
+fn out_of_order(mut acked: Vec<&RequestRecord>) -> Option<String> {
     acked.sort_by_key(|record| record.value);
     // From the highest number down: nobody with a higher one may have been over before this one began.
-    let mut earliest: Option<&Record> = None;
+    let mut earliest: Option<&RequestRecord> = None;
     for record in acked.iter().rev() {
         if let Some(later) = earliest
             && (later.value == record.value || later.returned < record.invoked)
@@ -177,7 +180,7 @@ fn out_of_order(mut acked: Vec<&Record>) -> Option<String> {
 }
 
 /// A writer's list holds what it appended, in that order, each once.
-fn appended(history: &History, data: &Final) -> Vec<String> {
+fn appended(history: &ClientHistory, data: &FinalData) -> Vec<String> {
     let mut wrong = Vec::new();
     for (&key, list) in &data.lists {
         let places: BTreeMap<u32, usize> =
@@ -186,19 +189,20 @@ fn appended(history: &History, data: &Final) -> Vec<String> {
             wrong.push(format!("list {key} holds something twice"));
         }
         let mut last = None;
-        for record in history.records.iter().filter(|record| (record.kind, record.key) == (Kind::Append, key))
+        for record in
+            history.records.iter().filter(|record| (record.kind, record.key) == (ClientAction::Append, key))
         {
             let place = places.get(&record.value).copied();
             match (record.outcome, place) {
-                (Outcome::Acked, None) => wrong.push(format!("acknowledged and lost: {record:?}")),
-                (Outcome::Refused, Some(_)) => wrong.push(format!("refused, and there: {record:?}")),
-                (Outcome::Acked, Some(place)) if last.is_some_and(|last| last > place) => {
+                (RequestOutcome::Acked, None) => wrong.push(format!("acknowledged and lost: {record:?}")),
+                (RequestOutcome::Refused, Some(_)) => wrong.push(format!("refused, and there: {record:?}")),
+                (RequestOutcome::Acked, Some(place)) if last.is_some_and(|last| last > place) => {
                     wrong.push(format!("out of order in its list: {record:?}"));
                 }
                 _ => {}
             }
             // What is unknown may have come at any time.
-            if record.outcome == Outcome::Acked {
+            if record.outcome == RequestOutcome::Acked {
                 last = place.or(last);
             }
         }
@@ -207,17 +211,17 @@ fn appended(history: &History, data: &Final) -> Vec<String> {
     wrong
 }
 
-fn operations(history: &History, data: &Final) -> Vec<Op> {
+fn operations(history: &ClientHistory, data: &FinalData) -> Vec<RegisterOp> {
     let mut operations = Vec::new();
     for record in &history.records {
         let write = match (record.kind, record.outcome) {
-            (_, Outcome::Refused) | (Kind::Get, Outcome::Unknown) => continue,
-            (Kind::Set, _) => true,
-            (Kind::Get, _) => false,
+            (_, RequestOutcome::Refused) | (ClientAction::Get, RequestOutcome::Unknown) => continue,
+            (ClientAction::Set, _) => true,
+            (ClientAction::Get, _) => false,
             _ => continue,
         };
-        let returned = (record.outcome == Outcome::Acked).then_some(record.returned);
-        operations.push(Op {
+        let returned = (record.outcome == RequestOutcome::Acked).then_some(record.returned);
+        operations.push(RegisterOp {
             key: record.key,
             write,
             value: record.value,
@@ -227,13 +231,13 @@ fn operations(history: &History, data: &Final) -> Vec<Op> {
     }
     for (&key, &value) in &data.registers {
         let (invoked, returned) = (data.read.0, Some(data.read.1));
-        operations.push(Op { key, write: false, value, invoked, returned });
+        operations.push(RegisterOp { key, write: false, value, invoked, returned });
     }
     operations
 }
 
-/// Whether a node acknowledged what was sent after another had acknowledged in a later epoch: for how long, nanoseconds,
-/// and how it was.
+/// Detects a node that acknowledged a write sent after another node had acknowledged in a later epoch. Returns the
+/// overlap in nanoseconds and a description.
 pub fn overlap(acks: &[Ack]) -> Option<(u64, String)> {
     let mut epochs: BTreeMap<u64, Vec<&Ack>> = BTreeMap::new();
     for ack in acks {
@@ -266,11 +270,11 @@ pub fn overlap(acks: &[Ack]) -> Option<(u64, String)> {
 }
 
 /// Epochs grow, have one primary each, and nobody has a lease once another has one in a later epoch.
-fn claims(samples: &[Sample]) -> Vec<String> {
+fn claims(samples: &[NodeSample]) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut newest: BTreeMap<(&str, u64), u64> = BTreeMap::new();
     let mut primaries: BTreeMap<u64, &str> = BTreeMap::new();
-    let mut ordered: Vec<&Sample> = samples.iter().filter(|sample| sample.epoch > 0).collect();
+    let mut ordered: Vec<&NodeSample> = samples.iter().filter(|sample| sample.epoch > 0).collect();
     ordered.sort_by_key(|sample| sample.asked);
     for sample in &ordered {
         let newest = newest.entry((&sample.node, sample.incarnation)).or_default();
@@ -299,63 +303,73 @@ fn claims(samples: &[Sample]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn record(kind: Kind, value: u32, times: (u64, u64), outcome: Outcome) -> Record {
+    fn record(kind: ClientAction, value: u32, times: (u64, u64), outcome: RequestOutcome) -> RequestRecord {
         let (invoked, returned) = times;
-        Record { worker: 0, node: 0, kind, key: 0, value, invoked, returned, outcome, note: None }
+        RequestRecord { worker: 0, node: 0, kind, key: 0, value, invoked, returned, outcome, note: None }
     }
 
-    fn history(records: Vec<Record>) -> History {
-        History { records, ..History::default() }
+    fn history(records: Vec<RequestRecord>) -> ClientHistory {
+        ClientHistory { records, ..ClientHistory::default() }
     }
 
-    fn wrong(records: Vec<Record>, data: &Final) -> String {
+    fn wrong(records: Vec<RequestRecord>, data: &FinalData) -> String {
         check(&history(records), data).join("; ")
     }
 
     #[test]
     fn what_is_lost_is_found() {
-        let data = Final { sets: [(0, [1, 3].into())].into(), ..Final::default() };
-        let add = |value, outcome| record(Kind::Add, value, (1, 2), outcome);
+        let data = FinalData { sets: [(0, [1, 3].into())].into(), ..FinalData::default() };
+        let add = |value, outcome| record(ClientAction::Add, value, (1, 2), outcome);
         assert_eq!(
-            wrong(vec![add(1, Outcome::Acked), add(2, Outcome::Unknown), add(3, Outcome::Unknown)], &data),
+            wrong(
+                vec![
+                    add(1, RequestOutcome::Acked),
+                    add(2, RequestOutcome::Unknown),
+                    add(3, RequestOutcome::Unknown)
+                ],
+                &data
+            ),
             ""
         );
-        assert!(wrong(vec![add(2, Outcome::Acked)], &data).contains("acknowledged and lost"));
-        assert!(wrong(vec![add(3, Outcome::Refused)], &data).contains("refused, and there"));
-        assert_eq!(count_lost(&history(vec![add(1, Outcome::Acked), add(2, Outcome::Acked)]), &data), 1);
+        assert!(wrong(vec![add(2, RequestOutcome::Acked)], &data).contains("acknowledged and lost"));
+        assert!(wrong(vec![add(3, RequestOutcome::Refused)], &data).contains("refused, and there"));
+        assert_eq!(
+            count_lost(&history(vec![add(1, RequestOutcome::Acked), add(2, RequestOutcome::Acked)]), &data),
+            1
+        );
     }
 
     #[test]
     fn counters_go_up() {
-        let count = |value, times, outcome| record(Kind::Count, value, times, outcome);
-        let end = |value| Final { counters: [(0, value)].into(), ..Final::default() };
-        let (one, two) = (count(1, (1, 2), Outcome::Acked), count(2, (3, 4), Outcome::Acked));
-        let open = count(0, (5, 6), Outcome::Unknown);
+        let count = |value, times, outcome| record(ClientAction::Count, value, times, outcome);
+        let end = |value| FinalData { counters: [(0, value)].into(), ..FinalData::default() };
+        let (one, two) = (count(1, (1, 2), RequestOutcome::Acked), count(2, (3, 4), RequestOutcome::Acked));
+        let open = count(0, (5, 6), RequestOutcome::Unknown);
         assert_eq!(wrong(vec![one.clone(), two.clone()], &end(2)), "");
         assert_eq!(wrong(vec![one.clone(), two.clone(), open], &end(3)), "");
         assert!(wrong(vec![one.clone(), two.clone()], &end(3)).contains("in the end"));
         assert!(wrong(vec![one.clone(), two.clone()], &end(1)).contains("in the end"));
         assert!(wrong(vec![one.clone(), one.clone()], &end(2)).contains("out of order"));
-        let back = count(1, (5, 6), Outcome::Acked);
+        let back = count(1, (5, 6), RequestOutcome::Acked);
         assert!(wrong(vec![two, back], &end(2)).contains("out of order"));
     }
 
     #[test]
     fn lists_keep_their_order() {
-        let append = |value, outcome| record(Kind::Append, value, (1, 2), outcome);
-        let end = |list: &[u32]| Final { lists: [(0, list.to_vec())].into(), ..Final::default() };
-        let both = vec![append(1, Outcome::Acked), append(2, Outcome::Acked)];
+        let append = |value, outcome| record(ClientAction::Append, value, (1, 2), outcome);
+        let end = |list: &[u32]| FinalData { lists: [(0, list.to_vec())].into(), ..FinalData::default() };
+        let both = vec![append(1, RequestOutcome::Acked), append(2, RequestOutcome::Acked)];
         assert_eq!(wrong(both.clone(), &end(&[1, 2])), "");
         assert!(wrong(both.clone(), &end(&[2, 1])).contains("out of order"));
         assert!(wrong(both.clone(), &end(&[1])).contains("lost"));
         assert!(wrong(both, &end(&[1, 2, 2])).contains("twice"));
-        assert!(wrong(vec![append(1, Outcome::Refused)], &end(&[1])).contains("refused"));
+        assert!(wrong(vec![append(1, RequestOutcome::Refused)], &end(&[1])).contains("refused"));
     }
 
     #[test]
     fn registers_are_judged() {
-        let set = |value, times| record(Kind::Set, value, times, Outcome::Acked);
-        let data = Final { registers: [(0, 1)].into(), read: (9, 10), ..Final::default() };
+        let set = |value, times| record(ClientAction::Set, value, times, RequestOutcome::Acked);
+        let data = FinalData { registers: [(0, 1)].into(), read: (9, 10), ..FinalData::default() };
         assert_eq!(wrong(vec![set(1, (1, 2))], &data), "");
         assert!(wrong(vec![set(1, (1, 2)), set(2, (3, 4))], &data).contains("linearizable"));
     }
@@ -372,7 +386,7 @@ mod tests {
 
     #[test]
     fn claims_are_judged() {
-        let said = |node: &str, epoch, primary: &str, serves, asked| Sample {
+        let said = |node: &str, epoch, primary: &str, serves, asked| NodeSample {
             node: node.into(),
             incarnation: 1,
             epoch,

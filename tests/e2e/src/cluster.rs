@@ -1,26 +1,26 @@
 //! Clusters: the primaries of their shards, and slots that move between these.
 
-use crate::deployment::{ASK, Deployment, PATIENCE};
-use crate::facts::Facts;
-use crate::link::Link;
+use crate::deployment::{ASK, E2eDeployment, PATIENCE};
+use crate::facts::InfoHa;
+use crate::link::E2eConnection;
 use anyhow::Result;
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use std::time::{Duration, Instant};
 
 /// Time limit for a slot move.
 const MOVE: Duration = Duration::from_secs(10);
 
-impl Deployment {
+impl E2eDeployment {
     /// Returns the reply of a node, if it gives one.
-    pub fn ask(&self, node: usize, words: &[&str]) -> Option<Reply> {
+    pub fn ask(&self, node: usize, words: &[&str]) -> Option<TestReply> {
         if !self.nodes[node].is_up() {
             return None;
         }
-        Link::connect(self.nodes[node].address, ASK).ok()?.call(words, 4 * ASK).ok()
+        E2eConnection::connect(self.nodes[node].address, ASK).ok()?.call(words, 4 * ASK).ok()
     }
 
     /// The nodes that serve as primaries, with what they say: one, or one for each shard of a cluster.
-    pub fn primaries(&self) -> Vec<(usize, Facts)> {
+    pub fn primaries(&self) -> Vec<(usize, InfoHa)> {
         let all = (0..self.nodes.len()).filter_map(|node| Some((node, self.facts(node)?)));
         all.filter(|(_, facts)| facts.is_serving()).collect()
     }

@@ -1,11 +1,11 @@
 //! A deployment: its nodes, its network, and waiting for what it should come to.
 
 use crate::disk::SmallDisk;
-use crate::facts::Facts;
-use crate::link::Link;
-use crate::network::Network;
-use crate::node::Node;
-use crate::turn::Turn;
+use crate::facts::InfoHa;
+use crate::link::E2eConnection;
+use crate::network::E2eNetwork;
+use crate::node::E2eNode;
+use crate::turn::DeploymentPermit;
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::net::SocketAddr;
@@ -13,27 +13,27 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// How long a node may take to answer a question.
+/// Timeout for a node's reply to a query.
 pub const ASK: Duration = Duration::from_millis(500);
-/// How long anything may take that has no bound of its own. Machines that run tests are busy.
+/// The default timeout. Generous, because test machines are busy.
 pub const PATIENCE: Duration = Duration::from_secs(40);
 /// More than a load writes, less than is missed in memory.
 pub(crate) const DISK_MEGABYTES: u32 = 48;
 
-/// What is started.
+/// Configuration of a test deployment.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct E2eOptions {
     /// The program; none: as the other tests find it.
     pub program: Option<PathBuf>,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: usize,
-    /// How many of them begin the deployment; the others are started by the test.
+    /// Number of nodes that found the deployment; the test starts the others.
     pub founders: usize,
     /// Number of shards, each with one replica; 0: a deployment with failover, whose nodes all have the same data.
     pub shards: usize,
-    /// Whether data is on the disk before it is acknowledged: `appendfsync always`.
+    /// True if data is synced before it is acknowledged: `appendfsync always`.
     pub durable: bool,
-    /// Whether the nodes live in namespaces, so that links can be cut.
+    /// True if the nodes run in network namespaces, so that links can be cut.
     pub cuttable: bool,
     /// The size of a disk of its own for each node, megabytes, so that it can be filled and made to hang.
     pub disk: Option<u32>,
@@ -41,9 +41,9 @@ pub struct Options {
     pub settings: Vec<(String, String)>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for E2eOptions {
+    fn default() -> E2eOptions {
+        E2eOptions {
             program: None,
             nodes: 3,
             founders: 3,
@@ -56,10 +56,10 @@ impl Default for Options {
     }
 }
 
-impl Options {
+impl E2eOptions {
     /// With a further setting.
     #[must_use]
-    pub fn with(mut self, name: &str, value: &str) -> Options {
+    pub fn with(mut self, name: &str, value: &str) -> E2eOptions {
         self.settings.push((name.into(), value.into()));
         self
     }
@@ -73,66 +73,66 @@ impl Options {
 
     /// A cluster with so many shards, each with one replica.
     #[must_use]
-    pub fn cluster(shards: usize) -> Options {
-        Options { nodes: 2 * shards, founders: 2 * shards, shards, ..Options::default() }
+    pub fn cluster(shards: usize) -> E2eOptions {
+        E2eOptions { nodes: 2 * shards, founders: 2 * shards, shards, ..E2eOptions::default() }
     }
 
     /// With data on the disk before it is acknowledged.
     #[must_use]
-    pub fn durable(self) -> Options {
-        Options { durable: true, ..self }
+    pub fn durable(self) -> E2eOptions {
+        E2eOptions { durable: true, ..self }
     }
 
     /// With a small disk for each node.
     #[must_use]
-    pub fn with_disks(self) -> Options {
+    pub fn with_disks(self) -> E2eOptions {
         self.with_disks_of(DISK_MEGABYTES)
     }
 
     /// With a disk of so many megabytes for each node.
     #[must_use]
-    pub fn with_disks_of(self, megabytes: u32) -> Options {
-        Options { disk: Some(megabytes), ..self }
+    pub fn with_disks_of(self, megabytes: u32) -> E2eOptions {
+        E2eOptions { disk: Some(megabytes), ..self }
     }
 
     /// With so many nodes that are not there at first.
     #[must_use]
-    pub fn with_later_ones(self, count: usize) -> Options {
-        Options { nodes: self.founders + count, ..self }
+    pub fn with_later_ones(self, count: usize) -> E2eOptions {
+        E2eOptions { nodes: self.founders + count, ..self }
     }
 
     /// With links that can be cut.
     #[must_use]
-    pub fn cuttable(self) -> Options {
-        Options { cuttable: true, ..self }
+    pub fn cuttable(self) -> E2eOptions {
+        E2eOptions { cuttable: true, ..self }
     }
 }
 
 /// Running nodes. Ended and removed when dropped; after a panic, or when told so, their folder stays.
 #[derive(Debug)]
-pub struct Deployment {
+pub struct E2eDeployment {
     /// The nodes.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<E2eNode>,
     /// Between them.
-    pub network: Network,
+    pub network: E2eNetwork,
     /// Each node's own, if they were asked for.
     pub disks: Vec<SmallDisk>,
     /// Holds everything of it.
     pub dir: PathBuf,
-    /// Whether the folder stays.
+    /// True to keep the folder after the test.
     pub keep: bool,
     program: PathBuf,
-    _turn: Turn,
+    _turn: DeploymentPermit,
 }
 
-impl Deployment {
+impl E2eDeployment {
     /// Starts all nodes and returns when one of them is the primary, all are in sync, and a write is acknowledged. None
     /// where links are to be cut, or disks to be filled, and cannot be.
     ///
     /// # Errors
     /// When that does not happen.
-    pub fn start(options: &Options) -> Result<Option<Deployment>> {
-        let Some(mut deployment) = Deployment::prepare(options)? else { return Ok(None) };
+    pub fn start(options: &E2eOptions) -> Result<Option<E2eDeployment>> {
+        let Some(mut deployment) = E2eDeployment::prepare(options)? else { return Ok(None) };
         for node in 0..options.founders {
             deployment.start_node(node)?;
         }
@@ -147,18 +147,18 @@ impl Deployment {
     ///
     /// # Errors
     /// When folders or ports cannot be had.
-    pub fn prepare(options: &Options) -> Result<Option<Deployment>> {
-        let turn = Turn::take();
+    pub fn prepare(options: &E2eOptions) -> Result<Option<E2eDeployment>> {
+        let turn = DeploymentPermit::take();
         let network = match options.cuttable {
-            true => match Network::namespaces(options.nodes) {
+            true => match E2eNetwork::namespaces(options.nodes) {
                 Some(network) => network,
                 None => return Ok(None),
             },
-            false => Network::Loopback,
+            false => E2eNetwork::Loopback,
         };
         let program = match &options.program {
             Some(program) => program.clone(),
-            None => redoubt_tests::Kind::Ours.program().context("our own program")?,
+            None => redoubt_tests::ServerKind::Ours.program().context("our own program")?,
         };
         let mut addresses = Vec::new();
         while addresses.len() < options.nodes {
@@ -168,10 +168,10 @@ impl Deployment {
             }
         }
         let dir = fresh_dir()?;
-        let nodes: Vec<Node> =
+        let nodes: Vec<E2eNode> =
             (0..options.nodes).map(|node| new_node(node, &addresses, &dir, options)).collect();
         let mut deployment =
-            Deployment { nodes, network, disks: Vec::new(), dir, keep: false, program, _turn: turn };
+            E2eDeployment { nodes, network, disks: Vec::new(), dir, keep: false, program, _turn: turn };
         if let Some(megabytes) = options.disk {
             let disks = deployment.nodes.iter().map(|node| SmallDisk::mount(&node.dir, megabytes));
             let Some(disks) = disks.collect() else { return Ok(None) };
@@ -206,7 +206,7 @@ impl Deployment {
         self.nodes[node].kill()
     }
 
-    /// Starts who does not run and is not away.
+    /// Starts the nodes that are neither running nor marked as away.
     ///
     /// # Errors
     /// When one cannot be started.
@@ -223,21 +223,21 @@ impl Deployment {
     ///
     /// # Errors
     /// When that does not happen in time.
-    pub fn fill(&mut self, node: usize, done: impl Fn(&Deployment) -> bool) -> Result<()> {
+    pub fn fill(&mut self, node: usize, done: impl Fn(&E2eDeployment) -> bool) -> Result<()> {
         self.until(&format!("the full disk of node {node} is noticed"), PATIENCE, |all| {
             all.disks[node].fill().ok()?;
             done(all).then_some(())
         })
     }
 
-    /// Has a command run on a node that holds all its data locked for so long, and has others wait for it on every thread.
-    /// They are writes of values that nobody may ever be told of; the connections they wait on are returned.
+    /// Locks all data of a node for `time` and queues writes behind the lock on every thread. No client may ever see
+    /// their values. Returns the waiting connections.
     ///
     /// # Errors
     /// When it cannot be reached, or does not allow DEBUG.
-    pub fn hang(&self, node: usize, time: Duration) -> Result<Vec<Link>> {
+    pub fn hang(&self, node: usize, time: Duration) -> Result<Vec<E2eConnection>> {
         let address = self.nodes[node].address;
-        let mut first = Link::connect(address, ASK)?;
+        let mut first = E2eConnection::connect(address, ASK)?;
         let reply = first.call(&["DEBUG", "SLEEP", "0"], 4 * ASK)?;
         anyhow::ensure!(!reply.is_error(), "DEBUG SLEEP: {reply}");
         first.send(&["DEBUG", "SLEEP", &time.as_secs_f64().to_string()])?;
@@ -245,25 +245,25 @@ impl Deployment {
         std::thread::sleep(Duration::from_millis(50));
         let mut all = vec![first];
         for number in 0..8 {
-            let mut link = Link::connect(address, ASK)?;
+            let mut link = E2eConnection::connect(address, ASK)?;
             link.send(&["SET", &format!("e2e:hung:{number}"), "1"])?;
             all.push(link);
         }
         Ok(all)
     }
 
-    /// Where clients reach each node.
+    /// Returns the client address of each node.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.address).collect()
     }
 
-    /// What a node says, if it answers.
-    pub fn facts(&self, node: usize) -> Option<Facts> {
+    /// Returns a node's INFO ha, if it answers.
+    pub fn facts(&self, node: usize) -> Option<InfoHa> {
         let node = &self.nodes[node];
         if !node.is_up() {
             return None;
         }
-        Facts::ask(node.address, ASK).ok()
+        InfoHa::ask(node.address, ASK).ok()
     }
 
     /// The node that serves as primary in the newest epoch anybody knows.
@@ -282,7 +282,7 @@ impl Deployment {
         &mut self,
         what: &str,
         timeout: Duration,
-        mut done: impl FnMut(&Deployment) -> Option<T>,
+        mut done: impl FnMut(&E2eDeployment) -> Option<T>,
     ) -> Result<T> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -311,7 +311,7 @@ impl Deployment {
     /// # Errors
     /// When there is none in time.
     pub fn wait_primary(&mut self) -> Result<usize> {
-        self.until("a primary that serves", PATIENCE, Deployment::primary)
+        self.until("a primary that serves", PATIENCE, E2eDeployment::primary)
     }
 
     /// Waits until a node leads that is not this one.
@@ -333,13 +333,13 @@ impl Deployment {
             let facts = all.facts(primary)?;
             let up = all.nodes.iter().filter(|node| node.is_up()).count() as u64;
             (facts.number("ha_in_sync") == up).then_some(())?;
-            let mut link = Link::connect(all.nodes[primary].address, ASK).ok()?;
+            let mut link = E2eConnection::connect(all.nodes[primary].address, ASK).ok()?;
             let reply = link.call(&["SET", "e2e:ready", "1"], ASK).ok()?;
             (!reply.is_error()).then_some(primary)
         })
     }
 
-    /// What all nodes say, and the ends of their logs.
+    /// Returns the status and the end of the log of every node, for diagnostics.
     pub fn state(&self) -> String {
         let mut text = String::new();
         for (number, node) in self.nodes.iter().enumerate() {
@@ -351,7 +351,7 @@ impl Deployment {
     }
 }
 
-impl Drop for Deployment {
+impl Drop for E2eDeployment {
     fn drop(&mut self) {
         // Nodes end before their folders, disks and network go; those that wait for a disk do not end.
         self.disks.iter().for_each(SmallDisk::thaw);
@@ -368,7 +368,7 @@ impl Drop for Deployment {
     }
 }
 
-fn new_node(number: usize, addresses: &[SocketAddr], dir: &Path, options: &Options) -> Node {
+fn new_node(number: usize, addresses: &[SocketAddr], dir: &Path, options: &E2eOptions) -> E2eNode {
     let (address, own) = (addresses[number], dir.join(format!("node{number}")));
     let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let appends = if options.durable { "yes" } else { "no" };
@@ -393,7 +393,7 @@ fn new_node(number: usize, addresses: &[SocketAddr], dir: &Path, options: &Optio
     let further = options.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let arguments =
         own_settings.chain(further).flat_map(|(name, value)| [format!("--{name}"), value.to_owned()]);
-    Node {
+    E2eNode {
         address,
         dir: own,
         log: dir.join(format!("node{number}.log")),

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What takes the space.
+/// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 
 /// Mounted where a node has its data. Unmounted when dropped.
@@ -31,8 +31,7 @@ impl SmallDisk {
         }
     }
 
-    /// Takes all space there is. Whoever writes meanwhile may have taken some of it back when this returns, so it is to be
-    /// repeated until somebody notices.
+    /// Fills the disk. Concurrent writers may free some space again, so repeat until the node notices.
     ///
     /// # Errors
     /// When something else than the lack of space keeps it from writing.
@@ -61,7 +60,7 @@ impl SmallDisk {
         }
     }
 
-    /// From now on whoever writes or syncs waits; so does whoever would end such a process.
+    /// Freezes the file system: writes and syncs block, and so does ending a blocked process.
     ///
     /// # Errors
     /// When it cannot be frozen.
@@ -69,7 +68,7 @@ impl SmallDisk {
         run(Command::new("fsfreeze").arg("-f").arg(&self.dir))
     }
 
-    /// From now on it can only be read, as when the system has found an error on it. There is no way back.
+    /// Makes the disk permanently read-only, as after a file system error.
     ///
     /// # Errors
     /// When that cannot be had.

@@ -1,41 +1,41 @@
-//! What a node says of itself and its deployment in INFO ha.
+//! A node's INFO ha: its view of itself and of its deployment.
 
-use crate::link::Link;
+use crate::link::E2eConnection;
 use anyhow::{Result, bail};
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// INFO ha, field by field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct InfoHa {
     fields: BTreeMap<String, String>,
 }
 
-impl Facts {
+impl InfoHa {
     /// Reads the section's text.
-    pub fn parse(text: &str) -> Facts {
+    pub fn parse(text: &str) -> InfoHa {
         let pairs = text.lines().filter_map(|line| line.trim_end().split_once(':'));
-        Facts { fields: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
+        InfoHa { fields: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
     }
 
     /// Asks the server at an address.
     ///
     /// # Errors
     /// When it does not answer in time.
-    pub fn ask(address: SocketAddr, timeout: Duration) -> Result<Facts> {
-        let mut link = Link::connect(address, timeout)?;
-        Facts::read(&link.call(&["INFO", "ha"], timeout)?)
+    pub fn ask(address: SocketAddr, timeout: Duration) -> Result<InfoHa> {
+        let mut link = E2eConnection::connect(address, timeout)?;
+        InfoHa::read(&link.call(&["INFO", "ha"], timeout)?)
     }
 
     /// From the reply to INFO ha.
     ///
     /// # Errors
     /// When it is something else.
-    pub fn read(reply: &Reply) -> Result<Facts> {
+    pub fn read(reply: &TestReply) -> Result<InfoHa> {
         match reply {
-            Reply::Bulk(text) => Ok(Facts::parse(&String::from_utf8_lossy(text))),
+            TestReply::Bulk(text) => Ok(InfoHa::parse(&String::from_utf8_lossy(text))),
             other => bail!("INFO ha was answered with {other}"),
         }
     }
@@ -55,7 +55,7 @@ impl Facts {
         self.get("ha_node_id")
     }
 
-    /// Whether it believes it is the primary and may acknowledge.
+    /// True if the node reports that it is the primary and may acknowledge writes.
     pub fn is_serving(&self) -> bool {
         self.get("ha_role") == "primary" && self.get("ha_serving") == "1"
     }
@@ -89,7 +89,7 @@ impl Facts {
     }
 }
 
-impl std::fmt::Display for Facts {
+impl std::fmt::Display for InfoHa {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let words =
             self.fields.iter().map(|(name, value)| format!("{}={value}", name.trim_start_matches("ha_")));
@@ -105,7 +105,7 @@ mod tests {
     fn a_section_is_read() {
         let text = "# Ha\r\nha_enabled:1\r\nha_node_id:00ab\r\nha_role:primary\r\nha_serving:1\r\nha_epoch:7\r\n\
                     ha_node0:id=00ab,address=h:1,role=primary,offset=55,zone=\r\n";
-        let facts = Facts::parse(text);
+        let facts = InfoHa::parse(text);
         assert!(facts.is_serving());
         assert_eq!((facts.epoch(), facts.offset(), facts.node()), (7, Some(55), "00ab"));
         assert_eq!(facts.members()[0]["address"], "h:1");

@@ -1,6 +1,6 @@
 //! Clients that write large values all the time: more is on its way than a backlog holds.
 
-use crate::link::Link;
+use crate::link::E2eConnection;
 use anyhow::{Result, ensure};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,22 +21,22 @@ pub fn value(bytes: usize) -> Vec<u8> {
 
 /// Running clients, each with one key. They end when this is dropped.
 #[derive(Debug)]
-pub struct Heavy {
+pub struct HeavyLoad {
     acked: Arc<AtomicU64>,
     ended: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
 
-impl Heavy {
+impl HeavyLoad {
     /// Begins: so many clients, each through whichever node takes its writes.
-    pub fn start(addresses: &[SocketAddr], clients: usize, bytes: usize) -> Heavy {
+    pub fn start(addresses: &[SocketAddr], clients: usize, bytes: usize) -> HeavyLoad {
         let (acked, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let client = |number: usize| {
             let (acked, ended, addresses) = (Arc::clone(&acked), Arc::clone(&ended), addresses.to_vec());
             std::thread::spawn(move || write(number, &addresses, &value(bytes), &acked, &ended))
         };
         let clients = (0..clients).map(client).collect();
-        Heavy { acked, ended, clients }
+        HeavyLoad { acked, ended, clients }
     }
 
     /// Waits until so many more writes were acknowledged.
@@ -53,7 +53,7 @@ impl Heavy {
     }
 }
 
-impl Drop for Heavy {
+impl Drop for HeavyLoad {
     fn drop(&mut self) {
         self.ended.store(true, SeqCst);
         for client in self.clients.drain(..) {
@@ -66,7 +66,7 @@ impl Drop for Heavy {
 fn write(number: usize, addresses: &[SocketAddr], value: &[u8], acked: &AtomicU64, ended: &AtomicBool) {
     let key = format!("heavy:{number}");
     for node in number.. {
-        let mut link = Link::connect(addresses[node % addresses.len()], CONNECT);
+        let mut link = E2eConnection::connect(addresses[node % addresses.len()], CONNECT);
         while let Ok(open) = &mut link {
             let call = [&b"SET"[..], key.as_bytes(), value];
             let reply = open.call_unless(&call, PATIENCE, || ended.load(SeqCst));

@@ -1,12 +1,12 @@
-//! What clients did and what came of it.
+//! The history of client requests and their outcomes.
 
 use anyhow::Result;
 use std::io::Write;
 use std::path::Path;
 
-/// What was asked. Values are unique in a history.
+/// The kind of request. Values are unique within a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ClientAction {
     /// SET of a register.
     Set,
     /// GET of a register.
@@ -19,10 +19,10 @@ pub enum Kind {
     Append,
 }
 
-/// What came of it.
+/// The outcome of a request: acknowledged, refused or unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// It was done.
+pub enum RequestOutcome {
+    /// The request was acknowledged.
     Acked,
     /// An error that says that it was not done.
     Refused,
@@ -30,15 +30,15 @@ pub enum Outcome {
     Unknown,
 }
 
-/// One request.
+/// One client request with its timing and outcome.
 #[derive(Clone, Debug)]
-pub struct Record {
-    /// Whose.
+pub struct RequestRecord {
+    /// The client that sent the request.
     pub worker: u16,
     /// The node it was sent to.
     pub node: u8,
-    /// What.
-    pub kind: Kind,
+    /// The kind of request.
+    pub kind: ClientAction,
     /// Of which key.
     pub key: u32,
     /// Written, or read; 0: nothing was there.
@@ -47,16 +47,16 @@ pub struct Record {
     pub invoked: u64,
     /// After the answer came, or was given up.
     pub returned: u64,
-    /// What came of it.
-    pub outcome: Outcome,
-    /// What was said, unless it was done.
+    /// The outcome.
+    pub outcome: RequestOutcome,
+    /// The error text, unless the request was acknowledged.
     pub note: Option<Box<str>>,
 }
 
-impl Record {
-    /// Whether it is a write that was acknowledged.
+impl RequestRecord {
+    /// True for an acknowledged write.
     pub fn is_acked_write(&self) -> bool {
-        self.kind != Kind::Get && self.outcome == Outcome::Acked
+        self.kind != ClientAction::Get && self.outcome == RequestOutcome::Acked
     }
 }
 
@@ -73,18 +73,18 @@ pub struct Ack {
     pub returned: u64,
 }
 
-/// What a node said of itself, at some moment between two.
+/// A node's reported status, sampled between two timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sample {
+pub struct NodeSample {
     /// Its id.
     pub node: String,
-    /// Which life of it.
+    /// The node's incarnation.
     pub incarnation: u64,
     /// The newest epoch it knew; 0: none.
     pub epoch: u64,
-    /// Who leads in it.
+    /// The primary of that epoch.
     pub primary: String,
-    /// Whether it said that it serves, with a lease that lasts.
+    /// True if the node reported that it serves under a valid lease.
     pub serves: bool,
     /// Before it was asked.
     pub asked: u64,
@@ -92,20 +92,20 @@ pub struct Sample {
     pub answered: u64,
 }
 
-/// Everything that was noted.
+/// All requests, acknowledgements and node samples recorded in a test.
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub struct ClientHistory {
     /// Begins the names of its keys.
     pub tag: String,
     /// Of all clients, by writer.
-    pub records: Vec<Record>,
+    pub records: Vec<RequestRecord>,
     /// Of the probes.
     pub acks: Vec<Ack>,
     /// Of the watch.
-    pub samples: Vec<Sample>,
+    pub samples: Vec<NodeSample>,
 }
 
-impl History {
+impl ClientHistory {
     /// Acknowledged writes.
     pub fn acked(&self) -> usize {
         self.records.iter().filter(|record| record.is_acked_write()).count()
@@ -132,7 +132,7 @@ impl History {
     pub fn save(&self, path: &Path) -> Result<()> {
         let mut lines: Vec<(u64, String)> = Vec::new();
         for record in &self.records {
-            let Record { worker, node, kind, key, value, invoked, returned, outcome, note } = record;
+            let RequestRecord { worker, node, kind, key, value, invoked, returned, outcome, note } = record;
             let note = note.as_deref().unwrap_or("");
             let line =
                 format!("{invoked} {returned} w{worker} n{node} {kind:?} {key} {value} {outcome:?} {note}");
@@ -159,19 +159,19 @@ mod tests {
 
     #[test]
     fn gaps() {
-        let record = |returned| Record {
+        let record = |returned| RequestRecord {
             worker: 0,
             node: 0,
-            kind: Kind::Set,
+            kind: ClientAction::Set,
             key: 0,
             value: 1,
             invoked: returned - 1,
             returned,
-            outcome: Outcome::Acked,
+            outcome: RequestOutcome::Acked,
             note: None,
         };
         let records = [10, 20, 100, 110, 300].map(record).into();
-        let history = History { records, ..History::default() };
+        let history = ClientHistory { records, ..ClientHistory::default() };
         assert_eq!(history.longest_gap(15, 16), 10);
         assert_eq!(history.longest_gap(15, 50), 80);
         assert_eq!(history.longest_gap(50, 60), 80);

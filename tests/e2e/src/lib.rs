@@ -25,5 +25,5 @@ mod turn;
 pub mod waiting;
 pub mod watch;
 
-pub use deployment::{Deployment, Options};
-pub use load::{Aim, Load, LoadOptions};
+pub use deployment::{E2eDeployment, E2eOptions};
+pub use load::{ClientLoad, ClientTarget, LoadOptions};

@@ -2,39 +2,39 @@
 //! reason to.
 
 use anyhow::{Context, Result, bail};
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use redoubt_tests::client::encode;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How often a waiting caller looks whether to go on.
+/// Interval at which a waiting call checks whether to give up.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// One connection, in RESP2.
 #[derive(Debug)]
-pub struct Link {
+pub struct E2eConnection {
     stream: TcpStream,
     buffer: Vec<u8>,
 }
 
-impl Link {
+impl E2eConnection {
     /// Connects.
     ///
     /// # Errors
     /// When nobody accepts within `timeout`.
-    pub fn connect(address: SocketAddr, timeout: Duration) -> Result<Link> {
+    pub fn connect(address: SocketAddr, timeout: Duration) -> Result<E2eConnection> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(LOOK))?;
-        Ok(Link { stream, buffer: Vec::new() })
+        Ok(E2eConnection { stream, buffer: Vec::new() })
     }
 
     /// Sends a call and reads its reply. After an error the connection is of no use.
     ///
     /// # Errors
     /// When there is none in time. Whether the call was executed is not known then.
-    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W], timeout: Duration) -> Result<Reply> {
+    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W], timeout: Duration) -> Result<TestReply> {
         self.call_unless(words, timeout, || false)
     }
 
@@ -47,7 +47,7 @@ impl Link {
         words: &[W],
         timeout: Duration,
         is_void: impl Fn() -> bool,
-    ) -> Result<Reply> {
+    ) -> Result<TestReply> {
         self.send(words)?;
         self.read(timeout, is_void)
     }
@@ -64,11 +64,11 @@ impl Link {
     ///
     /// # Errors
     /// When there is none in time, the connection is closed, or `is_void` says that waiting is of no use.
-    pub fn read(&mut self, timeout: Duration, is_void: impl Fn() -> bool) -> Result<Reply> {
+    pub fn read(&mut self, timeout: Duration, is_void: impl Fn() -> bool) -> Result<TestReply> {
         let deadline = Instant::now() + timeout;
         let mut chunk = [0; 4096];
         loop {
-            if let Some((reply, used)) = Reply::decode(&self.buffer, false)? {
+            if let Some((reply, used)) = TestReply::decode(&self.buffer, false)? {
                 self.buffer.drain(..used);
                 return Ok(reply);
             }

@@ -1,13 +1,13 @@
 //! Clients that write and read all the time, whatever happens, and note what came of it.
 
 use crate::clock;
-use crate::history::{History, Kind, Outcome, Record};
-use crate::link::Link;
-use crate::watch::{self, Known};
+use crate::history::{ClientAction, ClientHistory, RequestOutcome, RequestRecord};
+use crate::link::E2eConnection;
+use crate::watch::{self, ObservedState};
 use crate::{outcome, probe};
 use anyhow::Result;
 use fastrand::Rng;
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
@@ -20,9 +20,9 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// After the first refusal a plain client stays where it is, as a rule; one in so many goes elsewhere.
 const MOVES: u32 = 8;
 
-/// Where a client connects to.
+/// The node to which a load client connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aim {
+pub enum ClientTarget {
     /// To some node; to the next when the connection fails or the node says that it cannot write.
     Any,
     /// To the primary, as INFO ha names it.
@@ -31,27 +31,27 @@ pub enum Aim {
     Only(usize),
 }
 
-/// What kind of load.
+/// Configuration of the client load.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
     /// A client each.
-    pub clients: Vec<Aim>,
+    pub clients: Vec<ClientTarget>,
     /// Registers, sets and counters; few, so that clients meet.
     pub keys: u32,
     /// Between two requests of a client.
     pub pace: Duration,
-    /// How long a client waits for a reply.
+    /// A client's reply timeout.
     pub patience: Duration,
-    /// Whether only members are added to sets, and nothing is read.
+    /// True if clients only add members to sets and read nothing.
     pub plain: bool,
-    /// Whether every node is probed.
+    /// True if every node is probed.
     pub probes: bool,
 }
 
 impl Default for LoadOptions {
     fn default() -> LoadOptions {
         LoadOptions {
-            clients: [Aim::Primary, Aim::Any].repeat(4),
+            clients: [ClientTarget::Primary, ClientTarget::Any].repeat(4),
             keys: 8,
             pace: Duration::from_millis(1),
             patience: Duration::from_secs(2),
@@ -63,22 +63,22 @@ impl Default for LoadOptions {
 
 /// Running clients.
 #[derive(Debug)]
-pub struct Load {
+pub struct ClientLoad {
     tag: String,
-    /// What is known at this moment.
-    pub known: Arc<Known>,
-    clients: Vec<JoinHandle<Vec<Record>>>,
-    probes: Vec<JoinHandle<probe::Found>>,
-    watch: Vec<JoinHandle<Vec<crate::history::Sample>>>,
+    /// The live state shared with the client threads.
+    pub known: Arc<ObservedState>,
+    clients: Vec<JoinHandle<Vec<RequestRecord>>>,
+    probes: Vec<JoinHandle<probe::ProbeResults>>,
+    watch: Vec<JoinHandle<Vec<crate::history::NodeSample>>>,
 }
 
-impl Load {
+impl ClientLoad {
     /// Begins. Every load has keys of its own.
-    pub fn start(addresses: &[SocketAddr], options: &LoadOptions) -> Load {
+    pub fn start(addresses: &[SocketAddr], options: &LoadOptions) -> ClientLoad {
         let tag = format!("e2e:{:08x}", fastrand::u32(..));
-        let (known, values) = (Arc::new(Known::default()), Arc::new(AtomicU32::new(1)));
-        let client = |(number, aim): (usize, &Aim)| {
-            let client = Client {
+        let (known, values) = (Arc::new(ObservedState::default()), Arc::new(AtomicU32::new(1)));
+        let client = |(number, aim): (usize, &ClientTarget)| {
+            let client = LoadClient {
                 number: number as u16,
                 aim: *aim,
                 tag: tag.clone(),
@@ -97,7 +97,7 @@ impl Load {
         let probed = if options.probes { addresses } else { &[] };
         let probes = probe::start(probed, &tag, &known, &values);
         let watch = watch::start(addresses, &known);
-        Load { tag, known, clients, probes, watch }
+        ClientLoad { tag, known, clients, probes, watch }
     }
 
     /// Waits until so many more writes were acknowledged.
@@ -114,13 +114,13 @@ impl Load {
         Ok(())
     }
 
-    /// Ends all clients; what they noted.
+    /// Stops all clients and returns their history.
     ///
     /// # Panics
     /// When one of them did.
-    pub fn finish(self) -> History {
+    pub fn finish(self) -> ClientHistory {
         self.known.ended.store(true, SeqCst);
-        let mut history = History { tag: self.tag, ..History::default() };
+        let mut history = ClientHistory { tag: self.tag, ..ClientHistory::default() };
         for client in self.clients {
             history.records.extend(client.join().expect("a client does not panic"));
         }
@@ -136,23 +136,23 @@ impl Load {
     }
 }
 
-struct Client {
+struct LoadClient {
     number: u16,
-    aim: Aim,
+    aim: ClientTarget,
     tag: String,
     addresses: Vec<SocketAddr>,
-    /// Where it goes next, if it may go anywhere.
+    /// The next node to try, if the client may use any.
     next: usize,
     options: LoadOptions,
-    known: Arc<Known>,
+    known: Arc<ObservedState>,
     values: Arc<AtomicU32>,
-    link: Option<(usize, Link)>,
-    records: Vec<Record>,
+    link: Option<(usize, E2eConnection)>,
+    records: Vec<RequestRecord>,
     rng: Rng,
 }
 
-impl Client {
-    fn run(mut self) -> Vec<Record> {
+impl LoadClient {
+    fn run(mut self) -> Vec<RequestRecord> {
         while !self.known.has_ended() {
             if self.connect() {
                 self.request();
@@ -164,18 +164,18 @@ impl Client {
         self.records
     }
 
-    /// Whether there is a connection to where it wants to be.
+    /// Connects to the target node if needed. Returns true if connected.
     fn connect(&mut self) -> bool {
         let wanted = match self.aim {
-            Aim::Any => Some(self.next),
-            Aim::Primary => self.known.primary(),
-            Aim::Only(node) => Some(node),
+            ClientTarget::Any => Some(self.next),
+            ClientTarget::Primary => self.known.primary(),
+            ClientTarget::Only(node) => Some(node),
         };
         let Some(wanted) = wanted else { return false };
         if self.link.as_ref().is_some_and(|(node, _)| *node == wanted) {
             return true;
         }
-        self.link = Link::connect(self.addresses[wanted], CONNECT).ok().map(|link| (wanted, link));
+        self.link = E2eConnection::connect(self.addresses[wanted], CONNECT).ok().map(|link| (wanted, link));
         if self.link.is_none() {
             self.go_on();
         }
@@ -192,24 +192,26 @@ impl Client {
         let Some((node, mut link)) = self.link.take() else { return };
         let (aim, known) = (self.aim, Arc::clone(&self.known));
         let is_void = move || {
-            known.has_ended() || (aim == Aim::Primary && known.primary().is_some_and(|other| other != node))
+            known.has_ended()
+                || (aim == ClientTarget::Primary && known.primary().is_some_and(|other| other != node))
         };
         let invoked = clock::now();
         let reply = link.call_unless(&words, self.options.patience, is_void);
         let returned = clock::now();
         let (mut outcome, mut note) = outcome::of(&reply);
         match (&reply, kind) {
-            (Ok(Reply::Int(count)), Kind::Count) => value = *count as u32,
-            (Ok(Reply::Bulk(read)), Kind::Get) => {
+            (Ok(TestReply::Int(count)), ClientAction::Count) => value = *count as u32,
+            (Ok(TestReply::Bulk(read)), ClientAction::Get) => {
                 value = std::str::from_utf8(read).ok().and_then(|read| read.parse().ok()).unwrap_or(u32::MAX);
             }
-            (Ok(reply), Kind::Count) if !reply.is_error() => {
-                (outcome, note) = (Outcome::Unknown, Some(reply.to_string().into()));
+            (Ok(reply), ClientAction::Count) if !reply.is_error() => {
+                (outcome, note) = (RequestOutcome::Unknown, Some(reply.to_string().into()));
             }
             _ => {}
         }
         let worker = self.number;
-        let record = Record { worker, node: node as u8, kind, key, value, invoked, returned, outcome, note };
+        let record =
+            RequestRecord { worker, node: node as u8, kind, key, value, invoked, returned, outcome, note };
         if record.is_acked_write() {
             self.known.on_ack(returned);
         }
@@ -218,8 +220,8 @@ impl Client {
     }
 
     /// Keeps the connection, or gives it up.
-    fn afterwards(&mut self, node: usize, link: Link, record: &Record, answered: bool) {
-        let refused = record.outcome == Outcome::Refused;
+    fn afterwards(&mut self, node: usize, link: E2eConnection, record: &RequestRecord, answered: bool) {
+        let refused = record.outcome == RequestOutcome::Refused;
         let is_replica = record.note.as_deref().is_some_and(|note| note.starts_with("READONLY"));
         let stays = answered && !is_replica && !(refused && self.rng.u32(0..MOVES) == 0);
         if stays {
@@ -227,40 +229,40 @@ impl Client {
         } else {
             self.go_on();
         }
-        if record.outcome != Outcome::Acked {
+        if record.outcome != RequestOutcome::Acked {
             std::thread::sleep(PAUSE);
         }
     }
 
-    fn choose(&mut self) -> (Kind, u32, u32) {
+    fn choose(&mut self) -> (ClientAction, u32, u32) {
         let key = self.rng.u32(0..self.options.keys);
         let value = self.values.fetch_add(1, Relaxed);
         let kind = match self.rng.u8(0..10) {
-            _ if self.options.plain => Kind::Add,
-            0..3 => Kind::Set,
-            3..6 => Kind::Get,
-            6..8 => Kind::Add,
-            8 => Kind::Count,
-            _ => Kind::Append,
+            _ if self.options.plain => ClientAction::Add,
+            0..3 => ClientAction::Set,
+            3..6 => ClientAction::Get,
+            6..8 => ClientAction::Add,
+            8 => ClientAction::Count,
+            _ => ClientAction::Append,
         };
         match kind {
-            Kind::Append => (kind, u32::from(self.number), value),
-            Kind::Get | Kind::Count => (kind, key, 0),
+            ClientAction::Append => (kind, u32::from(self.number), value),
+            ClientAction::Get | ClientAction::Count => (kind, key, 0),
             _ => (kind, key, value),
         }
     }
 }
 
-fn words(tag: &str, kind: Kind, key: u32, value: u32) -> Vec<String> {
+fn words(tag: &str, kind: ClientAction, key: u32, value: u32) -> Vec<String> {
     let (command, name) = match kind {
-        Kind::Set => ("SET", "reg"),
-        Kind::Get => ("GET", "reg"),
-        Kind::Add => ("SADD", "set"),
-        Kind::Count => ("INCR", "count"),
-        Kind::Append => ("RPUSH", "list"),
+        ClientAction::Set => ("SET", "reg"),
+        ClientAction::Get => ("GET", "reg"),
+        ClientAction::Add => ("SADD", "set"),
+        ClientAction::Count => ("INCR", "count"),
+        ClientAction::Append => ("RPUSH", "list"),
     };
     let mut words = vec![command.to_owned(), format!("{tag}:{name}:{key}")];
-    if !matches!(kind, Kind::Get | Kind::Count) {
+    if !matches!(kind, ClientAction::Get | ClientAction::Count) {
         words.push(value.to_string());
     }
     words

@@ -1,4 +1,4 @@
-//! `cargo xtask torture` and `cargo xtask bench --failover-only` call it.
+//! The program behind `cargo xtask torture` and `cargo xtask bench --failover-only`.
 
 use anyhow::{Context, Result, bail};
 use redoubt_e2e::{applications, failover, torture};
@@ -27,11 +27,12 @@ fn main() -> ExitCode {
     }
 }
 
-type Run = Box<dyn FnOnce() -> Result<()>>;
+type E2eCommand = Box<dyn FnOnce() -> Result<()>>;
 
-fn command(mut arguments: impl Iterator<Item = String>) -> Result<Run> {
+fn command(mut arguments: impl Iterator<Item = String>) -> Result<E2eCommand> {
     let name = arguments.next().context("what is to run?")?;
-    let mut settings = torture::Settings { seed: fastrand::u64(..1 << 32), ..torture::Settings::default() };
+    let mut settings =
+        torture::TortureOptions { seed: fastrand::u64(..1 << 32), ..torture::TortureOptions::default() };
     let mut rounds = 20;
     while let Some(option) = arguments.next() {
         let value = arguments.next().with_context(|| format!("{option} needs a value"))?;
@@ -48,14 +49,14 @@ fn command(mut arguments: impl Iterator<Item = String>) -> Result<Run> {
     Ok(match name.as_str() {
         "torture" => Box::new(move || torture::run(&settings)),
         "failover" => {
-            let settings = failover::Settings { program: settings.program, rounds };
+            let settings = failover::FailoverBenchOptions { program: settings.program, rounds };
             Box::new(move || failover::run(&settings))
         }
         _ => bail!("there is no {name:?}"),
     })
 }
 
-fn set(settings: &mut torture::Settings, option: &str, value: &str) -> Result<()> {
+fn set(settings: &mut torture::TortureOptions, option: &str, value: &str) -> Result<()> {
     let words = || value.split(',');
     match option {
         "--minutes" => settings.time = Duration::try_from_secs_f64(value.parse::<f64>()? * 60.0)?,

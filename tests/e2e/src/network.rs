@@ -1,5 +1,4 @@
-//! Where nodes live: on loopback, or each in a network namespace of its own, where packets from one place to another can be
-//! made to vanish.
+//! The nodes' network: loopback, or one network namespace per node, in which packets can be dropped.
 //!
 //! Nothing is needed for that but `ip`: every place knows the others by fixed hardware addresses, and a cut replaces one by
 //! an address nobody has. The packets go to the bridge and no further: silence, with no reset and no error, one way or
@@ -15,29 +14,29 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 
-/// Where packets come from and go to.
+/// A source or destination of packets: a node or the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum NetworkSite {
     /// A node.
     Node(usize),
     /// This process: all clients.
     Clients,
 }
 
-/// Which packets of two nodes vanish.
+/// Selects, by port, the packets to drop between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wire {
+pub enum PortGroup {
     /// Those from and to client ports: clients that are carried on, and the streams of data.
     Clients,
     /// Those from and to the ports where nodes talk to each other.
     Nodes,
 }
 
-impl Wire {
+impl PortGroup {
     fn port(self) -> u16 {
         match self {
-            Wire::Clients => CLIENT_PORT,
-            Wire::Nodes => CLIENT_PORT + 10_000,
+            PortGroup::Clients => CLIENT_PORT,
+            PortGroup::Nodes => CLIENT_PORT + 10_000,
         }
     }
 }
@@ -51,18 +50,18 @@ const NOBODY: &str = "02:de:ad:00:00:00";
 
 /// The network of one deployment.
 #[derive(Debug)]
-pub enum Network {
+pub enum E2eNetwork {
     /// All on 127.0.0.1. Nothing can be cut.
     Loopback,
     /// A namespace for each node, and a bridge between them.
     Namespaces(Namespaces),
 }
 
-impl Network {
+impl E2eNetwork {
     /// A namespace for each of `nodes`; None, with a line on stderr that says why, where that cannot be had.
-    pub fn namespaces(nodes: usize) -> Option<Network> {
+    pub fn namespaces(nodes: usize) -> Option<E2eNetwork> {
         match Namespaces::create(nodes) {
-            Ok(namespaces) => Some(Network::Namespaces(namespaces)),
+            Ok(namespaces) => Some(E2eNetwork::Namespaces(namespaces)),
             Err(error) => {
                 eprintln!("no network namespaces here (they need root and iproute2): {error:#}");
                 None
@@ -70,11 +69,11 @@ impl Network {
         }
     }
 
-    /// How a node's program is started.
+    /// Returns the command that starts a program in a node's network.
     pub fn command(&self, node: usize, program: &Path) -> Command {
         match self {
-            Network::Loopback => Command::new(program),
-            Network::Namespaces(namespaces) => {
+            E2eNetwork::Loopback => Command::new(program),
+            E2eNetwork::Namespaces(namespaces) => {
                 let mut command = Command::new("ip");
                 command.args(["netns", "exec", &namespaces.space(node)]).arg(program);
                 command
@@ -85,8 +84,8 @@ impl Network {
     /// A node's address.
     pub fn address(&self, node: usize) -> Ipv4Addr {
         match self {
-            Network::Loopback => Ipv4Addr::LOCALHOST,
-            Network::Namespaces(namespaces) => namespaces.address(Place::Node(node)),
+            E2eNetwork::Loopback => Ipv4Addr::LOCALHOST,
+            E2eNetwork::Namespaces(namespaces) => namespaces.address(NetworkSite::Node(node)),
         }
     }
 
@@ -96,8 +95,8 @@ impl Network {
     /// When there is none.
     pub fn port(&self) -> Result<u16> {
         match self {
-            Network::Loopback => free_port(),
-            Network::Namespaces(_) => Ok(CLIENT_PORT),
+            E2eNetwork::Loopback => free_port(),
+            E2eNetwork::Namespaces(_) => Ok(CLIENT_PORT),
         }
     }
 
@@ -105,7 +104,7 @@ impl Network {
     ///
     /// # Errors
     /// When they cannot be made to.
-    pub fn cut(&self, from: Place, to: Place) -> Result<()> {
+    pub fn cut(&self, from: NetworkSite, to: NetworkSite) -> Result<()> {
         self.spaces()?.point(&[(from, to)], true)
     }
 
@@ -113,9 +112,9 @@ impl Network {
     ///
     /// # Errors
     /// When they cannot be made to.
-    pub fn cut_wire(&self, from: usize, to: usize, wire: Wire) -> Result<()> {
+    pub fn cut_wire(&self, from: usize, to: usize, wire: PortGroup) -> Result<()> {
         let spaces = self.spaces()?;
-        let (address, port) = (spaces.address(Place::Node(to)), wire.port());
+        let (address, port) = (spaces.address(NetworkSite::Node(to)), wire.port());
         let rule = |end| format!("rule add to {address} ipproto tcp {end} {port} table {LOST} {RULE}\n");
         batch(Some(&spaces.space(from)), &(rule("sport") + &rule("dport")))
     }
@@ -124,13 +123,14 @@ impl Network {
     ///
     /// # Errors
     /// As `cut`.
-    pub fn isolate(&self, places: &[Place]) -> Result<()> {
+    pub fn isolate(&self, places: &[NetworkSite]) -> Result<()> {
         let spaces = self.spaces()?;
         let all = spaces.places();
-        let (inside, outside): (Vec<Place>, Vec<Place>) =
+        let (inside, outside): (Vec<NetworkSite>, Vec<NetworkSite>) =
             all.iter().partition(|place| places.contains(place));
         let there = inside.iter().flat_map(|from| outside.iter().map(move |to| (*from, *to)));
-        let both: Vec<(Place, Place)> = there.flat_map(|(from, to)| [(from, to), (to, from)]).collect();
+        let both: Vec<(NetworkSite, NetworkSite)> =
+            there.flat_map(|(from, to)| [(from, to), (to, from)]).collect();
         spaces.point(&both, true)
     }
 
@@ -139,22 +139,22 @@ impl Network {
     /// # Errors
     /// When that cannot be had.
     pub fn heal(&self) -> Result<()> {
-        let Network::Namespaces(spaces) = self else { return Ok(()) };
+        let E2eNetwork::Namespaces(spaces) = self else { return Ok(()) };
         for node in 0..spaces.nodes {
             batch(Some(&spaces.space(node)), &format!("rule flush {RULE}\n"))?;
         }
         spaces.point(&spaces.pairs(), false)
     }
 
-    /// Whether packets can be made to vanish.
+    /// True if packets can be dropped.
     pub fn can_cut(&self) -> bool {
-        matches!(self, Network::Namespaces(_))
+        matches!(self, E2eNetwork::Namespaces(_))
     }
 
     fn spaces(&self) -> Result<&Namespaces> {
         match self {
-            Network::Loopback => anyhow::bail!("nothing can be cut on loopback"),
-            Network::Namespaces(spaces) => Ok(spaces),
+            E2eNetwork::Loopback => anyhow::bail!("nothing can be cut on loopback"),
+            E2eNetwork::Namespaces(spaces) => Ok(spaces),
         }
     }
 }
@@ -180,18 +180,18 @@ impl Namespaces {
     }
 
     fn build(&self) -> Result<()> {
-        let (bridge, host) = (&self.name, self.address(Place::Clients));
+        let (bridge, host) = (&self.name, self.address(NetworkSite::Clients));
         for node in 0..self.nodes {
             ip(&["netns", "add", &self.space(node)])?;
         }
         let mut lines = format!(
             "link add {bridge} type bridge\nlink set {bridge} address {}\naddr add {host}/24 dev {bridge}\n\
              link set {bridge} up\n",
-            hardware(Place::Clients)
+            hardware(NetworkSite::Clients)
         );
         for node in 0..self.nodes {
             let (space, port) = (self.space(node), format!("{bridge}p{node}"));
-            let address = hardware(Place::Node(node));
+            let address = hardware(NetworkSite::Node(node));
             lines += &format!(
                 "link add {port} type veth peer name eth0 address {address} netns {space}\n\
                  link set {port} master {bridge}\nlink set {port} up\n"
@@ -199,7 +199,7 @@ impl Namespaces {
         }
         batch(None, &lines)?;
         for node in 0..self.nodes {
-            let own = self.address(Place::Node(node));
+            let own = self.address(NetworkSite::Node(node));
             let nowhere = Ipv4Addr::new(10, self.net.0, self.net.1, 253);
             let lines = format!(
                 "link set lo up\naddr add {own}/24 dev eth0\nlink set eth0 up\n\
@@ -215,29 +215,29 @@ impl Namespaces {
         format!("{}n{node}", self.name)
     }
 
-    fn address(&self, place: Place) -> Ipv4Addr {
+    fn address(&self, place: NetworkSite) -> Ipv4Addr {
         let last = match place {
-            Place::Node(node) => u8::try_from(node + 1).expect("a deployment has few nodes"),
-            Place::Clients => 254,
+            NetworkSite::Node(node) => u8::try_from(node + 1).expect("a deployment has few nodes"),
+            NetworkSite::Clients => 254,
         };
         Ipv4Addr::new(10, self.net.0, self.net.1, last)
     }
 
-    fn places(&self) -> Vec<Place> {
-        (0..self.nodes).map(Place::Node).chain([Place::Clients]).collect()
+    fn places(&self) -> Vec<NetworkSite> {
+        (0..self.nodes).map(NetworkSite::Node).chain([NetworkSite::Clients]).collect()
     }
 
-    fn pairs(&self) -> Vec<(Place, Place)> {
+    fn pairs(&self) -> Vec<(NetworkSite, NetworkSite)> {
         let all = self.places();
         all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to))).filter(|(a, b)| a != b).collect()
     }
 
     /// Tells each `from` where `to` is, or where nobody is.
-    fn point(&self, pairs: &[(Place, Place)], nowhere: bool) -> Result<()> {
+    fn point(&self, pairs: &[(NetworkSite, NetworkSite)], nowhere: bool) -> Result<()> {
         for from in self.places() {
             let (space, device) = match from {
-                Place::Node(node) => (Some(self.space(node)), "eth0"),
-                Place::Clients => (None, self.name.as_str()),
+                NetworkSite::Node(node) => (Some(self.space(node)), "eth0"),
+                NetworkSite::Clients => (None, self.name.as_str()),
             };
             let mut lines = String::new();
             for (_, to) in pairs.iter().filter(|(place, _)| *place == from) {
@@ -263,10 +263,10 @@ impl Drop for Namespaces {
     }
 }
 
-fn hardware(place: Place) -> String {
+fn hardware(place: NetworkSite) -> String {
     match place {
-        Place::Node(node) => format!("02:72:64:00:00:{:02x}", node + 1),
-        Place::Clients => "02:72:64:00:00:fe".into(),
+        NetworkSite::Node(node) => format!("02:72:64:00:00:{:02x}", node + 1),
+        NetworkSite::Clients => "02:72:64:00:00:fe".into(),
     }
 }
 

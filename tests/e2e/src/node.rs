@@ -1,4 +1,4 @@
-//! One server process, over all its lives.
+//! One server node, across restarts.
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 
 /// A node: where it is, what it is started with, its process.
 #[derive(Debug)]
-pub struct Node {
-    /// Where clients reach it.
+pub struct E2eNode {
+    /// The client address.
     pub address: SocketAddr,
     /// Its data.
     pub dir: PathBuf,
-    /// What it writes to stdout and stderr, over all its lives.
+    /// The file with the node's stdout and stderr, across restarts.
     pub log: PathBuf,
     pub(crate) arguments: Vec<String>,
     pub(crate) child: Option<Child>,
     pub(crate) stopped: bool,
-    /// Whether it is gone for good, or not there yet: nobody waits for it.
+    /// True if the node is permanently gone or not started yet, so tests do not wait for it.
     pub is_away: bool,
 }
 
-impl Node {
+impl E2eNode {
     /// Starts its process. `command` is the program, in whatever network it belongs to.
     ///
     /// # Errors
@@ -41,12 +41,12 @@ impl Node {
         Ok(())
     }
 
-    /// Whether its process is there, as far as we know, stopped or not.
+    /// True if the process exists as far as is known, even if suspended.
     pub fn is_running(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Whether its process is there and may run.
+    /// True if the process exists and is not suspended.
     pub fn is_up(&self) -> bool {
         self.is_running() && !self.stopped
     }
@@ -63,7 +63,7 @@ impl Node {
         Ok(())
     }
 
-    /// Has it start with this setting from now on.
+    /// Adds a setting for all later starts of the node.
     pub fn set(&mut self, name: &str, value: &str) {
         self.arguments.extend([format!("--{name}"), value.to_owned()]);
     }
@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// Whether the process ended although nobody ended it.
+    /// Returns the exit status if the process ended by itself.
     pub fn has_crashed(&mut self) -> Option<ExitStatus> {
         self.child.as_mut()?.try_wait().ok()?
     }
@@ -136,7 +136,7 @@ impl Node {
         Ok(())
     }
 
-    /// What it wrote so far.
+    /// Returns the node's output so far.
     pub fn log_text(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
@@ -148,7 +148,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for E2eNode {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
             // Failures here mean that it is gone, which is the aim.

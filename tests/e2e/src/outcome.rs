@@ -1,7 +1,7 @@
-//! What an answer says of a write.
+//! Classifies replies to writes as acknowledged, refused or unknown.
 
-use crate::history::Outcome;
-use redoubt_tests::Reply;
+use crate::history::RequestOutcome;
+use redoubt_tests::TestReply;
 
 /// Errors that promise that nothing was done. Every other error leaves it open.
 const REFUSALS: &[&str] = &[
@@ -23,14 +23,14 @@ pub fn is_refusal(text: &str) -> bool {
     text.split([' ', ':']).next().is_some_and(|word| REFUSALS.contains(&word))
 }
 
-/// What a reply, or the lack of one, says.
-pub fn of(reply: &anyhow::Result<Reply>) -> (Outcome, Option<Box<str>>) {
+/// Returns the outcome and error text for a reply, or for its absence.
+pub fn of(reply: &anyhow::Result<TestReply>) -> (RequestOutcome, Option<Box<str>>) {
     match reply {
-        Ok(Reply::Error(text)) => {
-            let outcome = if is_refusal(text) { Outcome::Refused } else { Outcome::Unknown };
+        Ok(TestReply::Error(text)) => {
+            let outcome = if is_refusal(text) { RequestOutcome::Refused } else { RequestOutcome::Unknown };
             (outcome, Some(text.as_str().into()))
         }
-        Ok(_) => (Outcome::Acked, None),
-        Err(error) => (Outcome::Unknown, Some(format!("{error:#}").into())),
+        Ok(_) => (RequestOutcome::Acked, None),
+        Err(error) => (RequestOutcome::Unknown, Some(format!("{error:#}").into())),
     }
 }

@@ -2,11 +2,11 @@
 //! epoch.
 
 use crate::clock;
-use crate::facts::Facts;
-use crate::history::{Ack, Kind, Outcome, Record};
-use crate::link::Link;
+use crate::facts::InfoHa;
+use crate::history::{Ack, ClientAction, RequestOutcome, RequestRecord};
+use crate::link::E2eConnection;
 use crate::outcome;
-use crate::watch::Known;
+use crate::watch::ObservedState;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -21,56 +21,56 @@ const CONNECT: Duration = Duration::from_millis(250);
 /// The key of the set they write to.
 pub const KEY: u32 = u32::MAX;
 
-/// What probes found.
-pub type Found = (Vec<Record>, Vec<Ack>);
+/// The requests and acknowledgements that probes recorded.
+pub type ProbeResults = (Vec<RequestRecord>, Vec<Ack>);
 
 /// Begins to probe, a thread for each node. Members added are numbers that `values` gives.
 pub fn start(
     addresses: &[SocketAddr],
     tag: &str,
-    known: &Arc<Known>,
+    known: &Arc<ObservedState>,
     values: &Arc<AtomicU32>,
-) -> Vec<JoinHandle<Found>> {
+) -> Vec<JoinHandle<ProbeResults>> {
     let begin = |(node, &address): (usize, &SocketAddr)| {
-        let probe = Probe {
+        let probe = WriteProbe {
             node,
             key: format!("{tag}:set:{KEY}"),
             known: Arc::clone(known),
             values: Arc::clone(values),
             before: None,
-            found: Found::default(),
+            found: ProbeResults::default(),
         };
         std::thread::spawn(move || probe.run(address))
     };
     addresses.iter().enumerate().map(begin).collect()
 }
 
-struct Probe {
+struct WriteProbe {
     node: usize,
     key: String,
-    known: Arc<Known>,
+    known: Arc<ObservedState>,
     values: Arc<AtomicU32>,
-    /// Which primary of which epoch answered last on this connection.
+    /// The primary and epoch that last answered on this connection.
     before: Option<(String, u64)>,
-    found: Found,
+    found: ProbeResults,
 }
 
-impl Probe {
-    fn run(mut self, address: SocketAddr) -> Found {
+impl WriteProbe {
+    fn run(mut self, address: SocketAddr) -> ProbeResults {
         let mut link = None;
         while !self.known.has_ended() {
             std::thread::sleep(PERIOD);
             let is_good = link.as_mut().is_some_and(|open| self.write(open));
             if !is_good {
                 self.before = None;
-                link = Link::connect(address, CONNECT).ok();
+                link = E2eConnection::connect(address, CONNECT).ok();
             }
         }
         self.found
     }
 
     /// False when the connection is of no further use.
-    fn write(&mut self, link: &mut Link) -> bool {
+    fn write(&mut self, link: &mut E2eConnection) -> bool {
         let value = self.values.fetch_add(1, Relaxed);
         let invoked = clock::now();
         let known = Arc::clone(&self.known);
@@ -80,11 +80,20 @@ impl Probe {
         let returned = clock::now();
         let (outcome, note) = outcome::of(&reply);
         let (node, worker) = (self.node as u8, u16::MAX - self.node as u16);
-        let record =
-            Record { worker, node, kind: Kind::Add, key: KEY, value, invoked, returned, outcome, note };
+        let record = RequestRecord {
+            worker,
+            node,
+            kind: ClientAction::Add,
+            key: KEY,
+            value,
+            invoked,
+            returned,
+            outcome,
+            note,
+        };
         self.found.0.push(record);
         let facts = match reply {
-            Ok(_) => link.read(TIMEOUT, || known.has_ended()).and_then(|reply| Facts::read(&reply)),
+            Ok(_) => link.read(TIMEOUT, || known.has_ended()).and_then(|reply| InfoHa::read(&reply)),
             Err(_) => return false,
         };
         let Ok(facts) = facts else { return false };
@@ -92,7 +101,7 @@ impl Probe {
         let after = is_primary.then(|| (facts.node().to_owned(), facts.epoch()));
         let before = std::mem::replace(&mut self.before, after);
         // The same before and after: so it was the same in between.
-        if let (Outcome::Acked, Some((node, epoch))) = (outcome, &self.before)
+        if let (RequestOutcome::Acked, Some((node, epoch))) = (outcome, &self.before)
             && before == self.before
         {
             self.found.1.push(Ack { node: node.clone(), epoch: *epoch, invoked, returned });

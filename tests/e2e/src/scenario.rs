@@ -1,9 +1,9 @@
-//! What tests of one fault have in common: a load before, during and after it, and the judgement of what clients saw.
+//! The common frame of single-fault tests: load before, during and after the fault, then a check of the history.
 
 use crate::deployment::PATIENCE;
-use crate::history::History;
+use crate::history::ClientHistory;
 use crate::torture::judge;
-use crate::{Deployment, Load, LoadOptions, Options};
+use crate::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
 
 /// Runs a fault under load, has everybody come back who is not away, and checks what clients saw. An empty history where
 /// what the options ask for cannot be had.
@@ -12,13 +12,13 @@ use crate::{Deployment, Load, LoadOptions, Options};
 /// When anything is not as it should be.
 #[track_caller]
 pub fn under_load(
-    options: &Options,
+    options: &E2eOptions,
     load: &LoadOptions,
-    fault: impl FnOnce(&mut Deployment, &Load),
-) -> History {
-    let started = Deployment::start(options).expect("a deployment starts");
-    let Some(mut deployment) = started else { return History::default() };
-    let load = Load::start(&deployment.addresses(), load);
+    fault: impl FnOnce(&mut E2eDeployment, &ClientLoad),
+) -> ClientHistory {
+    let started = E2eDeployment::start(options).expect("a deployment starts");
+    let Some(mut deployment) = started else { return ClientHistory::default() };
+    let load = ClientLoad::start(&deployment.addresses(), load);
     load.wait_acked(200, PATIENCE).expect("writes flow before the fault");
     fault(&mut deployment, &load);
     deployment.start_missing().expect("they start");
@@ -39,7 +39,7 @@ pub fn under_load(
 /// # Panics
 /// When they do not.
 #[track_caller]
-pub fn others_go_on(deployment: &mut Deployment, load: &Load, without: usize) {
+pub fn others_go_on(deployment: &mut E2eDeployment, load: &ClientLoad, without: usize) {
     deployment.wait_other_primary(without).expect("another leads");
     load.wait_acked(200, PATIENCE).expect("writes go on");
 }

@@ -5,23 +5,23 @@ use std::sync::{Condvar, Mutex, PoisonError};
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static ENDED: Condvar = Condvar::new();
 
-/// The right to run a deployment, given back when it is dropped. Who has one must not wait for another.
+/// A permit to run a deployment, returned on drop. Its holder must not wait for a second one.
 #[derive(Debug)]
-pub(crate) struct Turn;
+pub(crate) struct DeploymentPermit;
 
-impl Turn {
+impl DeploymentPermit {
     /// Waits for one.
-    pub(crate) fn take() -> Turn {
+    pub(crate) fn take() -> DeploymentPermit {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
         let mut running =
             ENDED.wait_while(running, |running| *running >= cores).unwrap_or_else(PoisonError::into_inner);
         *running += 1;
-        Turn
+        DeploymentPermit
     }
 }
 
-impl Drop for Turn {
+impl Drop for DeploymentPermit {
     fn drop(&mut self) {
         *RUNNING.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
         ENDED.notify_one();

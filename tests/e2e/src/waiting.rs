@@ -1,15 +1,15 @@
 //! Clients that send one write each and wait for its answer as long as it takes: what they are told is kept.
 
-use crate::link::Link;
+use crate::link::E2eConnection;
 use anyhow::Result;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Connections that wait, and the key each has written.
 #[derive(Debug, Default)]
-pub struct Waiting(Vec<(String, Link)>);
+pub struct WaitingWriters(Vec<(String, E2eConnection)>);
 
-impl Waiting {
+impl WaitingWriters {
     /// Has so many more clients send their write to this node.
     ///
     /// # Errors
@@ -17,7 +17,7 @@ impl Waiting {
     pub fn send(&mut self, address: SocketAddr, count: usize) -> Result<()> {
         for _ in 0..count {
             let key = format!("e2e:waiting:{:016x}", fastrand::u64(..));
-            let mut link = Link::connect(address, Duration::from_secs(5))?;
+            let mut link = E2eConnection::connect(address, Duration::from_secs(5))?;
             link.send(&["SET", &key, "1"])?;
             self.0.push((key, link));
         }
@@ -26,7 +26,7 @@ impl Waiting {
 
     /// The keys whose writers were told that they are written. Who has no answer within `patience` counts as not told.
     pub fn told(self, patience: Duration) -> Vec<String> {
-        let is_told = |(key, mut link): (String, Link)| {
+        let is_told = |(key, mut link): (String, E2eConnection)| {
             let reply = link.read(patience, || false);
             reply.is_ok_and(|reply| !reply.is_error()).then_some(key)
         };
@@ -40,7 +40,7 @@ impl Waiting {
 /// When it does not answer.
 pub fn missing(address: SocketAddr, keys: Vec<String>) -> Result<Vec<String>> {
     let limit = Duration::from_secs(5);
-    let mut link = Link::connect(address, limit)?;
+    let mut link = E2eConnection::connect(address, limit)?;
     let mut missing = Vec::new();
     for key in keys {
         let reply = link.call(&["EXISTS", &key], limit)?;

@@ -1,9 +1,9 @@
 //! Asks every node all the time what it is. Clients learn from it who the primary is; the checker, what nodes claimed.
 
 use crate::clock;
-use crate::facts::Facts;
-use crate::history::Sample;
-use crate::link::Link;
+use crate::facts::InfoHa;
+use crate::history::NodeSample;
+use crate::link::E2eConnection;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -14,26 +14,26 @@ use std::time::Duration;
 const PERIOD: Duration = Duration::from_millis(8);
 const TIMEOUT: Duration = Duration::from_millis(250);
 
-/// What is known at this moment.
+/// Live state shared by the threads of a load: the current primary and the acknowledged writes.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct ObservedState {
     /// The newest epoch in which a node said that it serves, times 256, and the number of that node, plus 1.
     primary: AtomicU64,
     /// Acknowledged writes of all writers.
     pub acked: AtomicU64,
-    /// When the last of them came.
+    /// Time of the last acknowledgement.
     pub last_ack: AtomicU64,
-    /// Whether all threads are to end.
+    /// True once all threads must stop.
     pub ended: AtomicBool,
 }
 
-impl Known {
+impl ObservedState {
     /// The node that serves in the newest epoch.
     pub fn primary(&self) -> Option<usize> {
         (self.primary.load(SeqCst) as usize & 0xff).checked_sub(1)
     }
 
-    /// Whether the threads are to end.
+    /// True once the threads must stop.
     pub fn has_ended(&self) -> bool {
         self.ended.load(SeqCst)
     }
@@ -46,7 +46,7 @@ impl Known {
 }
 
 /// Begins to watch; a thread for each node, which returns what it heard.
-pub fn start(addresses: &[SocketAddr], known: &Arc<Known>) -> Vec<JoinHandle<Vec<Sample>>> {
+pub fn start(addresses: &[SocketAddr], known: &Arc<ObservedState>) -> Vec<JoinHandle<Vec<NodeSample>>> {
     let watch = |(number, &address): (usize, &SocketAddr)| {
         let known = Arc::clone(known);
         std::thread::spawn(move || watch(number, address, &known))
@@ -54,18 +54,18 @@ pub fn start(addresses: &[SocketAddr], known: &Arc<Known>) -> Vec<JoinHandle<Vec
     addresses.iter().enumerate().map(watch).collect()
 }
 
-fn watch(number: usize, address: SocketAddr, known: &Known) -> Vec<Sample> {
-    let mut samples: Vec<Sample> = Vec::new();
-    let mut link: Option<Link> = None;
+fn watch(number: usize, address: SocketAddr, known: &ObservedState) -> Vec<NodeSample> {
+    let mut samples: Vec<NodeSample> = Vec::new();
+    let mut link: Option<E2eConnection> = None;
     while !known.has_ended() {
         std::thread::sleep(PERIOD);
         let Some(open) = link.as_mut() else {
-            link = Link::connect(address, TIMEOUT).ok();
+            link = E2eConnection::connect(address, TIMEOUT).ok();
             continue;
         };
         let asked = clock::now();
         let said = open.call_unless(&["INFO", "ha"], TIMEOUT, || known.has_ended());
-        let Ok(facts) = said.and_then(|reply| Facts::read(&reply)) else {
+        let Ok(facts) = said.and_then(|reply| InfoHa::read(&reply)) else {
             link = None;
             continue;
         };
@@ -77,8 +77,8 @@ fn watch(number: usize, address: SocketAddr, known: &Known) -> Vec<Sample> {
     samples
 }
 
-fn sample(facts: &Facts, asked: u64) -> Sample {
-    Sample {
+fn sample(facts: &InfoHa, asked: u64) -> NodeSample {
+    NodeSample {
         node: facts.node().into(),
         incarnation: facts.number("ha_incarnation"),
         epoch: facts.epoch(),
@@ -90,8 +90,9 @@ fn sample(facts: &Facts, asked: u64) -> Sample {
 }
 
 /// Of equal ones in a row the first and the last stay.
-fn note(samples: &mut Vec<Sample>, new: Sample) {
-    let is_same = |old: &Sample| Sample { asked: new.asked, answered: new.answered, ..old.clone() } == new;
+fn note(samples: &mut Vec<NodeSample>, new: NodeSample) {
+    let is_same =
+        |old: &NodeSample| NodeSample { asked: new.asked, answered: new.answered, ..old.clone() } == new;
     if let [.., before, last] = samples.as_mut_slice()
         && is_same(before)
         && is_same(last)

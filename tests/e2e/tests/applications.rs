@@ -1,15 +1,15 @@
 //! Applications on servers in trouble: what `cargo xtask torture` runs for long, once and short. Job queues of other languages have
 //! tests of their own.
 
-use redoubt_e2e::Options;
+use redoubt_e2e::E2eOptions;
 use redoubt_e2e::applications::ALL;
-use redoubt_e2e::torture::{Plan, Trouble, run_applications};
+use redoubt_e2e::torture::{RoundPlan, Trouble, run_applications};
 
 /// All applications of this program go through these kinds of trouble, and their users complain of nothing.
 #[track_caller]
-fn go_through(options: Options, troubles: &[Trouble]) {
+fn go_through(options: E2eOptions, troubles: &[Trouble]) {
     let applications = ALL.iter().filter(|kind| !kind.is_foreign).collect();
-    let done = run_applications(&Plan { options, applications, troubles: troubles.to_vec(), seed: 7 });
+    let done = run_applications(&RoundPlan { options, applications, troubles: troubles.to_vec(), seed: 7 });
     println!("{}", done.unwrap_or_else(|error| panic!("{error:#}")));
 }
 
@@ -17,10 +17,10 @@ fn go_through(options: Options, troubles: &[Trouble]) {
 fn applications_on_a_deployment() {
     use Trouble::{ClientsDisconnect, MemoryFills, PasswordChanges, PrimaryDies, SavesFail};
     let troubles = [MemoryFills, SavesFail, PasswordChanges, ClientsDisconnect, PrimaryDies];
-    go_through(Options::default(), &troubles);
+    go_through(E2eOptions::default(), &troubles);
 }
 
 #[test]
 fn applications_on_a_cluster() {
-    go_through(Options::cluster(3), &[Trouble::SlotsMove, Trouble::MemoryFills, Trouble::ReplicaDies]);
+    go_through(E2eOptions::cluster(3), &[Trouble::SlotsMove, Trouble::MemoryFills, Trouble::ReplicaDies]);
 }

@@ -1,24 +1,24 @@
 //! Much data: what a node has it does not copy again, and nobody waits for what has to be copied.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::heavy::{Heavy, value};
-use redoubt_e2e::link::Link;
+use redoubt_e2e::heavy::{HeavyLoad, value};
+use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::scenario::under_load;
-use redoubt_e2e::{Deployment, LoadOptions, Options};
-use redoubt_tests::Reply;
+use redoubt_e2e::{E2eDeployment, E2eOptions, LoadOptions};
+use redoubt_tests::TestReply;
 use std::time::Duration;
 
 const MEGABYTE: usize = 1 << 20;
 /// For a call with much data, on a machine that does other things too.
 const LONG: Duration = Duration::from_secs(60);
 
-fn ask(deployment: &Deployment, node: usize, words: &[&[u8]]) -> Reply {
-    let mut link = Link::connect(deployment.nodes[node].address, LONG).expect("it accepts");
+fn ask(deployment: &E2eDeployment, node: usize, words: &[&[u8]]) -> TestReply {
+    let mut link = E2eConnection::connect(deployment.nodes[node].address, LONG).expect("it accepts");
     link.call(words, LONG).expect("it answers")
 }
 
 /// So many keys with a megabyte each.
-fn fill(deployment: &Deployment, keys: usize) {
+fn fill(deployment: &E2eDeployment, keys: usize) {
     let (primary, value) = (deployment.primary().expect("a primary"), value(MEGABYTE));
     for key in 0..keys {
         let reply = ask(deployment, primary, &[b"SET", format!("data:{key}").as_bytes(), &value]);
@@ -27,7 +27,7 @@ fn fill(deployment: &Deployment, keys: usize) {
 }
 
 /// Number of times that a node had to copy everything.
-fn copies(deployment: &Deployment, node: usize) -> usize {
+fn copies(deployment: &E2eDeployment, node: usize) -> usize {
     deployment.nodes[node].log_text().matches("it sends all its data").count()
 }
 
@@ -35,10 +35,10 @@ fn copies(deployment: &Deployment, node: usize) -> usize {
 /// long been back.
 #[test]
 fn a_replica_goes_on_from_where_it_is() {
-    let options = Options::default().with("repl-backlog-size", "16kb");
+    let options = E2eOptions::default().with("repl-backlog-size", "16kb");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         fill(deployment, 60);
-        let heavy = Heavy::start(&deployment.addresses(), 4, MEGABYTE);
+        let heavy = HeavyLoad::start(&deployment.addresses(), 4, MEGABYTE);
         for planned in [false, true, false] {
             heavy.wait_acked(20, PATIENCE).expect("large values are written");
             let primary = deployment.primary().expect("a primary");
@@ -71,14 +71,14 @@ fn a_replica_goes_on_from_where_it_is() {
 /// Two of three nodes only hold copies (`replica-priority 0`). What only they have goes to the one that may lead.
 #[test]
 fn nodes_that_may_not_lead_hand_their_data_on() {
-    let mut deployment = Deployment::prepare(&Options::default()).expect("ports").expect("loopback");
+    let mut deployment = E2eDeployment::prepare(&E2eOptions::default()).expect("ports").expect("loopback");
     for node in 0..3 {
         if node > 0 {
             deployment.nodes[node].set("replica-priority", "0");
         }
         deployment.start_node(node).expect("it starts");
     }
-    let the_first_leads = |deployment: &mut Deployment| {
+    let the_first_leads = |deployment: &mut E2eDeployment| {
         deployment
             .until("node 0 leads again", PATIENCE, |all| all.primary().filter(|node| *node == 0))
             .expect("it can");
@@ -96,13 +96,13 @@ fn nodes_that_may_not_lead_hand_their_data_on() {
         deployment.start_node(0).expect("it starts");
     }
     the_first_leads(&mut deployment);
-    assert_eq!(ask(&deployment, 2, &[b"GET", b"n"]), Reply::Bulk(b"2".to_vec()), "nothing was on a disk");
+    assert_eq!(ask(&deployment, 2, &[b"GET", b"n"]), TestReply::Bulk(b"2".to_vec()), "nothing was on a disk");
 }
 
 /// The data are in the memory of one node. Who stops it after the others have begun to copy them loses nothing.
 #[test]
 fn the_last_copy_waits_until_there_is_another() {
-    let mut deployment = Deployment::start(&Options::default()).expect("it starts").expect("loopback");
+    let mut deployment = E2eDeployment::start(&E2eOptions::default()).expect("it starts").expect("loopback");
     fill(&deployment, 60);
     let primary = deployment.primary().expect("a primary");
     let others: Vec<usize> = (0..3).filter(|node| *node != primary).collect();
@@ -118,7 +118,7 @@ fn the_last_copy_waits_until_there_is_another() {
     deployment.nodes[primary].term().expect("signalled");
     deployment.nodes[primary].wait_exit(LONG).expect("it ends");
     let next = deployment.wait_other_primary(primary).expect("another leads");
-    assert_eq!(ask(&deployment, next, &[b"STRLEN", b"data:59"]), Reply::Int(MEGABYTE as i64));
+    assert_eq!(ask(&deployment, next, &[b"STRLEN", b"data:59"]), TestReply::Int(MEGABYTE as i64));
 }
 
 /// A value that takes longer to copy than writes wait for a replica is no failure of anybody, whatever command brings it. Others go on
@@ -126,14 +126,14 @@ fn the_last_copy_waits_until_there_is_another() {
 #[test]
 fn a_large_value_is_no_failure() {
     const BYTES: usize = 200 * MEGABYTE;
-    under_load(&Options::default().durable(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().durable(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let epoch = deployment.facts(primary).expect("facts").epoch();
         let (text, size) = (value(BYTES), BYTES.to_string());
         let script: &[u8] =
             b"redis.call('SET', KEYS[1], string.rep('x', ARGV[1])) return redis.call('GET', KEYS[1])";
         ask(deployment, primary, &[b"SET", b"large:source", &text]);
-        let Reply::Bulk(dump) = ask(deployment, primary, &[b"DUMP", b"large:source"]) else {
+        let TestReply::Bulk(dump) = ask(deployment, primary, &[b"DUMP", b"large:source"]) else {
             panic!("the value is there: {}", deployment.state())
         };
         let calls: [&[&[u8]]; 4] = [

@@ -1,19 +1,19 @@
 //! Disks that are full or hang: nothing acknowledged is lost, and writes go on where there is a disk that works.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::facts::Facts;
-use redoubt_e2e::link::Link;
+use redoubt_e2e::facts::InfoHa;
+use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::scenario::{others_go_on, under_load};
-use redoubt_e2e::{Deployment, Load, LoadOptions, Options};
+use redoubt_e2e::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
 use std::time::{Duration, Instant};
 
-fn facts(deployment: &Deployment, node: usize) -> Facts {
+fn facts(deployment: &E2eDeployment, node: usize) -> InfoHa {
     deployment.facts(node).expect("it answers")
 }
 
 /// Fills the primary's disk until another leads, and has writes go on there for a while.
 #[track_caller]
-fn primary_fills_up(deployment: &mut Deployment, load: &Load) {
+fn primary_fills_up(deployment: &mut E2eDeployment, load: &ClientLoad) {
     let primary = deployment.primary().expect("a primary");
     let epoch = facts(deployment, primary).epoch();
     let begun = Instant::now();
@@ -29,8 +29,8 @@ fn primary_fills_up(deployment: &mut Deployment, load: &Load) {
     deployment.disks[primary].clear().expect("space again");
 }
 
-fn appends(policy: &str) -> Options {
-    Options::default().with_disks().with("appendonly", "yes").with("appendfsync", policy)
+fn appends(policy: &str) -> E2eOptions {
+    E2eOptions::default().with_disks().with("appendonly", "yes").with("appendfsync", policy)
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn the_primarys_disk_is_full_always() {
 
 #[test]
 fn the_primarys_snapshots_fail() {
-    let options = Options::default().with_disks().with("save", "1 1");
+    let options = E2eOptions::default().with_disks().with("save", "1 1");
     under_load(&options, &LoadOptions::default(), primary_fills_up);
 }
 
@@ -55,7 +55,8 @@ fn a_replicas_disk_is_full_always() {
     under_load(&appends("always"), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let replica = (primary + 1) % 3;
-        let left = |all: &Deployment| all.facts(primary).is_some_and(|facts| facts.number("ha_in_sync") == 2);
+        let left =
+            |all: &E2eDeployment| all.facts(primary).is_some_and(|facts| facts.number("ha_in_sync") == 2);
         deployment.fill(replica, left).expect("it leaves the set");
         load.wait_acked(500, PATIENCE).expect("writes go on");
         assert_eq!(deployment.primary(), Some(primary), "{}", deployment.state());
@@ -64,46 +65,48 @@ fn a_replicas_disk_is_full_always() {
     });
 }
 
-/// It has everything in memory, as it should, and so it may lead if there is nobody better. The primary is killed: the
-/// other replica leads, whose disk has space.
+/// The replica has all data in memory, so it may lead if there is no better one. When the primary is killed, the other
+/// replica leads, whose disk has space.
 #[test]
 fn a_replicas_disk_is_full_everysec() {
     under_load(&appends("everysec"), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let (full, other) = ((primary + 1) % 3, (primary + 2) % 3);
-        let noticed = |all: &Deployment| all.nodes[full].log_text().contains("Error writing to the AOF file");
+        let noticed =
+            |all: &E2eDeployment| all.nodes[full].log_text().contains("Error writing to the AOF file");
         deployment.fill(full, noticed).expect("it is noticed");
         load.wait_acked(500, PATIENCE).expect("writes go on");
         deployment.kill(primary).expect("killed");
-        let leads = |all: &Deployment| (all.primary() == Some(other)).then_some(());
+        let leads = |all: &E2eDeployment| (all.primary() == Some(other)).then_some(());
         deployment.until("the one with space leads", PATIENCE, leads).expect("it leads");
         load.wait_acked(200, PATIENCE).expect("writes go on");
         deployment.disks[full].clear().expect("space again");
     });
 }
 
-/// What it cannot write gathers in its memory up to a limit, then the primary's stream waits: it leaves the set, and has
-/// everything once it has space.
+/// Unwritten data gathers in the replica's memory up to a limit; then the primary's stream waits. The replica leaves
+/// the in-sync set and catches up once it has space.
 #[test]
 fn a_replicas_disk_is_full_for_long() {
     const MEGABYTES: usize = 100;
     const LIMIT: u64 = 64 << 20;
-    let options = Options::default().with_disks_of(256).with("appendfsync", "everysec");
+    let options = E2eOptions::default().with_disks_of(256).with("appendfsync", "everysec");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let replica = (primary + 1) % 3;
-        let connect =
-            |node: usize| Link::connect(deployment.nodes[node].address, PATIENCE).expect("it accepts");
+        let connect = |node: usize| {
+            E2eConnection::connect(deployment.nodes[node].address, PATIENCE).expect("it accepts")
+        };
         let (mut there, mut here) = (connect(primary), connect(replica));
         here.call(&["CONFIG", "SET", "appendonly", "yes"], PATIENCE).expect("it is done");
         // Without its first base file it would begin anew instead of waiting for space.
-        let has_base = |_: &Deployment| {
+        let has_base = |_: &E2eDeployment| {
             let persistence = here.call(&["INFO", "persistence"], PATIENCE).ok()?;
-            (Facts::read(&persistence).ok()?.number("aof_rewrites") > 0).then_some(())
+            (InfoHa::read(&persistence).ok()?.number("aof_rewrites") > 0).then_some(())
         };
         deployment.until("the file is begun", PATIENCE, has_base).expect("it is begun");
         let noticed =
-            |all: &Deployment| all.nodes[replica].log_text().contains("Error writing to the AOF file");
+            |all: &E2eDeployment| all.nodes[replica].log_text().contains("Error writing to the AOF file");
         deployment.fill(replica, noticed).expect("it is noticed");
         let value = vec![b'v'; 1 << 20];
         for _ in 0..MEGABYTES {
@@ -111,11 +114,11 @@ fn a_replicas_disk_is_full_for_long() {
         }
         let mut waiting = || {
             let persistence = here.call(&["INFO", "persistence"], PATIENCE).expect("it answers");
-            Facts::read(&persistence).expect("INFO").number("aof_buffer_length")
+            InfoHa::read(&persistence).expect("INFO").number("aof_buffer_length")
         };
-        let gathers = |_: &Deployment| (waiting() >= LIMIT).then_some(());
+        let gathers = |_: &E2eDeployment| (waiting() >= LIMIT).then_some(());
         deployment.until("as much waits as may", PATIENCE, gathers).expect("it gathers");
-        let left = |all: &Deployment| (facts(all, primary).number("ha_in_sync") == 2).then_some(());
+        let left = |all: &E2eDeployment| (facts(all, primary).number("ha_in_sync") == 2).then_some(());
         deployment.until("it leaves the set", PATIENCE, left).expect("it leaves the set");
         let waits = waiting();
         assert!((LIMIT..LIMIT + (4 << 20)).contains(&waits), "{waits} bytes wait");
@@ -127,17 +130,17 @@ fn a_replicas_disk_is_full_for_long() {
     });
 }
 
-/// What nodes agree on has its space in advance: full disks all around do not keep them from choosing another primary.
+/// The Raft file is preallocated, so nodes with full disks can still choose a new primary.
 #[test]
 fn all_disks_are_full_and_the_primary_is_killed() {
-    under_load(&Options::default().with_disks(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().with_disks(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.disks.iter().for_each(|disk| disk.fill().expect("filled"));
         deployment.kill(primary).expect("killed");
         deployment.wait_other_primary(primary).expect("another leads");
         load.wait_acked(200, PATIENCE).expect("writes go on");
         std::thread::sleep(Duration::from_millis(200));
-        let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::Node::log_text).collect();
+        let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::E2eNode::log_text).collect();
         assert!(!logs.contains("raft.redb cannot be written"), "{}", deployment.state());
         deployment.disks.iter().for_each(|disk| disk.clear().expect("space again"));
     });
@@ -171,7 +174,7 @@ fn disks_hang_everysec() {
     });
 }
 
-/// What the nodes agree on has to reach disks that are slow for a moment; the primary keeps its lease meanwhile.
+/// The primary keeps its lease while Raft entries wait for briefly slow disks.
 #[test]
 fn slow_disks_of_the_replicas_cost_no_lease() {
     under_load(&appends("everysec"), &LoadOptions::default(), |deployment, load| {
@@ -179,7 +182,8 @@ fn slow_disks_of_the_replicas_cost_no_lease() {
         let epoch = facts(deployment, primary).number("ha_epoch");
         let replicas = [(primary + 1) % 3, (primary + 2) % 3];
         replicas.iter().for_each(|node| deployment.disks[*node].freeze().expect("frozen"));
-        let mut link = Link::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
+        let mut link =
+            E2eConnection::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
         link.send(&["CONFIG", "SET", "min-replicas-to-write", "1"]).expect("sent");
         // Longer than a lease lasts.
         std::thread::sleep(Duration::from_millis(1500));
@@ -195,12 +199,12 @@ fn slow_disks_of_the_replicas_cost_no_lease() {
 /// A node that cannot keep what it has promised ends, and says to its supervisor that this is no peaceful end.
 #[test]
 fn a_node_ends_whose_disk_can_only_be_read() {
-    under_load(&Options::default().with_disks(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().with_disks(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.disks[primary].fail().expect("it can only be read");
         // Something the nodes agree on has to be kept.
         let other = deployment.nodes[(primary + 1) % 3].address;
-        let mut link = Link::connect(other, PATIENCE).expect("it listens");
+        let mut link = E2eConnection::connect(other, PATIENCE).expect("it listens");
         link.call(&["CONFIG", "SET", "min-replicas-to-write", "1"], PATIENCE).expect("an answer");
         let status = deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
         assert!(!status.success(), "{status}");
@@ -213,7 +217,7 @@ fn a_node_ends_whose_disk_can_only_be_read() {
 #[test]
 fn a_hung_disk_does_not_fill_the_memory() {
     // The other nodes have room for all of it.
-    let disk = Options::default().with_disks_of(600);
+    let disk = E2eOptions::default().with_disks_of(600);
     let options = disk.with("appendonly", "yes").with("appendfsync", "everysec");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
@@ -221,8 +225,9 @@ fn a_hung_disk_does_not_fill_the_memory() {
         let value = vec![b'v'; 1 << 20];
         let mut link = None;
         // A busy primary may lose its lease for a moment, and its clients with it.
-        let moved = |all: &Deployment| {
-            let open = link.take().or_else(|| Link::connect(all.nodes[primary].address, PATIENCE).ok());
+        let moved = |all: &E2eDeployment| {
+            let open =
+                link.take().or_else(|| E2eConnection::connect(all.nodes[primary].address, PATIENCE).ok());
             link = open.and_then(|mut open| {
                 (0..20)
                     .try_for_each(|_| open.call(&[b"SET", b"big".as_slice(), &value], PATIENCE).map(drop))

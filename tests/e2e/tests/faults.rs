@@ -1,23 +1,23 @@
 //! One fault at a time, on a deployment under load: what was acknowledged stays, and writes go on.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::history::Outcome;
-use redoubt_e2e::link::Link;
-use redoubt_e2e::network::Place;
+use redoubt_e2e::history::RequestOutcome;
+use redoubt_e2e::link::E2eConnection;
+use redoubt_e2e::network::NetworkSite;
 use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::torture::judge;
-use redoubt_e2e::{Aim, Deployment, Load, LoadOptions, Options};
+use redoubt_e2e::{ClientLoad, ClientTarget, E2eDeployment, E2eOptions, LoadOptions};
 use std::time::{Duration, Instant};
 
 const CALL: Duration = Duration::from_secs(2);
 
-fn start(options: &Options) -> Option<Deployment> {
-    Deployment::start(options).expect("a deployment starts")
+fn start(options: &E2eOptions) -> Option<E2eDeployment> {
+    E2eDeployment::start(options).expect("a deployment starts")
 }
 
 #[test]
 fn the_primary_is_killed() {
-    under_load(&Options::default(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.kill(primary).expect("killed");
         others_go_on(deployment, load, primary);
@@ -26,7 +26,7 @@ fn the_primary_is_killed() {
 
 #[test]
 fn a_replica_is_killed() {
-    under_load(&Options::default(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.kill((primary + 1) % 3).expect("killed");
         load.wait_acked(200, PATIENCE).expect("writes go on with the other replica");
@@ -38,12 +38,13 @@ fn a_replica_is_killed() {
 fn the_primary_sleeps_and_wakes() {
     // Replicas of such a deployment answer reads from what they have: only writes are judged.
     let load = LoadOptions { plain: true, ..LoadOptions::default() };
-    under_load(&Options::default().with("ha-route", "off"), &load, |deployment, load| {
+    under_load(&E2eOptions::default().with("ha-route", "off"), &load, |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.nodes[primary].stop().expect("stopped");
         others_go_on(deployment, load, primary);
         let address = deployment.nodes[primary].address;
-        let mut late: Vec<Link> = (0..20).map(|_| Link::connect(address, CALL).expect("accepted")).collect();
+        let mut late: Vec<E2eConnection> =
+            (0..20).map(|_| E2eConnection::connect(address, CALL).expect("accepted")).collect();
         for link in &mut late {
             link.send(&["SET", "e2e:zombie", "1"]).expect("sent");
         }
@@ -62,7 +63,7 @@ fn the_primary_sleeps_and_wakes() {
 #[test]
 fn the_primarys_data_threads_hang() {
     let load = LoadOptions { plain: true, ..LoadOptions::default() };
-    let options = Options::default()
+    let options = E2eOptions::default()
         .with("ha-route", "off")
         .with("enable-debug-command", "yes")
         .with("ha-stall-timeout", "1500");
@@ -86,7 +87,7 @@ fn the_primarys_data_threads_hang() {
 #[test]
 fn a_slow_command_is_no_failure() {
     // Longer than writes wait for a replica that lags.
-    let options = Options::default().with("enable-debug-command", "yes").with("ha-stall-timeout", "6000");
+    let options = E2eOptions::default().with("enable-debug-command", "yes").with("ha-stall-timeout", "6000");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let epoch = deployment.facts(primary).expect("facts").epoch();
@@ -105,7 +106,7 @@ fn a_slow_command_is_no_failure() {
 
 #[test]
 fn a_handover_at_sigterm() {
-    let history = under_load(&Options::default(), &LoadOptions::default(), |deployment, load| {
+    let history = under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.nodes[primary].term().expect("signalled");
         let status = deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
@@ -117,7 +118,7 @@ fn a_handover_at_sigterm() {
 
 #[test]
 fn a_rolling_restart() {
-    under_load(&Options::default(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         for node in 0..3 {
             deployment.nodes[node].term().expect("signalled");
             deployment.nodes[node].wait_exit(PATIENCE).expect("it ends");
@@ -131,7 +132,7 @@ fn a_rolling_restart() {
 /// A majority, then all of them, in different orders; everything is on the disks.
 #[test]
 fn restarts_with_disks() {
-    under_load(&Options::default().durable(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().durable(), &LoadOptions::default(), |deployment, load| {
         let orders = [&[0, 1][..], &[0, 2, 1], &[2, 1, 0]];
         for order in orders {
             for &node in order {
@@ -156,7 +157,7 @@ fn restarts_with_disks() {
 /// Memory is the only place data is; one restart at a time loses nothing.
 #[test]
 fn restarts_without_disks_one_by_one() {
-    under_load(&Options::default(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         for _ in 0..2 {
             let primary = deployment.wait_primary().expect("a primary");
             deployment.kill(primary).expect("killed");
@@ -171,7 +172,7 @@ fn restarts_without_disks_one_by_one() {
 /// With its disk it loses who it was: it comes back as somebody new, and takes what there is.
 #[test]
 fn a_disk_is_lost() {
-    under_load(&Options::default().durable(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().durable(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let id = deployment.facts(primary).expect("facts").node().to_owned();
         deployment.kill(primary).expect("killed");
@@ -187,8 +188,9 @@ fn a_disk_is_lost() {
 /// All memory is gone: that is said, and all go on from the same.
 #[test]
 fn everything_is_lost() {
-    let Some(mut deployment) = start(&Options::default()) else { return };
-    let mut link = Link::connect(deployment.nodes[deployment.primary().unwrap()].address, CALL).unwrap();
+    let Some(mut deployment) = start(&E2eOptions::default()) else { return };
+    let mut link =
+        E2eConnection::connect(deployment.nodes[deployment.primary().unwrap()].address, CALL).unwrap();
     assert!(!link.call(&["SET", "e2e:gone", "1"], CALL).unwrap().is_error());
     for node in 0..3 {
         deployment.kill(node).unwrap();
@@ -199,7 +201,7 @@ fn everything_is_lost() {
     let primary = deployment.wait_ready().expect("they go on");
     let facts = deployment.facts(primary).unwrap();
     assert_eq!(facts.number("ha_recoveries"), 1, "{facts}");
-    let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::Node::log_text).collect();
+    let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::E2eNode::log_text).collect();
     assert!(logs.contains("All nodes with the newest data have restarted"), "{}", deployment.state());
 }
 
@@ -208,9 +210,9 @@ fn everything_is_lost() {
 #[test]
 fn the_empty_never_lead() {
     for empty in 0..2 {
-        let Some(mut deployment) = start(&Options::default().durable()) else { return };
+        let Some(mut deployment) = start(&E2eOptions::default().durable()) else { return };
         let primary = deployment.wait_ready().unwrap();
-        let mut link = Link::connect(deployment.nodes[primary].address, CALL).unwrap();
+        let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).unwrap();
         for value in 0..200 {
             let reply = link.call(&["RPUSH", "e2e:kept", &value.to_string()], CALL).unwrap();
             assert!(!reply.is_error(), "{reply}");
@@ -225,7 +227,7 @@ fn the_empty_never_lead() {
             deployment.start_node(node).unwrap();
         }
         let primary = deployment.wait_ready().expect("they go on");
-        let mut link = Link::connect(deployment.nodes[primary].address, CALL).unwrap();
+        let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).unwrap();
         assert_eq!(link.call(&["LLEN", "e2e:kept"], CALL).unwrap().int(), 200, "{}", deployment.state());
     }
 }
@@ -233,8 +235,8 @@ fn the_empty_never_lead() {
 /// Two of three are gone: every write is refused, quickly, and it heals by itself.
 #[test]
 fn no_majority() {
-    let options = LoadOptions { clients: vec![Aim::Any; 4], ..LoadOptions::default() };
-    under_load(&Options::default().durable(), &options, |deployment, _| {
+    let options = LoadOptions { clients: vec![ClientTarget::Any; 4], ..LoadOptions::default() };
+    under_load(&E2eOptions::default().durable(), &options, |deployment, _| {
         let primary = deployment.primary().expect("a primary");
         let others = [(primary + 1) % 3, (primary + 2) % 3];
         for node in others {
@@ -243,10 +245,10 @@ fn no_majority() {
         let address = deployment.nodes[primary].address;
         let write = || {
             let begun = Instant::now();
-            let mut link = Link::connect(address, CALL).expect("it listens");
+            let mut link = E2eConnection::connect(address, CALL).expect("it listens");
             (link.call(&["SET", "e2e:x", "1"], CALL), begun.elapsed())
         };
-        let refused = |_: &Deployment| write().0.is_ok_and(|reply| reply.is_error()).then_some(());
+        let refused = |_: &E2eDeployment| write().0.is_ok_and(|reply| reply.is_error()).then_some(());
         deployment.until("writes are refused", Duration::from_secs(10), refused).expect("refused");
         for _ in 0..20 {
             let (reply, took) = write();
@@ -263,15 +265,15 @@ fn no_majority() {
 #[test]
 fn a_partition_with_clients_on_the_minority_side() {
     let load = LoadOptions { plain: true, ..LoadOptions::default() };
-    under_load(&Options::default().cuttable().with("ha-route", "off"), &load, |deployment, _| {
+    under_load(&E2eOptions::default().cuttable().with("ha-route", "off"), &load, |deployment, _| {
         let primary = deployment.primary().expect("a primary");
         let epoch = deployment.facts(primary).expect("facts").epoch();
-        let others = [Place::Node((primary + 1) % 3), Place::Node((primary + 2) % 3)];
+        let others = [NetworkSite::Node((primary + 1) % 3), NetworkSite::Node((primary + 2) % 3)];
         deployment.network.isolate(&others).expect("cut");
         let cut = Instant::now();
         let address = deployment.nodes[primary].address;
-        let refused = |_: &Deployment| {
-            let mut link = Link::connect(address, CALL).ok()?;
+        let refused = |_: &E2eDeployment| {
+            let mut link = E2eConnection::connect(address, CALL).ok()?;
             let reply = link.call(&["SET", "e2e:minority", "1"], CALL).ok()?;
             reply.is_error().then_some(())
         };
@@ -280,7 +282,7 @@ fn a_partition_with_clients_on_the_minority_side() {
         std::thread::sleep(Duration::from_secs(2));
         deployment.network.heal().expect("healed");
         let moved =
-            |all: &Deployment| all.facts(all.primary()?).filter(|facts| facts.epoch() > epoch).map(drop);
+            |all: &E2eDeployment| all.facts(all.primary()?).filter(|facts| facts.epoch() > epoch).map(drop);
         deployment.until("the majority had chosen another", PATIENCE, moved).expect("a newer epoch");
     });
 }
@@ -288,24 +290,24 @@ fn a_partition_with_clients_on_the_minority_side() {
 /// The primary hears its followers, and they do not hear it.
 #[test]
 fn a_primary_that_nobody_hears() {
-    under_load(&Options::default().cuttable(), &LoadOptions::default(), |deployment, load| {
+    under_load(&E2eOptions::default().cuttable(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         for other in [(primary + 1) % 3, (primary + 2) % 3] {
-            deployment.network.cut(Place::Node(primary), Place::Node(other)).expect("cut");
+            deployment.network.cut(NetworkSite::Node(primary), NetworkSite::Node(other)).expect("cut");
         }
         others_go_on(deployment, load, primary);
         deployment.network.heal().expect("healed");
     });
 }
 
-/// What clients of nodes that stay see of a planned handover: nothing.
+/// Clients of the remaining nodes do not notice a planned handover.
 #[test]
 fn plain_clients_do_not_notice_a_handover() {
-    let Some(mut deployment) = start(&Options::default()) else { return };
+    let Some(mut deployment) = start(&E2eOptions::default()) else { return };
     let primary = deployment.wait_ready().unwrap();
-    let others = [(primary + 1) % 3, (primary + 2) % 3].map(Aim::Only);
+    let others = [(primary + 1) % 3, (primary + 2) % 3].map(ClientTarget::Only);
     let clients = LoadOptions { clients: others.repeat(3), probes: false, ..LoadOptions::default() };
-    let load = Load::start(&deployment.addresses(), &clients);
+    let load = ClientLoad::start(&deployment.addresses(), &clients);
     load.wait_acked(200, PATIENCE).expect("writes flow through any node");
     deployment.nodes[primary].term().unwrap();
     deployment.nodes[primary].wait_exit(PATIENCE).unwrap();
@@ -313,7 +315,8 @@ fn plain_clients_do_not_notice_a_handover() {
     let mut history = load.finish();
     // What is under way when the load ends has no answer.
     history.records.retain(|record| record.note.as_deref() != Some("given up"));
-    let failed: Vec<_> = history.records.iter().filter(|record| record.outcome != Outcome::Acked).collect();
+    let failed: Vec<_> =
+        history.records.iter().filter(|record| record.outcome != RequestOutcome::Acked).collect();
     assert!(failed.is_empty(), "{} requests failed: {:?}", failed.len(), &failed[..failed.len().min(5)]);
     deployment.start_node(primary).unwrap();
     let wrong = judge(&mut deployment, &history).unwrap();
@@ -327,18 +330,18 @@ fn waiting_clients_leave_the_nodes_their_files() {
     let dir = std::env::temp_dir().join(format!("redoubt-files-{}", std::process::id()));
     std::fs::create_dir_all(&dir).expect("a folder");
     let program = dir.join("server");
-    let real = redoubt_tests::Kind::Ours.program().expect("our own program");
+    let real = redoubt_tests::ServerKind::Ours.program().expect("our own program");
     let script = format!("#!/bin/sh\nulimit -n 300\nexec {} \"$@\"\n", real.display());
     std::fs::write(&program, script).expect("written");
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(&program, permissions).expect("it may be run");
-    let options = Options { program: Some(program), ..Options::default() };
+    let options = E2eOptions { program: Some(program), ..E2eOptions::default() };
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let crowded = deployment.nodes[(primary + 1) % 3].address;
         let mut crowd = Vec::new();
         for number in 0..180 {
-            let mut link = Link::connect(crowded, CALL).expect("accepted");
+            let mut link = E2eConnection::connect(crowded, CALL).expect("accepted");
             // Those for whom there is no room are told so.
             let _ = link.send(&["BLPOP", &format!("e2e:none:{number}"), "0"]);
             crowd.push(link);

@@ -2,25 +2,25 @@
 //! are told is true, and writes go on.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::link::Link;
-use redoubt_e2e::network::Wire;
-use redoubt_e2e::waiting::{Waiting, missing};
-use redoubt_e2e::{Deployment, Options};
+use redoubt_e2e::link::E2eConnection;
+use redoubt_e2e::network::PortGroup;
+use redoubt_e2e::waiting::{WaitingWriters, missing};
+use redoubt_e2e::{E2eDeployment, E2eOptions};
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(2);
 
-fn start() -> Option<Deployment> {
-    Deployment::start(&Options::default().cuttable()).expect("a deployment starts")
+fn start() -> Option<E2eDeployment> {
+    E2eDeployment::start(&E2eOptions::default().cuttable()).expect("a deployment starts")
 }
 
 fn others(node: usize) -> [usize; 2] {
     [(node + 1) % 3, (node + 2) % 3]
 }
 
-/// Whoever was told of a write finds it.
+/// Checks that every acknowledged write is present.
 #[track_caller]
-fn keeps_its_word(deployment: &mut Deployment, waiting: Waiting) {
+fn keeps_its_word(deployment: &mut E2eDeployment, waiting: WaitingWriters) {
     let primary = deployment.wait_ready().expect("all is well again");
     let address = deployment.nodes[primary].address;
     let missing = missing(address, waiting.told(PATIENCE)).expect("the primary answers");
@@ -33,19 +33,19 @@ fn streams_to_all_replicas_are_cut() {
     let Some(mut deployment) = start() else { return };
     for (pace, towards, back) in [(100, true, false), (0, true, false), (100, false, true), (0, true, true)] {
         let primary = deployment.wait_ready().expect("all is well");
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingWriters::default();
         for other in others(primary) {
             if towards {
-                deployment.network.cut_wire(primary, other, Wire::Clients).expect("cut");
+                deployment.network.cut_wire(primary, other, PortGroup::Clients).expect("cut");
             }
             if back {
-                deployment.network.cut_wire(other, primary, Wire::Clients).expect("cut");
+                deployment.network.cut_wire(other, primary, PortGroup::Clients).expect("cut");
             }
             waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
             std::thread::sleep(Duration::from_millis(pace));
         }
         let next = deployment.wait_other_primary(primary).expect("another leads");
-        let mut link = Link::connect(deployment.nodes[next].address, CALL).expect("it listens");
+        let mut link = E2eConnection::connect(deployment.nodes[next].address, CALL).expect("it listens");
         let reply = link.call(&["SET", "e2e:on", "1"], PATIENCE).expect("an answer");
         assert!(!reply.is_error(), "writes go on: {reply}");
         deployment.network.heal().expect("healed");
@@ -60,10 +60,10 @@ fn the_stream_to_one_replica_is_cut() {
     let primary = deployment.wait_ready().expect("all is well");
     let epoch = deployment.facts(primary).expect("facts").epoch();
     let [lost, _] = others(primary);
-    deployment.network.cut_wire(primary, lost, Wire::Clients).expect("cut");
-    let mut waiting = Waiting::default();
+    deployment.network.cut_wire(primary, lost, PortGroup::Clients).expect("cut");
+    let mut waiting = WaitingWriters::default();
     waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
-    let mut link = Link::connect(deployment.nodes[primary].address, CALL).expect("it listens");
+    let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).expect("it listens");
     for _ in 0..300 {
         let reply = link.call(&["INCR", "e2e:on"], PATIENCE).expect("an answer");
         assert!(!reply.is_error(), "{reply}");
@@ -87,12 +87,12 @@ fn the_talk_of_the_primary_is_cut() {
     for back in [false, true] {
         let primary = deployment.wait_ready().expect("all is well");
         for other in others(primary) {
-            deployment.network.cut_wire(primary, other, Wire::Nodes).expect("cut");
+            deployment.network.cut_wire(primary, other, PortGroup::Nodes).expect("cut");
             if back {
-                deployment.network.cut_wire(other, primary, Wire::Nodes).expect("cut");
+                deployment.network.cut_wire(other, primary, PortGroup::Nodes).expect("cut");
             }
         }
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingWriters::default();
         waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
         deployment.wait_other_primary(primary).expect("another leads");
         waiting.send(deployment.nodes[primary].address, 20).expect("it listens");

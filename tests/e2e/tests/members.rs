@@ -1,16 +1,16 @@
-//! Who belongs to a deployment changes while it runs: nodes come, go for good and are replaced, under writers.
+//! Membership changes under write load: nodes join, leave permanently and are replaced.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::link::Link;
-use redoubt_e2e::network::Place;
+use redoubt_e2e::link::E2eConnection;
+use redoubt_e2e::network::NetworkSite;
 use redoubt_e2e::scenario::under_load;
-use redoubt_e2e::{Deployment, Load, LoadOptions, Options};
+use redoubt_e2e::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(2);
 
-/// What all running nodes agree on: members, voters, and the primary's in-sync set.
-fn counts(all: &Deployment) -> Option<(usize, usize, u64)> {
+/// Returns the numbers of members, voters and in-sync nodes, if all running nodes agree on them.
+fn counts(all: &E2eDeployment) -> Option<(usize, usize, u64)> {
     let up = (0..all.nodes.len()).filter(|node| all.nodes[*node].is_up());
     let said: Option<Vec<_>> = up
         .map(|node| {
@@ -26,28 +26,28 @@ fn counts(all: &Deployment) -> Option<(usize, usize, u64)> {
 }
 
 #[track_caller]
-fn comes_to(deployment: &mut Deployment, load: &Load, members: usize, voters: usize, in_sync: u64) {
+fn comes_to(deployment: &mut E2eDeployment, load: &ClientLoad, members: usize, voters: usize, in_sync: u64) {
     let what = format!("{members} members, {voters} voters, {in_sync} in sync");
     let wanted = Some((members, voters, in_sync));
     deployment.until(&what, PATIENCE, |all| (counts(all) == wanted).then_some(())).expect("agreed on");
     load.wait_acked(100, PATIENCE).expect("writes go on");
 }
 
-fn id(deployment: &Deployment, node: usize) -> String {
+fn id(deployment: &E2eDeployment, node: usize) -> String {
     deployment.facts(node).expect("it answers").node().to_owned()
 }
 
-fn votes(deployment: &Deployment, node: usize, asked: usize) -> bool {
+fn votes(deployment: &E2eDeployment, node: usize, asked: usize) -> bool {
     let id = id(deployment, node);
     let members = deployment.facts(asked).expect("it answers").members();
     members.iter().any(|member| member["id"] == id && member["voter"] == "1")
 }
 
 #[track_caller]
-fn forget(deployment: &mut Deployment, asked: usize, id: &str) {
+fn forget(deployment: &mut E2eDeployment, asked: usize, id: &str) {
     deployment
         .until("it is forgotten", PATIENCE, |all| {
-            let mut link = Link::connect(all.nodes[asked].address, CALL).ok()?;
+            let mut link = E2eConnection::connect(all.nodes[asked].address, CALL).ok()?;
             let reply = link.call(&["CLUSTER", "FORGET", id], CALL).ok()?;
             (!reply.is_error()).then_some(())
         })
@@ -58,7 +58,7 @@ fn forget(deployment: &mut Deployment, asked: usize, id: &str) {
 /// by command, comes back as somebody new without its disk, and the primary goes for good.
 #[test]
 fn voters_are_replaced() {
-    let options = Options::default().with_later_ones(2);
+    let options = E2eOptions::default().with_later_ones(2);
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         comes_to(deployment, load, 3, 3, 3);
         deployment.start_node(3).expect("a fourth starts");
@@ -96,7 +96,7 @@ fn voters_are_replaced() {
 /// have been away for long, it joins as somebody new, on the disk it has.
 #[test]
 fn the_dead_are_forgotten_in_time() {
-    let options = Options::default().with_later_ones(1).with("ha-forget-timeout", "3000");
+    let options = E2eOptions::default().with_later_ones(1).with("ha-forget-timeout", "3000");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let gone = id(deployment, primary);
@@ -114,14 +114,14 @@ fn the_dead_are_forgotten_in_time() {
 /// The process has not ended, and has to find out that nobody listens to it any more: it joins as another, without a restart.
 #[test]
 fn who_was_cut_off_for_too_long_joins_again() {
-    let options = Options::default().cuttable().with("ha-forget-timeout", "3000");
+    let options = E2eOptions::default().cuttable().with("ha-forget-timeout", "3000");
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let gone = id(deployment, primary);
-        deployment.network.isolate(&[Place::Node(primary)]).expect("cut");
+        deployment.network.isolate(&[NetworkSite::Node(primary)]).expect("cut");
         let other = (primary + 1) % 3;
         let is_forgotten =
-            |all: &Deployment| all.facts(other).filter(|facts| facts.members().len() == 2).map(drop);
+            |all: &E2eDeployment| all.facts(other).filter(|facts| facts.members().len() == 2).map(drop);
         deployment.until("it is forgotten", PATIENCE, is_forgotten).expect("forgotten");
         deployment.network.heal().expect("healed");
         comes_to(deployment, load, 3, 3, 3);
@@ -132,7 +132,7 @@ fn who_was_cut_off_for_too_long_joins_again() {
 /// Of two nodes one has the only vote. Whichever stops as planned, the other goes on: the vote moves first.
 #[test]
 fn of_two_nodes_each_may_stop() {
-    let options = Options { nodes: 2, founders: 2, ..Options::default() };
+    let options = E2eOptions { nodes: 2, founders: 2, ..E2eOptions::default() };
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         for turn in 0..4 {
             // Once the primary, once the replica; once who has the vote, once who has not.

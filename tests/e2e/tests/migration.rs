@@ -1,15 +1,15 @@
 //! Data that nodes have on their disks when a deployment begins, or goes on after all were stopped.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::link::Link;
-use redoubt_e2e::{Deployment, Options};
-use redoubt_tests::Kind;
+use redoubt_e2e::link::E2eConnection;
+use redoubt_e2e::{E2eDeployment, E2eOptions};
+use redoubt_tests::ServerKind;
 use std::process::{Command, Stdio};
 
 const KEYS: i64 = 500;
 
-fn count(deployment: &Deployment, node: usize) -> i64 {
-    let mut link = Link::connect(deployment.nodes[node].address, PATIENCE).expect("it listens");
+fn count(deployment: &E2eDeployment, node: usize) -> i64 {
+    let mut link = E2eConnection::connect(deployment.nodes[node].address, PATIENCE).expect("it listens");
     let mut is_there = |number: &i64| {
         let reply = link.call(&["GET", &format!("old:{number}")], PATIENCE).expect("an answer");
         reply.text() == "v"
@@ -18,9 +18,9 @@ fn count(deployment: &Deployment, node: usize) -> i64 {
 }
 
 /// Fills a folder as a server by itself does, ours or another, with a snapshot or an append-only file.
-fn fill(folder: &std::path::Path, kind: Kind, appends: bool, keys: i64) -> bool {
+fn fill(folder: &std::path::Path, kind: ServerKind, appends: bool, keys: i64) -> bool {
     let Some(program) = kind.program() else { return false };
-    let port = redoubt_e2e::network::Network::Loopback.port().expect("a free port").to_string();
+    let port = redoubt_e2e::network::E2eNetwork::Loopback.port().expect("a free port").to_string();
     let appends = if appends { "yes" } else { "no" };
     let dir = folder.display().to_string();
     let settings =
@@ -30,8 +30,9 @@ fn fill(folder: &std::path::Path, kind: Kind, appends: bool, keys: i64) -> bool 
         Command::new(program).args(settings).stdout(Stdio::null()).spawn().expect("a server starts");
     let address = format!("127.0.0.1:{port}").parse().expect("an address");
     let mut link = loop {
-        let link = Link::connect(address, PATIENCE).ok();
-        let is_ready = |link: &mut Link| link.call(&["PING"], PATIENCE).is_ok_and(|reply| !reply.is_error());
+        let link = E2eConnection::connect(address, PATIENCE).ok();
+        let is_ready =
+            |link: &mut E2eConnection| link.call(&["PING"], PATIENCE).is_ok_and(|reply| !reply.is_error());
         if let Some(link) = link.and_then(|mut link| is_ready(&mut link).then_some(link)) {
             break link;
         }
@@ -46,17 +47,17 @@ fn fill(folder: &std::path::Path, kind: Kind, appends: bool, keys: i64) -> bool 
     true
 }
 
-/// How everybody migrates: the folder of a server becomes that of one of three nodes, the others are empty.
+/// The usual migration: a server's folder becomes that of one of three nodes, and the others start empty.
 #[test]
 fn a_server_with_data_becomes_one_of_three_nodes() {
-    let kinds = [Kind::Ours, Kind::Redis7, Kind::Redis8, Kind::Valkey9];
+    let kinds = [ServerKind::Ours, ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9];
     let rounds = kinds.into_iter().flat_map(|kind| [(kind, false), (kind, true)]).enumerate();
     for (round, (kind, appends)) in rounds {
-        let mut options = Options::default();
+        let mut options = E2eOptions::default();
         if appends {
             options = options.with("appendonly", "yes");
         }
-        let Some(mut deployment) = Deployment::prepare(&options).expect("folders") else { return };
+        let Some(mut deployment) = E2eDeployment::prepare(&options).expect("folders") else { return };
         if !fill(&deployment.nodes[round % 3].dir, kind, appends, KEYS) {
             eprintln!("SKIPPED: there is no such server");
             continue;
@@ -73,10 +74,10 @@ fn a_server_with_data_becomes_one_of_three_nodes() {
 }
 
 /// Waits until a node says why it does not follow, or that it does.
-fn refusal(deployment: &mut Deployment, node: usize, refuses: bool) -> String {
+fn refusal(deployment: &mut E2eDeployment, node: usize, refuses: bool) -> String {
     let what = format!("node {node} refuses: {refuses}");
-    let said = |all: &Deployment| {
-        let mut link = Link::connect(all.nodes[node].address, PATIENCE).ok()?;
+    let said = |all: &E2eDeployment| {
+        let mut link = E2eConnection::connect(all.nodes[node].address, PATIENCE).ok()?;
         let info = link.call(&["INFO", "ha"], PATIENCE).ok()?.text();
         let why =
             info.lines().find_map(|line| line.strip_prefix("ha_refuses:")).unwrap_or_default().to_owned();
@@ -88,9 +89,11 @@ fn refusal(deployment: &mut Deployment, node: usize, refuses: bool) -> String {
 /// Two nodes come with data that have nothing to do with each other: neither is thrown away before somebody says so.
 #[test]
 fn unrelated_data_are_not_given_up_without_a_command() {
-    let Some(mut deployment) = Deployment::prepare(&Options::default()).expect("folders") else { return };
-    assert!(fill(&deployment.nodes[0].dir, Kind::Ours, false, 20));
-    assert!(fill(&deployment.nodes[1].dir, Kind::Ours, false, KEYS));
+    let Some(mut deployment) = E2eDeployment::prepare(&E2eOptions::default()).expect("folders") else {
+        return;
+    };
+    assert!(fill(&deployment.nodes[0].dir, ServerKind::Ours, false, 20));
+    assert!(fill(&deployment.nodes[1].dir, ServerKind::Ours, false, KEYS));
     for node in 0..3 {
         deployment.start_node(node).expect("it starts");
     }
@@ -100,7 +103,7 @@ fn unrelated_data_are_not_given_up_without_a_command() {
     deployment.kill(0).expect("killed");
     deployment.start_node(0).expect("it starts");
     assert_eq!(refusal(&mut deployment, 0, true), why, "it has them still");
-    let mut link = Link::connect(deployment.nodes[0].address, PATIENCE).expect("it listens");
+    let mut link = E2eConnection::connect(deployment.nodes[0].address, PATIENCE).expect("it listens");
     assert_eq!(link.call(&["CLUSTER", "RESET"], PATIENCE).expect("an answer").text(), "OK");
     assert!(link.call(&["CLUSTER", "RESET"], PATIENCE).expect("an answer").is_error());
     assert_eq!(deployment.wait_ready().expect("all are in sync"), 1);
@@ -114,9 +117,9 @@ fn unrelated_data_are_not_given_up_without_a_command() {
 #[test]
 fn copies_of_one_folder_on_all_nodes_are_the_same_data() {
     for appends in [false, true] {
-        let options = Options::default().with("appendonly", if appends { "yes" } else { "no" });
-        let Some(mut deployment) = Deployment::prepare(&options).expect("folders") else { return };
-        assert!(fill(&deployment.nodes[0].dir, Kind::Ours, appends, KEYS));
+        let options = E2eOptions::default().with("appendonly", if appends { "yes" } else { "no" });
+        let Some(mut deployment) = E2eDeployment::prepare(&options).expect("folders") else { return };
+        assert!(fill(&deployment.nodes[0].dir, ServerKind::Ours, appends, KEYS));
         for node in [1, 2] {
             let copied = Command::new("cp")
                 .arg("-a")
@@ -137,13 +140,16 @@ fn copies_of_one_folder_on_all_nodes_are_the_same_data() {
 #[test]
 fn what_one_disk_has_outlives_a_full_stop() {
     for first in 0..3 {
-        let Some(mut deployment) = Deployment::prepare(&Options::default()).expect("folders") else { return };
+        let Some(mut deployment) = E2eDeployment::prepare(&E2eOptions::default()).expect("folders") else {
+            return;
+        };
         deployment.nodes[0].set("appendonly", "yes");
         for node in 0..3 {
             deployment.start_node(node).expect("it starts");
         }
         let primary = deployment.wait_ready().expect("all are in sync");
-        let mut link = Link::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
+        let mut link =
+            E2eConnection::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
         for number in 0..KEYS {
             let reply = link.call(&["SET", &format!("old:{number}"), "v"], PATIENCE).expect("an answer");
             assert!(!reply.is_error(), "{reply}");
@@ -162,18 +168,19 @@ fn what_one_disk_has_outlives_a_full_stop() {
     }
 }
 
-/// What CONFIG SET says through a node holds for all, but not in their files: the next start finds the data all the same.
+/// CONFIG SET applies to all nodes but does not change their configuration files. The next start finds the data anyway.
 #[test]
 fn persistence_that_was_changed_through_a_node_outlives_a_full_stop() {
     for (in_file, changed, save) in [("no", "yes", ""), ("yes", "no", "3600 1")] {
-        let options = Options::default().with("appendonly", in_file).with("save", save);
-        let Some(mut deployment) = Deployment::start(&options).expect("folders") else { return };
+        let options = E2eOptions::default().with("appendonly", in_file).with("save", save);
+        let Some(mut deployment) = E2eDeployment::start(&options).expect("folders") else { return };
         let primary = deployment.wait_ready().expect("all are in sync");
-        let mut link = Link::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
+        let mut link =
+            E2eConnection::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
         let reply = link.call(&["CONFIG", "SET", "appendonly", changed], PATIENCE).expect("an answer");
         assert_eq!(reply.text(), "OK");
         for node in &deployment.nodes {
-            let mut link = Link::connect(node.address, PATIENCE).expect("it listens");
+            let mut link = E2eConnection::connect(node.address, PATIENCE).expect("it listens");
             let deadline = std::time::Instant::now() + PATIENCE;
             let (enabled, idle) =
                 (format!("aof_enabled:{}", u8::from(changed == "yes")), "aof_rewrite_in_progress:0");

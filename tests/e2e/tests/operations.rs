@@ -2,9 +2,9 @@
 //! and the certificates. On three nodes that take nothing but TLS, and on a cluster of six.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::{Deployment, Options};
-use redoubt_tests::certificates::{Certificates, cli, said};
-use redoubt_tests::{Kind, Server};
+use redoubt_e2e::{E2eDeployment, E2eOptions};
+use redoubt_tests::certificates::{TestCertificates, cli, said};
+use redoubt_tests::{ServerKind, TestServer};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// Runs a command of our program, which must succeed. Returns what it says.
 #[track_caller]
 fn redoubt(words: &[&str]) -> String {
-    let program = Kind::Ours.program().expect("our own program");
+    let program = ServerKind::Ours.program().expect("our own program");
     let output = Command::new(program).args(words).output().expect("it runs");
     assert!(output.status.success(), "{words:?}: {}", said(&output));
     said(&output)
@@ -29,28 +29,28 @@ fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 }
 
 /// Three nodes with `port 0`, and what their operator has.
-struct Encrypted {
-    all: Deployment,
-    files: Certificates,
+struct TlsDeployment {
+    all: E2eDeployment,
+    files: TestCertificates,
     password: &'static str,
 }
 
-impl Encrypted {
-    fn start(files: Certificates) -> Option<Encrypted> {
-        let mut options = Options::default().with("requirepass", "secret").with("masterauth", "secret");
+impl TlsDeployment {
+    fn start(files: TestCertificates) -> Option<TlsDeployment> {
+        let mut options = E2eOptions::default().with("requirepass", "secret").with("masterauth", "secret");
         let own =
             [("tls-cert-file", "server.crt"), ("tls-key-file", "server.key"), ("tls-ca-cert-file", "ca.crt")];
         for (name, file) in own {
             options = options.with(name, &files.text(file));
         }
         options = options.with("tls-cluster", "yes").with("port", "0");
-        let mut all = Deployment::prepare(&options).expect("folders")?;
+        let mut all = E2eDeployment::prepare(&options).expect("folders")?;
         for node in 0..3 {
             let port = all.nodes[node].address.port().to_string();
             all.nodes[node].set("tls-port", &port);
             all.start_node(node).expect("it starts");
         }
-        let started = Encrypted { all, files, password: "secret" };
+        let started = TlsDeployment { all, files, password: "secret" };
         started.wait_healthy(&[0, 1, 2]);
         Some(started)
     }
@@ -86,7 +86,7 @@ impl Encrypted {
     fn wait_healthy(&self, nodes: &[usize]) {
         for node in nodes {
             until("the node is in sync", || {
-                let program = Kind::Ours.program().expect("our own program");
+                let program = ServerKind::Ours.program().expect("our own program");
                 let (port, authority) = (self.port(*node).to_string(), self.files.text("ca.crt"));
                 let mut probe = Command::new(program);
                 probe.args(["health", "-p", &port, "-a", self.password, "--cacert", &authority]);
@@ -98,8 +98,8 @@ impl Encrypted {
 }
 
 /// Redis with a TLS port, which wants to see certificates.
-fn encrypted_redis(files: &Certificates) -> Option<(Server, u16)> {
-    let port = redoubt_e2e::network::Network::Loopback.port().expect("a free port");
+fn encrypted_redis(files: &TestCertificates) -> Option<(TestServer, u16)> {
+    let port = redoubt_e2e::network::E2eNetwork::Loopback.port().expect("a free port");
     let (text, own) = (port.to_string(), ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name)));
     let settings = [
         ("tls-port", text.as_str()),
@@ -109,16 +109,16 @@ fn encrypted_redis(files: &Certificates) -> Option<(Server, u16)> {
         ("repl-diskless-sync-delay", "0"),
         ("save", ""),
     ];
-    Some((Server::start(Kind::Redis7, &settings)?, port))
+    Some((TestServer::start(ServerKind::Redis7, &settings)?, port))
 }
 
 #[test]
 fn three_nodes_with_tls_alone() {
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let Some((redis, old_port)) = encrypted_redis(&files) else {
         return eprintln!("SKIPPED: there is no redis-server");
     };
-    let Some(mut new) = Encrypted::start(files) else { return };
+    let Some(mut new) = TlsDeployment::start(files) else { return };
     moves_in(&redis, old_port, &new);
 
     // A backup, an accident, and the way back while the application goes on.
@@ -160,7 +160,7 @@ fn three_nodes_with_tls_alone() {
 }
 
 /// Moves the keys of Redis while a client counts there. The count goes on where it was.
-fn moves_in(redis: &Server, port: u16, new: &Encrypted) {
+fn moves_in(redis: &TestServer, port: u16, new: &TlsDeployment) {
     let mut client = redis.client();
     for key in 0..2000 {
         client.call(&["SET", &format!("key:{key}"), "v"]);
@@ -168,7 +168,7 @@ fn moves_in(redis: &Server, port: u16, new: &Encrypted) {
     let (ends, address) = (Arc::new(AtomicBool::new(false)), redis.address());
     let told = Arc::clone(&ends);
     let counting = std::thread::spawn(move || {
-        let mut client = redoubt_tests::Client::connect(address).expect("it listens");
+        let mut client = redoubt_tests::TestClient::connect(address).expect("it listens");
         let mut count = 0;
         while !told.load(Relaxed) {
             let reply = client.line("INCR count");
@@ -196,16 +196,16 @@ fn moves_in(redis: &Server, port: u16, new: &Encrypted) {
 }
 
 /// Six nodes that speak TLS among themselves, and with clients that want it.
-fn encrypted_cluster(files: &Certificates) -> Option<Deployment> {
-    let mut options = Options::cluster(3).with("tls-cluster", "yes");
+fn encrypted_cluster(files: &TestCertificates) -> Option<E2eDeployment> {
+    let mut options = E2eOptions::cluster(3).with("tls-cluster", "yes");
     for (name, file) in
         [("tls-cert-file", "server.crt"), ("tls-key-file", "server.key"), ("tls-ca-cert-file", "ca.crt")]
     {
         options = options.with(name, &files.text(file));
     }
-    let mut cluster = Deployment::prepare(&options).expect("folders")?;
+    let mut cluster = E2eDeployment::prepare(&options).expect("folders")?;
     for node in 0..cluster.nodes.len() {
-        let port = redoubt_e2e::network::Network::Loopback.port().expect("a free port");
+        let port = redoubt_e2e::network::E2eNetwork::Loopback.port().expect("a free port");
         cluster.nodes[node].set("tls-port", &port.to_string());
         cluster.start_node(node).expect("it starts");
     }
@@ -214,11 +214,11 @@ fn encrypted_cluster(files: &Certificates) -> Option<Deployment> {
 }
 
 /// Waits until each node of a cluster says that it is well.
-fn wait_well(cluster: &Deployment, password: Option<&str>) {
+fn wait_well(cluster: &E2eDeployment, password: Option<&str>) {
     for node in &cluster.nodes {
         let port = node.address.port().to_string();
         until("it is well", || {
-            let program = Kind::Ours.program().expect("our own program");
+            let program = ServerKind::Ours.program().expect("our own program");
             let mut probe = Command::new(program);
             probe.args(["health", "-p", &port]).args(password.iter().flat_map(|password| ["-a", password]));
             probe.output().expect("it runs").status.success()
@@ -228,10 +228,10 @@ fn wait_well(cluster: &Deployment, password: Option<&str>) {
 
 #[test]
 fn a_cluster_of_six() {
-    let Some(redis) = Server::start(Kind::Redis7, &[("save", "")]) else {
+    let Some(redis) = TestServer::start(ServerKind::Redis7, &[("save", "")]) else {
         return eprintln!("SKIPPED: there is no redis-server");
     };
-    let files = Certificates::new();
+    let files = TestCertificates::new();
     let Some(mut cluster) = encrypted_cluster(&files) else { return };
     let mut client = redis.client();
     for key in 0..2000 {

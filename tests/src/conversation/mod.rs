@@ -2,45 +2,45 @@
 
 mod run;
 
-pub use run::{Outcome, run};
+pub use run::{ConversationResult, run};
 
-use crate::server::Kind;
+use crate::server::ServerKind;
 use crate::{notation, words};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A parsed file.
+/// A parsed conversation file: calls and their expected replies.
 #[derive(Clone, Debug)]
 pub struct Conversation {
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
     /// `@both`: run in RESP2 and in RESP3.
     pub both: bool,
     /// `@ours`: not run against the reference.
     pub ours_only: bool,
     /// The server that it is compared with: redis 7.0, or the one that `@needs` names.
-    pub reference: Kind,
+    pub reference: ServerKind,
     /// `@config name value`: options the server is started with.
     pub config: Vec<(String, String)>,
-    /// What happens, in order.
-    pub steps: Vec<Step>,
+    /// The steps, in order.
+    pub steps: Vec<ConversationStep>,
 }
 
-/// One thing that happens.
+/// One step of a conversation file, with its line.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct ConversationStep {
     /// Line of the file, from 1.
     pub line: usize,
     /// The line itself.
     pub text: String,
-    /// What to do.
-    pub action: Action,
+    /// The action to perform.
+    pub action: StepAction,
 }
 
 /// Kinds of steps.
 #[derive(Clone, Debug)]
-pub enum Action {
+pub enum StepAction {
     /// `@client name`: goes on with this connection, opening it if it is new.
     Client(String),
     /// `@resp 3`: switches the connection with HELLO.
@@ -83,7 +83,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Conversation> {
         path: path.into(),
         both: false,
         ours_only: false,
-        reference: Kind::Redis7,
+        reference: ServerKind::Redis7,
         config: Vec::new(),
         steps: Vec::new(),
     };
@@ -131,23 +131,23 @@ fn parse_line(conversation: &mut Conversation, lines: &[String], at: usize) -> R
             None => return Ok(1),
         }
     } else if let Some(call) = line.strip_prefix(">!") {
-        Action::Send(split(call)?)
+        StepAction::Send(split(call)?)
     } else if let Some(call) = line.strip_prefix('>') {
         let expectation = parse_expectation(lines, at + 1, "")?;
         used += expectation.count;
-        Action::Call(split(call)?, expectation)
+        StepAction::Call(split(call)?, expectation)
     } else if let Some(inline) = line.strip_prefix('<') {
         let expectation = parse_expectation(lines, at + 1, inline.trim_start())?;
         used += expectation.count;
-        Action::Read(expectation)
+        StepAction::Read(expectation)
     } else {
         bail!("neither a call, a reply to one, a directive nor a comment");
     };
-    conversation.steps.push(Step { line: at + 1, text: line.into(), action });
+    conversation.steps.push(ConversationStep { line: at + 1, text: line.into(), action });
     Ok(used)
 }
 
-fn parse_directive(conversation: &mut Conversation, directive: &str) -> Result<Option<Action>> {
+fn parse_directive(conversation: &mut Conversation, directive: &str) -> Result<Option<StepAction>> {
     let (name, value) = directive.split_once(' ').unwrap_or((directive, ""));
     let header = matches!(name, "both" | "ours" | "needs" | "config");
     if header && !conversation.steps.is_empty() {
@@ -156,18 +156,18 @@ fn parse_directive(conversation: &mut Conversation, directive: &str) -> Result<O
     match (name, value) {
         ("both", "") => conversation.both = true,
         ("ours", "") => conversation.ours_only = true,
-        ("needs", "8.0") => conversation.reference = Kind::Redis8,
-        ("needs", "8.8") => conversation.reference = Kind::Redis88,
-        ("needs", "valkey") => conversation.reference = Kind::Valkey9,
-        ("needs", "modules") => conversation.reference = Kind::Redis8Modules,
+        ("needs", "8.0") => conversation.reference = ServerKind::Redis8,
+        ("needs", "8.8") => conversation.reference = ServerKind::Redis88,
+        ("needs", "valkey") => conversation.reference = ServerKind::Valkey9,
+        ("needs", "modules") => conversation.reference = ServerKind::Redis8Modules,
         ("config", _) => {
             let (name, value) = value.split_once(' ').unwrap_or((value, ""));
             conversation.config.push((name.into(), value.into()));
         }
-        ("client", name) if !name.is_empty() => return Ok(Some(Action::Client(name.into()))),
+        ("client", name) if !name.is_empty() => return Ok(Some(StepAction::Client(name.into()))),
         ("resp", "2" | "3") if conversation.both => bail!("@resp does not go with @both"),
-        ("resp", "2") => return Ok(Some(Action::Resp(2))),
-        ("resp", "3") => return Ok(Some(Action::Resp(3))),
+        ("resp", "2") => return Ok(Some(StepAction::Resp(2))),
+        ("resp", "3") => return Ok(Some(StepAction::Resp(3))),
         _ => bail!("unknown directive"),
     }
     Ok(None)

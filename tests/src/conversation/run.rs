@@ -1,21 +1,21 @@
 //! Runs a conversation against a server and collects what differed.
 
-use super::{Action, Conversation, Expectation, Step};
-use crate::client::{Client, Received};
+use super::{Conversation, ConversationStep, Expectation, StepAction};
+use crate::client::{ReadResult, TestClient};
 use crate::notation::{self, Expected};
-use crate::server::{Kind, Server};
+use crate::server::{ServerKind, TestServer};
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long an expected reply may take.
+/// Timeout for an expected reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a call sent with `>!` may take to be either answered or counted as blocked.
+/// Timeout for a call sent with `>!` to be answered or counted as blocked.
 const BLOCK_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Result of a run.
 #[derive(Debug, Default)]
-pub struct Outcome {
+pub struct ConversationResult {
     /// One message per difference, file and line first.
     pub failures: Vec<String>,
     /// Lines to write in place of the expectation: index of the first line, number of lines, new lines.
@@ -26,17 +26,17 @@ pub struct Outcome {
 ///
 /// # Errors
 /// When talking to the server fails in a way that is not a reply.
-pub fn run(conversation: &Conversation, kind: Kind, resp3: bool) -> Result<Option<Outcome>> {
+pub fn run(conversation: &Conversation, kind: ServerKind, resp3: bool) -> Result<Option<ConversationResult>> {
     let mut options = vec![("enable-debug-command", "yes")];
     options.extend(conversation.config.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    let Some(server) = Server::start(kind, &options) else { return Ok(None) };
-    let mut session = Session {
+    let Some(server) = TestServer::start(kind, &options) else { return Ok(None) };
+    let mut session = ConversationRun {
         conversation,
         server: &server,
         folded: conversation.both && resp3,
         clients: BTreeMap::new(),
         current: "main".into(),
-        outcome: Outcome::default(),
+        outcome: ConversationResult::default(),
     };
     session.switch("main")?;
     for step in &conversation.steps {
@@ -49,41 +49,41 @@ pub fn run(conversation: &Conversation, kind: Kind, resp3: bool) -> Result<Optio
     Ok(Some(session.outcome))
 }
 
-struct Session<'a> {
+struct ConversationRun<'a> {
     conversation: &'a Conversation,
-    server: &'a Server,
+    server: &'a TestServer,
     /// The expectation is for RESP2, the connections speak RESP3.
     folded: bool,
-    clients: BTreeMap<String, Client>,
+    clients: BTreeMap<String, TestClient>,
     current: String,
-    outcome: Outcome,
+    outcome: ConversationResult,
 }
 
-impl Session<'_> {
-    fn step(&mut self, step: &Step) -> Result<()> {
+impl ConversationRun<'_> {
+    fn step(&mut self, step: &ConversationStep) -> Result<()> {
         match &step.action {
-            Action::Client(name) => self.switch(name),
-            Action::Resp(version) => {
+            StepAction::Client(name) => self.switch(name),
+            StepAction::Resp(version) => {
                 self.client().try_call(&["HELLO", &version.to_string()])?;
                 Ok(())
             }
-            Action::Send(words) => self.send_blocking(words),
-            Action::Call(words, expectation) => {
+            StepAction::Send(words) => self.send_blocking(words),
+            StepAction::Call(words, expectation) => {
                 self.client().send(words)?;
                 self.expect(step, expectation)
             }
-            Action::Read(expectation) => self.expect(step, expectation),
+            StepAction::Read(expectation) => self.expect(step, expectation),
         }
     }
 
-    fn client(&mut self) -> &mut Client {
+    fn client(&mut self) -> &mut TestClient {
         self.clients.get_mut(&self.current).expect("the server accepts the connections of a conversation")
     }
 
     fn switch(&mut self, name: &str) -> Result<()> {
         self.current = name.into();
         if !self.clients.contains_key(name) {
-            let mut client = Client::connect(self.server.address())?;
+            let mut client = TestClient::connect(self.server.address())?;
             if self.folded {
                 client.try_call(&["HELLO", "3"])?;
             }
@@ -109,9 +109,9 @@ impl Session<'_> {
     /// The server's count, or 0 when it does not tell (it asks for a password, or clients are paused).
     fn blocked_clients(&self) -> u64 {
         let ask = || -> Result<u64> {
-            let mut client = Client::connect(self.server.address())?;
+            let mut client = TestClient::connect(self.server.address())?;
             client.send(&["INFO", "clients"])?;
-            let Received::Reply(reply) = client.receive(BLOCK_TIMEOUT)? else { return Ok(0) };
+            let ReadResult::Reply(reply) = client.receive(BLOCK_TIMEOUT)? else { return Ok(0) };
             let text = reply.text();
             let line = text.lines().find_map(|line| line.strip_prefix("blocked_clients:"));
             Ok(line.and_then(|count| count.trim().parse().ok()).unwrap_or(0))
@@ -119,25 +119,25 @@ impl Session<'_> {
         ask().unwrap_or(0)
     }
 
-    fn expect(&mut self, step: &Step, expectation: &Expectation) -> Result<()> {
+    fn expect(&mut self, step: &ConversationStep, expectation: &Expectation) -> Result<()> {
         let received = self.client().receive(REPLY_TIMEOUT)?;
         let (fits, got) = match (&received, &expectation.value) {
-            (Received::Closed, Some(Expected::Closed)) => (true, String::new()),
-            (Received::Reply(reply), Some(value)) => {
+            (ReadResult::Closed, Some(Expected::Closed)) => (true, String::new()),
+            (ReadResult::Reply(reply), Some(value)) => {
                 (notation::matches(value, reply, self.folded), reply.to_string())
             }
-            (Received::Reply(reply), None) => (false, reply.to_string()),
-            (Received::Closed, _) => (false, "(closed)".into()),
-            (Received::Nothing, _) => (false, "nothing".into()),
+            (ReadResult::Reply(reply), None) => (false, reply.to_string()),
+            (ReadResult::Closed, _) => (false, "(closed)".into()),
+            (ReadResult::Nothing, _) => (false, "nothing".into()),
         };
         if !fits {
             self.fail(step, expectation, &got);
         }
         // What follows on a connection that lost its place would only repeat the failure.
-        if received == Received::Nothing {
+        if received == ReadResult::Nothing {
             anyhow::bail!("no reply within {REPLY_TIMEOUT:?}");
         }
-        if received == Received::Closed {
+        if received == ReadResult::Closed {
             anyhow::ensure!(fits, "the server closed the connection");
             // A file that goes on with this name means a new connection; none comes after SHUTDOWN.
             self.clients.remove(&self.current);
@@ -147,7 +147,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn fail(&mut self, step: &Step, expectation: &Expectation, got: &str) {
+    fn fail(&mut self, step: &ConversationStep, expectation: &Expectation, got: &str) {
         let expected = match &expectation.value {
             Some(value) => notation::render(value),
             None => "(the file does not say)".into(),
@@ -163,7 +163,7 @@ impl Session<'_> {
         self.outcome.rewrites.push((expectation.first, expectation.count, got.into()));
     }
 
-    fn place(&self, step: &Step) -> String {
+    fn place(&self, step: &ConversationStep) -> String {
         let version = if self.folded { "RESP3" } else { "RESP2 or as the file says" };
         format!(
             "{}:{}: ({}, {version})",

@@ -6,19 +6,19 @@ use std::path::Path;
 
 /// A fenced block.
 #[derive(Clone, Debug)]
-pub struct Block {
+pub struct CodeBlock {
     /// Path below the top folder.
     pub page: String,
     /// Line of its fence, from 1.
     pub line: usize,
-    /// What stands behind the fence: `sh`, `rust,no_run`.
+    /// The info string after the fence: `sh`, `rust,no_run`.
     pub language: String,
     /// Without the fences.
     pub text: String,
 }
 
-impl Block {
-    /// Where it is, as compilers say it.
+impl CodeBlock {
+    /// Returns the block's location as `page:line`.
     pub fn place(&self) -> String {
         format!("{}:{}", self.page, self.line)
     }
@@ -46,10 +46,10 @@ pub fn pages() -> Vec<String> {
 ///
 /// # Panics
 /// When the page cannot be read, or a block has no end.
-pub fn blocks(page: &str) -> Vec<Block> {
+pub fn blocks(page: &str) -> Vec<CodeBlock> {
     let text = fs::read_to_string(root().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"));
     let mut found = Vec::new();
-    let mut open: Option<Block> = None;
+    let mut open: Option<CodeBlock> = None;
     for (number, line) in text.lines().enumerate() {
         let fence = line.trim_start().strip_prefix("```");
         match (&mut open, fence) {
@@ -57,7 +57,7 @@ pub fn blocks(page: &str) -> Vec<Block> {
             (Some(_), Some(_)) => found.extend(open.take()),
             (None, Some(language)) => {
                 let (page, language) = (page.to_owned(), language.trim().to_owned());
-                open = Some(Block { page, line: number + 1, language, text: String::new() });
+                open = Some(CodeBlock { page, line: number + 1, language, text: String::new() });
             }
             (None, None) => {}
         }

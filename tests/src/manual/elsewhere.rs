@@ -27,7 +27,7 @@ const PROGRAMS: [(&str, Check); 10] = [
     ("deploy/debian/build.sh", files),
 ];
 
-/// What is wrong with a command that is not run; None if it can be.
+/// Checks a command that cannot be run; `None` if it can be run.
 pub(super) fn look_at(line: &str) -> Option<Result<(), String>> {
     let is_assignment =
         |word: &&str| word.split_once('=').is_some_and(|(name, _)| !name.contains(['(', '"', '-']));

@@ -4,8 +4,8 @@ mod block;
 mod elsewhere;
 mod shell;
 
-pub use block::{Block, blocks, pages};
-pub use shell::Reader;
+pub use block::{CodeBlock, blocks, pages};
+pub use shell::PageRunner;
 
 use std::path::{Path, PathBuf};
 

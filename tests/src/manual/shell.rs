@@ -1,14 +1,14 @@
-//! Somebody who follows a page: pastes its commands into a shell, where the servers are that the page speaks of.
+//! Runs the commands of a manual page in a shell, with the servers that the page assumes.
 //!
 //! Every server has a loopback address of its own, and the port that the page says. Names as `a.example` are replaced by these addresses; what
 //! is on "this machine" for the reader is on one of them too, since the port may be taken here.
 
 use super::elsewhere;
-use super::{Block, root};
-use crate::Client;
-use crate::data::Folder;
-use crate::loopback::{Deployment, Node, free_network};
-use crate::server::Kind;
+use super::{CodeBlock, root};
+use crate::TestClient;
+use crate::data::TestDir;
+use crate::loopback::{LoopbackDeployment, LoopbackNode, free_network};
+use crate::server::ServerKind;
 use crate::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
@@ -72,9 +72,9 @@ const RUN: [&str; 9] =
     ["redis-cli", "redoubt-server", "redis-server", "openssl", "printf", "ls", "mkdir", "until", "while"];
 
 /// A process that ends with the test.
-struct Running(Child);
+struct ShellProcess(Child);
 
-impl Drop for Running {
+impl Drop for ShellProcess {
     fn drop(&mut self) {
         // Failures here mean the process is already gone, which is the aim.
         let _ = self.0.kill();
@@ -83,28 +83,28 @@ impl Drop for Running {
 }
 
 /// Follows one page from its top to its end.
-pub struct Reader {
-    /// Where the reader's shell is.
-    folder: Folder,
+pub struct PageRunner {
+    /// The shell's working directory.
+    folder: TestDir,
     /// Programs of the reader, and what they remember.
-    state: Folder,
+    state: TestDir,
     here: Ipv4Addr,
     redis: PathBuf,
     /// The settings that the page has shown last.
     settings: String,
 }
 
-impl Reader {
+impl PageRunner {
     /// None, with a line on stderr, where there is no Redis: its `redis-cli` is what the manual uses.
     ///
     /// # Panics
     /// When no folder can be made.
-    pub fn new() -> Option<Reader> {
-        let Some(redis) = Kind::Redis7.program() else {
+    pub fn new() -> Option<PageRunner> {
+        let Some(redis) = ServerKind::Redis7.program() else {
             eprintln!("skipped: there is no redis-cli without redis-server");
             return None;
         };
-        let (folder, state) = (Folder::with("note", b""), Folder::with("log", b""));
+        let (folder, state) = (TestDir::with("note", b""), TestDir::with("log", b""));
         for (name, text) in [("redis-cli", CLIENT), ("redoubt-server", SERVER), ("redis-server", SERVER)] {
             let path = state.0.join(name);
             fs::write(&path, text).expect("a file");
@@ -114,14 +114,14 @@ impl Reader {
             fs::create_dir_all(folder.0.join(path)).expect("a folder");
         }
         fs::write(folder.0.join("etc/redis/redis.conf"), "save \"\"\n").expect("a file");
-        Some(Reader { folder, state, here: free_address(), redis, settings: String::new() })
+        Some(PageRunner { folder, state, here: free_address(), redis, settings: String::new() })
     }
 
     /// Does what a block says.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn follow(&mut self, block: &Block) -> Result<(), String> {
+    pub fn follow(&mut self, block: &CodeBlock) -> Result<(), String> {
         match block.language.split(',').next().unwrap_or_default() {
             "sh" | "console" => self.paste(&block.page, &block.text),
             "conf" => self.configure(&block.text),
@@ -142,7 +142,7 @@ impl Reader {
         text.clone_into(&mut self.settings);
         let path = self.folder.0.join("redis.conf");
         fs::write(&path, text).expect("a file");
-        let ours = Kind::Ours.program().expect("our own program exists or program() has panicked");
+        let ours = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
         run(Command::new(ours).arg("--check-config").arg(path))
     }
 
@@ -181,7 +181,7 @@ impl Reader {
                 here = deployment.nodes[0].ip;
             }
         }
-        let new = named(&"new").then(|| empty(Deployment::start(1, &[])));
+        let new = named(&"new").then(|| empty(LoopbackDeployment::start(1, &[])));
         new.iter().for_each(|new| protect(new, script));
         names.extend(new.iter().map(|new| ("new.example".to_owned(), new.nodes[0].ip)));
         let old = named(&"old").then(|| self.old(script.contains("sentinel://old")));
@@ -204,9 +204,9 @@ impl Reader {
     }
 
     /// The deployment that the page speaks of: with the settings that it has shown last, and the password that the commands know.
-    fn deployment(&self, script: &str) -> Deployment {
+    fn deployment(&self, script: &str) -> LoopbackDeployment {
         if script.contains("--cluster create") {
-            return Deployment::start_apart(6, &[]);
+            return LoopbackDeployment::start_apart(6, &[]);
         }
         let is_own =
             |name: &str| !["ha-enabled", "ha-peers", "bind", "requirepass", "masterauth"].contains(&name);
@@ -215,9 +215,9 @@ impl Reader {
         let settings: Vec<(&str, &str)> =
             settings.filter(|(name, _)| is_own(name) && *name != "cluster-enabled").collect();
         let mut deployment = empty(match is_cluster {
-            true => Deployment::start_cluster(3, 1, &settings),
+            true => LoopbackDeployment::start_cluster(3, 1, &settings),
             false => {
-                let mut deployment = Deployment::new(3, &settings);
+                let mut deployment = LoopbackDeployment::new(3, &settings);
                 deployment.nodes.iter_mut().for_each(|node| {
                     node.keep_settings();
                     node.start();
@@ -234,14 +234,14 @@ impl Reader {
     }
 
     /// Redis, with a key, and a Sentinel that knows it if that is asked for.
-    fn old(&self, with_sentinel: bool) -> (Ipv4Addr, Vec<Running>) {
+    fn old(&self, with_sentinel: bool) -> (Ipv4Addr, Vec<ShellProcess>) {
         let ip = free_address();
         let start = |name: &str, settings: String| {
             let path = self.state.0.join(name);
             fs::write(&path, settings).expect("a file");
             let mut command = Command::new(&self.redis);
             command.arg(path).args((name == "sentinel.conf").then_some("--sentinel"));
-            Running(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("Redis runs"))
+            ShellProcess(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("Redis runs"))
         };
         let dir = self.state.path();
         let server = start(
@@ -253,9 +253,9 @@ impl Reader {
         let mut running = vec![server];
         if with_sentinel {
             running.push(start("sentinel.conf", monitor));
-            until("its Sentinel answers", || Client::connect(SocketAddr::from((ip, 26379))).is_ok());
+            until("its Sentinel answers", || TestClient::connect(SocketAddr::from((ip, 26379))).is_ok());
         }
-        let mut client = Client::connect(SocketAddr::from((ip, 6379))).expect("it runs");
+        let mut client = TestClient::connect(SocketAddr::from((ip, 6379))).expect("it runs");
         assert!(!client.line("SET greeting hello").is_error());
         (ip, running)
     }
@@ -283,7 +283,7 @@ impl Reader {
 
     fn shell(&self, script: &str, here: Ipv4Addr) -> Result<(), String> {
         let path = std::env::var("PATH").unwrap_or_default();
-        let ours = Kind::Ours.program().expect("our own program exists or program() has panicked");
+        let ours = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
         let mut command = Command::new("timeout");
         command.args([PATIENCE, "sh", "-euc", &format!("set -x\n{script}")]).current_dir(&self.folder.0);
         command.env("PATH", format!("{}:{path}", self.state.path())).env("STATE", self.state.path());
@@ -294,7 +294,7 @@ impl Reader {
     }
 }
 
-impl Drop for Reader {
+impl Drop for PageRunner {
     fn drop(&mut self) {
         if let Ok(pid) = fs::read_to_string(self.state.0.join("pid")) {
             // It may have ended by itself.
@@ -333,24 +333,24 @@ fn free_address() -> Ipv4Addr {
 }
 
 /// Gives a deployment the password that the commands know. One node is told, and all agree on it.
-fn protect(deployment: &Deployment, script: &str) {
+fn protect(deployment: &LoopbackDeployment, script: &str) {
     if script.contains("secret") {
         let reply = deployment.nodes[0].client().line("CONFIG SET masterauth secret requirepass secret");
         assert!(!reply.is_error(), "{reply}");
-        let asks = |node: &Node| node.ask("PING").is_some_and(|reply| reply.is_error());
+        let asks = |node: &LoopbackNode| node.ask("PING").is_some_and(|reply| reply.is_error());
         until("all ask for the password", || deployment.nodes.iter().all(asks));
     }
 }
 
 /// Ends all nodes but the last, which notices.
-fn lose_majority(deployment: &mut Deployment) {
+fn lose_majority(deployment: &mut LoopbackDeployment) {
     let (last, others) = deployment.nodes.split_last_mut().expect("it has nodes");
-    others.iter_mut().for_each(Node::kill);
+    others.iter_mut().for_each(LoopbackNode::kill);
     until("the majority is lost", || last.field("ha", "ha_majority") == "0");
 }
 
 /// Without the key that showed that it works.
-fn empty(deployment: Deployment) -> Deployment {
+fn empty(deployment: LoopbackDeployment) -> LoopbackDeployment {
     for node in &deployment.nodes {
         // A replica of a cluster says who the primary is.
         node.ask("FLUSHALL");
@@ -358,9 +358,9 @@ fn empty(deployment: Deployment) -> Deployment {
     deployment
 }
 
-/// Whether there is a server, which may want to talk in TLS.
+/// True if a server accepts connections at this address, with or without TLS.
 fn listens(ip: Ipv4Addr) -> bool {
-    Client::connect(SocketAddr::from((ip, 6379))).is_ok()
+    TestClient::connect(SocketAddr::from((ip, 6379))).is_ok()
 }
 
 /// Puts an address in the place of a name, where that is not the end of another.

@@ -1,19 +1,19 @@
 //! Runs one sequence on two servers and says where they differ.
 
 use super::state;
-use super::template::Call;
-use crate::client::Client;
-use crate::reply::Reply;
+use super::template::CallWords;
+use crate::client::TestClient;
+use crate::reply::TestReply;
 use crate::words;
 use anyhow::{Context, Result};
 use std::fmt::Write;
 
-/// How far two servers' clocks readings of one expiry may lie apart, in the unit of the reply.
+/// Tolerated difference between two servers' readings of one expiry, in the unit of the reply.
 const TIME_TOLERANCE: i64 = 5000;
 
-/// How replies of a command are compared.
+/// The rule for comparing two servers' replies to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
+enum CompareRule {
     Exact,
     /// The same elements in any order.
     Unordered,
@@ -27,29 +27,29 @@ enum Rule {
     Time,
     /// Pending entries: the third of each four is a time that passed.
     Pending,
-    /// What an EXEC answers: each reply by its own command's rule.
+    /// The reply of EXEC: each element by its own command's rule.
     Exec,
 }
 
-fn rule(call: &Call) -> Rule {
+fn rule(call: &CallWords) -> CompareRule {
     let name = String::from_utf8_lossy(&call[0]).to_uppercase();
     let with = |word: &str| call.iter().any(|argument| argument.eq_ignore_ascii_case(word.as_bytes()));
     match name.as_str() {
         "SMEMBERS" | "SINTER" | "SUNION" | "SDIFF" | "SPOP" | "SRANDMEMBER" | "HKEYS" | "HVALS" | "KEYS" => {
-            Rule::Unordered
+            CompareRule::Unordered
         }
         // Ties have no order of their own.
-        "SORT" | "SORT_RO" if with("BY") => Rule::Unordered,
-        "HGETALL" => Rule::Pairs,
-        "HRANDFIELD" | "ZRANDMEMBER" if with("WITHVALUES") || with("WITHSCORES") => Rule::Pairs,
-        "HRANDFIELD" | "ZRANDMEMBER" => Rule::Unordered,
-        "SCAN" | "SSCAN" => Rule::Scan,
-        "HSCAN" | "ZSCAN" => Rule::ScanPairs,
-        "XPENDING" if call.len() > 3 => Rule::Pending,
-        "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME" => Rule::Time,
-        "HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME" => Rule::Time,
-        "EXEC" => Rule::Exec,
-        _ => Rule::Exact,
+        "SORT" | "SORT_RO" if with("BY") => CompareRule::Unordered,
+        "HGETALL" => CompareRule::Pairs,
+        "HRANDFIELD" | "ZRANDMEMBER" if with("WITHVALUES") || with("WITHSCORES") => CompareRule::Pairs,
+        "HRANDFIELD" | "ZRANDMEMBER" => CompareRule::Unordered,
+        "SCAN" | "SSCAN" => CompareRule::Scan,
+        "HSCAN" | "ZSCAN" => CompareRule::ScanPairs,
+        "XPENDING" if call.len() > 3 => CompareRule::Pending,
+        "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME" => CompareRule::Time,
+        "HTTL" | "HPTTL" | "HEXPIRETIME" | "HPEXPIRETIME" => CompareRule::Time,
+        "EXEC" => CompareRule::Exec,
+        _ => CompareRule::Exact,
     }
 }
 
@@ -58,21 +58,26 @@ fn rule(call: &Call) -> Rule {
 ///
 /// # Errors
 /// When a server stops answering.
-pub fn difference(ours: &mut Client, reference: &mut Client, calls: &[Call]) -> Result<Option<String>> {
+pub fn difference(
+    ours: &mut TestClient,
+    reference: &mut TestClient,
+    calls: &[CallWords],
+) -> Result<Option<String>> {
     let ((left, left_dirty), (right, right_dirty)) = if calls.iter().flatten().any(|word| is_payload(word)) {
         exchange(ours, reference, calls)?
     } else {
         (replies(ours, calls)?, replies(reference, calls)?)
     };
-    let mut queued: Vec<Rule> = Vec::new();
+    let mut queued: Vec<CompareRule> = Vec::new();
     let mut text = String::new();
     let mut differs = false;
     for ((call, left), right) in calls.iter().zip(&left).zip(&right) {
         let rule = rule(call);
-        let same = if rule == Rule::Exec { same_exec(&queued, left, right) } else { same(rule, left, right) };
+        let same =
+            if rule == CompareRule::Exec { same_exec(&queued, left, right) } else { same(rule, left, right) };
         match (left, call[0].to_ascii_uppercase().as_slice()) {
             (_, b"EXEC" | b"DISCARD") => queued.clear(),
-            (Reply::Status(status), _) if status == b"QUEUED" => queued.push(rule),
+            (TestReply::Status(status), _) if status == b"QUEUED" => queued.push(rule),
             _ => {}
         }
         writeln!(text, "> {}\n{right}", words::join(call))?;
@@ -96,22 +101,22 @@ pub fn difference(ours: &mut Client, reference: &mut Client, calls: &[Call]) -> 
 }
 
 /// Empties all databases and sends all calls at once; one reply for each, and the number of changes the server counted.
-fn replies(client: &mut Client, calls: &[Call]) -> Result<Answers> {
+fn replies(client: &mut TestClient, calls: &[CallWords]) -> Result<SequenceReplies> {
     empty(client)?;
     let before = changes(client)?;
     for call in calls {
         client.send(call)?;
     }
-    let replies: Result<Vec<Reply>> = calls.iter().map(|_| client.read()).collect();
+    let replies: Result<Vec<TestReply>> = calls.iter().map(|_| client.read()).collect();
     let replies = replies?;
     client.try_call(&["DISCARD"])?;
     Ok((replies, changes(client)? - before))
 }
 
 /// Replies, and the number of changes the server counted.
-type Answers = (Vec<Reply>, i64);
+type SequenceReplies = (Vec<TestReply>, i64);
 
-fn empty(client: &mut Client) -> Result<()> {
+fn empty(client: &mut TestClient) -> Result<()> {
     for reset in [["DISCARD", ""], ["UNWATCH", ""], ["FLUSHALL", "SYNC"]] {
         let words: Vec<&str> = reset.into_iter().filter(|word| !word.is_empty()).collect();
         client.try_call(&words)?;
@@ -119,13 +124,17 @@ fn empty(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Whether a word stands for what one of the servers answers to DUMP of a key: `ours:` or `theirs:` and the key.
+/// True if a word is a placeholder for one server's DUMP of a key: `ours:` or `theirs:` and the key.
 fn is_payload(word: &[u8]) -> bool {
     word.first() == Some(&0)
 }
 
 /// As `replies` on both, call by call, so that what one server dumps is what both restore.
-fn exchange(ours: &mut Client, reference: &mut Client, calls: &[Call]) -> Result<(Answers, Answers)> {
+fn exchange(
+    ours: &mut TestClient,
+    reference: &mut TestClient,
+    calls: &[CallWords],
+) -> Result<(SequenceReplies, SequenceReplies)> {
     let (mut left, mut right) = (Vec::new(), Vec::new());
     empty(ours)?;
     empty(reference)?;
@@ -150,7 +159,7 @@ fn exchange(ours: &mut Client, reference: &mut Client, calls: &[Call]) -> Result
 
 /// The call with a time to live that outlasts the sequence, if it restores a key: one server's milliseconds are not the
 /// other's.
-fn lasting(call: &Call) -> Call {
+fn lasting(call: &CallWords) -> CallWords {
     let mut call = call.clone();
     let restores = call[0].to_ascii_uppercase().starts_with(b"RESTORE");
     let is_absolute = call.iter().any(|word| word.eq_ignore_ascii_case(b"ABSTTL"));
@@ -160,11 +169,11 @@ fn lasting(call: &Call) -> Call {
     call
 }
 
-/// What the server dumps of the key that the word names; nothing of value if there is none.
-fn dump(client: &mut Client, word: &[u8]) -> Result<Vec<u8>> {
+/// Returns the server's DUMP of the key that the word names, or a dummy if the key is missing.
+fn dump(client: &mut TestClient, word: &[u8]) -> Result<Vec<u8>> {
     let key = word.rsplit(|byte| *byte == b':').next().context("a key")?;
     Ok(match client.try_call(&[b"DUMP", key])? {
-        Reply::Bulk(payload) => payload,
+        TestReply::Bulk(payload) => payload,
         _ => b"x".to_vec(),
     })
 }
@@ -178,15 +187,15 @@ fn version(payload: &[u8]) -> u16 {
 }
 
 /// `rdb_changes_since_last_save`.
-fn changes(client: &mut Client) -> Result<i64> {
+fn changes(client: &mut TestClient) -> Result<i64> {
     let info = client.try_call(&["INFO", "persistence"])?.text();
     let line = info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:"));
     line.context("INFO has no number of changes")?.trim().parse().context("a number")
 }
 
-fn same_exec(queued: &[Rule], left: &Reply, right: &Reply) -> bool {
+fn same_exec(queued: &[CompareRule], left: &TestReply, right: &TestReply) -> bool {
     match (left, right) {
-        (Reply::Array(left), Reply::Array(right))
+        (TestReply::Array(left), TestReply::Array(right))
             if left.len() == queued.len() && right.len() == queued.len() =>
         {
             queued.iter().zip(left.iter().zip(right)).all(|(rule, (left, right))| same(*rule, left, right))
@@ -195,31 +204,33 @@ fn same_exec(queued: &[Rule], left: &Reply, right: &Reply) -> bool {
     }
 }
 
-fn same(rule: Rule, left: &Reply, right: &Reply) -> bool {
+fn same(rule: CompareRule, left: &TestReply, right: &TestReply) -> bool {
     if left == right {
         return true;
     }
     match (rule, left, right) {
-        (Rule::Unordered, Reply::Array(left), Reply::Array(right)) => same_groups(left, right, 1),
-        (Rule::Pairs, Reply::Array(left), Reply::Array(right)) => same_groups(left, right, 2),
-        (Rule::Scan | Rule::ScanPairs, Reply::Array(left), Reply::Array(right)) => {
-            let size = if rule == Rule::Scan { 1 } else { 2 };
+        (CompareRule::Unordered, TestReply::Array(left), TestReply::Array(right)) => {
+            same_groups(left, right, 1)
+        }
+        (CompareRule::Pairs, TestReply::Array(left), TestReply::Array(right)) => same_groups(left, right, 2),
+        (CompareRule::Scan | CompareRule::ScanPairs, TestReply::Array(left), TestReply::Array(right)) => {
+            let size = if rule == CompareRule::Scan { 1 } else { 2 };
             match (left.as_slice(), right.as_slice()) {
-                ([left_cursor, Reply::Array(left)], [right_cursor, Reply::Array(right)]) => {
-                    let complete = |cursor: &Reply| *cursor == Reply::Bulk(b"0".to_vec());
+                ([left_cursor, TestReply::Array(left)], [right_cursor, TestReply::Array(right)]) => {
+                    let complete = |cursor: &TestReply| *cursor == TestReply::Bulk(b"0".to_vec());
                     !(complete(left_cursor) && complete(right_cursor)) || same_groups(left, right, size)
                 }
                 _ => false,
             }
         }
-        (Rule::Time, Reply::Array(left), Reply::Array(right)) => {
+        (CompareRule::Time, TestReply::Array(left), TestReply::Array(right)) => {
             left.len() == right.len() && left.iter().zip(right).all(|(left, right)| same(rule, left, right))
         }
-        (Rule::Pending, Reply::Array(left), Reply::Array(right)) => {
-            let timeless = |list: &[Reply]| list.iter().map(without_time).collect::<Vec<_>>();
+        (CompareRule::Pending, TestReply::Array(left), TestReply::Array(right)) => {
+            let timeless = |list: &[TestReply]| list.iter().map(without_time).collect::<Vec<_>>();
             timeless(left) == timeless(right)
         }
-        (Rule::Time, Reply::Int(left), Reply::Int(right)) => {
+        (CompareRule::Time, TestReply::Int(left), TestReply::Int(right)) => {
             *left > 0 && *right > 0 && left.abs_diff(*right) < TIME_TOLERANCE as u64
         }
         _ => false,
@@ -227,13 +238,13 @@ fn same(rule: Rule, left: &Reply, right: &Reply) -> bool {
 }
 
 /// A row of XPENDING without the time that passed since.
-fn without_time(row: &Reply) -> Vec<Reply> {
+fn without_time(row: &TestReply) -> Vec<TestReply> {
     let fields = row.list().into_iter().enumerate();
     fields.filter(|(index, _)| *index != 2).map(|(_, field)| field).collect()
 }
 
-fn same_groups(left: &[Reply], right: &[Reply], size: usize) -> bool {
-    let sorted = |list: &[Reply]| {
+fn same_groups(left: &[TestReply], right: &[TestReply], size: usize) -> bool {
+    let sorted = |list: &[TestReply]| {
         let mut groups: Vec<String> = list.chunks(size).map(|group| format!("{group:?}")).collect();
         groups.sort();
         groups

@@ -20,7 +20,7 @@ pub const FAMILIES: &[(&str, &[&[&str]])] = &[
     ("dump", &[DUMP, MIXED, LIST, SET, SORTED_SET, OTHERS]),
 ];
 
-/// What 7.0 lacks or prints otherwise: compared with redis 8.0 only.
+/// Commands that Redis 7.0 lacks or answers differently; compared with Redis 8.0 only.
 pub const NEWER: &[(&str, &[&[&str]])] = &[
     ("newer", &[ENCODINGS, MIXED, GENERIC]),
     ("hash_fields", &[HASH_FIELDS, HASH_FIELDS, HASH, OTHERS]),

@@ -1,8 +1,8 @@
 //! Random calls on JSON documents, and a comparison of their replies: the order of members does not count, as Redis changes it
 //! when one goes.
 
-use super::template::Call;
-use crate::reply::Reply;
+use super::template::CallWords;
+use crate::reply::TestReply;
 use proptest::collection::{hash_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -67,7 +67,7 @@ fn target() -> BoxedStrategy<String> {
     prop_oneof![5 => flat(), 1 => legacy].boxed()
 }
 
-fn call<const N: usize>(words: [BoxedStrategy<String>; N]) -> BoxedStrategy<Call> {
+fn call<const N: usize>(words: [BoxedStrategy<String>; N]) -> BoxedStrategy<CallWords> {
     words.to_vec().prop_map(|words| words.into_iter().map(String::into_bytes).collect()).boxed()
 }
 
@@ -76,7 +76,7 @@ fn word(words: &'static [&'static str]) -> BoxedStrategy<String> {
 }
 
 /// Calls on three keys.
-pub fn calls() -> BoxedStrategy<Call> {
+pub fn calls() -> BoxedStrategy<CallWords> {
     let key = || word(&["k1", "k2", "k3"]);
     let value = || document().prop_map(|value| value.to_string()).boxed();
     let number = || word(&["1", "-3", "0.5", "100", "-1.5", "2"]);
@@ -120,7 +120,7 @@ pub fn calls() -> BoxedStrategy<Call> {
 }
 
 /// A reply in which nothing depends on the order of members.
-pub fn canonical(reply: &Reply, call: &Call) -> String {
+pub fn canonical(reply: &TestReply, call: &CallWords) -> String {
     // Names and numbers alone lead to values that have an order.
     let path = if call[0] == b"JSON.MGET" { call.last() } else { call.get(2) };
     let is_ordered = path.is_none_or(|path| {
@@ -129,16 +129,16 @@ pub fn canonical(reply: &Reply, call: &Call) -> String {
     describe(reply, is_ordered && !matches!(&call[0][..], b"JSON.OBJKEYS" | b"JSON.RESP"))
 }
 
-fn describe(reply: &Reply, is_ordered: bool) -> String {
+fn describe(reply: &TestReply, is_ordered: bool) -> String {
     match reply {
-        Reply::Array(items) => {
+        TestReply::Array(items) => {
             let mut items: Vec<String> = items.iter().map(|item| describe(item, is_ordered)).collect();
             if !is_ordered {
                 items.sort();
             }
             format!("[{}]", items.join(" "))
         }
-        Reply::Bulk(text) => match serde_json::from_slice::<Value>(text) {
+        TestReply::Bulk(text) => match serde_json::from_slice::<Value>(text) {
             Ok(Value::Array(mut values)) if !is_ordered => {
                 values.sort_by_key(Value::to_string);
                 format!("json {}", Value::from(values))
@@ -147,7 +147,7 @@ fn describe(reply: &Reply, is_ordered: bool) -> String {
             Err(_) => reply.to_string(),
         },
         // What a path should have been is told in many words.
-        Reply::Error(text) if text.starts_with("Error occurred") => "a bad path".into(),
+        TestReply::Error(text) if text.starts_with("Error occurred") => "a bad path".into(),
         _ => reply.to_string(),
     }
 }

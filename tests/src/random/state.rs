@@ -1,27 +1,27 @@
 //! The whole keyspace of a small server, read back by type.
 
-use crate::client::Client;
-use crate::reply::Reply;
+use crate::client::TestClient;
+use crate::reply::TestReply;
 use anyhow::{Result, bail};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Databases that sequences touch (MOVE goes up to 10).
 const DATABASES: u32 = 11;
-/// How far two servers' expiries of one key may lie apart.
+/// Tolerated difference between two servers' expiries of one key.
 const EXPIRY_TOLERANCE_MS: i64 = 5000;
 
 /// A key's value, as text that is equal when the values are, and its expiry in Unix milliseconds or -1.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct DumpedValue {
     value: String,
     expires_ms: i64,
 }
 
 /// All keys of all databases.
-pub type State = BTreeMap<(u32, Vec<u8>), Entry>;
+pub type KeyspaceDump = BTreeMap<(u32, Vec<u8>), DumpedValue>;
 
-fn ask<W: AsRef<[u8]>>(client: &mut Client, words: &[W]) -> Result<Reply> {
+fn ask<W: AsRef<[u8]>>(client: &mut TestClient, words: &[W]) -> Result<TestReply> {
     let reply = client.try_call(words)?;
     if reply.is_error() { bail!("{reply}") } else { Ok(reply) }
 }
@@ -30,8 +30,8 @@ fn ask<W: AsRef<[u8]>>(client: &mut Client, words: &[W]) -> Result<Reply> {
 ///
 /// # Errors
 /// When the server does not answer, or with an error (it loads its data), or a key has a type that is not known here.
-pub fn read(client: &mut Client) -> Result<State> {
-    let mut state = State::new();
+pub fn read(client: &mut TestClient) -> Result<KeyspaceDump> {
+    let mut state = KeyspaceDump::new();
     for database in 0..DATABASES {
         ask(client, &["SELECT", &database.to_string()])?;
         let keys = read_selected(client)?.into_iter();
@@ -45,10 +45,10 @@ pub fn read(client: &mut Client) -> Result<State> {
 ///
 /// # Errors
 /// As `read`.
-pub fn read_selected(client: &mut Client) -> Result<State> {
-    let mut state = State::new();
+pub fn read_selected(client: &mut TestClient) -> Result<KeyspaceDump> {
+    let mut state = KeyspaceDump::new();
     for key in ask(client, &["KEYS", "*"])?.list() {
-        let Reply::Bulk(key) = key else { bail!("KEYS answered with {key}") };
+        let TestReply::Bulk(key) = key else { bail!("KEYS answered with {key}") };
         // A key may expire between the two calls.
         if let Some(entry) = read_key(client, &key)? {
             state.insert((0, key), entry);
@@ -57,7 +57,7 @@ pub fn read_selected(client: &mut Client) -> Result<State> {
     Ok(state)
 }
 
-fn read_key(client: &mut Client, key: &[u8]) -> Result<Option<Entry>> {
+fn read_key(client: &mut TestClient, key: &[u8]) -> Result<Option<DumpedValue>> {
     let kind = ask(client, &[b"TYPE", key])?.text();
     let (call, group): (&[&[u8]], usize) = match kind.as_str() {
         "none" => return Ok(None),
@@ -102,32 +102,32 @@ fn read_key(client: &mut Client, key: &[u8]) -> Result<Option<Entry>> {
     }
     let expires_ms = ask(client, &[b"PEXPIRETIME", key])?.int();
     // -2: it has expired between the calls.
-    Ok((expires_ms != -2).then_some(Entry { value, expires_ms }))
+    Ok((expires_ms != -2).then_some(DumpedValue { value, expires_ms }))
 }
 
 /// Returns all bits of a filter, as its SCANDUMP command gives them.
-fn pieces(client: &mut Client, command: &[u8], key: &[u8]) -> Result<String> {
+fn pieces(client: &mut TestClient, command: &[u8], key: &[u8]) -> Result<String> {
     let (mut all, mut iterator) = (String::new(), 1);
     while iterator != 0 {
         let reply = ask(client, &[command, key, iterator.to_string().as_bytes()])?;
         all += &format!(" {reply}");
-        iterator = reply.list().first().map_or(0, Reply::int);
+        iterator = reply.list().first().map_or(0, TestReply::int);
     }
     Ok(all)
 }
 
-fn text_of(reply: &Reply) -> String {
-    if let Reply::Bulk(text) = reply { String::from_utf8_lossy(text).into_owned() } else { String::new() }
+fn text_of(reply: &TestReply) -> String {
+    if let TestReply::Bulk(text) = reply { String::from_utf8_lossy(text).into_owned() } else { String::new() }
 }
 
 /// Members and scores; scores as numbers, because versions print their last digits differently.
-fn scores(list: &[Reply]) -> Vec<(String, f64)> {
-    let score = |reply: &Reply| reply.text().parse().unwrap_or(f64::NAN);
+fn scores(list: &[TestReply]) -> Vec<(String, f64)> {
+    let score = |reply: &TestReply| reply.text().parse().unwrap_or(f64::NAN);
     list.chunks_exact(2).map(|pair| (format!("{:?}", pair[0]), score(&pair[1]))).collect()
 }
 
 /// The first key two states disagree on, in words.
-pub fn difference(ours: &State, reference: &State) -> Option<String> {
+pub fn difference(ours: &KeyspaceDump, reference: &KeyspaceDump) -> Option<String> {
     let keys = ours.keys().chain(reference.keys());
     for key in keys {
         let (left, right) = (ours.get(key), reference.get(key));
@@ -147,7 +147,7 @@ pub fn difference(ours: &State, reference: &State) -> Option<String> {
     None
 }
 
-fn has_expired(entry: &Entry) -> bool {
+fn has_expired(entry: &DumpedValue) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     entry.expires_ms > 0 && entry.expires_ms <= now.as_millis() as i64
 }

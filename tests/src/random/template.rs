@@ -9,7 +9,7 @@ use proptest::sample::select;
 use proptest::strategy::Union;
 
 /// Words of a call.
-pub type Call = Vec<Vec<u8>>;
+pub type CallWords = Vec<Vec<u8>>;
 
 /// Commands that pick at random or tell of the server when a word is missing, or whose arity differs between versions.
 const FIXED_LENGTH: &[&[u8]] = &[
@@ -31,7 +31,7 @@ const FIXED_LENGTH: &[&[u8]] = &[
 ///
 /// # Panics
 /// When a template is malformed.
-pub fn calls(templates: &[&str]) -> BoxedStrategy<Call> {
+pub fn calls(templates: &[&str]) -> BoxedStrategy<CallWords> {
     let well_formed = Union::new(templates.iter().map(|template| call(template))).boxed();
     let short = well_formed.clone().prop_map(|mut call| {
         if !FIXED_LENGTH.contains(&call[0].as_slice()) {
@@ -52,7 +52,7 @@ pub fn calls(templates: &[&str]) -> BoxedStrategy<Call> {
 ///
 /// # Panics
 /// When it is malformed.
-pub fn call(template: &str) -> BoxedStrategy<Call> {
+pub fn call(template: &str) -> BoxedStrategy<CallWords> {
     let mut rest = template;
     let strategy = sequence(&mut rest);
     assert!(rest.is_empty(), "template {template:?} goes wrong at {rest:?}");
@@ -60,8 +60,8 @@ pub fn call(template: &str) -> BoxedStrategy<Call> {
 }
 
 /// Parts up to a closing mark or the end.
-fn sequence(rest: &mut &str) -> BoxedStrategy<Call> {
-    let mut parts: BoxedStrategy<Call> = Just(Vec::new()).boxed();
+fn sequence(rest: &mut &str) -> BoxedStrategy<CallWords> {
+    let mut parts: BoxedStrategy<CallWords> = Just(Vec::new()).boxed();
     loop {
         *rest = rest.trim_start();
         let Some(next) = rest.chars().next().filter(|next| !matches!(next, ')' | ']' | '|')) else {
@@ -83,7 +83,7 @@ fn sequence(rest: &mut &str) -> BoxedStrategy<Call> {
     }
 }
 
-fn alternatives(rest: &mut &str) -> BoxedStrategy<Call> {
+fn alternatives(rest: &mut &str) -> BoxedStrategy<CallWords> {
     let mut options = Vec::new();
     while take(rest, if options.is_empty() { '(' } else { '|' }) {
         options.push(sequence(rest));
@@ -92,20 +92,20 @@ fn alternatives(rest: &mut &str) -> BoxedStrategy<Call> {
     Union::new(options).boxed()
 }
 
-fn optional(rest: &mut &str) -> BoxedStrategy<Call> {
+fn optional(rest: &mut &str) -> BoxedStrategy<CallWords> {
     take(rest, '[');
     let part = sequence(rest);
     assert!(take(rest, ']'), "a template's [ is not closed before {rest:?}");
     proptest::option::of(part).prop_map(Option::unwrap_or_default).boxed()
 }
 
-fn class(rest: &mut &str) -> BoxedStrategy<Call> {
+fn class(rest: &mut &str) -> BoxedStrategy<CallWords> {
     let (name, after) = rest[1..].split_once('}').expect("a template's { is closed");
     *rest = after;
     word_class(name).prop_map(|word| vec![word]).boxed()
 }
 
-fn literal(rest: &mut &str) -> BoxedStrategy<Call> {
+fn literal(rest: &mut &str) -> BoxedStrategy<CallWords> {
     let end = rest.find([' ', '+', ')', ']', '|', '(', '[', '{']).unwrap_or(rest.len());
     let (word, after) = rest.split_at(end);
     *rest = after;

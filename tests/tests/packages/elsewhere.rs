@@ -1,7 +1,7 @@
 //! Finished packages on an old distribution, and those for ARM64 in an emulator. `cargo xtask check-dist` gives what they need.
 
 use super::{package, package_for, run};
-use redoubt_tests::data::Folder;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::process::keeps_data;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -24,7 +24,7 @@ fn root(name: &str) -> Option<PathBuf> {
 #[test]
 fn the_tarball_and_the_wheel_run_on_an_old_distribution() {
     let Some(root) = root("REDOUBT_OLD_ROOT") else { return };
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let inside = |words: &[&str]| {
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-ec", INSIDE]).arg(&root).arg(folder.path()).args(words);
@@ -44,7 +44,7 @@ fn the_tarball_and_the_wheel_run_on_an_old_distribution() {
 #[test]
 fn the_packages_for_arm64_serve_and_fail_over() {
     let Some(root) = root("REDOUBT_ARM64_ROOT") else { return };
-    let folder = Folder::with("note", b"");
+    let folder = TestDir::with("note", b"");
     let into = |name: &str| folder.0.join(name);
     let of = |end| package_for(&["aarch64", "arm64"], end).unwrap();
     fs::create_dir(into("tarball")).unwrap();

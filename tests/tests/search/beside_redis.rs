@@ -2,12 +2,12 @@
 
 use super::corpus::{clause, compare, create, document, fill, run};
 use fastrand::Rng;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::collections::BTreeMap;
 
-fn pair() -> Option<([Server; 2], [Client; 2])> {
-    let servers = [Server::start(Kind::Redis8Modules, &[])?, Server::ours(&[])];
-    let mut clients = servers.each_ref().map(Server::client);
+fn pair() -> Option<([TestServer; 2], [TestClient; 2])> {
+    let servers = [TestServer::start(ServerKind::Redis8Modules, &[])?, TestServer::ours(&[])];
+    let mut clients = servers.each_ref().map(TestServer::client);
     for client in &mut clients {
         create(client, "FLAT");
         fill(client, 0..300);
@@ -30,7 +30,7 @@ fn the_same_documents_are_found_in_the_same_order() {
             };
             for line in &lines {
                 // A removal of nothing would move the document behind those that rank equally, here and not there.
-                if run(&mut peer, line) != Reply::Int(0) || !line.contains("DEL") {
+                if run(&mut peer, line) != TestReply::Int(0) || !line.contains("DEL") {
                     run(&mut ours, line);
                 }
             }
@@ -42,7 +42,7 @@ fn the_same_documents_are_found_in_the_same_order() {
             assert_eq!(peer.line(line).to_string(), ours.line(line).to_string(), "{line}");
         }
         if round == 10 {
-            [&mut peer, &mut ours].into_iter().for_each(Client::hello3);
+            [&mut peer, &mut ours].into_iter().for_each(TestClient::hello3);
         }
     }
 }

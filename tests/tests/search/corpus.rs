@@ -1,7 +1,7 @@
 //! Random documents and queries.
 
 use fastrand::Rng;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 
 const WORDS: [&str; 20] = [
     "run", "running", "runs", "dog", "dogs", "Cat", "cats", "house", "houses", "horse", "quick", "quickly",
@@ -11,14 +11,14 @@ const TAGS: [&str; 6] = ["red", "Green", "grey", "dark blue", "x-1", "7"];
 
 /// Sends a call that must succeed.
 #[track_caller]
-pub(super) fn run(client: &mut Client, line: &str) -> Reply {
+pub(super) fn run(client: &mut TestClient, line: &str) -> TestReply {
     let reply = client.line(line);
     assert!(!reply.is_error(), "{line}: {reply}");
     reply
 }
 
 /// Creates the index `h` over hashes and the index `j` over JSON, with the same fields.
-pub(super) fn create(client: &mut Client, algorithm: &str) {
+pub(super) fn create(client: &mut TestClient, algorithm: &str) {
     let vector = format!("VECTOR {algorithm} 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2");
     let fields = [
         ("title", "TEXT WEIGHT 2"),
@@ -65,7 +65,7 @@ pub(super) fn document(rng: &mut Rng, id: u32) -> [String; 2] {
 }
 
 /// Writes the documents of these numbers, which are the same on every server.
-pub(super) fn fill(client: &mut Client, ids: std::ops::Range<u32>) {
+pub(super) fn fill(client: &mut TestClient, ids: std::ops::Range<u32>) {
     ids.flat_map(|id| document(&mut Rng::with_seed(id.into()), id)).for_each(|line| drop(run(client, &line)));
 }
 
@@ -119,7 +119,7 @@ pub(super) fn query(rng: &mut Rng) -> String {
 
 /// Checks that two servers give the same answers to random queries.
 #[track_caller]
-pub(super) fn compare(one: &mut Client, other: &mut Client, rng: &mut Rng, count: usize) {
+pub(super) fn compare(one: &mut TestClient, other: &mut TestClient, rng: &mut Rng, count: usize) {
     for line in (0..count).map(|_| query(rng)) {
         assert_eq!(run(one, &line).to_string(), run(other, &line).to_string(), "{line}");
     }
@@ -127,12 +127,12 @@ pub(super) fn compare(one: &mut Client, other: &mut Client, rng: &mut Rng, count
 
 /// Returns the number of documents that a search finds in an index.
 #[track_caller]
-pub(super) fn count(client: &mut Client, index: &str) -> i64 {
+pub(super) fn count(client: &mut TestClient, index: &str) -> i64 {
     run(client, &format!("FT.SEARCH {index} * LIMIT 0 0")).list()[0].int()
 }
 
 /// Returns a value of FT.INFO.
-pub(super) fn info(client: &mut Client, index: &str, name: &str) -> Reply {
+pub(super) fn info(client: &mut TestClient, index: &str, name: &str) -> TestReply {
     run(client, &format!("FT.INFO {index}")).list().chunks(2).find(|pair| pair[0].text() == name).unwrap()[1]
         .clone()
 }

@@ -2,18 +2,18 @@
 
 use super::corpus::{compare, count, create, fill, info, run};
 use fastrand::Rng;
-use redoubt_tests::data::Folder;
-use redoubt_tests::deployment::Deployment;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{migrate, text, url};
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Kind, Server};
+use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::process::Command;
 
 /// Saved by Redis 8.2 with RediSearch 2.10. `k` has every option that Redoubt supports, `l` has others, and `m` has synonyms.
 const OF_REDIS: &[u8] = include_bytes!("../../data/redis-indexes.rdb");
 
-fn prepare(client: &mut Client, algorithm: &str) {
+fn prepare(client: &mut TestClient, algorithm: &str) {
     create(client, algorithm);
     for line in [
         "FT.ALTER h SCHEMA ADD more TAG",
@@ -27,7 +27,7 @@ fn prepare(client: &mut Client, algorithm: &str) {
 }
 
 #[track_caller]
-fn check(original: &Server, copy: &Server) {
+fn check(original: &TestServer, copy: &TestServer) {
     let (mut original, mut copy) = (original.client(), copy.client());
     assert_eq!(copy.line("FT._LIST").list().len(), 2);
     assert_eq!(info(&mut copy, "h", "attributes"), info(&mut original, "h", "attributes"));
@@ -36,11 +36,11 @@ fn check(original: &Server, copy: &Server) {
 
 #[test]
 fn a_restart_and_a_full_sync_read_the_graph() {
-    let primary = Server::ours(&[("repl-diskless-sync-delay", "0")]);
+    let primary = TestServer::ours(&[("repl-diskless-sync-delay", "0")]);
     prepare(&mut primary.client(), "HNSW");
     run(&mut primary.client(), "SAVE");
-    let folder = Folder::with("dump.rdb", &std::fs::read(primary.dir.join("dump.rdb")).unwrap());
-    let (restarted, replica) = (Server::ours(&[("dir", folder.path())]), Server::ours(&[]));
+    let folder = TestDir::with("dump.rdb", &std::fs::read(primary.dir.join("dump.rdb")).unwrap());
+    let (restarted, replica) = (TestServer::ours(&[("dir", folder.path())]), TestServer::ours(&[]));
     run(&mut replica.client(), "FT.CREATE own SCHEMA x TAG");
     follow(&replica, primary.port);
     for copy in [&restarted, &replica] {
@@ -59,24 +59,24 @@ fn a_restart_and_a_full_sync_read_the_graph() {
 
 #[test]
 fn other_servers_pass_over_indexes() {
-    let ours = Server::ours(&[("rdb-version", "10")]);
+    let ours = TestServer::ours(&[("rdb-version", "10")]);
     for line in
         ["FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2", "HSET k v 1234", "SAVE"]
     {
         run(&mut ours.client(), line);
     }
-    for kind in [Kind::Redis7, Kind::Valkey9, Kind::Redis8Modules] {
-        let Some(other) = Server::start(kind, &[("dir", ours.dir.to_str().unwrap())]) else { continue };
+    for kind in [ServerKind::Redis7, ServerKind::Valkey9, ServerKind::Redis8Modules] {
+        let Some(other) = TestServer::start(kind, &[("dir", ours.dir.to_str().unwrap())]) else { continue };
         assert_eq!(other.client().line("HGET k v").text(), "1234");
     }
 }
 
 #[test]
 fn the_append_only_file_has_indexes_before_and_after_a_rewrite() {
-    let model = Server::ours(&[]);
+    let model = TestServer::ours(&[]);
     prepare(&mut model.client(), "FLAT");
-    let folder = Folder::with("unused", b"");
-    let start = || Server::ours(&[("dir", folder.path()), ("appendonly", "yes")]);
+    let folder = TestDir::with("unused", b"");
+    let start = || TestServer::ours(&[("dir", folder.path()), ("appendonly", "yes")]);
     prepare(&mut start().client(), "FLAT");
     for preamble in ["no", "yes", "no"] {
         let server = start();
@@ -90,15 +90,15 @@ fn the_append_only_file_has_indexes_before_and_after_a_rewrite() {
 }
 
 fn tool(words: &[&str]) -> String {
-    let output = Command::new(Kind::Ours.program().unwrap()).args(words).output().unwrap();
+    let output = Command::new(ServerKind::Ours.program().unwrap()).args(words).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     text(&output)
 }
 
 #[test]
 fn definitions_of_redis_are_read_or_named() {
-    let folder = Folder::with("dump.rdb", OF_REDIS);
-    let (started, restored) = (Server::ours(&[("dir", folder.path())]), Server::ours(&[]));
+    let folder = TestDir::with("dump.rdb", OF_REDIS);
+    let (started, restored) = (TestServer::ours(&[("dir", folder.path())]), TestServer::ours(&[]));
     let said = tool(&["restore", "--to", &url(&restored), &format!("{}/dump.rdb", folder.path())]);
     for (server, said) in [(&started, started.log()), (&restored, said)] {
         assert!(
@@ -122,17 +122,18 @@ fn definitions_of_redis_are_read_or_named() {
     // The same data under a later version number do not fit its layout.
     let mut later = OF_REDIS.to_vec();
     later[OF_REDIS.windows(3).position(|id| id == [0xB1, 0xD0, 23]).unwrap() + 2] = 99;
-    let folder = Folder::with("dump.rdb", &later);
-    let log = Server::ours(&[("dir", folder.path()), ("rdbchecksum", "no")]).log();
+    let folder = TestDir::with("dump.rdb", &later);
+    let log = TestServer::ours(&[("dir", folder.path()), ("rdbchecksum", "no")]).log();
     assert!(log.contains("ft_index0, version 99") && log.contains("kal"), "{log}");
 }
 
 #[test]
 fn migrations_bring_indexes_along() {
-    for kind in [Kind::Ours, Kind::Redis8Modules] {
-        let Some(old) = Server::start(kind, &[("repl-diskless-sync-delay", "0")]) else { continue };
+    for kind in [ServerKind::Ours, ServerKind::Redis8Modules] {
+        let Some(old) = TestServer::start(kind, &[("repl-diskless-sync-delay", "0")]) else { continue };
         // One hears of the indexes from the stream, the others from FT.INFO and from a snapshot.
-        let (replica, copy, deployment) = (Server::ours(&[]), Server::ours(&[]), Deployment::start(&[]));
+        let (replica, copy, deployment) =
+            (TestServer::ours(&[]), TestServer::ours(&[]), TestDeployment::start(&[]));
         follow(&replica, old.port);
         prepare(&mut old.client(), "FLAT");
         settle(&old, &replica);

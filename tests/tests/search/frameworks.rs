@@ -1,8 +1,8 @@
 //! The Python frameworks that use search. `cargo xtask test` installs them; llama-index needs an older redisvl than the others.
 
-use redoubt_tests::loopback::Deployment;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::moving::{text, url};
-use redoubt_tests::{Kind, Server};
+use redoubt_tests::{ServerKind, TestServer};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
@@ -23,7 +23,7 @@ fn python(variable: &str, script: &str) -> Option<Command> {
 fn over_a_failover(variable: &str, script: &str) {
     let Some(mut command) = python(variable, script) else { return };
     // redisvl sends FT.HYBRID from this version on.
-    let mut deployment = Deployment::start(3, &[("announce-version", "8.4.0")]);
+    let mut deployment = LoopbackDeployment::start(3, &[("announce-version", "8.4.0")]);
     let primary = deployment.wait_ready();
     command.arg(format!("redis://{}", deployment.nodes[(primary + 1) % 3].address()));
     let mut child =
@@ -49,8 +49,10 @@ fn llama_index_finds_everything_after_a_failover() {
 #[test]
 fn real_sentences_get_the_answers_of_exact_search_and_of_redis() {
     let Some(mut command) = python("REDOUBT_RETRIEVAL_PYTHON", "sentences.py") else { return };
-    let servers: Vec<Server> =
-        [Kind::Ours, Kind::Redis8Modules].into_iter().filter_map(|kind| Server::start(kind, &[])).collect();
+    let servers: Vec<TestServer> = [ServerKind::Ours, ServerKind::Redis8Modules]
+        .into_iter()
+        .filter_map(|kind| TestServer::start(kind, &[]))
+        .collect();
     let output = command.args(servers.iter().map(url)).output().unwrap();
     println!("{}", text(&output));
     assert!(output.status.success());

@@ -4,12 +4,12 @@ use super::corpus::{compare, count, create, fill, info, run};
 use fastrand::Rng;
 use redoubt_tests::deployment::free_port;
 use redoubt_tests::wait::{number, until};
-use redoubt_tests::{Client, Server, http};
+use redoubt_tests::{TestClient, TestServer, http};
 
 const VECTORS: &str =
     "FT.CREATE i PREFIX 1 d: SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1000 DISTANCE_METRIC L2";
 
-fn write_vectors(client: &mut Client, count: usize) {
+fn write_vectors(client: &mut TestClient, count: usize) {
     (0..count).for_each(|id| {
         assert!(!client.call(&["HSET", &format!("d:{id}"), "v", &format!("{id:04000}")]).is_error())
     });
@@ -17,8 +17,8 @@ fn write_vectors(client: &mut Client, count: usize) {
 
 #[test]
 fn an_index_over_existing_keys_answers_completely_at_once() {
-    let servers = [Server::ours(&[]), Server::ours(&[])];
-    let [mut early, mut late] = servers.each_ref().map(Server::client);
+    let servers = [TestServer::ours(&[]), TestServer::ours(&[])];
+    let [mut early, mut late] = servers.each_ref().map(TestServer::client);
     create(&mut early, "FLAT");
     fill(&mut early, 0..1600);
     fill(&mut late, 0..1500);
@@ -37,7 +37,7 @@ fn an_index_over_existing_keys_answers_completely_at_once() {
 #[test]
 fn a_vector_stands_once_in_memory_and_goes_with_its_key() {
     let port = free_port();
-    let server = Server::ours(&[("http-port", &port.to_string()), ("maxmemory-policy", "allkeys-lru")]);
+    let server = TestServer::ours(&[("http-port", &port.to_string()), ("maxmemory-policy", "allkeys-lru")]);
     let (mut client, used) = (server.client(), || number(&server, "memory", "used_memory"));
     write_vectors(&mut client, 5000);
     let without = used();
@@ -59,7 +59,7 @@ fn a_vector_stands_once_in_memory_and_goes_with_its_key() {
 
 #[test]
 fn no_search_sees_a_document_in_the_middle_of_a_script() {
-    let server = Server::ours(&[("io-threads", "2")]);
+    let server = TestServer::ours(&[("io-threads", "2")]);
     let (mut reader, mut writer) = (server.client(), server.client());
     run(&mut reader, "FT.CREATE i SCHEMA state TAG");
     let script = "redis.call('HSET', 'k', 'state', 'half') local found = redis.call('FT.SEARCH', 'i', '@state:{half}')[1] \
@@ -76,7 +76,7 @@ fn no_search_sees_a_document_in_the_middle_of_a_script() {
 /// The server has one worker. If a search held it, the partition or the index, the writes would end after the search.
 #[test]
 fn long_searches_let_writers_of_the_same_keys_go_on() {
-    let server = Server::ours(&[("io-threads", "1")]);
+    let server = TestServer::ours(&[("io-threads", "1")]);
     let (mut searcher, mut writer) = (server.client(), server.client());
     run(&mut writer, "FT.CREATE i SCHEMA n NUMERIC");
     let fill = "for n = 1, 4000 do redis.call('HSET', 'k' .. n, 'n', n) \

@@ -1,4 +1,4 @@
-//! What blocking commands of all families share: the timeout argument, and parking.
+//! Code shared by all blocking commands: the timeout argument, and blocking the call.
 
 use crate::context::{Context, Deadline};
 use crate::error::CommandError;

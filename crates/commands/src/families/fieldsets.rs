@@ -2,15 +2,13 @@
 
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::families::generic::log_protection;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Hash, Value};
 
-type Outcome = Result<(), CommandError>;
-
 /// HIMPORT PREPARE fieldset field [field ...]
-pub fn prepare(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn prepare(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let fields = args.rest(3).iter().map(|field| (*field).into()).collect();
     if !ctx.fieldsets.get_or_insert_default().add(args.get(2), fields) {
         return Err(CommandError::text("ERR the fieldsets of this connection are too large"));
@@ -20,19 +18,19 @@ pub fn prepare(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 }
 
 /// HIMPORT DISCARD fieldset
-pub fn discard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn discard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     reply.int(ctx.fieldsets.as_mut().is_some_and(|known| known.remove(args.get(2))).into());
     Ok(())
 }
 
 /// HIMPORT DISCARDALL
-pub fn discard_all(ctx: &mut Context<'_>, _args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn discard_all(ctx: &mut Context<'_>, _args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     reply.int(ctx.fieldsets.take().map_or(0, |known| known.len() as i64));
     Ok(())
 }
 
 /// HIMPORT SET key fieldset value [value ...]: the hash takes the place of one that is there.
-pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let known = ctx.fieldsets.take();
     let fields = known.as_ref().and_then(|known| known.get(args.get(3)));
     let outcome = match fields {
@@ -43,7 +41,7 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Out
     outcome.map(|()| reply.ok())
 }
 
-fn import(ctx: &mut Context<'_>, args: &Args<'_>, fields: &[Box<[u8]>]) -> Outcome {
+fn import(ctx: &mut Context<'_>, args: &Args<'_>, fields: &[Box<[u8]>]) -> HandlerResult {
     let (key, values) = (ctx.key(args.get(2)), args.rest(4));
     if values.len() != fields.len() {
         return Err(CommandError::text("ERR the number of values is not that of the fieldset's fields"));

@@ -1,4 +1,4 @@
-//! What the families of collections share: scan options, random positions, replies of members.
+//! Code shared by the collection commands: scan options, random positions, replies of members.
 
 use crate::args::Args;
 use crate::context::Settings;
@@ -32,21 +32,25 @@ const REPEATED_BYTES_MAX: usize = 512 << 20;
 /// Fewest bytes an element takes in a reply.
 const ELEMENT_BYTES: u64 = 6;
 
-/// How far the reply to a negative count may go: the number of elements is whatever the client likes.
-pub(crate) struct Repeats {
+/// Size limit for the reply to a negative count, with which a client can ask for any number of elements.
+pub(crate) struct RepeatLimit {
     end: usize,
     limited: bool,
 }
 
-impl Repeats {
+impl RepeatLimit {
     /// Refuses a count that could not be answered. `reply` is where the elements will go.
-    pub(crate) fn new(settings: &Settings, count: u64, reply: &Reply<'_>) -> Result<Repeats, CommandError> {
+    pub(crate) fn new(
+        settings: &Settings,
+        count: u64,
+        reply: &Reply<'_>,
+    ) -> Result<RepeatLimit, CommandError> {
         let limited = settings.reply_bytes_max != 0;
         if !limited && count > REPEATED_BYTES_MAX as u64 / ELEMENT_BYTES {
             return Err(CommandError::OUT_OF_RANGE);
         }
         let bytes = if limited { settings.reply_bytes_max } else { REPEATED_BYTES_MAX };
-        Ok(Repeats { end: reply.position().saturating_add(bytes), limited })
+        Ok(RepeatLimit { end: reply.position().saturating_add(bytes), limited })
     }
 
     /// False once the reply is so long that it ends the connection, as in Redis: nobody will read the rest.

@@ -1,10 +1,10 @@
-//! What LMPOP, ZMPOP and their blocking kin are called with.
+//! Arguments of LMPOP, ZMPOP and their blocking forms.
 
 use crate::args::Cursor;
 use crate::error::CommandError;
 use crate::families::members::positive_count;
 
-/// Which keys to look at, which end to take from, and how much.
+/// Parsed arguments of LMPOP or ZMPOP: the keys, the end to pop from, and the count.
 pub(crate) struct MultiPop<'a, E> {
     pub(crate) keys: &'a [&'a [u8]],
     pub(crate) end: E,

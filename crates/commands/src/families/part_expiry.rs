@@ -11,30 +11,30 @@ const LATEST_MS: i64 = (1 << 46) - 1;
 
 /// Time format of an expiry command: seconds or milliseconds, relative or absolute.
 #[derive(Clone, Copy)]
-pub(crate) struct Unit {
+pub(crate) struct FieldTtlUnit {
     /// Milliseconds per unit.
     factor: i64,
     /// Counted from now.
     relative: bool,
 }
 
-impl Unit {
+impl FieldTtlUnit {
     /// Seconds from now.
-    pub(crate) const SECONDS: Unit = Unit { factor: 1000, relative: true };
+    pub(crate) const SECONDS: FieldTtlUnit = FieldTtlUnit { factor: 1000, relative: true };
     /// Milliseconds from now.
-    pub(crate) const MILLISECONDS: Unit = Unit { factor: 1, relative: true };
+    pub(crate) const MILLISECONDS: FieldTtlUnit = FieldTtlUnit { factor: 1, relative: true };
     /// Unix seconds.
-    pub(crate) const AT_SECONDS: Unit = Unit { factor: 1000, relative: false };
+    pub(crate) const AT_SECONDS: FieldTtlUnit = FieldTtlUnit { factor: 1000, relative: false };
     /// Unix milliseconds.
-    pub(crate) const AT_MILLISECONDS: Unit = Unit { factor: 1, relative: false };
+    pub(crate) const AT_MILLISECONDS: FieldTtlUnit = FieldTtlUnit { factor: 1, relative: false };
 
     /// The unit that an option word names.
-    pub(crate) fn named(word: &[u8]) -> Option<Unit> {
-        const NAMES: [(&[u8], Unit); 4] = [
-            (b"EX", Unit::SECONDS),
-            (b"PX", Unit::MILLISECONDS),
-            (b"EXAT", Unit::AT_SECONDS),
-            (b"PXAT", Unit::AT_MILLISECONDS),
+    pub(crate) fn named(word: &[u8]) -> Option<FieldTtlUnit> {
+        const NAMES: [(&[u8], FieldTtlUnit); 4] = [
+            (b"EX", FieldTtlUnit::SECONDS),
+            (b"PX", FieldTtlUnit::MILLISECONDS),
+            (b"EXAT", FieldTtlUnit::AT_SECONDS),
+            (b"PXAT", FieldTtlUnit::AT_MILLISECONDS),
         ];
         NAMES.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, unit)| *unit)
     }
@@ -57,9 +57,9 @@ impl Unit {
     }
 }
 
-/// When an expiry may be set, by the one there is; none counts as never.
+/// The condition on the existing expiry for setting a new one. No expiry counts as infinite.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Condition {
+pub(crate) enum FieldTtlCondition {
     Always,
     IfNone,
     IfSome,
@@ -67,14 +67,14 @@ pub(crate) enum Condition {
     IfSooner,
 }
 
-impl Condition {
+impl FieldTtlCondition {
     /// The condition that a word names.
-    pub(crate) fn named(word: &[u8]) -> Option<Condition> {
-        const NAMES: [(&[u8], Condition); 4] = [
-            (b"NX", Condition::IfNone),
-            (b"XX", Condition::IfSome),
-            (b"GT", Condition::IfLater),
-            (b"LT", Condition::IfSooner),
+    pub(crate) fn named(word: &[u8]) -> Option<FieldTtlCondition> {
+        const NAMES: [(&[u8], FieldTtlCondition); 4] = [
+            (b"NX", FieldTtlCondition::IfNone),
+            (b"XX", FieldTtlCondition::IfSome),
+            (b"GT", FieldTtlCondition::IfLater),
+            (b"LT", FieldTtlCondition::IfSooner),
         ];
         NAMES.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, condition)| *condition)
     }
@@ -82,11 +82,11 @@ impl Condition {
     /// True if the NX, XX, GT or LT option allows `at` to replace the present expiry.
     pub(crate) fn holds(self, before: Option<i64>, at: i64) -> bool {
         match self {
-            Condition::Always => true,
-            Condition::IfNone => before.is_none(),
-            Condition::IfSome => before.is_some(),
-            Condition::IfLater => before.is_some_and(|before| at > before),
-            Condition::IfSooner => before.is_none_or(|before| at < before),
+            FieldTtlCondition::Always => true,
+            FieldTtlCondition::IfNone => before.is_none(),
+            FieldTtlCondition::IfSome => before.is_some(),
+            FieldTtlCondition::IfLater => before.is_some_and(|before| at > before),
+            FieldTtlCondition::IfSooner => before.is_none_or(|before| at < before),
         }
     }
 }
@@ -96,8 +96,8 @@ pub(crate) fn to_seconds(ms: i64) -> i64 {
     (ms + 999) / 1000
 }
 
-/// The word before a list of parts, and what is answered where the list is not right.
-pub(crate) struct Listed {
+/// The keyword before a list of fields or members, and the errors for a malformed list.
+pub(crate) struct FieldListSyntax {
     pub(crate) word: &'static str,
     /// The word is not there.
     pub(crate) missing: CommandError,
@@ -112,7 +112,7 @@ pub(crate) fn listed<'a>(
     args: &Args<'a>,
     at: usize,
     command: &'static str,
-    errors: Listed,
+    errors: FieldListSyntax,
 ) -> Result<&'a [&'a [u8]], CommandError> {
     if at >= args.len() || !args.is(at, errors.word) {
         return Err(errors.missing);

@@ -1,4 +1,4 @@
-//! What HSCAN, SSCAN and ZSCAN share with SCAN: cursor, options, and the shape of the answer.
+//! Code shared by SCAN, HSCAN, SSCAN and ZSCAN: cursor, options and reply format.
 //! <https://redis.io/docs/latest/commands/scan/>
 
 use crate::args::Cursor;
@@ -76,9 +76,9 @@ pub(crate) fn reply(reply: &mut Reply<'_>, next: u64, found: &[Box<[u8]>]) {
     found.iter().for_each(|key| reply.bulk(key));
 }
 
-/// What only one kind of scan knows beside MATCH and COUNT.
+/// The option that a scan command accepts in addition to MATCH and COUNT.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Beside {
+pub(crate) enum ExtraScanOption {
     Nothing,
     /// HSCAN: NOVALUES.
     NoValues,
@@ -102,7 +102,10 @@ pub(crate) struct ScanOptions<'a> {
 
 impl<'a> ScanOptions<'a> {
     /// Reads the options that follow the cursor.
-    pub(crate) fn parse(mut words: Cursor<'a>, beside: Beside) -> Result<ScanOptions<'a>, CommandError> {
+    pub(crate) fn parse(
+        mut words: Cursor<'a>,
+        beside: ExtraScanOption,
+    ) -> Result<ScanOptions<'a>, CommandError> {
         let mut options = ScanOptions { pattern: None, count: 10, novalues: false, kind: None };
         while !words.is_done() {
             if words.token("count") {
@@ -111,11 +114,11 @@ impl<'a> ScanOptions<'a> {
                 options.count = count.ok_or(CommandError::Syntax)?;
             } else if words.token("match") {
                 options.pattern = Some(words.word()?).filter(|pattern| *pattern != b"*");
-            } else if beside == Beside::NoValues && words.token("novalues")
-                || beside == Beside::NoScores && words.token("noscores")
+            } else if beside == ExtraScanOption::NoValues && words.token("novalues")
+                || beside == ExtraScanOption::NoScores && words.token("noscores")
             {
                 options.novalues = true;
-            } else if beside == Beside::Type && words.token("type") {
+            } else if beside == ExtraScanOption::Type && words.token("type") {
                 options.kind = Some(words.word()?);
             } else {
                 return Err(CommandError::Syntax);
@@ -124,7 +127,7 @@ impl<'a> ScanOptions<'a> {
         Ok(options)
     }
 
-    /// Whether an element passes MATCH.
+    /// True if an element passes MATCH.
     pub(crate) fn admits(&self, element: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, element))
     }
@@ -157,10 +160,10 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// What one step of a scan did.
+/// The result of one scan step: the next cursor and element counts.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ScanStep {
-    /// Where the next step begins; 0 when there is none.
+    /// The next cursor; 0 at the end.
     pub(crate) cursor: u64,
     /// Elements looked at.
     pub(crate) visited: usize,

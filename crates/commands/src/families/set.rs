@@ -1,18 +1,16 @@
 //! Commands on sets. <https://redis.io/docs/latest/commands/?group=set>
 
-use super::members::{Repeats, bulk, positive_count, random_count, sample};
-use super::scan::{self, Beside, ScanOptions};
+use super::members::{RepeatLimit, bulk, positive_count, random_count, sample};
+use super::scan::{self, ExtraScanOption, ScanOptions};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::types::hyperloglog;
 use redoubt_store::{Class, EncodingLimits, Key, Lazy, Set, Value};
 
-type Done = Result<(), CommandError>;
-
 /// SADD key member [member ...]
-pub fn sadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn sadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
     let members = args.rest(2);
@@ -27,7 +25,7 @@ pub fn sadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Do
 }
 
 /// SREM key member [member ...]
-pub fn srem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn srem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.set_mut(&key)? else {
         reply.int(0);
@@ -50,7 +48,7 @@ fn drop_empty(ctx: &mut Context<'_>, key: &Key<'_>) {
 }
 
 /// SMOVE source destination member
-pub fn smove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn smove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (source, destination) = (ctx.key(args.get(1)), ctx.key(args.get(2)));
     let member = args.get(3);
     let Some(there) = ctx.set_mut(&source)?.map(|set| set.contains(member)) else {
@@ -77,7 +75,7 @@ pub fn smove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// SISMEMBER key member
-pub fn sismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn sismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let found = ctx.set(&key)?.is_some_and(|set| set.contains(args.get(2)));
     reply.int(i64::from(found));
@@ -85,7 +83,7 @@ pub fn sismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 }
 
 /// SMISMEMBER key member [member ...]
-pub fn smismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn smismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let set = ctx.set(&key)?;
     let members = args.rest(2);
@@ -97,7 +95,7 @@ pub fn smismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
 }
 
 /// SCARD key
-pub fn scard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn scard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let len = ctx.set(&key)?.map_or(0, Set::len);
     reply.int(len as i64);
@@ -105,7 +103,7 @@ pub fn scard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// SMEMBERS key
-pub fn smembers(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn smembers(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     match ctx.set(&key)? {
         Some(set) => reply_all(reply, set),
@@ -122,7 +120,7 @@ fn reply_all(reply: &mut Reply<'_>, set: &Set) {
 }
 
 /// SPOP key [count]
-pub fn spop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn spop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = match args.len() {
         2 => None,
         3 => Some(positive_count(args.get(2))?),
@@ -145,7 +143,7 @@ pub fn spop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Do
     Ok(())
 }
 
-fn pop_one(ctx: &mut Context<'_>, key: &Key<'_>, len: usize, reply: &mut Reply<'_>) -> Done {
+fn pop_one(ctx: &mut Context<'_>, key: &Key<'_>, len: usize, reply: &mut Reply<'_>) -> HandlerResult {
     let at = ctx.rng.usize(..len);
     // Pops come in rows: what the next three will draw can be on its way meanwhile.
     let mut ahead = ctx.rng.clone();
@@ -170,7 +168,13 @@ fn pop_all(ctx: &mut Context<'_>, key: &Key<'_>, len: usize, reply: &mut Reply<'
     ctx.txn.effect(&[Lazy::removal(ctx.txn.lazy.overwrite), key.bytes]);
 }
 
-fn pop_some(ctx: &mut Context<'_>, key: &Key<'_>, count: usize, len: usize, reply: &mut Reply<'_>) -> Done {
+fn pop_some(
+    ctx: &mut Context<'_>,
+    key: &Key<'_>,
+    count: usize,
+    len: usize,
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
     let positions = sample(ctx.rng, len, count);
     let Some(set) = ctx.set_mut(key)? else { return Ok(()) };
     let popped: Vec<Vec<u8>> =
@@ -191,7 +195,7 @@ fn pop_some(ctx: &mut Context<'_>, key: &Key<'_>, count: usize, len: usize, repl
 }
 
 /// SRANDMEMBER key [count]
-pub fn srandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn srandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = match args.len() {
         2 => None,
         3 => Some(random_count(args, 2)?),
@@ -235,10 +239,10 @@ fn repeat_random(
     len: usize,
     count: u64,
     reply: &mut Reply<'_>,
-) -> Done {
+) -> HandlerResult {
     // The draws borrow the generator while the set is borrowed from the transaction.
     let mut rng = ctx.rng.fork();
-    let repeats = Repeats::new(ctx.settings, count, reply)?;
+    let repeats = RepeatLimit::new(ctx.settings, count, reply)?;
     let Some(set) = ctx.set_view(key)? else { return Ok(()) };
     reply.array(count as usize);
     for _ in 0..count {
@@ -253,14 +257,14 @@ fn repeat_random(
 }
 
 /// SSCAN key cursor [MATCH pattern] [COUNT count]
-pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (tag, cursor) = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.set(&key)? else {
         scan::empty(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args.cursor(3), Beside::Nothing)?;
+    let options = ScanOptions::parse(args.cursor(3), ExtraScanOption::Nothing)?;
     let mut found: Vec<Vec<u8>> = Vec::new();
     let mut buffer = itoa::Buffer::new();
     let next = set.scan(cursor, options.count, |member| {
@@ -278,7 +282,7 @@ pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 
 /// An operation on several sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Combine {
+enum SetOperation {
     Inter,
     Union,
     Diff,
@@ -316,9 +320,9 @@ fn collector(like: Option<&Set>, limits: &EncodingLimits) -> Set {
     result
 }
 
-fn combine(how: Combine, sets: &[Option<&Set>], limits: &EncodingLimits) -> Set {
+fn combine(how: SetOperation, sets: &[Option<&Set>], limits: &EncodingLimits) -> Set {
     match how {
-        Combine::Inter => {
+        SetOperation::Inter => {
             let smallest = sets.iter().copied().flatten().min_by_key(|set| set.len());
             let mut result = collector(smallest, limits);
             intersect(sets, |member| {
@@ -328,7 +332,7 @@ fn combine(how: Combine, sets: &[Option<&Set>], limits: &EncodingLimits) -> Set 
             result.compact_ints(limits);
             result
         }
-        Combine::Union => {
+        SetOperation::Union => {
             let mut result = Set::new();
             let mut buffer = itoa::Buffer::new();
             for member in sets.iter().copied().flatten().flat_map(Set::iter) {
@@ -336,7 +340,7 @@ fn combine(how: Combine, sets: &[Option<&Set>], limits: &EncodingLimits) -> Set 
             }
             result
         }
-        Combine::Diff => {
+        SetOperation::Diff => {
             let mut result = Set::new();
             let Some((Some(first), others)) = sets.split_first() else { return result };
             let mut buffer = itoa::Buffer::new();
@@ -351,7 +355,12 @@ fn combine(how: Combine, sets: &[Option<&Set>], limits: &EncodingLimits) -> Set 
     }
 }
 
-fn combine_and_reply(how: Combine, ctx: &mut Context<'_>, words: &[&[u8]], reply: &mut Reply<'_>) -> Done {
+fn combine_and_reply(
+    how: SetOperation,
+    ctx: &mut Context<'_>,
+    words: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
     let keys = load(ctx, words)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let result = combine(how, &sets, &ctx.settings.encoding);
@@ -360,12 +369,12 @@ fn combine_and_reply(how: Combine, ctx: &mut Context<'_>, words: &[&[u8]], reply
 }
 
 fn combine_and_store(
-    how: Combine,
+    how: SetOperation,
     event: &'static str,
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-) -> Done {
+) -> HandlerResult {
     let destination = ctx.key(args.get(1));
     let keys = load(ctx, args.rest(2))?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
@@ -381,7 +390,7 @@ fn combine_and_store(
 }
 
 /// SINTER key [key ...]
-pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let keys = load(ctx, args.rest(1))?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let open = reply.open();
@@ -396,32 +405,32 @@ pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 }
 
 /// SINTERSTORE destination key [key ...]
-pub fn sinterstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    combine_and_store(Combine::Inter, "sinterstore", ctx, args, reply)
+pub fn sinterstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    combine_and_store(SetOperation::Inter, "sinterstore", ctx, args, reply)
 }
 
 /// SUNION key [key ...]
-pub fn sunion(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    combine_and_reply(Combine::Union, ctx, args.rest(1), reply)
+pub fn sunion(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    combine_and_reply(SetOperation::Union, ctx, args.rest(1), reply)
 }
 
 /// SUNIONSTORE destination key [key ...]
-pub fn sunionstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    combine_and_store(Combine::Union, "sunionstore", ctx, args, reply)
+pub fn sunionstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    combine_and_store(SetOperation::Union, "sunionstore", ctx, args, reply)
 }
 
 /// SDIFF key [key ...]
-pub fn sdiff(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    combine_and_reply(Combine::Diff, ctx, args.rest(1), reply)
+pub fn sdiff(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    combine_and_reply(SetOperation::Diff, ctx, args.rest(1), reply)
 }
 
 /// SDIFFSTORE destination key [key ...]
-pub fn sdiffstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    combine_and_store(Combine::Diff, "sdiffstore", ctx, args, reply)
+pub fn sdiffstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    combine_and_store(SetOperation::Diff, "sdiffstore", ctx, args, reply)
 }
 
 /// Parsed arguments of SINTERCARD, SUNIONCARD and SDIFFCARD: `numkeys key [key ...] [LIMIT limit]`, and perhaps APPROX.
-struct Counting<'a> {
+struct CardinalityArgs<'a> {
     keys: Vec<Key<'a>>,
     /// 0 is none.
     limit: usize,
@@ -433,7 +442,7 @@ fn counting<'a>(
     ctx: &mut Context<'_>,
     args: &Args<'a>,
     may_approximate: bool,
-) -> Result<Counting<'a>, CommandError> {
+) -> Result<CardinalityArgs<'a>, CommandError> {
     let mut cursor = args.cursor(1);
     let count = cursor
         .int()
@@ -460,12 +469,12 @@ fn counting<'a>(
             .and_then(|limit| usize::try_from(limit).ok())
             .ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
-    Ok(Counting { keys: load(ctx, words)?, limit, approximate })
+    Ok(CardinalityArgs { keys: load(ctx, words)?, limit, approximate })
 }
 
 /// SINTERCARD numkeys key [key ...] [LIMIT limit]
-pub fn sintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let Counting { keys, limit, .. } = counting(ctx, args, false)?;
+pub fn sintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let CardinalityArgs { keys, limit, .. } = counting(ctx, args, false)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let mut found = 0usize;
     intersect(&sets, |_| {
@@ -477,8 +486,8 @@ pub fn sintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
 }
 
 /// SUNIONCARD numkeys key [key ...] [APPROX] [LIMIT limit]. <https://redis.io/docs/latest/commands/sunioncard/>
-pub fn sunioncard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let Counting { keys, limit, approximate } = counting(ctx, args, true)?;
+pub fn sunioncard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let CardinalityArgs { keys, limit, approximate } = counting(ctx, args, true)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let most = if limit == 0 { usize::MAX } else { limit };
     let mut buffer = itoa::Buffer::new();
@@ -510,8 +519,8 @@ pub fn sunioncard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
 }
 
 /// SDIFFCARD numkeys key [key ...] [LIMIT limit]. <https://redis.io/docs/latest/commands/sdiffcard/>
-pub fn sdiffcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let Counting { keys, limit, .. } = counting(ctx, args, false)?;
+pub fn sdiffcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let CardinalityArgs { keys, limit, .. } = counting(ctx, args, false)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let most = if limit == 0 { usize::MAX } else { limit };
     let mut buffer = itoa::Buffer::new();

@@ -1,24 +1,23 @@
 //! Members of sets that expire: SADDEX, SEXPIRE and its kin, STTL and its kin, SPERSIST.
 //! <https://redis.io/docs/latest/commands/sexpire/>
 
-use super::part_expiry::{Condition, Listed, Unit, code, listed, to_seconds};
+use super::part_expiry::{FieldListSyntax, FieldTtlCondition, FieldTtlUnit, code, listed, to_seconds};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-type Outcome = Result<(), CommandError>;
-type Members<'a> = SmallVec<[&'a [u8]; 8]>;
+type MemberList<'a> = SmallVec<[&'a [u8]; 8]>;
 
 const NO_MEMBERS: CommandError =
     CommandError::text("ERR Mandatory argument MEMBERS is missing or not at the right position");
 
 /// The members of `MEMBERS count member [member ...]`, which begins at `at` and ends the call.
 fn members<'a>(args: &Args<'a>, at: usize, command: &'static str) -> Result<&'a [&'a [u8]], CommandError> {
-    let errors = Listed {
+    let errors = FieldListSyntax {
         word: "MEMBERS",
         missing: NO_MEMBERS,
         bad_count: CommandError::NO_MEMBERS,
@@ -28,23 +27,23 @@ fn members<'a>(args: &Args<'a>, at: usize, command: &'static str) -> Result<&'a 
 }
 
 /// SEXPIRE key seconds [NX | XX | GT | LT] MEMBERS count member [member ...]
-pub fn sexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "sexpire", Unit::SECONDS)
+pub fn sexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "sexpire", FieldTtlUnit::SECONDS)
 }
 
 /// SPEXPIRE key milliseconds [NX | XX | GT | LT] MEMBERS count member [member ...]
-pub fn spexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "spexpire", Unit::MILLISECONDS)
+pub fn spexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "spexpire", FieldTtlUnit::MILLISECONDS)
 }
 
 /// SEXPIREAT key unix-seconds [NX | XX | GT | LT] MEMBERS count member [member ...]
-pub fn sexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "sexpireat", Unit::AT_SECONDS)
+pub fn sexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "sexpireat", FieldTtlUnit::AT_SECONDS)
 }
 
 /// SPEXPIREAT key unix-milliseconds [NX | XX | GT | LT] MEMBERS count member [member ...]
-pub fn spexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "spexpireat", Unit::AT_MILLISECONDS)
+pub fn spexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "spexpireat", FieldTtlUnit::AT_MILLISECONDS)
 }
 
 fn expire(
@@ -52,21 +51,21 @@ fn expire(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
     command: &'static str,
-    unit: Unit,
-) -> Outcome {
+    unit: FieldTtlUnit,
+) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.set_mut(&key)?;
     let at = unit.read(ctx, args, 2, command)?;
-    let condition = Condition::named(args.get(3));
+    let condition = FieldTtlCondition::named(args.get(3));
     let names = members(args, if condition.is_some() { 4 } else { 3 }, command)?;
-    let condition = condition.unwrap_or(Condition::Always);
+    let condition = condition.unwrap_or(FieldTtlCondition::Always);
     let past = at <= ctx.judged_ms();
     reply.array(names.len());
     let Some(set) = ctx.set_mut(&key)? else {
         names.iter().for_each(|_| reply.int(code::MISSING));
         return Ok(());
     };
-    let mut changed = Members::new();
+    let mut changed = MemberList::new();
     for name in names {
         let code = match set.expiry_of(name) {
             None => code::MISSING,
@@ -125,24 +124,24 @@ fn log(ctx: &mut Context<'_>, head: &[&[u8]], names: &[&[u8]]) {
 }
 
 /// STTL key MEMBERS count member [member ...]: seconds left, rounded up; -1 without expiry, -2 without member.
-pub fn sttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn sttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let now_ms = ctx.now_ms();
     answer(ctx, args, reply, "sttl", |at| to_seconds(at - now_ms))
 }
 
 /// SPTTL key MEMBERS count member [member ...]: milliseconds left.
-pub fn spttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn spttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let now_ms = ctx.now_ms();
     answer(ctx, args, reply, "spttl", |at| at - now_ms)
 }
 
 /// SEXPIRETIME key MEMBERS count member [member ...]: Unix time in seconds, rounded up.
-pub fn sexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn sexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     answer(ctx, args, reply, "sexpiretime", to_seconds)
 }
 
 /// SPEXPIRETIME key MEMBERS count member [member ...]: Unix time in milliseconds.
-pub fn spexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn spexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     answer(ctx, args, reply, "spexpiretime", |at| at)
 }
 
@@ -152,7 +151,7 @@ fn answer(
     reply: &mut Reply<'_>,
     command: &'static str,
     show: impl Fn(i64) -> i64,
-) -> Outcome {
+) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let set = ctx.set(&key)?;
     let names = members(args, 2, command)?;
@@ -170,7 +169,7 @@ fn answer(
 }
 
 /// SPERSIST key MEMBERS count member [member ...]
-pub fn spersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub fn spersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.set_mut(&key)?;
     let names = members(args, 2, "spersist")?;
@@ -179,7 +178,7 @@ pub fn spersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         names.iter().for_each(|_| reply.int(code::MISSING));
         return Ok(());
     };
-    let mut changed = Members::new();
+    let mut changed = MemberList::new();
     for name in names {
         reply.int(match set.expiry_of(name) {
             None => code::MISSING,
@@ -200,19 +199,19 @@ pub fn spersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
 
 /// Options of SADDEX.
 #[derive(Default)]
-struct Adding {
+struct SaddexOptions {
     /// All members must be new, or all must be there.
     there: Option<bool>,
     keep: bool,
     at: Option<i64>,
 }
 
-impl Adding {
+impl SaddexOptions {
     /// Reads the options; also the position of MEMBERS.
-    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(Adding, usize), CommandError> {
-        let (mut adding, mut at) = (Adding::default(), 2);
+    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(SaddexOptions, usize), CommandError> {
+        let (mut adding, mut at) = (SaddexOptions::default(), 2);
         while at < args.len() && !args.is(at, "MEMBERS") {
-            let unit = Unit::named(args.get(at));
+            let unit = FieldTtlUnit::named(args.get(at));
             if args.is(at, "MNX") || args.is(at, "MXX") {
                 if adding.there.replace(args.is(at, "MXX")).is_some() {
                     return Err(CommandError::text("ERR Only one of MXX or MNX arguments can be specified"));
@@ -243,7 +242,7 @@ impl Adding {
         let limits = &ctx.settings.encoding;
         let set = ctx.set_or_create(key)?;
         set.prepare(names[0], names.len(), limits);
-        let (mut added, mut freed) = (Members::new(), Members::new());
+        let (mut added, mut freed) = (MemberList::new(), MemberList::new());
         for name in names {
             if set.insert(name, limits) {
                 added.push(name);
@@ -274,8 +273,8 @@ impl Adding {
 
 /// SADDEX key [MNX | MXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// MEMBERS count member [member ...]
-pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (adding, first) = Adding::parse(ctx, args)?;
+pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (adding, first) = SaddexOptions::parse(ctx, args)?;
     let names = members(args, first, "saddex")?;
     let key = ctx.key(args.get(1));
     let set = ctx.set_mut(&key)?;
@@ -291,7 +290,7 @@ pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 /// Members that were to expire in the past: none of them is there any more. Returns whether any was.
 fn remove_at_once(ctx: &mut Context<'_>, key: &Key<'_>, names: &[&[u8]]) -> Result<bool, CommandError> {
     let Some(set) = ctx.set_mut(key)? else { return Ok(false) };
-    let gone: Members<'_> = names.iter().copied().filter(|name| set.remove(name)).collect();
+    let gone: MemberList<'_> = names.iter().copied().filter(|name| set.remove(name)).collect();
     if !gone.is_empty() {
         removed(ctx, key, &gone);
     }

@@ -1,10 +1,10 @@
 //! Commands on vector sets. <https://redis.io/docs/latest/develop/data-types/vector-sets/>
 
-use super::members::{Repeats, random_count, sample};
+use super::members::{RepeatLimit, random_count, sample};
 use super::sorted_set::lex_range;
 use crate::args::{Args, Cursor};
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::long_call::WORKER_BUDGET_NS;
 use crate::number::parse_f64;
 use redoubt_resp::Reply;
@@ -15,8 +15,6 @@ use redoubt_store::vectors::{
 };
 use redoubt_store::{Key, Value, ValueMut, ValueRef, VectorSet};
 use std::ops::Bound;
-
-type Done = Result<(), CommandError>;
 
 const BAD_VECTOR: CommandError = CommandError::text("ERR invalid vector specification");
 const BAD_EFFORT: CommandError = CommandError::text("ERR invalid EF");
@@ -147,7 +145,7 @@ impl<'a> AddOptions<'a> {
 }
 
 /// VADD key [REDUCE dim] FP32 blob | VALUES n number [number ...] element [options]. <https://redis.io/docs/latest/commands/vadd/>
-pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn add(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (key, mut cursor) = (ctx.key(args.get(1)), args.cursor(2));
     let reduced = match cursor.token("REDUCE") {
         true => Some(positive(Some(cursor.word()?), BAD_VECTOR)?),
@@ -206,7 +204,7 @@ fn add_to(set: &mut VectorSet, name: &[u8], query: &Packed, options: &AddOptions
 }
 
 /// VREM key element. <https://redis.io/docs/latest/commands/vrem/>
-pub fn rem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn rem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let was_there = match find(ctx, &key, args.get(2))? {
         None => false,
@@ -221,7 +219,7 @@ pub fn rem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
 }
 
 /// VSETATTR key element json. <https://redis.io/docs/latest/commands/vsetattr/>
-pub fn setattr(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn setattr(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let element = find(ctx, &key, args.get(2))?.map(|(_, element)| element);
     if let Some((element, set)) = element.zip(change(ctx, &key)?) {
@@ -233,7 +231,7 @@ pub fn setattr(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 }
 
 /// VGETATTR key element. <https://redis.io/docs/latest/commands/vgetattr/>
-pub fn getattr(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn getattr(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     reply_text(reply, find(ctx, &key, args.get(2))?.and_then(|(set, element)| set.attributes(element)));
     Ok(())
@@ -247,21 +245,21 @@ fn reply_text(reply: &mut Reply<'_>, text: Option<&[u8]>) {
 }
 
 /// VISMEMBER key element. <https://redis.io/docs/latest/commands/vismember/>
-pub fn ismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn ismember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     reply.boolean(find(ctx, &key, args.get(2))?.is_some());
     Ok(())
 }
 
 /// VCARD key. <https://redis.io/docs/latest/commands/vcard/>
-pub fn card(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn card(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     reply.int(read(ctx, &key)?.map_or(0, VectorSet::len) as i64);
     Ok(())
 }
 
 /// VDIM key. <https://redis.io/docs/latest/commands/vdim/>
-pub fn dim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn dim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let set = read(ctx, &key)?.ok_or(CommandError::text("ERR key does not exist"))?;
     reply.int(set.shape().dimensions as i64);
@@ -269,7 +267,7 @@ pub fn dim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
 }
 
 /// VEMB key element [RAW]. <https://redis.io/docs/latest/commands/vemb/>
-pub fn emb(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn emb(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let is_raw = args.len() > 3;
     if is_raw && (args.len() > 4 || !args.is(3, "RAW")) {
         return Err(CommandError::text("ERR invalid option"));
@@ -298,7 +296,7 @@ pub fn emb(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Don
 }
 
 /// VINFO key. <https://redis.io/docs/latest/commands/vinfo/>
-pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn info(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let Some(set) = read(ctx, &key)? else {
         reply.null_array();
@@ -332,7 +330,7 @@ fn score(near: &Near) -> f64 {
 }
 
 /// VLINKS key element [WITHSCORES]. <https://redis.io/docs/latest/commands/vlinks/>
-pub fn links(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn links(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let with_scores = args.len() == 4 && args.is(3, "WITHSCORES");
     if args.len() > 3 && !with_scores {
         return Err(CommandError::WrongArity("vlinks".into()));
@@ -361,7 +359,7 @@ pub fn links(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// VRANDMEMBER key [count]. <https://redis.io/docs/latest/commands/vrandmember/>
-pub fn randmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn randmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = match args.len() {
         2 => None,
         3 => {
@@ -386,7 +384,7 @@ pub fn randmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
             elements.into_iter().for_each(|element| reply.bulk(set.name(element as u32)));
         }
         Some(count) => {
-            let repeats = Repeats::new(settings, count.unsigned_abs(), reply)?;
+            let repeats = RepeatLimit::new(settings, count.unsigned_abs(), reply)?;
             reply.array(count.unsigned_abs() as usize);
             for _ in 0..count.unsigned_abs() {
                 reply.bulk(set.name(rng.u32(..set.len() as u32)));
@@ -409,7 +407,7 @@ fn bound<'a>(bound: LexBound<'a>, open: LexBound<'a>) -> Option<Bound<&'a [u8]>>
 }
 
 /// VRANGE key start end [count]. <https://redis.io/docs/latest/commands/vrange/>
-pub fn range(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn range(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = if args.len() > 4 { args.int(4)? } else { -1 };
     if args.len() > 5 {
         return Err(CommandError::WrongArity("vrange".into()));
@@ -520,7 +518,7 @@ impl SimOptions {
 }
 
 /// VSIM key ELE element | FP32 blob | VALUES n number [number ...] [options]. <https://redis.io/docs/latest/commands/vsim/>
-pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (key, mut cursor) = (ctx.key(args.get(1)), args.cursor(2));
     let name = if cursor.token("ELE") { Some(cursor.word()?) } else { None };
     let vector = if name.is_none() { vector(&mut cursor)? } else { Vec::new() };

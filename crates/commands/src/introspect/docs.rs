@@ -6,12 +6,12 @@ use crate::table::Command;
 use redoubt_resp::Reply;
 
 /// A map whose fields are left out when they are empty; counts the pairs it wrote.
-struct Fields<'r, 'o> {
+struct DocsMapWriter<'r, 'o> {
     reply: &'r mut Reply<'o>,
     pairs: usize,
 }
 
-impl<'o> Fields<'_, 'o> {
+impl<'o> DocsMapWriter<'_, 'o> {
     /// Begins a field; its value follows.
     fn name(&mut self, name: &str) -> &mut Reply<'o> {
         self.pairs += 1;
@@ -35,9 +35,9 @@ impl<'o> Fields<'_, 'o> {
     }
 }
 
-fn map(reply: &mut Reply<'_>, write: impl FnOnce(&mut Fields<'_, '_>)) {
+fn map(reply: &mut Reply<'_>, write: impl FnOnce(&mut DocsMapWriter<'_, '_>)) {
     let open = reply.open();
-    let mut fields = Fields { reply, pairs: 0 };
+    let mut fields = DocsMapWriter { reply, pairs: 0 };
     write(&mut fields);
     let pairs = fields.pairs;
     reply.close_map(open, pairs);
@@ -74,7 +74,7 @@ pub(super) fn write(command: &Command, reply: &mut Reply<'_>) {
     });
 }
 
-fn write_args(args: &[Arg], fields: &mut Fields<'_, '_>) {
+fn write_args(args: &[Arg], fields: &mut DocsMapWriter<'_, '_>) {
     if args.is_empty() {
         return;
     }
@@ -83,7 +83,7 @@ fn write_args(args: &[Arg], fields: &mut Fields<'_, '_>) {
     args.iter().for_each(|arg| map(reply, |fields| write_arg(arg, fields)));
 }
 
-fn write_arg(arg: &Arg, fields: &mut Fields<'_, '_>) {
+fn write_arg(arg: &Arg, fields: &mut DocsMapWriter<'_, '_>) {
     fields.text("name", arg.name);
     fields.text("type", kind_name(arg.kind));
     if !matches!(arg.kind, ArgKind::OneOf | ArgKind::Block) {

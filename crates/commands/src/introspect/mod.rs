@@ -1,5 +1,4 @@
-//! COMMAND and its subcommands: what the server says about the commands that whoever asks can see, all of it read from
-//! the table.
+//! COMMAND and its subcommands: descriptions of the commands visible to the caller, all read from the table.
 //!
 //! Shapes: <https://redis.io/docs/latest/commands/command/>
 
@@ -65,8 +64,8 @@ pub fn docs(seen: &Index, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), 
     Ok(())
 }
 
-/// What COMMAND LIST filters by.
-enum Filter<'a> {
+/// The filter of COMMAND LIST.
+enum CommandFilter<'a> {
     Everything,
     /// Commands of a module; none are known.
     Nothing,
@@ -74,13 +73,13 @@ enum Filter<'a> {
     Pattern(&'a [u8]),
 }
 
-impl Filter<'_> {
+impl CommandFilter<'_> {
     fn accepts(&self, command: &Command) -> bool {
         match self {
-            Filter::Everything => true,
-            Filter::Nothing => false,
-            Filter::Category(category) => command.categories.has(*category),
-            Filter::Pattern(pattern) => glob::matches_nocase(pattern, command.full_name.as_bytes()),
+            CommandFilter::Everything => true,
+            CommandFilter::Nothing => false,
+            CommandFilter::Category(category) => command.categories.has(*category),
+            CommandFilter::Pattern(pattern) => glob::matches_nocase(pattern, command.full_name.as_bytes()),
         }
     }
 }
@@ -98,21 +97,21 @@ pub fn list(seen: &Index, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), 
     Ok(())
 }
 
-fn parse_filter<'a>(args: &Args<'a>) -> Result<Filter<'a>, CommandError> {
+fn parse_filter<'a>(args: &Args<'a>) -> Result<CommandFilter<'a>, CommandError> {
     if args.len() == 2 {
-        return Ok(Filter::Everything);
+        return Ok(CommandFilter::Everything);
     }
     if args.len() != 5 || !args.is(2, "FILTERBY") {
         return Err(CommandError::Syntax);
     }
     let wanted = args.get(4);
     if args.is(3, "MODULE") {
-        Ok(Filter::Nothing)
+        Ok(CommandFilter::Nothing)
     } else if args.is(3, "PATTERN") {
-        Ok(Filter::Pattern(wanted))
+        Ok(CommandFilter::Pattern(wanted))
     } else if args.is(3, "ACLCAT") {
         let known = CATEGORY_NAMES.iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(wanted));
-        Ok(known.map_or(Filter::Nothing, |(category, _)| Filter::Category(*category)))
+        Ok(known.map_or(CommandFilter::Nothing, |(category, _)| CommandFilter::Category(*category)))
     } else {
         Err(CommandError::Syntax)
     }
@@ -161,9 +160,9 @@ mod tests {
     use super::*;
     use crate::table::{Audience, table};
 
-    type Writer = fn(&Index, &Args<'_>, &mut Reply<'_>) -> Result<(), CommandError>;
+    type RowPrinter = fn(&Index, &Args<'_>, &mut Reply<'_>) -> Result<(), CommandError>;
 
-    fn run(writer: Writer, line: &str, resp3: bool) -> String {
+    fn run(writer: RowPrinter, line: &str, resp3: bool) -> String {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let mut out = Vec::new();
         match writer(table().seen_by(Audience::Server), &Args::new(&words), &mut Reply::new(&mut out, resp3))

@@ -7,7 +7,7 @@ use crate::operation::{ClusterOp, ConnectionOp, ServerOp};
 use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, Propagate, internal};
 
 const ADMIN: Flags = Flags::ADMIN.with(Flags::STALE).with(Flags::NO_ASYNC_LOADING);
-/// What looks at the keys of one slot.
+/// Flags of commands that read the keys of one slot.
 const LOOKS: Flags = Flags::STALE.with(internal::ALL_PARTITIONS).with(internal::WALKS);
 
 const NODE_ID: Arg = Arg::string("node-id");

@@ -18,7 +18,7 @@ const MODIFY: CommandSpec = CommandSpec::modifier(Categories::KEYSPACE);
 const ORDER: Arg = Arg::one_of("order", &[Arg::pure_token("asc", "ASC"), Arg::pure_token("desc", "DESC")]);
 const LIMIT: Arg = Arg::block("limit", &[Arg::integer("offset"), Arg::integer("count")]);
 
-/// When EXPIRE and its like change the expiry that is there.
+/// The NX, XX, GT and LT options of EXPIRE and related commands.
 const CONDITION: Arg = Arg::one_of(
     "condition",
     &[

@@ -4,7 +4,7 @@ use super::row::{ANY_STATE, container, server};
 use crate::operation::{SentinelOp, SentinelQuery, ServerOp};
 use crate::spec::{Arg, CommandSpec, Flags, internal};
 
-/// What all rows have.
+/// Flags common to all Sentinel commands.
 const OF_SENTINELS: Flags = Flags::ADMIN.with(internal::ONLY_SENTINEL);
 const NAME: &[Arg] = &[Arg::string("master-name")];
 const OPTION: Arg = Arg::string("option");

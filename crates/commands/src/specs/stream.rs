@@ -21,7 +21,7 @@ const MAX_COUNT: Arg = Arg::integer("maxcount").token("MAXCOUNT").optional().sin
 const MAX_SIZE: Arg = Arg::integer("maxsize").token("MAXSIZE").optional().since("8.10.0");
 const BLOCK: Arg = Arg::integer("milliseconds").token("BLOCK").optional();
 
-/// What becomes of references to entries that go.
+/// The option that selects the treatment of references to deleted entries.
 const CONDITION: Arg = Arg::one_of(
     "condition",
     &[

@@ -23,7 +23,7 @@ const ROWS: &[Setting] = &[
     ),
 ];
 
-/// Three numbers, as clients take versions apart.
+/// Checks that a version consists of three numbers, as clients expect.
 fn version(text: &str) -> Result<(), String> {
     let numbers = text.split('.').filter(|number| number.len() <= 5 && number.parse::<u32>().is_ok());
     match text.is_empty() || text.split('.').count() == 3 && numbers.count() == 3 {

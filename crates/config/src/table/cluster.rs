@@ -10,7 +10,7 @@ const FAILOVER: &str =
 const LINKS: &str = "nodes do not gossip";
 const NAMES: &str = "nodes are told apart by address and id";
 
-/// As the reference says it.
+/// Validates a hostname, with Redis's error texts.
 fn host_name(name: &str) -> Result<(), String> {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
     match name.len() {

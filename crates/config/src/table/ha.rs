@@ -4,7 +4,7 @@ use super::*;
 
 pub(super) const GROUP: Group = Group { title: "High availability", rows: ROWS };
 
-/// Nothing, or the address of a server.
+/// Checks that the text is empty or the address of a server.
 fn source(text: &str) -> Result<(), String> {
     if text.is_empty() { Ok(()) } else { text.parse::<crate::Source>().map(drop) }
 }

@@ -21,18 +21,18 @@ mod valkey;
 use super::value::{Value, ValueKind};
 use std::sync::LazyLock;
 
-/// One setting.
+/// Definition of one setting: its name, aliases, type and default.
 #[derive(Debug)]
 pub struct Setting {
     /// The name CONFIG GET prints and files use, lower case.
     pub name: &'static str,
     /// Older names of the same setting.
     pub aliases: &'static [&'static str],
-    /// What values it takes.
+    /// Type and range of the value.
     pub kind: ValueKind,
     /// The value without configuration, as CONFIG SET would take it ("cores": as many as the machine offers).
     pub default: &'static str,
-    /// When it may change.
+    /// Mutability: at runtime, only at startup, or protected.
     pub change: Change,
     /// Says where or how data are kept: it stays as it is while they are being loaded.
     pub of_data: bool,
@@ -42,11 +42,11 @@ pub struct Setting {
     pub hidden: bool,
     /// CONFIG REWRITE adds no line for it: it is for the way back to Redis, which does not know it.
     pub passing: bool,
-    /// Whether anything reads it here.
+    /// Effect of the setting in this server.
     pub effect: Effect,
     /// Values that hold without anything that reads them.
     pub held: &'static [&'static str],
-    /// Whose it is where failover is built in.
+    /// Scope in a deployment: all nodes, or one.
     pub scope: Scope,
     /// Says why a text is no value, where its kind alone does not tell.
     pub verify: Option<Verify>,
@@ -54,10 +54,10 @@ pub struct Setting {
     pub about: &'static str,
 }
 
-/// Says why a text is no value.
+/// Validator that returns the reason why a text is not a valid value.
 pub type Verify = fn(&str) -> Result<(), String>;
 
-/// Whom a setting that CONFIG SET changes belongs to, where failover is built in.
+/// Scope of a CONFIG SET in a deployment: all nodes, or one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// One value for all nodes: changed on one, it is agreed on, reaches all and outlives restarts.
@@ -66,7 +66,7 @@ pub enum Scope {
     Node,
 }
 
-/// When a setting may change.
+/// Mutability of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// By CONFIG SET.
@@ -77,7 +77,7 @@ pub enum Change {
     Protected,
 }
 
-/// Whether a setting does something.
+/// Effect of a setting: applied, ignored or refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The server acts on it.
@@ -88,7 +88,7 @@ pub enum Effect {
     Refused(&'static str),
 }
 
-/// Settings that belong together.
+/// A titled section of the table of settings.
 #[derive(Debug)]
 pub struct Group {
     /// Heading in the documentation.
@@ -213,7 +213,7 @@ impl Setting {
         self
     }
 
-    /// Whether the server can hold to this value.
+    /// Checks that the server supports this value.
     ///
     /// # Errors
     /// Why not, where it would mislead to accept it.
@@ -227,13 +227,13 @@ impl Setting {
         }
     }
 
-    /// Whether this value asks for something that does not happen.
+    /// True if this value asks for behavior that the server does not implement.
     pub(super) fn is_in_vain(&self, value: &Value) -> bool {
         let text = value.print(&self.kind);
         matches!(self.effect, Effect::NoEffect(_)) && text != self.default && !self.held.contains(&&*text)
     }
 
-    /// Its name and its older names.
+    /// Returns the name of the setting, then its aliases.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         std::iter::once(self.name).chain(self.aliases.iter().copied())
     }

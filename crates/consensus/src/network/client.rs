@@ -1,8 +1,8 @@
 //! openraft's calls to other nodes.
 
-use super::super::types::{Place, Snapshot, SnapshotBytes, Types, Vote};
-use super::wire::{Request, Response};
-use super::{CallError, Net};
+use super::super::types::{MemberAddress, RaftSnapshot, SnapshotBytes, Types, Vote};
+use super::wire::{RaftRequest, RaftResponse};
+use super::{RaftCallError, RaftTransport};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
@@ -16,37 +16,42 @@ use std::time::Duration;
 
 type RpcError = RPCError<Types>;
 
-/// Makes clients.
+/// Creates openraft's RPC client for each peer.
 #[derive(Debug, Clone)]
-pub(crate) struct Factory(pub(crate) Arc<Net>);
+pub(crate) struct RaftClientFactory(pub(crate) Arc<RaftTransport>);
 
-impl RaftNetworkFactory<Types> for Factory {
-    type Network = Client;
+impl RaftNetworkFactory<Types> for RaftClientFactory {
+    type Network = RaftClient;
 
-    async fn new_client(&mut self, target: u64, place: &Place) -> Client {
+    async fn new_client(&mut self, target: u64, place: &MemberAddress) -> RaftClient {
         // What the node says of itself is newer.
         self.0.learn(target, &place.address, 0);
-        Client { net: Arc::clone(&self.0), target }
+        RaftClient { net: Arc::clone(&self.0), target }
     }
 }
 
-/// Calls one node.
+/// Sends openraft's RPCs to one peer.
 #[derive(Debug)]
-pub(crate) struct Client {
-    net: Arc<Net>,
+pub(crate) struct RaftClient {
+    net: Arc<RaftTransport>,
     target: u64,
 }
 
-impl Client {
-    async fn call(&self, request: Request, limit: Duration, action: RPCTypes) -> Result<Response, RpcError> {
+impl RaftClient {
+    async fn call(
+        &self,
+        request: RaftRequest,
+        limit: Duration,
+        action: RPCTypes,
+    ) -> Result<RaftResponse, RpcError> {
         match self.net.call(self.target, request, limit).await {
-            Ok(Response::Failed(why)) => Err(RPCError::Network(NetworkError::from_string(why))),
+            Ok(RaftResponse::Failed(why)) => Err(RPCError::Network(NetworkError::from_string(why))),
             Ok(response) => Ok(response),
-            Err(CallError::Timeout(timeout)) => {
+            Err(RaftCallError::Timeout(timeout)) => {
                 let id = self.net.me().node;
                 Err(RPCError::Timeout(Timeout { action, id, target: self.target, timeout }))
             }
-            Err(error @ CallError::Unreachable(_)) => {
+            Err(error @ RaftCallError::Unreachable(_)) => {
                 Err(RPCError::Unreachable(Unreachable::from_string(error)))
             }
             Err(error) => Err(RPCError::Network(NetworkError::from_string(error))),
@@ -54,11 +59,11 @@ impl Client {
     }
 }
 
-fn unexpected(response: &Response) -> RpcError {
+fn unexpected(response: &RaftResponse) -> RpcError {
     RPCError::Network(NetworkError::from_string(format!("an answer to something else: {response:?}")))
 }
 
-impl RaftNetworkV2<Types> for Client {
+impl RaftNetworkV2<Types> for RaftClient {
     type SnapshotData = SnapshotBytes;
 
     async fn append_entries(
@@ -68,8 +73,8 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
         // openraft's limit is that of a heartbeat. Entries are on the other's disk before it answers.
         let limit = if request.entries.is_empty() { option.soft_ttl() } else { self.net.times.append };
-        match self.call(Request::Append(request), limit, RPCTypes::AppendEntries).await? {
-            Response::Append(response) => Ok(response),
+        match self.call(RaftRequest::Append(request), limit, RPCTypes::AppendEntries).await? {
+            RaftResponse::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -79,8 +84,8 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        match self.call(Request::Vote(request), option.soft_ttl(), RPCTypes::Vote).await? {
-            Response::Vote(response) => Ok(response),
+        match self.call(RaftRequest::Vote(request), option.soft_ttl(), RPCTypes::Vote).await? {
+            RaftResponse::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -90,8 +95,8 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        match self.call(Request::PreVote(request), option.soft_ttl(), RPCTypes::Vote).await? {
-            Response::Vote(response) => Ok(response),
+        match self.call(RaftRequest::PreVote(request), option.soft_ttl(), RPCTypes::Vote).await? {
+            RaftResponse::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -99,19 +104,19 @@ impl RaftNetworkV2<Types> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let request =
-            Request::Snapshot { vote, meta: snapshot.meta, facts: snapshot.snapshot.as_ref().clone() };
+            RaftRequest::Snapshot { vote, meta: snapshot.meta, facts: snapshot.snapshot.as_ref().clone() };
         let limit = self.net.times.snapshot;
         let response = tokio::select! {
             response = self.call(request, limit, RPCTypes::InstallSnapshot) => response,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         match response.map_err(streaming)? {
-            Response::Snapshot(response) => Ok(response),
+            RaftResponse::Snapshot(response) => Ok(response),
             other => Err(streaming(unexpected(&other))),
         }
     }
@@ -121,8 +126,8 @@ impl RaftNetworkV2<Types> for Client {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        match self.call(Request::Transfer(request), option.soft_ttl(), RPCTypes::TransferLeader).await? {
-            Response::Transfer(response) => Ok(response),
+        match self.call(RaftRequest::Transfer(request), option.soft_ttl(), RPCTypes::TransferLeader).await? {
+            RaftResponse::Transfer(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }

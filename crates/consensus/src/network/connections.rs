@@ -1,4 +1,4 @@
-//! The connections that stand, for whoever wants to see them, and the frames that wait on each.
+//! Registry of the open peer connections, and the queue of outgoing frames of each.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 pub struct Connection {
     /// The other node.
     pub node: u64,
-    /// Whether this node made it.
+    /// True if this node opened the connection.
     pub is_outgoing: bool,
-    /// When it was made.
+    /// Time at which the connection was opened.
     pub since: SystemTime,
     waiting: Arc<AtomicUsize>,
 }
@@ -27,42 +27,42 @@ impl Connection {
     }
 }
 
-/// Messages between a node and others since it began. Each is a question, or tells something, or is an answer.
+/// Counts of the requests, control messages and responses that a node has exchanged since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// What was asked and told.
+    /// Number of requests and control messages sent.
     pub asked: u64,
-    /// What was answered.
+    /// Number of responses sent.
     pub answered: u64,
-    /// What others have asked and told.
+    /// Number of requests and control messages received.
     pub heard: u64,
-    /// Answers of others.
+    /// Number of responses received.
     pub answers: u64,
 }
 
 /// All connections of a node that have passed the handshake.
 #[derive(Debug, Default)]
 pub struct Connections {
-    listed: Mutex<Listed>,
+    listed: Mutex<ConnectionTable>,
     /// Frames written and read: on connections that others made, and on those that this node made.
     written: [AtomicU64; 2],
     read: [AtomicU64; 2],
 }
 
 #[derive(Debug, Default)]
-struct Listed {
+struct ConnectionTable {
     last: u64,
     all: BTreeMap<u64, Connection>,
 }
 
 impl Connections {
-    /// Those that stand now, the oldest first.
+    /// Returns the open connections, oldest first.
     #[must_use]
     pub fn list(&self) -> Vec<Connection> {
         self.listed.lock().all.values().cloned().collect()
     }
 
-    /// What has gone over all of them.
+    /// Returns the message counts of all connections.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         let [written, read] = [&self.written, &self.read];
@@ -75,7 +75,7 @@ impl Connections {
         }
     }
 
-    /// A frame has come.
+    /// Counts a received frame.
     pub(super) fn count_read(&self, is_outgoing: bool) {
         self.read[usize::from(is_outgoing)].fetch_add(1, Relaxed);
     }
@@ -86,7 +86,7 @@ impl Connections {
         node: u64,
         is_outgoing: bool,
         frames: usize,
-    ) -> (ListedConnection, Outbox, Queue) {
+    ) -> (ListedConnection, Outbox, FrameQueue) {
         let waiting = Arc::new(AtomicUsize::new(0));
         let (sender, receiver) = mpsc::channel(frames);
         let connection =
@@ -96,7 +96,7 @@ impl Connections {
         let number = listed.last;
         listed.all.insert(number, connection);
         let guard = ListedConnection { connections: Arc::clone(self), number };
-        let queue = Queue {
+        let queue = FrameQueue {
             frames: receiver,
             waiting: Arc::clone(&waiting),
             connections: Arc::clone(self),
@@ -106,7 +106,7 @@ impl Connections {
     }
 }
 
-/// Keeps a connection listed.
+/// Guard that keeps a peer connection in `Connections` until it is dropped.
 #[derive(Debug)]
 pub(super) struct ListedConnection {
     connections: Arc<Connections>,
@@ -119,21 +119,21 @@ impl Drop for ListedConnection {
     }
 }
 
-/// Takes frames for a connection.
+/// The sending end of a connection's queue of outgoing frames.
 #[derive(Debug, Clone)]
 pub(super) struct Outbox {
     frames: mpsc::Sender<Vec<u8>>,
     waiting: Arc<AtomicUsize>,
 }
 
-/// The connection is over.
+/// Error of sending on a closed connection.
 #[derive(Debug)]
-pub(super) struct Over;
+pub(super) struct ConnectionClosed;
 
 impl Outbox {
     /// Waits until there is room for the frame.
-    pub(super) async fn send(&self, frame: Vec<u8>) -> Result<(), Over> {
-        let place = self.frames.reserve().await.map_err(|_| Over)?;
+    pub(super) async fn send(&self, frame: Vec<u8>) -> Result<(), ConnectionClosed> {
+        let place = self.frames.reserve().await.map_err(|_| ConnectionClosed)?;
         self.waiting.fetch_add(frame.len(), Relaxed);
         place.send(frame);
         Ok(())
@@ -148,22 +148,22 @@ impl Outbox {
     }
 }
 
-/// The frames of a connection, for whoever writes them.
+/// The receiving end of a connection's queue of outgoing frames, used by the writer task.
 #[derive(Debug)]
-pub(super) struct Queue {
+pub(super) struct FrameQueue {
     frames: mpsc::Receiver<Vec<u8>>,
     waiting: Arc<AtomicUsize>,
     connections: Arc<Connections>,
     is_outgoing: bool,
 }
 
-impl Queue {
+impl FrameQueue {
     /// The next frame; none when nobody can send any more.
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         self.frames.recv().await
     }
 
-    /// A frame of this length has left.
+    /// Records that a frame of this length was written.
     pub(super) fn written(&self, length: usize) {
         self.waiting.fetch_sub(length, Relaxed);
         self.connections.written[usize::from(self.is_outgoing)].fetch_add(1, Relaxed);

@@ -1,4 +1,4 @@
-//! What two nodes put around the socket between them.
+//! Optional encryption of connections between nodes.
 
 use std::fmt;
 use std::io;
@@ -10,22 +10,22 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Encrypts connections between nodes. What is wrong with the other end shows when the first bytes come.
+/// Encrypts connections between nodes. Errors of the peer surface when the first bytes arrive.
 pub trait Encryption: fmt::Debug + Send + Sync {
-    /// A connection that this node has made.
+    /// Wraps an outgoing connection.
     ///
     /// # Errors
     /// When it cannot be encrypted.
     fn call(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
 
-    /// A connection that another node has made.
+    /// Wraps an incoming connection.
     ///
     /// # Errors
     /// When it cannot be encrypted.
     fn answer(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
 }
 
-/// Leaves connections as they are.
+/// Leaves connections unencrypted.
 #[derive(Debug, Clone, Copy)]
 pub struct Plain;
 

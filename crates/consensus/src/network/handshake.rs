@@ -1,4 +1,4 @@
-//! How two nodes convince each other that they belong together.
+//! Mutual authentication of two nodes.
 //!
 //! ```text
 //! caller                                  called
@@ -13,7 +13,7 @@
 //! one; who can change packets needs TLS to be kept out.
 
 use super::super::codec::{self, CodecError, RecordKind};
-use super::wire::{self, Patience, WireError};
+use super::wire::{self, ReadTimeouts, WireError};
 use hmac::{Hmac, Mac};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
@@ -21,13 +21,13 @@ use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-/// Counts changes of what nodes say to each other.
+/// Version of the protocol between nodes.
 pub(super) const PROTOCOL: u16 = 1;
 
 /// Makes guessing the password from an overheard handshake slow.
 const ROUNDS: u32 = 10_000;
 
-/// What the nodes of a deployment have in common and others do not know.
+/// The shared key with which the nodes of a deployment authenticate each other.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret([u8; 32]);
 
@@ -54,14 +54,14 @@ impl Secret {
     }
 }
 
-/// What a node says of itself.
+/// A node's identity and nonce, sent in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Introduction {
     pub(super) protocol: u16,
     pub(super) cluster: Option<u128>,
     pub(super) node: u64,
     pub(super) incarnation: u64,
-    /// Where it can be called, `host:port`.
+    /// The node's listening address, `host:port`.
     pub(super) address: String,
     pub(super) nonce: [u8; 32],
 }
@@ -72,12 +72,12 @@ pub(super) enum HandshakeStep {
     Challenge(Introduction),
     Proof([u8; 32]),
     Welcome([u8; 32]),
-    Refused(Refusal),
+    Refused(HandshakeRefusal),
 }
 
-/// Why a node is turned away, as told to it and logged on both sides.
+/// The reason for refusing a peer, sent to it and logged on both sides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum HandshakeRefusal {
     #[error("their versions do not fit together (protocols {0} and {PROTOCOL}): upgrade the older one")]
     Protocol(u16),
     #[error("the nodes have different passwords. Set the same masterauth on all")]
@@ -88,23 +88,23 @@ pub(super) enum Refusal {
     AnotherNode(u64),
 }
 
-/// Why there is no connection.
+/// The reason why a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
     #[error(transparent)]
     Wire(#[from] WireError),
     /// This node turns the other away.
     #[error("{0}")]
-    Refusing(Refusal),
+    Refusing(HandshakeRefusal),
     /// The other turns this node away; the text is from its point of view.
     #[error("it refuses this node: {0}")]
-    Refused(Refusal),
+    Refused(HandshakeRefusal),
     #[error("it does not answer as a node does")]
     Unexpected,
 }
 
 impl HandshakeError {
-    /// Whether it is somebody else who is there, and not just nobody.
+    /// True if a peer was reached but one side rejected the other, as opposed to no answer.
     pub(super) fn is_refusal(&self) -> bool {
         match self {
             // What is wrong with the encryption is for people to mend.
@@ -122,16 +122,16 @@ impl From<CodecError> for HandshakeError {
     }
 }
 
-/// This side of a handshake.
+/// Runs the local side of a handshake, with this node's identity and secrets.
 #[derive(Debug)]
-pub(super) struct Party {
+pub(super) struct Authenticator {
     pub(super) me: Introduction,
-    /// Any of them will do for who calls; the first is the one to call with.
+    /// Secrets accepted from callers. The first is used for outgoing connections.
     pub(super) secrets: Vec<Secret>,
-    pub(super) patience: Patience,
+    pub(super) patience: ReadTimeouts,
 }
 
-/// Fresh bytes that nobody can foresee.
+/// Returns an unpredictable nonce.
 pub(super) fn nonce() -> std::io::Result<[u8; 32]> {
     let mut nonce = [0; 32];
     getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
@@ -147,7 +147,7 @@ async fn send<S: AsyncWrite + Unpin>(
     Ok(bytes)
 }
 
-impl Party {
+impl Authenticator {
     async fn next<S: AsyncRead + Unpin>(&self, stream: &mut S) -> Result<HandshakeStep, HandshakeError> {
         match wire::read(stream, RecordKind::Handshake, self.patience).await? {
             HandshakeStep::Refused(refusal) => Err(HandshakeError::Refused(refusal)),
@@ -155,20 +155,24 @@ impl Party {
         }
     }
 
-    /// What makes this side turn the other away once it is known to have the secret.
-    fn judge(&self, other: &Introduction) -> Option<Refusal> {
+    /// Returns the reason, if any, to refuse a peer that has proved the secret.
+    fn judge(&self, other: &Introduction) -> Option<HandshakeRefusal> {
         let differ = |(mine, theirs): (u128, u128)| mine != theirs;
-        self.me.cluster.zip(other.cluster).is_some_and(differ).then_some(Refusal::Deployment)
+        self.me.cluster.zip(other.cluster).is_some_and(differ).then_some(HandshakeRefusal::Deployment)
     }
 
-    async fn refuse<S: AsyncWrite + Unpin>(&self, stream: &mut S, refusal: Refusal) -> HandshakeError {
+    async fn refuse<S: AsyncWrite + Unpin>(
+        &self,
+        stream: &mut S,
+        refusal: HandshakeRefusal,
+    ) -> HandshakeError {
         // The other may be gone; the refusal stands.
         let _ = send(stream, &HandshakeStep::Refused(refusal)).await;
         let _ = stream.shutdown().await;
         HandshakeError::Refusing(refusal)
     }
 
-    /// Calls: returns who answered.
+    /// Runs the handshake as the caller and returns the peer's introduction.
     pub(super) async fn call<S>(
         &self,
         stream: &mut S,
@@ -182,7 +186,7 @@ impl Party {
             return Err(HandshakeError::Unexpected);
         };
         if other.protocol != PROTOCOL {
-            return Err(HandshakeError::Refusing(Refusal::Protocol(other.protocol)));
+            return Err(HandshakeError::Refusing(HandshakeRefusal::Protocol(other.protocol)));
         }
         let challenge = codec::encode(RecordKind::Handshake, &other)?;
         let Some(secret) = self.secrets.first() else { return Err(HandshakeError::Unexpected) };
@@ -193,20 +197,20 @@ impl Party {
         };
         let expected = secret.mac("called", &hello, &challenge);
         if expected.verify_slice(&proof).is_err() {
-            return Err(HandshakeError::Refusing(Refusal::Secret));
+            return Err(HandshakeError::Refusing(HandshakeRefusal::Secret));
         }
         if let Some(refusal) = self.judge(&other) {
             return Err(HandshakeError::Refusing(refusal));
         }
         match target {
             Some(target) if target != other.node => {
-                Err(HandshakeError::Refusing(Refusal::AnotherNode(other.node)))
+                Err(HandshakeError::Refusing(HandshakeRefusal::AnotherNode(other.node)))
             }
             _ => Ok(other),
         }
     }
 
-    /// Answers: returns who called.
+    /// Runs the handshake as the acceptor and returns the caller's introduction.
     pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<Introduction, HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -216,7 +220,7 @@ impl Party {
             return Err(HandshakeError::Unexpected);
         };
         if other.protocol != PROTOCOL {
-            return Err(self.refuse(stream, Refusal::Protocol(other.protocol)).await);
+            return Err(self.refuse(stream, HandshakeRefusal::Protocol(other.protocol)).await);
         }
         let hello = codec::encode(RecordKind::Handshake, &step)?;
         let challenge = codec::encode(RecordKind::Handshake, &self.me)?;
@@ -227,13 +231,13 @@ impl Party {
         let is_proved =
             |secret: &&Secret| secret.mac("caller", &hello, &challenge).verify_slice(&proof).is_ok();
         let Some(secret) = self.secrets.iter().find(is_proved) else {
-            return Err(self.refuse(stream, Refusal::Secret).await);
+            return Err(self.refuse(stream, HandshakeRefusal::Secret).await);
         };
         if let Some(refusal) = self.judge(other) {
             return Err(self.refuse(stream, refusal).await);
         }
         if target.is_some_and(|target| target != self.me.node) {
-            return Err(self.refuse(stream, Refusal::AnotherNode(self.me.node)).await);
+            return Err(self.refuse(stream, HandshakeRefusal::AnotherNode(self.me.node)).await);
         }
         let proof = secret.mac("called", &hello, &challenge).finalize().into_bytes();
         send(stream, &HandshakeStep::Welcome(proof.into())).await?;

@@ -1,10 +1,10 @@
-//! One way to another node: connects when it is needed, matches answers with questions, notices silence.
+//! An outgoing link to another node: connects on demand, matches responses to requests, and detects silence.
 
 use super::super::codec::{self, RecordKind};
-use super::connections::{Outbox, Queue};
-use super::handshake::{HandshakeError, Refusal};
-use super::wire::{self, Frame, Patience, Request, Response, WireError};
-use super::{Net, Peer, Stream};
+use super::connections::{FrameQueue, Outbox};
+use super::handshake::{HandshakeError, HandshakeRefusal};
+use super::wire::{self, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
+use super::{Peer, RaftTransport, Stream};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
@@ -19,72 +19,72 @@ use tokio::time::timeout;
 /// Frames waiting to be written; more are refused.
 const QUEUE: usize = 128;
 
-/// Whom to connect to.
+/// The destination of a link: a node id or an address.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Way {
+pub(super) enum LinkTarget {
     /// This node, wherever it is now; nobody else.
     Node(u64),
-    /// Whoever is there.
+    /// Any node that listens at this address.
     Address(String),
 }
 
-/// What must not wait for what.
+/// Separates snapshots from other traffic, so that they do not delay heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Lane {
+pub(super) enum TrafficClass {
     Main,
     Bulk,
 }
 
-/// Why a call failed.
+/// The reason why a call to a peer failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum CallError {
+pub(crate) enum RaftCallError {
     /// There is no connection.
     #[error("not reachable: {0}")]
     Unreachable(String),
-    /// It was sent, or perhaps not, and nothing came back.
+    /// No response came in time. The request may or may not have been sent.
     #[error("no answer in {0:?}")]
     Timeout(Duration),
-    /// It was sent, or perhaps not, and the connection broke.
+    /// The connection broke. The request may or may not have been sent.
     #[error("the connection broke")]
     Broken,
-    /// It cannot be sent.
+    /// The request cannot be encoded.
     #[error("{0}")]
     Encoding(String),
 }
 
-type Waiting = HashMap<u64, oneshot::Sender<Response>>;
+type PendingRpcs = HashMap<u64, oneshot::Sender<RaftResponse>>;
 
-/// A connection that stands.
+/// An established connection and its pending requests.
 #[derive(Debug, Clone)]
-struct Live {
+struct OpenLink {
     out: Outbox,
     /// Nothing once the connection is over.
-    waiting: Arc<Mutex<Option<Waiting>>>,
+    waiting: Arc<Mutex<Option<PendingRpcs>>>,
     heard: Arc<Mutex<Instant>>,
     close: Arc<Notify>,
 }
 
 #[derive(Debug, Clone)]
-enum State {
-    Up(Live),
+enum RaftLinkState {
+    Up(OpenLink),
     /// The number counts tries.
     Down(u64, String),
 }
 
-/// One way to a node.
+/// An outgoing link to a peer that connects on demand.
 #[derive(Debug)]
-pub(super) struct Link {
-    state: watch::Receiver<State>,
+pub(super) struct RaftLink {
+    state: watch::Receiver<RaftLinkState>,
     demand: Arc<Notify>,
     ids: AtomicU64,
     used: Mutex<Instant>,
     silence: Duration,
 }
 
-/// Takes a question off the list when nobody waits for the answer any more.
-struct Waiter<'a>(&'a Live, u64);
+/// Removes a request from the pending list when its caller stops waiting.
+struct RpcGuard<'a>(&'a OpenLink, u64);
 
-impl Drop for Waiter<'_> {
+impl Drop for RpcGuard<'_> {
     fn drop(&mut self) {
         if let Some(waiting) = self.0.waiting.lock().as_mut() {
             waiting.remove(&self.1);
@@ -92,12 +92,13 @@ impl Drop for Waiter<'_> {
     }
 }
 
-impl Link {
-    pub(super) fn start(net: &Arc<Net>, way: Way, lane: Lane) -> Arc<Link> {
-        let (tell, state) = watch::channel(State::Down(0, "not tried yet".into()));
+impl RaftLink {
+    pub(super) fn start(net: &Arc<RaftTransport>, way: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
+        let (tell, state) = watch::channel(RaftLinkState::Down(0, "not tried yet".into()));
         let demand = Arc::new(Notify::new());
         let silence = net.times.silence;
-        let link = Link { state, demand, ids: AtomicU64::new(0), used: Mutex::new(Instant::now()), silence };
+        let link =
+            RaftLink { state, demand, ids: AtomicU64::new(0), used: Mutex::new(Instant::now()), silence };
         let link = Arc::new(link);
         let task = keep(Arc::downgrade(net), way, lane, Arc::clone(&link.demand), tell);
         let mut stop = net.stop.subscribe();
@@ -114,68 +115,80 @@ impl Link {
         self.used.lock().elapsed()
     }
 
-    async fn live(&self) -> Result<Live, CallError> {
+    async fn live(&self) -> Result<OpenLink, RaftCallError> {
         let mut state = self.state.clone();
         let tried = match &*state.borrow_and_update() {
-            State::Up(live) => return Ok(live.clone()),
-            State::Down(tried, _) => *tried,
+            RaftLinkState::Up(live) => return Ok(live.clone()),
+            RaftLinkState::Down(tried, _) => *tried,
         };
         self.demand.notify_one();
         loop {
             if state.changed().await.is_err() {
-                return Err(CallError::Unreachable("this node is ending".into()));
+                return Err(RaftCallError::Unreachable("this node is ending".into()));
             }
             match &*state.borrow_and_update() {
-                State::Up(live) => return Ok(live.clone()),
-                State::Down(now, why) if *now > tried => return Err(CallError::Unreachable(why.clone())),
-                State::Down(..) => {}
+                RaftLinkState::Up(live) => return Ok(live.clone()),
+                RaftLinkState::Down(now, why) if *now > tried => {
+                    return Err(RaftCallError::Unreachable(why.clone()));
+                }
+                RaftLinkState::Down(..) => {}
             }
         }
     }
 
-    /// Asks, and waits for the answer up to `limit`. May be dropped at any time.
-    pub(super) async fn call(&self, request: Request, limit: Duration) -> Result<Response, CallError> {
+    /// Sends a request and waits up to `limit` for the response. Cancel safe.
+    pub(super) async fn call(
+        &self,
+        request: RaftRequest,
+        limit: Duration,
+    ) -> Result<RaftResponse, RaftCallError> {
         *self.used.lock() = Instant::now();
         match timeout(limit, self.call_unlimited(request)).await {
             Ok(result) => result,
             Err(_) => {
-                if let State::Up(live) = &*self.state.borrow()
+                if let RaftLinkState::Up(live) = &*self.state.borrow()
                     && live.heard.lock().elapsed() > self.silence
                 {
                     live.close.notify_one();
                 }
-                Err(CallError::Timeout(limit))
+                Err(RaftCallError::Timeout(limit))
             }
         }
     }
 
-    async fn call_unlimited(&self, request: Request) -> Result<Response, CallError> {
+    async fn call_unlimited(&self, request: RaftRequest) -> Result<RaftResponse, RaftCallError> {
         let id = self.ids.fetch_add(1, Relaxed);
         let bytes = codec::encode(RecordKind::Frame, &Frame::Request { id, request })
-            .map_err(|error| CallError::Encoding(error.to_string()))?;
+            .map_err(|error| RaftCallError::Encoding(error.to_string()))?;
         let live = self.live().await?;
         let (tell, answer) = oneshot::channel();
-        live.waiting.lock().as_mut().ok_or(CallError::Broken)?.insert(id, tell);
-        let _waiter = Waiter(&live, id);
-        live.out.send(bytes).await.map_err(|_| CallError::Broken)?;
-        answer.await.map_err(|_| CallError::Broken)
+        live.waiting.lock().as_mut().ok_or(RaftCallError::Broken)?.insert(id, tell);
+        let _waiter = RpcGuard(&live, id);
+        live.out.send(bytes).await.map_err(|_| RaftCallError::Broken)?;
+        answer.await.map_err(|_| RaftCallError::Broken)
     }
 
     /// Sends a message, if there is a connection that takes it; otherwise it is lost, and a connection is made.
     pub(super) fn control(&self, bytes: Vec<u8>) {
         *self.used.lock() = Instant::now();
         match &*self.state.borrow() {
-            State::Up(live) => match codec::encode(RecordKind::Frame, &Frame::Control(bytes)) {
+            RaftLinkState::Up(live) => match codec::encode(RecordKind::Frame, &Frame::Control(bytes)) {
                 Ok(bytes) => live.out.try_send(bytes),
                 Err(error) => tracing::warn!("A message to another node could not be sent: {error}"),
             },
-            State::Down(..) => self.demand.notify_one(),
+            RaftLinkState::Down(..) => self.demand.notify_one(),
         }
     }
 }
 
 /// Connects whenever that is asked for, until the link is dropped.
-async fn keep(net: Weak<Net>, way: Way, lane: Lane, demand: Arc<Notify>, state: watch::Sender<State>) {
+async fn keep(
+    net: Weak<RaftTransport>,
+    way: LinkTarget,
+    lane: TrafficClass,
+    demand: Arc<Notify>,
+    state: watch::Sender<RaftLinkState>,
+) {
     let mut tries = 0;
     loop {
         tokio::select! {
@@ -190,40 +203,46 @@ async fn keep(net: Weak<Net>, way: Way, lane: Lane, demand: Arc<Notify>, state: 
                     why = run(&net, stream, peer, lane, &state) => why,
                     () = state.closed() => return,
                 };
-                state.send_replace(State::Down(tries, why.to_string()));
+                state.send_replace(RaftLinkState::Down(tries, why.to_string()));
             }
             Ok(Err(error)) => {
                 if error.is_refusal() {
                     let about = net.describe(&way);
                     net.complain(&about, &error);
                 }
-                state.send_replace(State::Down(tries, error.to_string()));
+                state.send_replace(RaftLinkState::Down(tries, error.to_string()));
                 tokio::time::sleep(net.times.pause).await;
             }
             Err(_) => {
-                state.send_replace(State::Down(tries, format!("no connection in {:?}", net.times.connect)));
+                state.send_replace(RaftLinkState::Down(
+                    tries,
+                    format!("no connection in {:?}", net.times.connect),
+                ));
             }
         }
     }
 }
 
-impl Net {
-    fn describe(&self, way: &Way) -> String {
+impl RaftTransport {
+    fn describe(&self, way: &LinkTarget) -> String {
         match way {
-            Way::Node(node) => self.address(*node).unwrap_or_else(|| format!("node {node:016x}")),
-            Way::Address(address) => address.clone(),
+            LinkTarget::Node(node) => self.address(*node).unwrap_or_else(|| format!("node {node:016x}")),
+            LinkTarget::Address(address) => address.clone(),
         }
     }
 }
 
-async fn connect(net: &Arc<Net>, way: &Way) -> Result<(Box<dyn Stream>, Peer), HandshakeError> {
+async fn connect(
+    net: &Arc<RaftTransport>,
+    way: &LinkTarget,
+) -> Result<(Box<dyn Stream>, Peer), HandshakeError> {
     let (address, target) = match way {
-        Way::Node(node) => (net.address(*node), Some(*node)),
-        Way::Address(address) => (Some(address.clone()), None),
+        LinkTarget::Node(node) => (net.address(*node), Some(*node)),
+        LinkTarget::Address(address) => (Some(address.clone()), None),
     };
     let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
     let address = address.ok_or_else(|| WireError::from(unknown()))?;
-    let patience = Patience { silence: net.times.connect, frame: net.times.connect };
+    let patience = ReadTimeouts { silence: net.times.connect, frame: net.times.connect };
     let mut party = net.party(patience).map_err(WireError::from)?;
     let (stream, other) = loop {
         let stream = TcpStream::connect(&address).await.map_err(WireError::from)?;
@@ -231,7 +250,7 @@ async fn connect(net: &Arc<Net>, way: &Way) -> Result<(Box<dyn Stream>, Peer), H
         let mut stream = net.encryption.call(stream).map_err(WireError::from)?;
         match party.call(&mut stream, target).await {
             // The other may not know of the new password yet.
-            Err(HandshakeError::Refused(Refusal::Secret)) if party.secrets.len() > 1 => {
+            Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if party.secrets.len() > 1 => {
                 party.secrets.remove(0);
             }
             outcome => break (stream, outcome?),
@@ -247,24 +266,24 @@ async fn connect(net: &Arc<Net>, way: &Way) -> Result<(Box<dyn Stream>, Peer), H
     Ok((stream, peer))
 }
 
-/// A connection from its first to its last byte.
+/// Runs an established connection until it ends, and returns the reason.
 async fn run(
-    net: &Net,
+    net: &RaftTransport,
     stream: Box<dyn Stream>,
     peer: Peer,
-    lane: Lane,
-    state: &watch::Sender<State>,
+    lane: TrafficClass,
+    state: &watch::Sender<RaftLinkState>,
 ) -> WireError {
     let (reader, writer) = tokio::io::split(stream);
     let (_listed, out, queue) = net.connections.open(peer.node, true, QUEUE);
-    let live = Live {
+    let live = OpenLink {
         out,
-        waiting: Arc::new(Mutex::new(Some(Waiting::new()))),
+        waiting: Arc::new(Mutex::new(Some(PendingRpcs::new()))),
         heard: Arc::new(Mutex::new(Instant::now())),
         close: Arc::new(Notify::new()),
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({lane:?})", peer.node, peer.address);
-    state.send_replace(State::Up(live.clone()));
+    state.send_replace(RaftLinkState::Up(live.clone()));
     let why = tokio::select! {
         why = receive(net, reader, &live) => why,
         why = write(net, writer, queue) => why,
@@ -276,9 +295,9 @@ async fn run(
     why
 }
 
-async fn receive(net: &Net, reader: ReadHalf<Box<dyn Stream>>, live: &Live) -> WireError {
+async fn receive(net: &RaftTransport, reader: ReadHalf<Box<dyn Stream>>, live: &OpenLink) -> WireError {
     let mut reader = BufReader::new(reader);
-    let patience = Patience { silence: net.times.idle, frame: net.times.frame };
+    let patience = ReadTimeouts { silence: net.times.idle, frame: net.times.frame };
     loop {
         let frame = wire::read(&mut reader, RecordKind::Frame, patience).await;
         net.connections.count_read(true);
@@ -299,7 +318,11 @@ async fn receive(net: &Net, reader: ReadHalf<Box<dyn Stream>>, live: &Live) -> W
 }
 
 /// Writes what is queued until the queue's other end is gone or the connection is.
-pub(super) async fn write(net: &Net, mut writer: WriteHalf<Box<dyn Stream>>, mut queue: Queue) -> WireError {
+pub(super) async fn write(
+    net: &RaftTransport,
+    mut writer: WriteHalf<Box<dyn Stream>>,
+    mut queue: FrameQueue,
+) -> WireError {
     while let Some(bytes) = queue.next().await {
         match timeout(net.times.frame, writer.write_all(&bytes)).await {
             Ok(Ok(())) => queue.written(bytes.len()),

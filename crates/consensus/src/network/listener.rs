@@ -1,12 +1,11 @@
-//! Other nodes calling. Who has not proved to be one costs little: few bytes, a little time, one of a bounded number of
-//! places.
+//! Accepts connections from other nodes. Unauthenticated connections are limited in bytes, time and number.
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
-use super::handshake::{HandshakeError, Refusal};
+use super::handshake::{HandshakeError, HandshakeRefusal};
 use super::link::write;
-use super::wire::{self, Frame, Patience, WireError};
-use super::{Net, Peer, Service, Stream};
+use super::wire::{self, Frame, ReadTimeouts, WireError};
+use super::{Peer, RaftTransport, RpcHandler, Stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +16,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
-/// Connections that have not finished the handshake. The oldest goes when there is another: a node needs a moment only, and
-/// whoever connects and says nothing keeps nobody out.
+/// Maximum number of unfinished handshakes. A new connection evicts the oldest: a real node needs only a moment, so
+/// silent connections cannot lock it out.
 const STRANGERS_MAX: usize = 64;
-/// Connections that have.
+/// Maximum number of authenticated connections.
 const PEERS_MAX: usize = 512;
 /// Requests of one connection that are answered at the same time.
 const REQUESTS_MAX: usize = 64;
@@ -31,10 +30,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections that have not finished the handshake, by their numbers.
 #[derive(Default)]
-struct Strangers(Mutex<BTreeMap<u64, AbortHandle>>);
+struct PendingHandshakes(Mutex<BTreeMap<u64, AbortHandle>>);
 
-impl Strangers {
-    /// Has a new one begin, in place of the oldest if there are too many.
+impl PendingHandshakes {
+    /// Starts a handshake, aborting the oldest if there are too many.
     fn enter(&self, number: u64, begin: impl FnOnce() -> AbortHandle) {
         let mut all = self.0.lock();
         // Under the lock, so that it cannot be known before it is listed.
@@ -51,11 +50,15 @@ impl Strangers {
     }
 }
 
-impl Net {
+impl RaftTransport {
     /// Accepts connections until the node ends.
-    pub(crate) async fn listen(self: Arc<Net>, listener: TcpListener, service: Arc<dyn Service>) {
+    pub(crate) async fn listen(
+        self: Arc<RaftTransport>,
+        listener: TcpListener,
+        service: Arc<dyn RpcHandler>,
+    ) {
         let mut stop = self.stop.subscribe();
-        let (strangers, mut number) = (Arc::new(Strangers::default()), 0);
+        let (strangers, mut number) = (Arc::new(PendingHandshakes::default()), 0);
         let peers = Arc::new(Semaphore::new(PEERS_MAX));
         let mut connections = JoinSet::new();
         loop {
@@ -93,7 +96,7 @@ impl Net {
 
     async fn admit(&self, stream: TcpStream, address: SocketAddr) -> Option<(Box<dyn Stream>, Peer)> {
         let limit = self.times.handshake;
-        let patience = Patience { silence: limit, frame: limit };
+        let patience = ReadTimeouts { silence: limit, frame: limit };
         let Some(party) = self.party_for(address.ip(), patience).transpose() else {
             self.complain(&address.ip(), &PROTECTED);
             return None;
@@ -111,7 +114,9 @@ impl Net {
                 Some((stream, peer))
             }
             // A member tries the next secret, and says so itself if none is right.
-            Ok(Err(HandshakeError::Refusing(Refusal::Secret))) if self.agreed.lock().is_some() => None,
+            Ok(Err(HandshakeError::Refusing(HandshakeRefusal::Secret))) if self.agreed.lock().is_some() => {
+                None
+            }
             Ok(Err(error)) => {
                 if error.is_refusal() {
                     self.complain(&address.ip(), &error);
@@ -125,7 +130,12 @@ impl Net {
         }
     }
 
-    async fn serve(&self, stream: Box<dyn Stream>, from: Arc<Peer>, service: &Arc<dyn Service>) -> WireError {
+    async fn serve(
+        &self,
+        stream: Box<dyn Stream>,
+        from: Arc<Peer>,
+        service: &Arc<dyn RpcHandler>,
+    ) -> WireError {
         let (reader, writer) = tokio::io::split(stream);
         let (_listed, out, queue) = self.connections.open(from.node, false, REQUESTS_MAX);
         tokio::select! {
@@ -138,10 +148,10 @@ impl Net {
         &self,
         mut reader: BufReader<ReadHalf<Box<dyn Stream>>>,
         from: &Arc<Peer>,
-        service: &Arc<dyn Service>,
+        service: &Arc<dyn RpcHandler>,
         out: Outbox,
     ) -> WireError {
-        let patience = Patience { silence: self.times.idle, frame: self.times.frame };
+        let patience = ReadTimeouts { silence: self.times.idle, frame: self.times.frame };
         let places = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut answers = JoinSet::new();
         loop {

@@ -11,15 +11,15 @@ mod listener;
 mod tests;
 mod wire;
 
-pub(super) use client::Factory;
+pub(super) use client::RaftClientFactory;
 pub use connections::{Connection, Connections, Traffic};
 pub use encryption::{Encryption, Plain, Stream};
 pub use handshake::Secret;
-pub(super) use link::CallError;
-pub(super) use wire::{Request, Response};
+pub(super) use link::RaftCallError;
+pub(super) use wire::{RaftRequest, RaftResponse};
 
-use handshake::{Introduction, PROTOCOL, Party};
-use link::{Lane, Link, Way};
+use handshake::{Authenticator, Introduction, PROTOCOL};
+use link::{LinkTarget, RaftLink, TrafficClass};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
@@ -31,25 +31,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use wire::Patience;
+use wire::ReadTimeouts;
 
 /// The same complaint about the same peer is logged once in this time.
 const COMPLAINT: Duration = Duration::from_secs(30);
-/// How many complaints are remembered.
+/// Maximum number of remembered warnings.
 const COMPLAINTS_MAX: usize = 1024;
 /// Passwords that are remembered.
 const SECRETS_MAX: usize = 4;
-/// A way that was not used for so long is given up.
+/// A link is dropped after this idle time.
 const UNUSED: Duration = Duration::from_secs(300);
 
-/// Who is at the other end.
+/// Identity of the node at the other end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// Its id.
     pub node: u64,
     /// Its incarnation.
     pub incarnation: u64,
-    /// Where it can be called, as it says, `host:port`.
+    /// The peer's announced address, `host:port`.
     pub address: String,
     /// The deployment it belongs to, if it does.
     pub cluster: Option<u128>,
@@ -62,9 +62,9 @@ impl From<Introduction> for Peer {
     }
 }
 
-/// Every duration of the network.
+/// Timeouts of the connections between nodes.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Times {
+pub(super) struct NetworkTimeouts {
     /// Connecting and the handshake, for the caller.
     pub(super) connect: Duration,
     /// The handshake, for who is called.
@@ -85,45 +85,54 @@ pub(super) struct Times {
     pub(super) snapshot: Duration,
 }
 
-/// What answers requests.
-pub(super) trait Service: Send + Sync + 'static {
-    fn handle(&self, from: Arc<Peer>, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send>>;
+/// Handles requests and control messages from peers.
+pub(super) trait RpcHandler: Send + Sync + 'static {
+    fn handle(
+        &self,
+        from: Arc<Peer>,
+        request: RaftRequest,
+    ) -> Pin<Box<dyn Future<Output = RaftResponse> + Send>>;
     fn control(&self, from: &Peer, bytes: Vec<u8>);
 }
 
 #[derive(Debug, Clone)]
-struct Known {
+struct PeerAddress {
     address: String,
     incarnation: u64,
 }
 
-/// This node's side of all connections.
-pub(super) struct Net {
+/// This node's network layer: its identity, secrets, peer addresses and links.
+pub(super) struct RaftTransport {
     me: Mutex<Peer>,
     /// The present one first, then those before it: the nodes do not change their passwords at the same moment.
     secrets: Mutex<Vec<Secret>>,
-    /// What the members have agreed on. It outlasts every change of passwords.
+    /// The secret that the members agreed on. It survives password changes.
     agreed: Mutex<Option<Secret>>,
-    /// Whether only nodes of this machine are let in.
+    /// True if only nodes on this machine are accepted.
     protected: AtomicBool,
     encryption: Arc<dyn Encryption>,
-    times: Times,
-    book: Mutex<HashMap<u64, Known>>,
-    links: Mutex<HashMap<(Way, Lane), Arc<Link>>>,
+    times: NetworkTimeouts,
+    book: Mutex<HashMap<u64, PeerAddress>>,
+    links: Mutex<HashMap<(LinkTarget, TrafficClass), Arc<RaftLink>>>,
     pub(super) connections: Arc<Connections>,
     complaints: Mutex<HashMap<String, Instant>>,
     stop: watch::Sender<bool>,
 }
 
-impl fmt::Debug for Net {
+impl fmt::Debug for RaftTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Net").field("me", &*self.me.lock()).finish_non_exhaustive()
     }
 }
 
-impl Net {
-    pub(super) fn new(me: Peer, secret: Secret, times: Times, encryption: Arc<dyn Encryption>) -> Arc<Net> {
-        Arc::new(Net {
+impl RaftTransport {
+    pub(super) fn new(
+        me: Peer,
+        secret: Secret,
+        times: NetworkTimeouts,
+        encryption: Arc<dyn Encryption>,
+    ) -> Arc<RaftTransport> {
+        Arc::new(RaftTransport {
             me: Mutex::new(me),
             secrets: Mutex::new(vec![secret]),
             agreed: Mutex::default(),
@@ -158,7 +167,7 @@ impl Net {
         secrets.truncate(SECRETS_MAX);
     }
 
-    /// The members know each other by this, too.
+    /// Sets the agreed secret, with which members can also authenticate.
     pub(super) fn set_agreed_secret(&self, secret: Secret) {
         *self.agreed.lock() = Some(secret);
     }
@@ -177,14 +186,14 @@ impl Net {
         self.links.lock().clear();
     }
 
-    /// Notes where a node is. What a node in a newer life said of itself stays.
+    /// Records a node's address, unless a newer incarnation of it has announced one.
     pub(super) fn learn(&self, node: u64, address: &str, incarnation: u64) {
         if address.is_empty() || node == self.me.lock().node {
             return;
         }
         let mut book = self.book.lock();
         if book.get(&node).is_none_or(|known| known.incarnation <= incarnation) {
-            book.insert(node, Known { address: address.to_owned(), incarnation });
+            book.insert(node, PeerAddress { address: address.to_owned(), incarnation });
         }
     }
 
@@ -192,56 +201,60 @@ impl Net {
         self.book.lock().get(&node).map(|known| known.address.clone())
     }
 
-    fn party(&self, patience: Patience) -> io::Result<Party> {
+    fn party(&self, patience: ReadTimeouts) -> io::Result<Authenticator> {
         let Peer { node, incarnation, address, cluster } = self.me();
         let nonce = handshake::nonce()?;
         let me = Introduction { protocol: PROTOCOL, cluster, node, incarnation, address, nonce };
         let secrets = self.secrets.lock().iter().cloned().chain(self.agreed.lock().clone()).collect();
-        Ok(Party { me, secrets, patience })
+        Ok(Authenticator { me, secrets, patience })
     }
 
-    /// This side of a handshake with a node that calls from there; none if nobody is let in from there.
-    fn party_for(&self, ip: IpAddr, patience: Patience) -> io::Result<Option<Party>> {
+    /// Returns the authenticator for a caller from `ip`; `None` if that address is not allowed.
+    fn party_for(&self, ip: IpAddr, patience: ReadTimeouts) -> io::Result<Option<Authenticator>> {
         let party = self.party(patience)?;
         if !self.is_protected(ip) {
             return Ok(Some(party));
         }
         // Without a password, the first secret is one that everybody knows.
         let agreed = self.agreed.lock().clone();
-        Ok(agreed.map(|secret| Party { secrets: vec![secret], ..party }))
+        Ok(agreed.map(|secret| Authenticator { secrets: vec![secret], ..party }))
     }
 
-    /// The link of this way, made if there is none.
-    fn link(self: &Arc<Net>, way: Way, lane: Lane) -> Arc<Link> {
+    /// Returns the link to this target, creating it if needed.
+    fn link(self: &Arc<RaftTransport>, way: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
         let mut links = self.links.lock();
         if let Some(link) = links.get(&(way.clone(), lane)) {
             return Arc::clone(link);
         }
         links.retain(|_, link| link.unused_for() < UNUSED);
-        let link = Link::start(self, way.clone(), lane);
+        let link = RaftLink::start(self, way.clone(), lane);
         links.insert((way, lane), Arc::clone(&link));
         link
     }
 
-    /// Asks a node.
+    /// Sends a request to a node and waits up to `limit` for the response.
     pub(super) async fn call(
-        self: &Arc<Net>,
+        self: &Arc<RaftTransport>,
         node: u64,
-        request: Request,
+        request: RaftRequest,
         limit: Duration,
-    ) -> Result<Response, CallError> {
-        let lane = if matches!(request, Request::Snapshot { .. }) { Lane::Bulk } else { Lane::Main };
-        self.link(Way::Node(node), lane).call(request, limit).await
+    ) -> Result<RaftResponse, RaftCallError> {
+        let lane = if matches!(request, RaftRequest::Snapshot { .. }) {
+            TrafficClass::Bulk
+        } else {
+            TrafficClass::Main
+        };
+        self.link(LinkTarget::Node(node), lane).call(request, limit).await
     }
 
     /// Sends a message to a node; it may get lost.
-    pub(super) fn control(self: &Arc<Net>, node: u64, bytes: Vec<u8>) {
-        self.link(Way::Node(node), Lane::Main).control(bytes);
+    pub(super) fn control(self: &Arc<RaftTransport>, node: u64, bytes: Vec<u8>) {
+        self.link(LinkTarget::Node(node), TrafficClass::Main).control(bytes);
     }
 
-    /// Sends a message to whoever is at an address; it may get lost.
-    pub(super) fn control_to(self: &Arc<Net>, address: &str, bytes: Vec<u8>) {
-        self.link(Way::Address(address.to_owned()), Lane::Main).control(bytes);
+    /// Sends a control message to an address. Delivery is not guaranteed.
+    pub(super) fn control_to(self: &Arc<RaftTransport>, address: &str, bytes: Vec<u8>) {
+        self.link(LinkTarget::Address(address.to_owned()), TrafficClass::Main).control(bytes);
     }
 
     /// Logs what is wrong with a peer, unless that was said a moment ago.

@@ -1,6 +1,6 @@
 //! Handshakes that must fail, callers that send anything, and calls that get their answers.
 
-use super::handshake::{HandshakeError, Refusal};
+use super::handshake::{HandshakeError, HandshakeRefusal};
 use super::wire::{Frame, WireError};
 use super::*;
 use crate::codec::{self, HEADER, RecordKind};
@@ -11,10 +11,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(20);
-const PATIENCE: Patience = Patience { silence: LONG, frame: LONG };
+const PATIENCE: ReadTimeouts = ReadTimeouts { silence: LONG, frame: LONG };
 
-fn times() -> Times {
-    Times {
+fn times() -> NetworkTimeouts {
+    NetworkTimeouts {
         connect: LONG,
         handshake: SHORT,
         pause: Duration::from_millis(5),
@@ -31,8 +31,8 @@ fn peer(node: u64, cluster: Option<u128>) -> Peer {
     Peer { node, incarnation: 1, address: format!("node-{node}:1"), cluster }
 }
 
-fn net(node: u64, cluster: Option<u128>, password: &str) -> Arc<Net> {
-    Net::new(peer(node, cluster), Secret::derive(password.as_bytes()), times(), Arc::new(Plain))
+fn net(node: u64, cluster: Option<u128>, password: &str) -> Arc<RaftTransport> {
+    RaftTransport::new(peer(node, cluster), Secret::derive(password.as_bytes()), times(), Arc::new(Plain))
 }
 
 /// Answers every vote with a refusal that repeats the term, and keeps messages.
@@ -41,14 +41,18 @@ struct Echo {
     messages: SyncMutex<Vec<(Peer, Vec<u8>)>>,
 }
 
-impl Service for Echo {
-    fn handle(&self, _from: Arc<Peer>, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send>> {
+impl RpcHandler for Echo {
+    fn handle(
+        &self,
+        _from: Arc<Peer>,
+        request: RaftRequest,
+    ) -> Pin<Box<dyn Future<Output = RaftResponse> + Send>> {
         Box::pin(async move {
             match request {
-                Request::Vote(vote) => {
-                    Response::Vote(openraft::raft::VoteResponse::new(vote.vote, None, false))
+                RaftRequest::Vote(vote) => {
+                    RaftResponse::Vote(openraft::raft::VoteResponse::new(vote.vote, None, false))
                 }
-                _ => Response::Failed("only votes here".into()),
+                _ => RaftResponse::Failed("only votes here".into()),
             }
         })
     }
@@ -58,40 +62,40 @@ impl Service for Echo {
     }
 }
 
-struct Called {
+struct TestListener {
     address: String,
     service: Arc<Echo>,
-    net: Arc<Net>,
+    net: Arc<RaftTransport>,
 }
 
-async fn called(net: Arc<Net>) -> Called {
+async fn called(net: Arc<RaftTransport>) -> TestListener {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let service = Arc::new(Echo::default());
-    tokio::spawn(Arc::clone(&net).listen(listener, Arc::clone(&service) as Arc<dyn Service>));
-    Called { address, service, net }
+    tokio::spawn(Arc::clone(&net).listen(listener, Arc::clone(&service) as Arc<dyn RpcHandler>));
+    TestListener { address, service, net }
 }
 
-fn vote(term: u64) -> Request {
-    Request::Vote(VoteRequest::new(openraft::Vote::new(term, 1), None))
+fn vote(term: u64) -> RaftRequest {
+    RaftRequest::Vote(VoteRequest::new(openraft::Vote::new(term, 1), None))
 }
 
-async fn assert_answers(called: &Called, caller: &Arc<Net>) {
+async fn assert_answers(called: &TestListener, caller: &Arc<RaftTransport>) {
     let node = called.net.me().node;
     caller.learn(node, &called.address, 9);
     for term in 1..4 {
         match caller.call(node, vote(term), LONG).await {
-            Ok(Response::Vote(response)) => assert_eq!(response.vote, openraft::Vote::new(term, 1)),
+            Ok(RaftResponse::Vote(response)) => assert_eq!(response.vote, openraft::Vote::new(term, 1)),
             other => panic!("{other:?}"),
         }
     }
 }
 
-/// What both sides of a handshake come to.
+/// Runs a handshake and returns the results of both sides.
 async fn meet(
-    caller: &Net,
+    caller: &RaftTransport,
     target: Option<u64>,
-    answerer: &Net,
+    answerer: &RaftTransport,
 ) -> (Result<Introduction, HandshakeError>, Result<Introduction, HandshakeError>) {
     let (mut near, mut far) = tokio::io::duplex(1 << 16);
     let (calls, answers) = (caller.party(PATIENCE).unwrap(), answerer.party(PATIENCE).unwrap());
@@ -112,9 +116,9 @@ async fn those_that_belong_together_meet() {
 async fn those_that_do_not_are_refused_and_both_know_why() {
     let mine = net(1, Some(7), "secret");
     let cases = [
-        (net(2, Some(7), "another"), Some(2), Refusal::Secret),
-        (net(2, Some(8), "secret"), Some(2), Refusal::Deployment),
-        (net(3, Some(7), "secret"), Some(2), Refusal::AnotherNode(3)),
+        (net(2, Some(7), "another"), Some(2), HandshakeRefusal::Secret),
+        (net(2, Some(8), "secret"), Some(2), HandshakeRefusal::Deployment),
+        (net(3, Some(7), "secret"), Some(2), HandshakeRefusal::AnotherNode(3)),
     ];
     for (answerer, target, why) in cases {
         let (call, answer) = meet(&mine, target, &answerer).await;
@@ -131,11 +135,11 @@ async fn another_protocol_is_refused_by_its_number() {
     calls.me.protocol = PROTOCOL + 1;
     let answers = answerer.party(PATIENCE).unwrap();
     let (call, answer) = tokio::join!(calls.call(&mut near, None), answers.answer(&mut far));
-    assert!(matches!(call, Err(HandshakeError::Refused(Refusal::Protocol(_)))), "{call:?}");
-    assert!(matches!(answer, Err(HandshakeError::Refusing(Refusal::Protocol(_)))), "{answer:?}");
+    assert!(matches!(call, Err(HandshakeError::Refused(HandshakeRefusal::Protocol(_)))), "{call:?}");
+    assert!(matches!(answer, Err(HandshakeError::Refusing(HandshakeRefusal::Protocol(_)))), "{answer:?}");
 }
 
-/// Whoever is called but does not know the secret cannot pass by repeating what it hears.
+/// An acceptor without the secret cannot authenticate by echoing the caller.
 #[tokio::test]
 async fn an_answerer_without_the_secret_is_found_out() {
     let caller = net(1, None, "secret");
@@ -156,7 +160,7 @@ async fn an_answerer_without_the_secret_is_found_out() {
         far.write_all(&welcome).await.unwrap();
     };
     let (call, ()) = tokio::join!(calls.call(&mut near, None), impostor);
-    assert!(matches!(call, Err(HandshakeError::Refusing(Refusal::Secret))), "{call:?}");
+    assert!(matches!(call, Err(HandshakeError::Refusing(HandshakeRefusal::Secret))), "{call:?}");
 }
 
 #[tokio::test]
@@ -185,12 +189,12 @@ async fn a_refused_caller_learns_why() {
     ] {
         stranger.learn(2, &called.address, 9);
         let error = stranger.call(2, vote(1), LONG).await.unwrap_err();
-        assert!(matches!(&error, CallError::Unreachable(why) if why.contains(expected)), "{error:?}");
+        assert!(matches!(&error, RaftCallError::Unreachable(why) if why.contains(expected)), "{error:?}");
     }
     let old = net(1, Some(7), "secret");
     old.learn(3, &called.address, 9);
     let error = old.call(3, vote(1), LONG).await.unwrap_err();
-    assert!(matches!(&error, CallError::Unreachable(why) if why.contains("another node")), "{error:?}");
+    assert!(matches!(&error, RaftCallError::Unreachable(why) if why.contains("another node")), "{error:?}");
 }
 
 /// Reads until the other side has closed.
@@ -239,8 +243,9 @@ async fn who_says_nothing_or_too_little_is_closed() {
 /// However many connect and say nothing, a node gets in at once.
 #[tokio::test]
 async fn the_silent_keep_nobody_out() {
-    let times = Times { handshake: LONG, ..times() };
-    let called = called(Net::new(peer(2, Some(7)), Secret::derive(b"secret"), times, Arc::new(Plain))).await;
+    let times = NetworkTimeouts { handshake: LONG, ..times() };
+    let called =
+        called(RaftTransport::new(peer(2, Some(7)), Secret::derive(b"secret"), times, Arc::new(Plain))).await;
     let mut crowd = Vec::new();
     for _ in 0..100 {
         crowd.push(TcpStream::connect(&called.address).await.unwrap());
@@ -284,7 +289,7 @@ async fn a_peer_that_breaks_the_rules_is_closed() {
     damaged[HEADER + 3] ^= 1;
     let mut unfinished = codec::encode(RecordKind::Frame, &Frame::Control(vec![1; 10])).unwrap();
     unfinished.pop();
-    let answer = Frame::Response { id: 1, response: Response::NotLeader(None) };
+    let answer = Frame::Response { id: 1, response: RaftResponse::NotLeader(None) };
     let answer = codec::encode(RecordKind::Frame, &answer).unwrap();
     for bytes in [oversized, damaged, unfinished, answer, b"GET / HTTP/1.1\r\n\r\n".to_vec()] {
         let mut stream = TcpStream::connect(&called.address).await.unwrap();
@@ -313,16 +318,17 @@ async fn a_frame_is_read_whole_or_not_at_all() {
 async fn a_node_that_does_not_answer_is_a_timeout_and_one_that_is_not_there_an_error() {
     let caller = net(1, Some(7), "secret");
     caller.learn(2, "127.0.0.1:1", 9);
-    assert!(matches!(caller.call(2, vote(1), LONG).await, Err(CallError::Unreachable(_))));
-    assert!(matches!(caller.call(3, vote(1), LONG).await, Err(CallError::Unreachable(_))));
+    assert!(matches!(caller.call(2, vote(1), LONG).await, Err(RaftCallError::Unreachable(_))));
+    assert!(matches!(caller.call(3, vote(1), LONG).await, Err(RaftCallError::Unreachable(_))));
     // Accepts and never says a word.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     caller.learn(4, &silent.local_addr().unwrap().to_string(), 9);
-    assert!(matches!(caller.call(4, vote(1), SHORT).await, Err(CallError::Timeout(_))));
+    assert!(matches!(caller.call(4, vote(1), SHORT).await, Err(RaftCallError::Timeout(_))));
 }
 
 proptest::proptest! {
-    /// What a peer with the secret may send: any bytes in a right envelope, and right frames with bytes changed.
+    /// Covers input from an authenticated peer: arbitrary bytes in a valid envelope, and valid frames with changed
+    /// bytes.
     #[test]
     fn any_body_is_a_frame_or_an_error(
         body in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300),
@@ -330,7 +336,7 @@ proptest::proptest! {
     ) {
         let _ = codec::decode::<Frame>(RecordKind::Frame, &codec::seal(RecordKind::Frame, &body).unwrap());
         let _ = codec::decode::<handshake::HandshakeStep>(RecordKind::Handshake, &codec::seal(RecordKind::Handshake, &body).unwrap());
-        let request = Request::Snapshot { vote: openraft::Vote::new(3, 1), meta: Default::default(), facts: body };
+        let request = RaftRequest::Snapshot { vote: openraft::Vote::new(3, 1), meta: Default::default(), facts: body };
         let bytes = codec::encode(RecordKind::Frame, &Frame::Request { id: 1, request }).unwrap();
         let mut inner = bytes[HEADER..].to_vec();
         let at = at.index(inner.len());

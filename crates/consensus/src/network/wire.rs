@@ -1,7 +1,7 @@
-//! What goes over a connection between two nodes, and how a frame is read from somebody who may send anything.
+//! The frames between two nodes, and reading them from an untrusted peer.
 
 use super::super::codec::{self, CodecError, HEADER, RecordKind};
-use super::super::types::{Proposal, Reply, SnapshotMeta, Types, Vote};
+use super::super::types::{EncodedOutcome, Proposal, SnapshotMeta, Types, Vote};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// Bytes reserved for a frame before they have come.
 const RESERVED_MAX: usize = 1024;
 
-/// A question to another node.
+/// A request to another Raft node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub(crate) enum RaftRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
@@ -31,38 +31,38 @@ pub(crate) enum Request {
     Propose(Proposal),
 }
 
-/// Its answer.
+/// The response to a request from another Raft node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Response {
+pub(crate) enum RaftResponse {
     Append(AppendEntriesResponse<Types>),
     Vote(VoteResponse<Types>),
     Snapshot(SnapshotResponse<Types>),
     Transfer(TransferLeaderResponse<Types>),
     Proposed {
         index: u64,
-        reply: Reply,
+        reply: EncodedOutcome,
     },
     /// Only the leader proposes; who it is, if known.
     NotLeader(Option<u64>),
     Failed(String),
 }
 
-/// What follows the handshake.
+/// A message after the handshake: a request, a response or a control message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Frame {
     Request {
         id: u64,
-        request: Request,
+        request: RaftRequest,
     },
     Response {
         id: u64,
-        response: Response,
+        response: RaftResponse,
     },
     /// A message of the control plane. It may get lost.
     Control(Vec<u8>),
 }
 
-/// Why nothing more can be read.
+/// The reason why no more frames can be read from a connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum WireError {
     #[error("it closed the connection")]
@@ -77,9 +77,9 @@ pub(super) enum WireError {
     Codec(#[from] CodecError),
 }
 
-/// How long a reader waits.
+/// Timeouts for reading one frame.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct ReadTimeouts {
     /// For the first byte of a frame.
     pub(super) silence: Duration,
     /// For the rest of it.
@@ -87,7 +87,11 @@ pub(super) struct Patience {
 }
 
 /// Reads one frame. Memory grows with what has come, not with what is announced.
-pub(super) async fn read<R, T>(reader: &mut R, kind: RecordKind, patience: Patience) -> Result<T, WireError>
+pub(super) async fn read<R, T>(
+    reader: &mut R,
+    kind: RecordKind,
+    patience: ReadTimeouts,
+) -> Result<T, WireError>
 where
     R: AsyncRead + Unpin,
     T: serde::de::DeserializeOwned,

@@ -3,7 +3,7 @@
 //! transaction.
 
 use super::super::types::Types;
-use super::file::{Room, io_error};
+use super::file::{DiskSpace, io_error};
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use redb::{Database, Durability, TableDefinition, WriteTransaction};
@@ -26,13 +26,13 @@ pub(super) const SNAPSHOT_META: &str = "snapshot-meta";
 pub(super) const SNAPSHOT: &str = "snapshot";
 pub(super) const IDENTITY: &str = "identity";
 
-/// How many writes may share one transaction.
+/// Maximum number of writes in one transaction.
 const BATCH_MAX: usize = 256;
 
-/// How long a write that nobody waits for may stay in memory.
+/// Maximum time for which a lazy write stays in memory.
 const LAZY: Duration = Duration::from_millis(50);
 
-/// One change of what is on the disk.
+/// One write to the Raft storage, queued for the disk thread.
 #[derive(Debug)]
 pub(super) enum Write {
     /// Sets values of [`META`].
@@ -47,50 +47,50 @@ pub(super) enum Write {
     PurgeTo(u64, Vec<u8>),
 }
 
-/// Whom to tell when a write is on the disk, or failed.
-pub(super) enum Done {
+/// The callback to notify when a write is on the disk or has failed.
+pub(super) enum WriteCallback {
     /// For lazy writes.
     Nobody,
     Caller(oneshot::Sender<io::Result<()>>),
     Flushed(IOFlushed<Types>),
 }
 
-impl Done {
+impl WriteCallback {
     fn tell(self, result: io::Result<()>) {
         match self {
-            Done::Nobody => {}
+            WriteCallback::Nobody => {}
             // Whoever gave up waiting does not need to know.
-            Done::Caller(caller) => drop(caller.send(result)),
-            Done::Flushed(flushed) => flushed.io_completed(result),
+            WriteCallback::Caller(caller) => drop(caller.send(result)),
+            WriteCallback::Flushed(flushed) => flushed.io_completed(result),
         }
     }
 }
 
-pub(super) enum Job {
-    Write(Write, Done),
+pub(super) enum DiskJob {
+    Write(Write, WriteCallback),
     /// Writes what came before, closes the file and ends.
     Stop,
 }
 
-/// The way to the thread. When the last clone is dropped it ends as if it was stopped.
+/// Handle that queues writes for the disk thread. Dropping the last clone stops the thread.
 #[derive(Debug, Clone)]
-pub(super) struct Disk {
-    jobs: Sender<Job>,
+pub(super) struct DiskWriter {
+    jobs: Sender<DiskJob>,
 }
 
-impl Disk {
-    pub(super) fn start(database: Database, room: Arc<Room>) -> io::Result<(Disk, DiskEnd)> {
+impl DiskWriter {
+    pub(super) fn start(database: Database, room: Arc<DiskSpace>) -> io::Result<(DiskWriter, DiskThread)> {
         let (jobs, queue) = channel();
         room.wait(true);
         let thread =
             std::thread::Builder::new().name("raft-disk".into()).spawn(move || run(&database, &queue))?;
-        let end = DiskEnd { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), room };
-        Ok((Disk { jobs }, end))
+        let end = DiskThread { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), room };
+        Ok((DiskWriter { jobs }, end))
     }
 
     /// Queues a write. Writes are done in the order of these calls.
-    pub(super) fn queue(&self, write: Write, done: Done) {
-        if let Err(SendError(Job::Write(_, done))) = self.jobs.send(Job::Write(write, done)) {
+    pub(super) fn queue(&self, write: Write, done: WriteCallback) {
+        if let Err(SendError(DiskJob::Write(_, done))) = self.jobs.send(DiskJob::Write(write, done)) {
             done.tell(Err(ended()));
         }
     }
@@ -98,7 +98,7 @@ impl Disk {
     /// Queues a write and waits until it is on the disk.
     pub(super) async fn write(&self, write: Write) -> io::Result<()> {
         let (done, outcome) = oneshot::channel();
-        self.queue(write, Done::Caller(done));
+        self.queue(write, WriteCallback::Caller(done));
         outcome.await.map_err(|_| ended())?
     }
 }
@@ -107,21 +107,21 @@ fn ended() -> io::Error {
     io::Error::other("the thread that writes has ended")
 }
 
-/// The end of the thread, for who started it.
+/// The owner's handle for stopping and joining the disk thread.
 #[derive(Debug)]
-pub(crate) struct DiskEnd {
-    pub(super) jobs: Sender<Job>,
+pub(crate) struct DiskThread {
+    pub(super) jobs: Sender<DiskJob>,
     pub(super) thread: Mutex<Option<JoinHandle<()>>>,
-    room: Arc<Room>,
+    room: Arc<DiskSpace>,
 }
 
-impl DiskEnd {
-    /// Whether writes wait for space on the disk.
+impl DiskThread {
+    /// True while writes wait for disk space.
     pub(crate) fn lacks_space(&self) -> bool {
         self.room.is_lacking()
     }
 
-    /// What waits for space fails from now on.
+    /// Makes writes fail from now on instead of waiting for disk space.
     pub(crate) fn give_up(&self) {
         self.room.wait(false);
     }
@@ -130,7 +130,7 @@ impl DiskEnd {
     pub(crate) async fn stop(&self) {
         self.give_up();
         // It may have ended.
-        let _ = self.jobs.send(Job::Stop);
+        let _ = self.jobs.send(DiskJob::Stop);
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic of the thread was logged.
@@ -139,7 +139,7 @@ impl DiskEnd {
     }
 }
 
-fn run(database: &Database, queue: &Receiver<Job>) {
+fn run(database: &Database, queue: &Receiver<DiskJob>) {
     let mut writes: Vec<Write> = Vec::new();
     // After an error nothing is written any more: what the disk holds is not known.
     let mut failure: Option<(io::ErrorKind, String)> = None;
@@ -154,12 +154,12 @@ fn run(database: &Database, queue: &Receiver<Job>) {
         let mut waiting = Vec::new();
         for job in first.into_iter().chain(queue.try_iter().take(BATCH_MAX)) {
             match job {
-                Job::Write(write, done) if !ended => {
+                DiskJob::Write(write, done) if !ended => {
                     writes.push(write);
                     waiting.push(done);
                 }
-                Job::Write(_, done) => done.tell(Err(self::ended())),
-                Job::Stop => ended = true,
+                DiskJob::Write(_, done) => done.tell(Err(self::ended())),
+                DiskJob::Stop => ended = true,
             }
         }
         let is_lazy = writes.iter().all(|write| matches!(write, Write::PutLazily(..)));

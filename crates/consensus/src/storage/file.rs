@@ -1,5 +1,5 @@
-//! The file under the database. It has its space in advance, so that a disk that others fill does not keep a node from
-//! voting; where there is none all the same, writing waits until there is.
+//! The database's file. Space is preallocated, so that a disk filled by others does not keep a node from voting. If
+//! space runs out anyway, writes wait for it.
 
 use parking_lot::Mutex;
 use redb::backends::FileBackend;
@@ -17,21 +17,21 @@ const RESERVE_BYTES: u64 = 2 << 20;
 /// Between two attempts while there is no space.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Whether there is space, and whether to wait for it.
+/// Shared flags: the disk is full, and writes may wait for space.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
-    /// Whoever writes may wait: nothing is open for others to see before, and nobody waits for it after.
+pub(crate) struct DiskSpace {
+    /// True if writes may wait for space. False while the node starts and once it stops.
     waits: AtomicBool,
     lacking: AtomicBool,
 }
 
-impl Room {
-    /// From now on writing waits for space, or no longer.
+impl DiskSpace {
+    /// Sets whether writes wait for disk space.
     pub(crate) fn wait(&self, on: bool) {
         self.waits.store(on, Relaxed);
     }
 
-    /// Whether a write waits for space now.
+    /// True while a write waits for disk space.
     pub(crate) fn is_lacking(&self) -> bool {
         self.lacking.load(Relaxed)
     }
@@ -58,23 +58,23 @@ impl Room {
     }
 }
 
-/// Whether the same write may succeed later, as nothing came of this one.
+/// True if the disk or quota is full: the write had no effect and may succeed later.
 fn lacks_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// A database file that waits for space on a full disk instead of failing.
 #[derive(Debug)]
-pub(super) struct Patient<B> {
+pub(super) struct RetryingBackend<B> {
     inner: B,
-    /// Where space can be had in advance.
+    /// The file in which space is preallocated, if the backend has one.
     file: Option<Mutex<File>>,
-    room: Arc<Room>,
+    room: Arc<DiskSpace>,
 }
 
-impl Patient<FileBackend> {
-    /// On an existing file.
-    pub(super) fn open(path: &Path, room: &Arc<Room>) -> io::Result<Patient<FileBackend>> {
+impl RetryingBackend<FileBackend> {
+    /// Opens an existing file.
+    pub(super) fn open(path: &Path, room: &Arc<DiskSpace>) -> io::Result<RetryingBackend<FileBackend>> {
         let file = File::options().read(true).write(true).open(path)?;
         let len = file.metadata()?.len();
         if len == 0 {
@@ -82,7 +82,7 @@ impl Patient<FileBackend> {
         }
         let second = file.try_clone()?;
         let inner = FileBackend::new(file).map_err(io_error)?;
-        let patient = Patient { inner, file: Some(Mutex::new(second)), room: Arc::clone(room) };
+        let patient = RetryingBackend { inner, file: Some(Mutex::new(second)), room: Arc::clone(room) };
         if let Err(error) = patient.reserve(len) {
             tracing::warn!(
                 "No space could be reserved for {}: {error}. Without it a full disk takes this node its vote",
@@ -94,15 +94,15 @@ impl Patient<FileBackend> {
 }
 
 #[cfg(test)]
-impl<B: StorageBackend> Patient<B> {
-    /// On something that is no file.
-    pub(super) fn on(inner: B, room: &Arc<Room>) -> Patient<B> {
-        Patient { inner, file: None, room: Arc::clone(room) }
+impl<B: StorageBackend> RetryingBackend<B> {
+    /// Wraps a backend that is not a file.
+    pub(super) fn on(inner: B, room: &Arc<DiskSpace>) -> RetryingBackend<B> {
+        RetryingBackend { inner, file: None, room: Arc::clone(room) }
     }
 }
 
-impl<B: StorageBackend> Patient<B> {
-    /// Has the system set aside what the file takes at this length, and something more.
+impl<B: StorageBackend> RetryingBackend<B> {
+    /// Preallocates space for a file of `len` bytes, plus a margin.
     fn reserve(&self, len: u64) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
         match set_aside(&file.lock(), len.max(RESERVE_BYTES)) {
@@ -123,7 +123,7 @@ fn set_aside(_: &File, _: u64) -> io::Result<()> {
     Ok(())
 }
 
-impl<B: StorageBackend> StorageBackend for Patient<B> {
+impl<B: StorageBackend> StorageBackend for RetryingBackend<B> {
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }
@@ -179,7 +179,7 @@ impl<B: StorageBackend> StorageBackend for Patient<B> {
     }
 }
 
-/// An error of redb's as one of the disk's, with its kind where it has one.
+/// Converts a redb error to an I/O error, keeping its kind if it has one.
 pub(super) fn io_error<E: Into<redb::Error>>(error: E) -> io::Error {
     match error.into() {
         redb::Error::Io(error) => error,

@@ -1,8 +1,8 @@
 //! The log and the vote.
 
 use super::super::codec::{self, RecordKind};
-use super::super::types::{Entry, LogId, Types, Vote};
-use super::disk::{self, Disk, Done, Write};
+use super::super::types::{LogId, RaftLogEntry, Types, Vote};
+use super::disk::{self, DiskWriter, Write, WriteCallback};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
@@ -13,28 +13,28 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// What readers see.
+/// The in-memory copy of the Raft log and vote, which serves all reads.
 #[derive(Debug, Default)]
-pub(super) struct State {
-    pub(super) entries: BTreeMap<u64, Entry>,
+pub(super) struct LogCache {
+    pub(super) entries: BTreeMap<u64, RaftLogEntry>,
     pub(super) purged: Option<LogId>,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
 }
 
-/// The log and the vote. Clones share them.
+/// Storage of the Raft log and the vote. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
-    state: Arc<Mutex<State>>,
-    disk: Disk,
+    state: Arc<Mutex<LogCache>>,
+    disk: DiskWriter,
 }
 
 impl LogStore {
-    pub(super) fn new(state: State, disk: Disk) -> LogStore {
+    pub(super) fn new(state: LogCache, disk: DiskWriter) -> LogStore {
         LogStore { state: Arc::new(Mutex::new(state)), disk }
     }
 
-    /// Whether this node was ever part of a group.
+    /// True if this node was ever part of a Raft group.
     pub(crate) fn is_initialised(&self) -> bool {
         let state = self.state.lock();
         state.vote.is_some() || state.purged.is_some() || !state.entries.is_empty()
@@ -45,7 +45,7 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> io::Result<Vec<Entry>> {
+    ) -> io::Result<Vec<RaftLogEntry>> {
         let (start, end) = (range.start_bound().cloned(), range.end_bound().cloned());
         if is_empty(start, end) {
             return Ok(Vec::new());
@@ -92,11 +92,11 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(())
     }
 
-    /// Nobody waits for it: it only spares the next start from asking the leader what is committed.
+    /// Saves the commit index lazily: it only spares the next start from asking the leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.state.lock().committed = committed;
         let bytes = codec::encode(RecordKind::LogId, &committed)?;
-        self.disk.queue(Write::PutLazily(disk::COMMITTED, bytes), Done::Nobody);
+        self.disk.queue(Write::PutLazily(disk::COMMITTED, bytes), WriteCallback::Nobody);
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = RaftLogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut encoded = Vec::new();
@@ -116,7 +116,7 @@ impl RaftLogStorage<Types> for LogStore {
             added.push((entry.log_id.index, entry));
         }
         self.state.lock().entries.extend(added);
-        self.disk.queue(Write::Append(encoded), Done::Flushed(callback));
+        self.disk.queue(Write::Append(encoded), WriteCallback::Flushed(callback));
         Ok(())
     }
 

@@ -2,9 +2,11 @@
 //! the log again.
 
 use super::super::codec::{self, RecordKind};
-use super::super::types::{LogId, Membership, Reply, Snapshot, SnapshotBytes, SnapshotMeta, Types};
-use super::disk::{self, Disk, Write};
-use super::state::{Encode, State};
+use super::super::types::{
+    EncodedOutcome, LogId, RaftMembers, RaftSnapshot, SnapshotBytes, SnapshotMeta, Types,
+};
+use super::disk::{self, DiskWriter, Write};
+use super::state::{Encode, ErasedState};
 use futures_util::{Stream, TryStreamExt};
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -14,26 +16,30 @@ use std::io;
 use std::sync::Arc;
 
 /// The latest snapshot, which the builder writes and the machine hands out.
-pub(super) type Latest = Arc<Mutex<Option<Snapshot>>>;
+pub(super) type LatestSnapshot = Arc<Mutex<Option<RaftSnapshot>>>;
 
 /// The last entry of the snapshot on the disk. Held while one is written: one that was begun earlier may come later.
-type Kept = Arc<tokio::sync::Mutex<Option<LogId>>>;
+type SavedSnapshotId = Arc<tokio::sync::Mutex<Option<LogId>>>;
 
-/// The state machine.
+/// The Raft state machine: applies entries and installs snapshots.
 #[derive(Debug)]
-pub(crate) struct Machine {
-    facts: Box<dyn State>,
+pub(crate) struct StateMachine {
+    facts: Box<dyn ErasedState>,
     applied: Option<LogId>,
-    membership: Membership,
-    latest: Latest,
-    kept: Kept,
-    disk: Disk,
+    membership: RaftMembers,
+    latest: LatestSnapshot,
+    kept: SavedSnapshotId,
+    disk: DiskWriter,
 }
 
-impl Machine {
+impl StateMachine {
     /// A machine in the state of its snapshot.
-    pub(super) fn new(facts: Box<dyn State>, snapshot: Option<Snapshot>, disk: Disk) -> io::Result<Machine> {
-        let mut machine = Machine {
+    pub(super) fn new(
+        facts: Box<dyn ErasedState>,
+        snapshot: Option<RaftSnapshot>,
+        disk: DiskWriter,
+    ) -> io::Result<StateMachine> {
+        let mut machine = StateMachine {
             facts,
             applied: None,
             membership: StoredMembership::default(),
@@ -47,7 +53,7 @@ impl Machine {
         Ok(machine)
     }
 
-    fn take_over(&mut self, snapshot: Snapshot) -> io::Result<()> {
+    fn take_over(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         self.facts.load(&snapshot.snapshot, index)?;
         self.applied = snapshot.meta.last_log_id;
@@ -59,10 +65,10 @@ impl Machine {
     fn apply_one(&mut self, (entry, responder): EntryResponder<Types>) -> io::Result<()> {
         self.applied = Some(entry.log_id());
         let reply = match &entry.payload {
-            EntryPayload::Blank => Reply::NONE,
+            EntryPayload::Blank => EncodedOutcome::NONE,
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(self.applied, membership.clone());
-                Reply::NONE
+                EncodedOutcome::NONE
             }
             EntryPayload::Normal(proposal) => self.facts.apply(proposal, entry.log_id().index)?,
         };
@@ -73,11 +79,11 @@ impl Machine {
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = SnapshotBytes;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = StateSnapshotter;
 
-    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, RaftMembers)> {
         Ok((self.applied, self.membership.clone()))
     }
 
@@ -91,8 +97,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> StateSnapshotter {
+        StateSnapshotter {
             facts: self.facts.now(),
             meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
             latest: Arc::clone(&self.latest),
@@ -102,32 +108,32 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotBytes) -> io::Result<()> {
-        let snapshot = Snapshot { meta: meta.clone(), snapshot };
+        let snapshot = RaftSnapshot { meta: meta.clone(), snapshot };
         keep(&self.disk, &self.kept, &snapshot).await?;
         self.take_over(snapshot)
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         Ok(self.latest.lock().clone())
     }
 }
 
-/// Makes a snapshot of the facts as they were when it was made.
+/// Builds a snapshot of the state as it was when the builder was created.
 #[derive(Debug)]
-pub(crate) struct Builder {
+pub(crate) struct StateSnapshotter {
     facts: Arc<dyn Encode>,
     meta: SnapshotMeta,
-    latest: Latest,
-    kept: Kept,
-    disk: Disk,
+    latest: LatestSnapshot,
+    kept: SavedSnapshotId,
+    disk: DiskWriter,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for StateSnapshotter {
     type SnapshotData = SnapshotBytes;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let bytes = self.facts.encode()?;
-        let snapshot = Snapshot { meta: self.meta.clone(), snapshot: Arc::new(bytes) };
+        let snapshot = RaftSnapshot { meta: self.meta.clone(), snapshot: Arc::new(bytes) };
         keep(&self.disk, &self.kept, &snapshot).await?;
         let mut latest = self.latest.lock();
         // A snapshot of the leader's may have overtaken this one.
@@ -139,7 +145,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
 }
 
 /// Puts the snapshot on the disk, unless a newer one is there.
-async fn keep(disk: &Disk, kept: &Kept, snapshot: &Snapshot) -> io::Result<()> {
+async fn keep(disk: &DiskWriter, kept: &SavedSnapshotId, snapshot: &RaftSnapshot) -> io::Result<()> {
     let mut kept = kept.lock().await;
     if *kept > snapshot.meta.last_log_id {
         return Ok(());

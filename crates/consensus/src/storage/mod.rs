@@ -12,8 +12,8 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(super) use disk::DiskEnd;
-pub(super) use machine::Machine;
-pub(super) use open::{Identity, IdentityStore, Parts, Store};
+pub(super) use disk::DiskThread;
+pub(super) use machine::StateMachine;
+pub(super) use open::{IdentityStore, NodeIdentity, RaftStore, StorageParts};
 pub use open::{discard, has_record, leave, leave_for, refound};
 pub use state::Applied;

@@ -1,12 +1,12 @@
-//! Opening the file, and what a node must remember of itself.
+//! Opens the Raft file and keeps the node's persistent identity.
 
 use super::super::codec::{self, CodecError, RecordKind};
-use super::super::types::{Entry, Facts, LogId, Place, Snapshot, SnapshotMeta};
-use super::disk::{self, Disk, DiskEnd, LOG, META, Write};
-use super::file::{Patient, Room, io_error};
+use super::super::types::{Facts, LogId, MemberAddress, RaftLogEntry, RaftSnapshot, SnapshotMeta};
+use super::disk::{self, DiskThread, DiskWriter, LOG, META, Write};
+use super::file::{DiskSpace, RetryingBackend, io_error};
 use super::log::{self, LogStore};
-use super::machine::Machine;
-use super::state::{Applied, State, Told};
+use super::machine::StateMachine;
+use super::state::{Applied, ErasedState, PublishedState};
 use openraft::StoredMembership;
 use openraft::entry::{EntryPayload, RaftEntry};
 use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable};
@@ -21,37 +21,37 @@ use tokio::sync::mpsc::UnboundedReceiver;
 const FILE: &str = "raft.redb";
 const FORGOTTEN: &str = "raft.redb.forgotten";
 
-/// What redb may cache; the log is in memory anyway.
+/// Size of redb's cache; the log is in memory anyway.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// What a node remembers of itself.
+/// A node's persistent identity: id, incarnation, deployment and notes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Identity {
+pub(crate) struct NodeIdentity {
     /// The node's id, for as long as it has this file.
     pub(crate) node: u64,
-    /// Counts the starts of the process, and whatever else begins a new life of its data.
+    /// Grows with every process start and every other new incarnation of the data.
     pub(crate) incarnation: u64,
     /// The deployment it belongs to, once it does.
     pub(crate) cluster: Option<u128>,
-    /// What others ask to be remembered, by name.
+    /// Small values that callers persist, by name.
     pub(crate) notes: BTreeMap<String, Vec<u8>>,
 }
 
-/// The identity, and the way to change it.
+/// Holds the node's identity and persists changes to it.
 #[derive(Debug)]
 pub(crate) struct IdentityStore {
-    identity: tokio::sync::Mutex<Identity>,
-    disk: Disk,
+    identity: tokio::sync::Mutex<NodeIdentity>,
+    disk: DiskWriter,
 }
 
 impl IdentityStore {
     /// The identity as it is.
-    pub(crate) async fn now(&self) -> Identity {
+    pub(crate) async fn now(&self) -> NodeIdentity {
         self.identity.lock().await.clone()
     }
 
-    /// Changes it; on return the change is on the disk.
-    pub(crate) async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<Identity> {
+    /// Changes the identity. On return the change is on the disk.
+    pub(crate) async fn change(&self, change: impl FnOnce(&mut NodeIdentity)) -> io::Result<NodeIdentity> {
         let mut identity = self.identity.lock().await;
         let mut new = identity.clone();
         change(&mut new);
@@ -62,50 +62,51 @@ impl IdentityStore {
     }
 }
 
-/// An open file.
+/// An open Raft file, and the channel of its applied entries.
 #[derive(Debug)]
-pub(crate) struct Store<F: Facts> {
-    pub(crate) parts: Parts,
+pub(crate) struct RaftStore<F: Facts> {
+    pub(crate) parts: StorageParts,
     /// Everything the machine applies, from its snapshot on.
     pub(crate) applied: UnboundedReceiver<Applied<F>>,
 }
 
-/// What stands on an open file.
+/// The components backed by an open Raft file: log, state machine and identity.
 #[derive(Debug)]
-pub(crate) struct Parts {
+pub(crate) struct StorageParts {
     pub(crate) log: LogStore,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
     /// As it is from this start on.
-    pub(crate) identity: Identity,
+    pub(crate) identity: NodeIdentity,
     pub(crate) identities: Arc<IdentityStore>,
     /// Closes the file.
-    pub(crate) disk: DiskEnd,
+    pub(crate) disk: DiskThread,
 }
 
-impl<F: Facts> Store<F> {
+impl<F: Facts> RaftStore<F> {
     /// Opens the file in this directory, or makes one, for a node with a new id. The incarnation is a new one, and is on
     /// the disk.
     ///
     /// # Errors
     /// When the directory cannot be used, the file is locked by another process, or is damaged. The text names the file.
-    pub(crate) fn open(directory: &Path, new_id: impl FnOnce() -> u64) -> io::Result<Store<F>> {
+    pub(crate) fn open(directory: &Path, new_id: impl FnOnce() -> u64) -> io::Result<RaftStore<F>> {
         let path = directory.join(FILE);
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         if !path.exists() {
-            create(directory, &Identity { node: new_id(), ..Identity::default() }, &[]).map_err(named)?;
+            create(directory, &NodeIdentity { node: new_id(), ..NodeIdentity::default() }, &[])
+                .map_err(named)?;
         }
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES);
         let room = Arc::default();
-        let file = Patient::open(&path, &room).map_err(named)?;
+        let file = RetryingBackend::open(&path, &room).map_err(named)?;
         let database = builder.create_with_backend(file).map_err(io_error).map_err(named)?;
         open_on(database, room).map_err(named)
     }
 
     /// A new node's storage on any disk.
-    pub(crate) fn create_on(disk: impl redb::StorageBackend, node: u64) -> io::Result<Store<F>> {
+    pub(crate) fn create_on(disk: impl redb::StorageBackend, node: u64) -> io::Result<RaftStore<F>> {
         let database = Database::builder().create_with_backend(disk).map_err(io_error)?;
-        put_identity(&database, &Identity { node, ..Identity::default() })?;
+        put_identity(&database, &NodeIdentity { node, ..NodeIdentity::default() })?;
         open_on(database, Arc::default())
     }
 }
@@ -115,8 +116,7 @@ pub fn has_record(directory: &Path) -> bool {
     [FILE, FORGOTTEN].iter().any(|name| directory.join(name).exists())
 }
 
-/// Sets aside what a node knows that was removed from its group for good. It is not to be used again: whoever opens the
-/// directory next is another node.
+/// Moves aside the Raft file of a permanently removed node. The next start in this directory creates a new node.
 ///
 /// # Errors
 /// When the directory cannot be written.
@@ -133,7 +133,7 @@ pub fn leave(directory: &Path, notes: BTreeMap<String, Vec<u8>>) -> io::Result<(
     leave_for(directory, None, notes)
 }
 
-/// The same, where the name of the other deployment is known: it listens to no other from now on.
+/// Like `leave`, when the new deployment's id is known: the node accepts no other from now on.
 ///
 /// # Errors
 /// As [`leave`].
@@ -144,14 +144,14 @@ pub fn leave_for(
 ) -> io::Result<()> {
     let database = Database::open(directory.join(FILE)).map_err(io_error)?;
     let transaction = database.begin_read().map_err(io_error)?;
-    let identity: Option<Identity> = meta(&transaction, disk::IDENTITY, RecordKind::Identity)?;
-    let Identity { node, incarnation, .. } = identity.ok_or_else(|| damaged("there is no identity"))?;
+    let identity: Option<NodeIdentity> = meta(&transaction, disk::IDENTITY, RecordKind::Identity)?;
+    let NodeIdentity { node, incarnation, .. } = identity.ok_or_else(|| damaged("there is no identity"))?;
     drop((transaction, database));
-    create(directory, &Identity { node, incarnation, cluster, notes }, &[])
+    create(directory, &NodeIdentity { node, incarnation, cluster, notes }, &[])
 }
 
-/// Has the node begin its group anew, alone and under another name. What it knows of the facts is agreed on by that, whoever
-/// had agreed on the last of it before.
+/// Restarts the group with this node alone, under a new deployment id. All state that the node knows becomes committed,
+/// whether or not a quorum had accepted it.
 ///
 /// # Errors
 /// When the directory cannot be read or written, or the node was never in a group.
@@ -172,7 +172,7 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     }
     let last = last.ok_or_else(|| damaged("the node was never in a group"))?;
     change(&mut facts);
-    let places = BTreeMap::from([(identity.node, Place::default())]);
+    let places = BTreeMap::from([(identity.node, MemberAddress::default())]);
     let voters = openraft::Membership::new(vec![[identity.node].into()], places);
     let voters = voters.map_err(|error| damaged(&error.to_string()))?;
     let meta =
@@ -185,11 +185,11 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     if let Some(vote) = log.vote {
         records.push((disk::VOTE, codec::encode(RecordKind::Vote, &vote)?));
     }
-    create(directory, &Identity { cluster: Some(cluster), ..identity }, &records)
+    create(directory, &NodeIdentity { cluster: Some(cluster), ..identity }, &records)
 }
 
-/// A file is there whole or not at all: it is made under another name first.
-fn create(directory: &Path, identity: &Identity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
+/// Creates the Raft file atomically, by writing it under another name first.
+fn create(directory: &Path, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
     let (path, new): (PathBuf, PathBuf) = (directory.join(FILE), directory.join("raft.redb.new"));
     match std::fs::remove_file(&new) {
@@ -204,12 +204,12 @@ fn create(directory: &Path, identity: &Identity, records: &[(&str, Vec<u8>)]) ->
     std::fs::File::open(directory)?.sync_all()
 }
 
-pub(super) fn put_identity(database: &Database, identity: &Identity) -> io::Result<()> {
+pub(super) fn put_identity(database: &Database, identity: &NodeIdentity) -> io::Result<()> {
     put(database, identity, &[])
 }
 
-/// Writes what a node remembers of itself, and these records, at once.
-fn put(database: &Database, identity: &Identity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
+/// Writes the identity and these records in one transaction.
+fn put(database: &Database, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]) -> io::Result<()> {
     let bytes = codec::encode(RecordKind::Identity, identity)?;
     let mut transaction = database.begin_write().map_err(io_error)?;
     transaction.set_durability(Durability::Immediate).map_err(io_error)?;
@@ -225,32 +225,36 @@ fn put(database: &Database, identity: &Identity, records: &[(&str, Vec<u8>)]) ->
 }
 
 /// Opens a node's storage on a database that has an identity.
-pub(crate) fn open_on<F: Facts>(database: Database, room: Arc<Room>) -> io::Result<Store<F>> {
-    let (facts, applied) = Told::new();
-    Ok(Store { parts: open_with(Box::new(facts), database, room)?, applied })
+pub(crate) fn open_on<F: Facts>(database: Database, room: Arc<DiskSpace>) -> io::Result<RaftStore<F>> {
+    let (facts, applied) = PublishedState::new();
+    Ok(RaftStore { parts: open_with(Box::new(facts), database, room)?, applied })
 }
 
-fn open_with(facts: Box<dyn State>, database: Database, room: Arc<Room>) -> io::Result<Parts> {
+fn open_with(
+    facts: Box<dyn ErasedState>,
+    database: Database,
+    room: Arc<DiskSpace>,
+) -> io::Result<StorageParts> {
     let (state, snapshot, mut identity) = load(&database)?;
     identity.incarnation = next_life(identity.incarnation);
     put_identity(&database, &identity)?;
-    let (disk, end) = Disk::start(database, room)?;
-    let machine = Machine::new(facts, snapshot, disk.clone())?;
+    let (disk, end) = DiskWriter::start(database, room)?;
+    let machine = StateMachine::new(facts, snapshot, disk.clone())?;
     let log = LogStore::new(state, disk.clone());
     let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(identity.clone()), disk });
-    Ok(Parts { log, machine, identity, identities, disk: end })
+    Ok(StorageParts { log, machine, identity, identities, disk: end })
 }
 
-/// The number of a process that starts now. It is also more than what a copy of this file was started with since: whoever puts
-/// back a copy is not taken for the process that came after it, which others may count on.
+/// Returns the incarnation for a starting process. It also exceeds those that copies of this file have used, so a node
+/// restored from a backup is not mistaken for a later process that others rely on.
 fn next_life(last: u64) -> u64 {
     let now = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0);
     now.max(last + 1)
 }
 
-fn load(database: &Database) -> io::Result<(log::State, Option<Snapshot>, Identity)> {
+fn load(database: &Database) -> io::Result<(log::LogCache, Option<RaftSnapshot>, NodeIdentity)> {
     let transaction = database.begin_read().map_err(io_error)?;
-    let identity: Option<Identity> = meta(&transaction, disk::IDENTITY, RecordKind::Identity)?;
+    let identity: Option<NodeIdentity> = meta(&transaction, disk::IDENTITY, RecordKind::Identity)?;
     let identity = identity.ok_or_else(|| damaged("there is no identity"))?;
     let purged: Option<LogId> = meta(&transaction, disk::PURGED, RecordKind::LogId)?;
     let committed: Option<Option<LogId>> = meta(&transaction, disk::COMMITTED, RecordKind::LogId)?;
@@ -259,7 +263,7 @@ fn load(database: &Database) -> io::Result<(log::State, Option<Snapshot>, Identi
     let table = transaction.open_table(LOG).map_err(io_error)?;
     for row in table.iter().map_err(io_error)? {
         let (index, bytes) = row.map_err(io_error)?;
-        let entry: Entry = codec::decode(RecordKind::Entry, bytes.value())
+        let entry: RaftLogEntry = codec::decode(RecordKind::Entry, bytes.value())
             .map_err(|error| damaged(&format!("entry {}: {error}", index.value())))?;
         entries.insert(index.value(), entry);
     }
@@ -274,14 +278,14 @@ fn load(database: &Database) -> io::Result<(log::State, Option<Snapshot>, Identi
         Some(meta) => {
             let bytes = value(&transaction, disk::SNAPSHOT)?;
             let bytes = bytes.ok_or_else(|| damaged("the snapshot is missing"))?;
-            Some(Snapshot { meta, snapshot: Arc::new(bytes) })
+            Some(RaftSnapshot { meta, snapshot: Arc::new(bytes) })
         }
     };
-    Ok((log::State { entries, purged, vote, committed }, snapshot, identity))
+    Ok((log::LogCache { entries, purged, vote, committed }, snapshot, identity))
 }
 
-/// Entries follow each other without a hole, from behind what was purged.
-fn check(entries: &BTreeMap<u64, Entry>, purged: Option<LogId>) -> io::Result<()> {
+/// Checks that the entries are contiguous, starting after the last purged one.
+fn check(entries: &BTreeMap<u64, RaftLogEntry>, purged: Option<LogId>) -> io::Result<()> {
     let mut expected = purged.map(|id| id.index + 1);
     for (&index, entry) in entries {
         if entry.log_id.index != index || expected.is_some_and(|expected| expected != index) {

@@ -1,37 +1,37 @@
-//! The facts as the state machine handles them, whatever their type is. Because only [`Told`] knows the type, openraft is
-//! compiled once, in this crate, and not again in every crate that has facts.
+//! Type-erased access to the replicated state. Only [`PublishedState`] knows the type, so openraft is compiled once, in
+//! this crate, and not in every crate that defines a state.
 
 use super::super::codec::{self, CodecError, RecordKind};
-use super::super::types::{Facts, Proposal, Reply};
+use super::super::types::{EncodedOutcome, Facts, Proposal};
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// An entry was applied, or a snapshot was taken over.
+/// Notification that an entry was applied or a snapshot installed, with the resulting state.
 #[derive(Debug, Clone)]
 pub struct Applied<F: Facts> {
     /// The index of the entry.
     pub index: u64,
     /// The facts from then on.
     pub facts: Arc<F>,
-    /// What came of the entry; nothing for a snapshot.
+    /// The entry's outcome; `None` for a snapshot.
     pub outcome: Option<F::Outcome>,
 }
 
-/// What the state machine does with the facts.
-pub(super) trait State: Debug + Send + Sync {
-    /// Replaces them by those of a snapshot, whose last entry is `index`.
+/// The state machine's operations on the replicated state, independent of its type.
+pub(super) trait ErasedState: Debug + Send + Sync {
+    /// Replaces the state with a snapshot whose last entry is `index`.
     fn load(&mut self, snapshot: &[u8], index: u64) -> io::Result<()>;
 
-    /// Applies entry `index`. Returns what came of it.
-    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<Reply>;
+    /// Applies entry `index` and returns its outcome.
+    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome>;
 
     /// The facts as they are now, for a snapshot.
     fn now(&self) -> Arc<dyn Encode>;
 }
 
-/// Facts that a snapshot is made of.
+/// Replicated state that can be encoded as a snapshot.
 pub(super) trait Encode: Debug + Send + Sync {
     fn encode(&self) -> Result<Vec<u8>, CodecError>;
 }
@@ -42,18 +42,18 @@ impl<F: Facts> Encode for F {
     }
 }
 
-/// Facts whose changes are told.
+/// Replicated state that publishes each change on a channel.
 #[derive(Debug)]
-pub(super) struct Told<F: Facts> {
+pub(super) struct PublishedState<F: Facts> {
     facts: Arc<F>,
     told: UnboundedSender<Applied<F>>,
 }
 
-impl<F: Facts> Told<F> {
-    /// Facts of a new deployment, and everything that they will become.
-    pub(super) fn new() -> (Told<F>, UnboundedReceiver<Applied<F>>) {
+impl<F: Facts> PublishedState<F> {
+    /// Returns the state of a new deployment and the receiver of its changes.
+    pub(super) fn new() -> (PublishedState<F>, UnboundedReceiver<Applied<F>>) {
         let (told, applied) = unbounded_channel();
-        (Told { facts: Arc::default(), told }, applied)
+        (PublishedState { facts: Arc::default(), told }, applied)
     }
 
     fn tell(&self, index: u64, outcome: Option<F::Outcome>) {
@@ -62,14 +62,14 @@ impl<F: Facts> Told<F> {
     }
 }
 
-impl<F: Facts> State for Told<F> {
+impl<F: Facts> ErasedState for PublishedState<F> {
     fn load(&mut self, snapshot: &[u8], index: u64) -> io::Result<()> {
         self.facts = Arc::new(codec::decode(RecordKind::Facts, snapshot)?);
         self.tell(index, None);
         Ok(())
     }
 
-    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<Reply> {
+    fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome> {
         // An entry this version cannot read would be applied by others and not here: better to stop.
         let entry: F::Entry = proposal.entry().inspect_err(|error| {
             tracing::error!(
@@ -77,7 +77,7 @@ impl<F: Facts> State for Told<F> {
             );
         })?;
         let outcome = Arc::make_mut(&mut self.facts).apply(&entry);
-        let reply = Reply::new(&outcome)?;
+        let reply = EncodedOutcome::new(&outcome)?;
         self.tell(index, Some(outcome));
         Ok(reply)
     }

@@ -1,8 +1,8 @@
 //! Storage: openraft's own suite, restarts, kills, damage, disks that fail.
 
-use super::super::fixtures::{EIO, Failing, Sum};
-use super::super::scratch::Scratch;
-use super::super::types::{Entry, LogId, Proposal, Types, Vote};
+use super::super::fixtures::{EIO, FailingDisk, Sum};
+use super::super::scratch::ScratchDir;
+use super::super::types::{LogId, Proposal, RaftLogEntry, Types, Vote};
 use super::log::LogStore;
 use super::open::open_on;
 use super::*;
@@ -21,11 +21,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-struct Fresh;
+struct FreshStoreBuilder;
 
-impl StoreBuilder<Types, LogStore, Machine> for Fresh {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
-        let store = Store::<Sum>::create_on(InMemoryBackend::new(), 1).unwrap();
+impl StoreBuilder<Types, LogStore, StateMachine> for FreshStoreBuilder {
+    async fn build(&self) -> Result<((), LogStore, StateMachine), StorageError<Types>> {
+        let store = RaftStore::<Sum>::create_on(InMemoryBackend::new(), 1).unwrap();
         Ok(((), store.parts.log, store.parts.machine))
     }
 }
@@ -33,7 +33,7 @@ impl StoreBuilder<Types, LogStore, Machine> for Fresh {
 #[test]
 fn openrafts_own_suite_passes() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(Suite::test_all(Fresh)).unwrap();
+    runtime.block_on(Suite::test_all(FreshStoreBuilder)).unwrap();
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -41,22 +41,22 @@ fn id(term: u64, index: u64) -> LogId {
     LogId::new(leader, index)
 }
 
-fn entry(term: u64, index: u64) -> Entry {
-    Entry::new(id(term, index), EntryPayload::Normal(Proposal::new(&index).unwrap()))
+fn entry(term: u64, index: u64) -> RaftLogEntry {
+    RaftLogEntry::new(id(term, index), EntryPayload::Normal(Proposal::new(&index).unwrap()))
 }
 
-fn open(path: &Path) -> Store<Sum> {
-    Store::open(path, || 5).unwrap()
+fn open(path: &Path) -> RaftStore<Sum> {
+    RaftStore::open(path, || 5).unwrap()
 }
 
 /// Ends the store as a process that ends: everything queued is written.
-async fn close(store: Store<Sum>) {
+async fn close(store: RaftStore<Sum>) {
     store.parts.disk.stop().await;
 }
 
 fn stream(
-    entries: Vec<Entry>,
-) -> impl futures_util::Stream<Item = io::Result<(Entry, Option<Responder>)>> + Unpin {
+    entries: Vec<RaftLogEntry>,
+) -> impl futures_util::Stream<Item = io::Result<(RaftLogEntry, Option<Responder>)>> + Unpin {
     futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))
 }
 
@@ -64,7 +64,7 @@ type Responder = openraft::storage::ApplyResponder<Types>;
 
 #[tokio::test]
 async fn everything_is_there_after_a_start() {
-    let scratch = Scratch::new("raft-restart");
+    let scratch = ScratchDir::new("raft-restart");
     let mut store = open(scratch.path());
     assert_eq!(store.parts.identity.node, 5);
     assert!(!store.parts.log.is_initialised());
@@ -89,7 +89,7 @@ async fn everything_is_there_after_a_start() {
     let state = store.parts.log.get_log_state().await.unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(id(2, 3)), Some(id(3, 8))));
     let entries = store.parts.log.try_get_log_entries(..).await.unwrap();
-    let expected: Vec<Entry> = (4..8).map(|index| entry(2, index)).chain([entry(3, 8)]).collect();
+    let expected: Vec<RaftLogEntry> = (4..8).map(|index| entry(2, index)).chain([entry(3, 8)]).collect();
     assert_eq!(entries, expected);
     assert_eq!(store.parts.machine.applied_state().await.unwrap().0, Some(id(2, 5)));
     assert_eq!(*store.applied.try_recv().unwrap().facts, Sum(15));
@@ -99,7 +99,7 @@ async fn everything_is_there_after_a_start() {
 /// The leader's snapshot comes while one of this node's own is being made.
 #[tokio::test]
 async fn an_older_snapshot_does_not_take_the_place_of_a_newer() {
-    let scratch = Scratch::new("raft-snapshots");
+    let scratch = ScratchDir::new("raft-snapshots");
     let mut store = open(scratch.path());
     store.parts.log.blocking_append((0..10).map(|index| entry(2, index))).await.unwrap();
     store.parts.machine.apply(stream((0..=5).map(|index| entry(2, index)).collect())).await.unwrap();
@@ -117,7 +117,7 @@ async fn an_older_snapshot_does_not_take_the_place_of_a_newer() {
 /// A majority of the group is gone for good.
 #[tokio::test]
 async fn a_node_goes_on_alone_with_what_it_knows() {
-    let scratch = Scratch::new("raft-refound");
+    let scratch = ScratchDir::new("raft-refound");
     let mut store = open(scratch.path());
     store.parts.log.save_vote(&Vote::new(3, 7)).await.unwrap();
     store.parts.log.blocking_append((0..10).map(|index| entry(2, index))).await.unwrap();
@@ -137,7 +137,7 @@ async fn a_node_goes_on_alone_with_what_it_knows() {
 /// A copy of the file that is put back is not taken for the process that ran after it was made.
 #[tokio::test]
 async fn no_life_has_the_number_of_another() {
-    let scratch = Scratch::new("raft-lives");
+    let scratch = ScratchDir::new("raft-lives");
     let (path, copy) = (scratch.path().join("raft.redb"), scratch.path().join("copy"));
     let mut lives = Vec::new();
     for round in 0..6 {
@@ -155,7 +155,7 @@ async fn no_life_has_the_number_of_another() {
 
 #[tokio::test]
 async fn a_killed_process_has_what_was_acknowledged() {
-    let scratch = Scratch::new("raft-killed");
+    let scratch = ScratchDir::new("raft-killed");
     let copy = scratch.path().join("copy");
     std::fs::create_dir(&copy).unwrap();
     let mut store = open(scratch.path());
@@ -175,9 +175,9 @@ async fn a_killed_process_has_what_was_acknowledged() {
 
 #[tokio::test]
 async fn a_second_process_is_refused_and_damage_is_named() {
-    let scratch = Scratch::new("raft-damage");
+    let scratch = ScratchDir::new("raft-damage");
     let store = open(scratch.path());
-    let error = Store::<Sum>::open(scratch.path(), || 5).unwrap_err().to_string();
+    let error = RaftStore::<Sum>::open(scratch.path(), || 5).unwrap_err().to_string();
     assert!(error.contains("raft.redb"), "{error}");
     close(store).await;
     let path = scratch.path().join("raft.redb");
@@ -186,18 +186,18 @@ async fn a_second_process_is_refused_and_damage_is_named() {
     transaction.open_table(disk::LOG).unwrap().insert(3, b"nonsense".as_slice()).unwrap();
     transaction.commit().unwrap();
     drop(database);
-    let error = Store::<Sum>::open(scratch.path(), || 5).unwrap_err().to_string();
+    let error = RaftStore::<Sum>::open(scratch.path(), || 5).unwrap_err().to_string();
     assert!(error.contains("entry 3") && error.contains("raft.redb"), "{error}");
     std::fs::write(&path, b"not a database").unwrap();
-    assert!(Store::<Sum>::open(scratch.path(), || 5).is_err());
+    assert!(RaftStore::<Sum>::open(scratch.path(), || 5).is_err());
 }
 
 const ENOSPC: i32 = 28;
 
 /// A store in memory whose disk fails as soon as the flag is set.
-fn failing() -> (Store<Sum>, Arc<AtomicBool>) {
-    let (disk, fails) = Failing::new(EIO);
-    (Store::create_on(disk, 5).unwrap(), fails)
+fn failing() -> (RaftStore<Sum>, Arc<AtomicBool>) {
+    let (disk, fails) = FailingDisk::new(EIO);
+    (RaftStore::create_on(disk, 5).unwrap(), fails)
 }
 
 #[tokio::test]
@@ -216,14 +216,14 @@ async fn a_failing_disk_is_an_error_for_good() {
     close(store).await;
 }
 
-/// A full disk is waited for, and nothing is lost by it; who ends does not wait.
+/// Writes wait for a full disk without loss, but a stopping node does not wait.
 #[tokio::test]
 async fn a_full_disk_is_waited_for() {
-    let ((full, fails), room) = (Failing::new(ENOSPC), Arc::<file::Room>::default());
-    let full = file::Patient::on(full, &room);
+    let ((full, fails), room) = (FailingDisk::new(ENOSPC), Arc::<file::DiskSpace>::default());
+    let full = file::RetryingBackend::on(full, &room);
     let database = Database::builder().create_with_backend(full).unwrap();
-    open::put_identity(&database, &Identity { node: 5, ..Identity::default() }).unwrap();
-    let mut store: Store<Sum> = open_on(database, Arc::clone(&room)).unwrap();
+    open::put_identity(&database, &NodeIdentity { node: 5, ..NodeIdentity::default() }).unwrap();
+    let mut store: RaftStore<Sum> = open_on(database, Arc::clone(&room)).unwrap();
     store.parts.log.blocking_append([entry(1, 0)]).await.unwrap();
     assert!(!room.is_lacking());
     fails.store(true, Relaxed);
@@ -252,7 +252,7 @@ async fn a_full_disk_is_waited_for() {
 #[tokio::test]
 async fn the_file_has_its_space_in_advance() {
     use std::os::unix::fs::MetadataExt;
-    let scratch = Scratch::new("raft-space");
+    let scratch = ScratchDir::new("raft-space");
     let mut store = open(scratch.path());
     store.parts.log.blocking_append((0..100).map(|index| entry(1, index))).await.unwrap();
     let file = std::fs::metadata(scratch.path().join("raft.redb")).unwrap();
@@ -262,9 +262,9 @@ async fn the_file_has_its_space_in_advance() {
 
 #[tokio::test]
 async fn an_unreadable_entry_stops_the_machine() {
-    let scratch = Scratch::new("raft-unreadable");
+    let scratch = ScratchDir::new("raft-unreadable");
     let mut store = open(scratch.path());
-    let odd = Entry::new(id(1, 1), EntryPayload::Normal(Proposal::new(&"text").unwrap()));
+    let odd = RaftLogEntry::new(id(1, 1), EntryPayload::Normal(Proposal::new(&"text").unwrap()));
     let error = store.parts.machine.apply(stream(vec![entry(1, 0), odd])).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     close(store).await;

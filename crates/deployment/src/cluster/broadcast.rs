@@ -8,7 +8,7 @@ use crate::forward::is_about_login;
 use bytes::Bytes;
 use redoubt_config::host_and_port;
 use redoubt_ha::NodeId;
-use redoubt_links::Login;
+use redoubt_links::NodeCredentials;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_system::socket::Socket;
@@ -23,15 +23,15 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Bytes that may wait for a node. It gets nothing more until there are fewer.
 const UNSENT_MAX: usize = 32 * 1024 * 1024;
-/// How long a node may take to accept a connection.
+/// Timeout for connecting to a node.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The way to the thread, which begins with the first message.
+/// Queue to the thread that broadcasts PUBLISH messages. The thread starts with the first message.
 #[derive(Default)]
 pub struct Broadcast(OnceLock<UnboundedSender<Bytes>>);
 
 impl Broadcast {
-    /// Tells the other nodes.
+    /// Sends a published message to the other nodes.
     pub fn send(&self, shared: &Arc<Shared>, channel: &[u8], message: &[u8]) {
         let queue = self.0.get_or_init(|| begin(shared));
         let mut request = Vec::new();
@@ -66,7 +66,7 @@ fn begin(shared: &Arc<Shared>) -> UnboundedSender<Bytes> {
 /// Gives each message to the links of all nodes that there are, until the server stops.
 async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
     let mut stop = shared.stop.subscribe();
-    let mut links: BTreeMap<NodeId, Link> = BTreeMap::new();
+    let mut links: BTreeMap<NodeId, BroadcastLink> = BTreeMap::new();
     loop {
         let message = tokio::select! {
             Some(message) = messages.recv() => message,
@@ -78,30 +78,30 @@ async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
         links.retain(|node, _| members.contains_key(node));
         for (node, member) in members.iter().filter(|(node, _)| **node != view.me.node) {
             let address = &member.announcement.clients;
-            let link = links.entry(*node).or_insert_with(|| Link::new(&shared, address));
+            let link = links.entry(*node).or_insert_with(|| BroadcastLink::new(&shared, address));
             if link.address != *address {
-                *link = Link::new(&shared, address);
+                *link = BroadcastLink::new(&shared, address);
             }
             link.offer(&message);
         }
     }
 }
 
-/// The way to one node.
-struct Link {
+/// Queue of broadcast messages for one node.
+struct BroadcastLink {
     address: String,
     queue: UnboundedSender<Bytes>,
     /// Bytes in the queue.
     unsent: Rc<Cell<usize>>,
 }
 
-impl Link {
-    fn new(shared: &Arc<Shared>, address: &str) -> Link {
+impl BroadcastLink {
+    fn new(shared: &Arc<Shared>, address: &str) -> BroadcastLink {
         let (queue, messages) = unbounded_channel();
         let unsent = Rc::new(Cell::new(0));
         let task = deliver(Arc::clone(shared), address.to_owned(), messages, Rc::clone(&unsent));
         tokio::task::spawn_local(task);
-        Link { address: address.to_owned(), queue, unsent }
+        BroadcastLink { address: address.to_owned(), queue, unsent }
     }
 
     fn offer(&self, message: &Bytes) {
@@ -136,7 +136,7 @@ async fn deliver(
     }
 }
 
-/// Until the connection is lost.
+/// Writes queued messages until the connection is lost.
 async fn pass_on(
     mut stream: Socket,
     first: Bytes,
@@ -163,7 +163,7 @@ async fn pass_on(
     }
 }
 
-/// Connects, and logs in with the first that the other accepts.
+/// Connects, and logs in with the first credentials that the node accepts.
 async fn connect(shared: &Shared, address: &str) -> io::Result<Socket> {
     let mut logins = shared.replication.nodes().all(&shared.values().replication).into_iter();
     let mut outcome = connect_as(shared, address, logins.next()).await;
@@ -175,7 +175,7 @@ async fn connect(shared: &Shared, address: &str) -> io::Result<Socket> {
     outcome
 }
 
-async fn connect_as(shared: &Shared, address: &str, login: Option<Login>) -> io::Result<Socket> {
+async fn connect_as(shared: &Shared, address: &str, login: Option<NodeCredentials>) -> io::Result<Socket> {
     let (host, port) = host_and_port(address).ok_or(io::ErrorKind::InvalidInput)?;
     let mut stream = Socket::connect(&host, port, shared.tls.to_nodes()).await?;
     let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default();
@@ -196,10 +196,10 @@ async fn connect_as(shared: &Shared, address: &str, login: Option<Login>) -> io:
     Ok(stream)
 }
 
-/// What a connection begins with, and how many replies that gets.
-fn greeting(login: Option<Login>, cluster: u128, protocol: u8) -> (Vec<u8>, usize) {
+/// Returns the handshake commands of a connection and the number of replies to expect.
+fn greeting(login: Option<NodeCredentials>, cluster: u128, protocol: u8) -> (Vec<u8>, usize) {
     let (mut bytes, mut count) = (Vec::new(), 1);
-    if let Some(Login { user, password }) = login {
+    if let Some(NodeCredentials { user, password }) = login {
         encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut bytes);
         count += 1;
     }

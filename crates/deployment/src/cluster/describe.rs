@@ -4,18 +4,18 @@ use super::names::name_of;
 use crate::ha::{Heard, View};
 use crate::sentinel::run_id;
 use redoubt_config::{EndpointType, host_and_port};
-use redoubt_ha::topology::{Member, Shard, SlotRange};
+use redoubt_ha::topology::{Shard, SlotAssignment, TopologyMember};
 use redoubt_ha::{NodeId, ShardId, Time};
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
-use redoubt_system::page::Page;
+use redoubt_system::page::InfoPage;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
 /// Epochs are told as if all shards counted them together: each shard has its own numbers.
 const EPOCH_STEP: u64 = 1000;
 
-/// How a host is told to clients; nothing: they go on with the one that they have.
+/// Returns the host to report to clients; `None`: they keep using the one they have.
 pub(super) fn told_host<'h>(host: &'h str, name: Option<&'h str>, kind: EndpointType) -> Option<&'h str> {
     match kind {
         EndpointType::Ip => Some(host),
@@ -26,30 +26,34 @@ pub(super) fn told_host<'h>(host: &'h str, name: Option<&'h str>, kind: Endpoint
     }
 }
 
-/// What is told of the cluster at a moment.
-pub struct Description<'v> {
+/// Snapshot of the cluster from which CLUSTER NODES, SLOTS, SHARDS and INFO are answered.
+pub struct ClusterDescription<'v> {
     view: &'v View,
     now: Time,
     /// Unix ms.
     now_ms: i64,
     endpoints: EndpointType,
     /// Neighbouring ranges of one shard are one.
-    slots: Vec<SlotRange>,
+    slots: Vec<SlotAssignment>,
 }
 
-/// Where a node is.
-struct Place {
+/// Host, client port and peer port of a node.
+struct NodePorts {
     host: String,
     port: u16,
     peer_port: u16,
 }
 
-impl<'v> Description<'v> {
+impl<'v> ClusterDescription<'v> {
     /// Prepares a description of the cluster from this node's view.
-    pub fn new(view: &'v View, (now, now_ms): (Time, i64), endpoints: EndpointType) -> Description<'v> {
-        let mut slots: Vec<SlotRange> = Vec::new();
+    pub fn new(
+        view: &'v View,
+        (now, now_ms): (Time, i64),
+        endpoints: EndpointType,
+    ) -> ClusterDescription<'v> {
+        let mut slots: Vec<SlotAssignment> = Vec::new();
         // Those of a shard whose nodes are all forgotten have nobody.
-        let has_nodes = |range: &&SlotRange| {
+        let has_nodes = |range: &&SlotAssignment| {
             view.topology.shards.get(&range.shard).is_some_and(|shard| !shard.replicas.is_empty())
         };
         for range in view.topology.slots.iter().filter(has_nodes) {
@@ -60,16 +64,16 @@ impl<'v> Description<'v> {
                 _ => slots.push(*range),
             }
         }
-        Description { view, now, now_ms, endpoints, slots }
+        ClusterDescription { view, now, now_ms, endpoints, slots }
     }
 
-    /// This node knows where it is before the others have agreed on it.
-    fn place(&self, node: NodeId, member: &Member) -> Place {
+    /// Returns a node's address. This node uses its own announcement even before it is committed.
+    fn place(&self, node: NodeId, member: &TopologyMember) -> NodePorts {
         let own = self.view.own.as_ref().filter(|_| node == self.view.me.node);
         let said = own.unwrap_or(&member.announcement);
         let (host, port) = host_and_port(&said.clients).unwrap_or_default();
         let peer_port = host_and_port(&said.peers).map_or(0, |(_, port)| port);
-        Place { host, port, peer_port }
+        NodePorts { host, port, peer_port }
     }
 
     /// The shard that a node holds a copy of.
@@ -77,7 +81,7 @@ impl<'v> Description<'v> {
         self.view.topology.shard_of(node)
     }
 
-    fn ranges_of(&self, shard: ShardId) -> impl Iterator<Item = &SlotRange> {
+    fn ranges_of(&self, shard: ShardId) -> impl Iterator<Item = &SlotAssignment> {
         self.slots.iter().filter(move |range| range.shard == shard)
     }
 
@@ -91,7 +95,7 @@ impl<'v> Description<'v> {
         shards.map(|(id, shard)| Self::epoch(Some((*id, shard)))).max().unwrap_or(0)
     }
 
-    /// That of this node's shard.
+    /// Returns the epoch of this node's shard.
     pub fn own_epoch(&self) -> u64 {
         Self::epoch(self.shard_of(self.view.me.node))
     }
@@ -101,7 +105,7 @@ impl<'v> Description<'v> {
         if node == self.view.me.node { Some(0) } else { self.view.silent_ms(node, self.now) }
     }
 
-    /// How a node is: `fail?` as long as it may only be slow.
+    /// Returns a node's failure flag for CLUSTER NODES: `fail?` while it may only be slow.
     fn failure(&self, node: NodeId) -> &'static str {
         let limit_ms = self.view.timing.replica_timeout.0 / 1000;
         match self.silent_ms(node) {
@@ -112,8 +116,8 @@ impl<'v> Description<'v> {
     }
 
     /// A line of CLUSTER NODES.
-    pub(crate) fn line(&self, node: NodeId, member: &Member) -> String {
-        let Place { host, port, peer_port } = self.place(node, member);
+    pub(crate) fn line(&self, node: NodeId, member: &TopologyMember) -> String {
+        let NodePorts { host, port, peer_port } = self.place(node, member);
         let name = name_of(&self.view.topology, node);
         let shard = self.shard_of(node);
         let primary = shard.map(|(_, shard)| shard.primary.node).filter(|primary| *primary != node);
@@ -145,7 +149,7 @@ impl<'v> Description<'v> {
         let View { me, own, topology, .. } = self.view;
         // Before there is a cluster, a node is one by itself.
         let own = own.iter().filter(|_| topology.members.is_empty());
-        let own = own.map(|own| Member { incarnation: me.incarnation, announcement: own.clone() });
+        let own = own.map(|own| TopologyMember { incarnation: me.incarnation, announcement: own.clone() });
         let alone = own.map(|own| self.line(me.node, &own) + "\n");
         let members = topology.members.iter().map(|(node, member)| self.line(*node, member) + "\n");
         alone.chain(members).collect()
@@ -162,7 +166,7 @@ impl<'v> Description<'v> {
         Some(members.filter_map(line).collect())
     }
 
-    /// Whether a replica has the data of its shard: a new one is still copying them.
+    /// True if a replica has the data of its shard. A new one is still copying it.
     fn has_copy(&self, shard: &Shard, node: NodeId) -> bool {
         let process = self.view.process_of(node);
         let holds = |heard: &Heard| Some(heard.process) == process && heard.position.is_some();
@@ -171,7 +175,7 @@ impl<'v> Description<'v> {
     }
 
     /// The nodes of a shard that can be asked, its primary first.
-    fn askable(&self, shard: &'v Shard) -> Vec<(NodeId, &'v Member)> {
+    fn askable(&self, shard: &'v Shard) -> Vec<(NodeId, &'v TopologyMember)> {
         let primary = shard.primary.node;
         let is_there = |node: &NodeId| {
             *node != primary && !self.view.is_down(*node, self.now) && self.has_copy(shard, *node)
@@ -193,7 +197,7 @@ impl<'v> Description<'v> {
             reply.int(i64::from(range.first));
             reply.int(i64::from(range.last));
             for (node, member) in nodes {
-                let Place { host, port, .. } = self.place(node, member);
+                let NodePorts { host, port, .. } = self.place(node, member);
                 reply.array(4);
                 let name = name_of(&self.view.topology, node);
                 match told_host(&host, name, self.endpoints) {
@@ -243,12 +247,12 @@ impl<'v> Description<'v> {
 
     fn node_of_shard(
         &self,
-        (node, member): (NodeId, &Member),
+        (node, member): (NodeId, &TopologyMember),
         leads: bool,
         encrypted: bool,
         reply: &mut Reply<'_>,
     ) {
-        let Place { host, port, .. } = self.place(node, member);
+        let NodePorts { host, port, .. } = self.place(node, member);
         let position = self.view.heard.get(&node).and_then(|heard| heard.position);
         let health = match position {
             _ if self.view.is_down(node, self.now) => "fail",
@@ -281,10 +285,10 @@ impl<'v> Description<'v> {
     }
 
     /// CLUSTER INFO. `is_up`: commands on data are answered.
-    pub fn info(&self, is_up: bool, page: &mut Page) {
+    pub fn info(&self, is_up: bool, page: &mut InfoPage) {
         let shards = &self.view.topology.shards;
         let count = |failure: &str| -> usize {
-            let is_alike = |range: &&SlotRange| {
+            let is_alike = |range: &&SlotAssignment| {
                 shards.get(&range.shard).is_some_and(|shard| self.failure(shard.primary.node) == failure)
             };
             self.slots.iter().filter(is_alike).map(|range| usize::from(range.last - range.first) + 1).sum()

@@ -17,9 +17,9 @@ mod shard_calls;
 mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
-pub use describe::{Description, shard_id};
-pub(crate) use moving::{Jobs, Spares};
-pub use moving::{Plan, VOID, clean, empty, new_name, rebalance, use_spares};
+pub use describe::{ClusterDescription, shard_id};
+pub use moving::{MigrationPlan, VOID, clean, empty, new_name, rebalance, use_spares};
+pub(crate) use moving::{Migrations, ReplicaMigration};
 pub use names::announce_name;
 pub use shard_calls::AllShards;
 pub(crate) use shard_calls::ShardLinks;

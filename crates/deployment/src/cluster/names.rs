@@ -1,4 +1,5 @@
-//! What nodes are called (`cluster-announce-hostname`). All nodes agree on it, so each can tell the others' names.
+//! Hostnames of nodes (`cluster-announce-hostname`). They are replicated through Raft, so each node can report the
+//! others'.
 
 use crate::Shared;
 use crate::ha::{HOST_NAME, Request, is_key};
@@ -9,12 +10,12 @@ fn key(node: NodeId) -> String {
     format!("{HOST_NAME}{:016x}", node.0)
 }
 
-/// What a node is called.
+/// Returns the announced hostname of a node.
 pub(super) fn name_of(topology: &Topology, node: NodeId) -> Option<&str> {
     topology.settings.get(&key(node)).map(String::as_str)
 }
 
-/// Has all nodes know what this one is called, and forget the names of those that are gone.
+/// Proposes this node's hostname to the cluster, and removes the hostnames of former members.
 pub fn announce_name(shared: &Shared) {
     let Some(ha) = &shared.ha else { return };
     let (view, values) = (ha.view(), shared.values());

@@ -1,6 +1,7 @@
 //! Calls to the primaries of all shards, for commands that answer for the whole cluster. They block the thread of their caller.
 
-use super::moving::Link;
+use super::moving::MigrationLink;
+use super::slot_route::UNSERVED;
 use crate::Shared;
 use crate::ha::{Endpoint, View};
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ const TRANSIENT: [&str; 6] = ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", 
 
 /// Idle connections to primaries, oldest first.
 #[derive(Default)]
-pub(crate) struct ShardLinks(Mutex<Vec<(Endpoint, Link)>>);
+pub(crate) struct ShardLinks(Mutex<Vec<(Endpoint, MigrationLink)>>);
 
 /// The way from a command to all shards.
 pub struct AllShards(pub Arc<Shared>);
@@ -48,15 +49,18 @@ fn primary_of(view: &View, shard: ShardId) -> Option<Endpoint> {
 }
 
 impl AllShards {
-    fn send(&self, to: &Endpoint, words: &[&[u8]]) -> io::Result<Link> {
+    fn send(&self, to: &Endpoint, words: &[&[u8]]) -> io::Result<MigrationLink> {
         let idle = self.0.shard_links.0.lock().extract_if(.., |(known, _)| known == to).next();
-        let mut link = idle.map_or_else(|| Link::connect(&self.0, to), |(_, link)| Ok(link))?;
+        let mut link = idle.map_or_else(|| MigrationLink::connect(&self.0, to), |(_, link)| Ok(link))?;
         link.add(0, words);
         link.send().map(|()| link)
     }
 
     /// Waits for the reply of a shard, for as long as its primary is the same and alive.
-    fn receive(&self, (shard, to, mut link): (ShardId, Endpoint, Link)) -> Result<Vec<u8>, ShardFailure> {
+    fn receive(
+        &self,
+        (shard, to, mut link): (ShardId, Endpoint, MigrationLink),
+    ) -> Result<Vec<u8>, ShardFailure> {
         let is_primary =
             || self.0.ha.as_ref().and_then(|ha| primary_of(&ha.view(), shard)).as_ref() == Some(&to);
         let reply = link.receive(|| is_primary() && !*self.0.stop.borrow())?;
@@ -91,7 +95,7 @@ impl AllShards {
             view.topology.shards.get(shard).is_none_or(|shard| view.is_lost(shard, redoubt_consensus::now()))
         };
         if shards.keys().any(is_lost) {
-            return Err(ShardFailure::Final("CLUSTERDOWN Hash slot not served".into()));
+            return Err(ShardFailure::Final(UNSERVED.into()));
         }
         let mut waiting = Vec::new();
         for (shard, slots) in shards {

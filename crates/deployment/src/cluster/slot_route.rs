@@ -15,20 +15,20 @@ use redoubt_config::{ClusterValues, Routing, Values};
 use redoubt_engine::errors::READ_ONLY;
 use redoubt_engine::session::{Admission, Session};
 
-/// What a command is about to do.
+/// The kind of access that a command needs to a slot.
 #[derive(Clone, Copy, Debug, Default)]
-struct Intent {
-    /// It changes keys.
+struct SlotAccess {
+    /// True if the command writes keys.
     writes: bool,
     /// The client reads from replicas, too.
     reads_here: bool,
-    /// It is about the channels of a slot, not about its keys.
+    /// True if the command uses the slot's sharded channels, not its keys.
     has_channel: bool,
 }
 
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
 const ONLY_READS: &str = "CLUSTERDOWN The cluster is down and only accepts read commands";
-const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
+pub(super) const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
 const WATCHED_APART: CommandError =
     CommandError::text("CROSSSLOT Keys in request and watched keys are in different shards");
 /// The answer to a command that has waited too long for a primary of its shard.
@@ -71,7 +71,7 @@ pub(crate) fn slot_route(
     (view, slot): (&View, u16),
     values: &Values,
 ) -> Result<Route, CommandError> {
-    let intent = Intent {
+    let intent = SlotAccess {
         // A message to a shard's channel goes the way of its writes.
         writes: call.needs.intersects(Needs::WRITE)
             || matches!(command.spec.run, Run::Engine(EngineOp::Spublish)),
@@ -85,13 +85,13 @@ pub(crate) fn slot_route(
     Ok(direct(view, &values.ha.cluster, serves, slot, intent))
 }
 
-/// Whether clients of this node are carried to where their keys are, rather than told.
+/// True if this client's commands are forwarded to the slot's owner instead of redirected.
 pub fn forwards(state: &ForwardingState, values: &Values) -> bool {
     values.ha.route == Routing::Forward && !state.relays
 }
 
-/// Whether keys that are watched on another node are in the same shard as those that a WATCH or EXEC is about: only that
-/// shard can compare them.
+/// True unless a WATCH or EXEC is for another shard than the keys already watched on another node. Only that shard can
+/// check them.
 fn keeps_to_watched(
     state: &ForwardingState,
     session: &Session,
@@ -110,7 +110,7 @@ pub(crate) fn tell(view: &View, slot: u16, to: &Endpoint, values: &Values) -> St
     format!("MOVED {slot} {host}:{}", to.port)
 }
 
-/// What a client is told that waits for keys of a slot, if the slot is another shard's now.
+/// Returns the MOVED error for a client blocked on a slot that now belongs to another shard.
 pub fn moved(shared: &Shared, slot: u16) -> Option<String> {
     let view = shared.ha.as_ref()?.view();
     let owner = view.topology.owner_of(slot)?;
@@ -118,17 +118,19 @@ pub fn moved(shared: &Shared, slot: u16) -> Option<String> {
     Some(tell(&view, slot, &view.endpoint(shard.primary.node)?, &shared.values()))
 }
 
-fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: Intent) -> Route {
+fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: SlotAccess) -> Route {
     let now = redoubt_consensus::now();
     let Some(owner) = view.topology.owner_of(slot) else { return Route::Down(UNSERVED) };
     let Some(shard) = view.topology.shards.get(&owner) else { return Route::Down(UNSERVED) };
     let is_ours = shard.replicas.contains(&view.me.node);
     if view.is_cut_off || (values.require_full_coverage && !view.is_covered(now, values.node_timeout)) {
         return match intent {
-            Intent { has_channel: true, .. } if values.allow_pubsubshard_when_down && is_ours => Route::Local,
-            Intent { has_channel: true, .. } => Route::Down(DOWN),
+            SlotAccess { has_channel: true, .. } if values.allow_pubsubshard_when_down && is_ours => {
+                Route::Local
+            }
+            SlotAccess { has_channel: true, .. } => Route::Down(DOWN),
             _ if !values.allow_reads_when_down => Route::Down(DOWN),
-            Intent { writes: true, .. } => Route::Down(ONLY_READS),
+            SlotAccess { writes: true, .. } => Route::Down(ONLY_READS),
             _ if is_ours => Route::Local,
             _ => lead_to(view, shard.primary.node),
         };

@@ -1,49 +1,49 @@
-//! Where a relayed client's requests go now: pure.
+//! Pure function that decides where a relayed client's requests go.
 
 use crate::ha::{Endpoint, Route};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often it is looked whether a primary is there, where no change of the view tells.
+/// Interval of polling for a primary when no change of the view signals one.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Everything that the decision depends on.
+/// Inputs from which a relay's next action is chosen.
 #[derive(Debug)]
-pub(super) struct Facts<'a> {
-    /// Where commands on data go. `Local` only while this node serves as the primary.
+pub(super) struct RelayInputs<'a> {
+    /// Destination of data commands. `Local` only while this node serves as the primary.
     pub(super) route: &'a Route,
     /// The node that the relay is connected to, or is connecting to.
     pub(super) upstream: Option<&'a Endpoint>,
-    /// Whether the connection is ready for requests.
+    /// True if the connection is ready for requests.
     pub(super) is_ready: bool,
-    /// Whether part of an unanswered request was sent on the connection.
+    /// True if part of an unanswered request was sent on the connection.
     pub(super) in_flight: bool,
-    /// Whether any request is not answered.
+    /// True if any request is unanswered.
     pub(super) unanswered: bool,
-    /// How long requests have waited to be sent, or the connection has taken so far.
+    /// Time that requests have waited to be sent, or that connecting has taken so far.
     pub(super) waited: Duration,
-    /// How long the connected node has no longer been the primary.
+    /// Time since the connected node stopped being the primary.
     pub(super) strayed: Duration,
     /// A connection has just failed, and the next attempt comes later.
     pub(super) rests: bool,
-    pub(super) limits: Limits,
+    pub(super) limits: RelayTimeouts,
 }
 
-/// Time limits.
+/// Timeouts of a relay.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
-    /// How long requests wait for a primary.
+pub(super) struct RelayTimeouts {
+    /// Timeout for requests that wait for a primary.
     pub(super) patience: Duration,
-    /// How long a node that is no longer the primary may take to answer requests it has received.
+    /// Time that a former primary may take to answer requests it has received.
     pub(super) grace: Duration,
-    /// How long connecting may take.
+    /// Timeout for connecting.
     pub(super) connect: Duration,
 }
 
-/// What may end without anything happening.
+/// The running timers of a relay.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Deadlines {
-    /// When it was last decided what to do. What has ended since has been decided by nobody.
+pub(super) struct RelayTimers {
+    /// Time of the last decision. Timers that expired later are not handled yet.
     pub(super) decided_at: Instant,
     /// Until when no further attempt at a connection is made.
     pub(super) rests_until: Option<Instant>,
@@ -57,9 +57,9 @@ pub(super) struct Deadlines {
     pub(super) connects_since: Option<Instant>,
 }
 
-impl Deadlines {
-    /// When there is something to decide again: in the past if that is overdue.
-    pub(super) fn first(&self, now: Instant, limits: &Limits) -> Option<Instant> {
+impl RelayTimers {
+    /// Returns the earliest deadline, which is in the past if it is overdue.
+    pub(super) fn first(&self, now: Instant, limits: &RelayTimeouts) -> Option<Instant> {
         let ends = |at: Option<Instant>, limit: Duration| at.map(|at| at + limit);
         let is_undecided = |at: &Instant| *at > self.decided_at;
         [
@@ -75,7 +75,7 @@ impl Deadlines {
     }
 }
 
-/// What the relay does next.
+/// Next action of a relay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RelayAction {
     /// Nothing.
@@ -94,14 +94,14 @@ pub enum RelayAction {
 pub(super) const LATE: &str = "CLUSTERDOWN no primary could be reached in time";
 
 /// Chooses what the relay does next.
-pub(super) fn next_action(facts: &Facts<'_>) -> RelayAction {
+pub(super) fn next_action(facts: &RelayInputs<'_>) -> RelayAction {
     match facts.upstream {
         Some(upstream) => with_upstream(facts, upstream),
         None => without(facts),
     }
 }
 
-fn with_upstream(facts: &Facts<'_>, upstream: &Endpoint) -> RelayAction {
+fn with_upstream(facts: &RelayInputs<'_>, upstream: &Endpoint) -> RelayAction {
     let leads = matches!(facts.route, Route::To(primary) if primary == upstream);
     if leads {
         let late = !facts.is_ready && facts.waited >= facts.limits.connect;
@@ -123,7 +123,7 @@ fn with_upstream(facts: &Facts<'_>, upstream: &Endpoint) -> RelayAction {
     if facts.in_flight && facts.strayed >= limit { RelayAction::Disconnect } else { RelayAction::Keep }
 }
 
-fn without(facts: &Facts<'_>) -> RelayAction {
+fn without(facts: &RelayInputs<'_>) -> RelayAction {
     match facts.route {
         Route::Local => RelayAction::ExecuteLocally,
         _ if !facts.unanswered => RelayAction::Keep,
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use redoubt_ha::NodeId;
 
-    const LIMITS: Limits = Limits {
+    const LIMITS: RelayTimeouts = RelayTimeouts {
         patience: Duration::from_millis(4000),
         grace: Duration::from_millis(250),
         connect: Duration::from_millis(500),
@@ -149,8 +149,8 @@ mod tests {
         Endpoint { node: NodeId(number), host: "127.0.0.1".into(), port: 7000 + number as u16 }
     }
 
-    fn facts<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> Facts<'a> {
-        Facts {
+    fn facts<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> RelayInputs<'a> {
+        RelayInputs {
             route,
             upstream,
             is_ready: true,
@@ -167,13 +167,13 @@ mod tests {
     fn without_a_connection() {
         let to = Route::To(node(1));
         assert_eq!(next_action(&facts(&to, None)), RelayAction::Connect(node(1)));
-        assert_eq!(next_action(&Facts { rests: true, ..facts(&to, None) }), RelayAction::Keep);
-        assert_eq!(next_action(&Facts { unanswered: false, ..facts(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&RelayInputs { rests: true, ..facts(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&RelayInputs { unanswered: false, ..facts(&to, None) }), RelayAction::Keep);
         assert_eq!(next_action(&facts(&Route::Local, None)), RelayAction::ExecuteLocally);
         assert_eq!(next_action(&facts(&Route::Down("why"), None)), RelayAction::Fail("why"));
         assert_eq!(next_action(&facts(&Route::Wait, None)), RelayAction::Keep);
         for route in [&Route::Wait, &to] {
-            let late = Facts { waited: LIMITS.patience, ..facts(route, None) };
+            let late = RelayInputs { waited: LIMITS.patience, ..facts(route, None) };
             assert_eq!(next_action(&late), RelayAction::Fail(LATE));
         }
     }
@@ -182,7 +182,7 @@ mod tests {
     fn a_connection_to_the_primary_stays_unless_it_is_not_made() {
         let (to, one) = (Route::To(node(1)), node(1));
         assert_eq!(next_action(&facts(&to, Some(&one))), RelayAction::Keep);
-        let slow = Facts { is_ready: false, waited: LIMITS.connect, ..facts(&to, Some(&one)) };
+        let slow = RelayInputs { is_ready: false, waited: LIMITS.connect, ..facts(&to, Some(&one)) };
         assert_eq!(next_action(&slow), RelayAction::Disconnect);
     }
 
@@ -191,16 +191,16 @@ mod tests {
         let (to, one) = (Route::To(node(2)), node(1));
         for route in [&to, &Route::Local, &Route::Down("why")] {
             assert_eq!(next_action(&facts(route, Some(&one))), RelayAction::Disconnect);
-            let flying = |strayed| Facts { in_flight: true, strayed, ..facts(route, Some(&one)) };
+            let flying = |strayed| RelayInputs { in_flight: true, strayed, ..facts(route, Some(&one)) };
             assert_eq!(next_action(&flying(Duration::ZERO)), RelayAction::Keep);
             assert_eq!(next_action(&flying(LIMITS.grace)), RelayAction::Disconnect);
         }
-        let wait = |strayed| Facts { in_flight: true, strayed, ..facts(&Route::Wait, Some(&one)) };
+        let wait = |strayed| RelayInputs { in_flight: true, strayed, ..facts(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&wait(LIMITS.grace)), RelayAction::Keep);
         assert_eq!(next_action(&wait(LIMITS.patience)), RelayAction::Disconnect);
-        let unsent = Facts { waited: LIMITS.patience, ..facts(&Route::Wait, Some(&one)) };
+        let unsent = RelayInputs { waited: LIMITS.patience, ..facts(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&unsent), RelayAction::Disconnect);
-        let idle = Facts { unanswered: false, ..facts(&Route::Wait, Some(&one)) };
+        let idle = RelayInputs { unanswered: false, ..facts(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&idle), RelayAction::Keep);
     }
 
@@ -208,7 +208,7 @@ mod tests {
     fn what_ends_between_the_decision_and_the_timer_is_not_missed() {
         let decided_at = Instant::now();
         let [soon, now] = [5, 9].map(|ms| decided_at + Duration::from_millis(ms));
-        let none = Deadlines {
+        let none = RelayTimers {
             decided_at,
             rests_until: None,
             looks_again: false,
@@ -217,11 +217,11 @@ mod tests {
             connects_since: None,
         };
         assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
-        assert_eq!(Deadlines { rests_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
-        let strays = Deadlines { strays_since: Some(soon - LIMITS.grace), ..none };
+        assert_eq!(RelayTimers { rests_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
+        let strays = RelayTimers { strays_since: Some(soon - LIMITS.grace), ..none };
         assert_eq!(strays.first(now, &LIMITS), Some(soon));
         // Once it was decided on, it wakes nobody again and again.
-        let decided = Deadlines { decided_at: now, rests_until: Some(soon), ..strays };
+        let decided = RelayTimers { decided_at: now, rests_until: Some(soon), ..strays };
         assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
     }
 }

@@ -11,9 +11,9 @@ use redoubt_commands::table::Command;
 use redoubt_config::Routing;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::DEMOTED;
-use redoubt_engine::session::{Admission, Multi, Queued, Session};
-use redoubt_engine::slots::SlotRange;
-use redoubt_links::Login;
+use redoubt_engine::session::{Admission, Multi, QueuedCommand, Session};
+use redoubt_engine::slots::SlotBounds;
+use redoubt_links::NodeCredentials;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Milliseconds after which a waiting command looks again whether there is a primary.
@@ -32,7 +32,7 @@ pub fn only_reads(command: &Command) -> bool {
     concerns_data(command) && !command.needs.intersects(Needs::PRIMARY)
 }
 
-/// What matters about a request of this command on its way.
+/// Returns the properties of a command that matter for forwarding.
 pub fn traits_of(command: &Command) -> RequestTraits {
     RequestTraits {
         reads: only_reads(command),
@@ -41,13 +41,13 @@ pub fn traits_of(command: &Command) -> RequestTraits {
     }
 }
 
-/// Whether a command may use a connection that several clients share: it does not block, does not depend on the
-/// connection, and is no administration.
+/// True if a command may use a connection that several clients share: it does not block, does not depend on the
+/// connection, and is not administrative.
 pub fn may_share(command: &Command) -> bool {
     !command.spec.flags.has(Flags::BLOCKING) && !command.categories.has(Categories::DANGEROUS)
 }
 
-/// What forwarding knows about one client.
+/// One client's state for forwarding.
 #[derive(Default)]
 pub struct ForwardingState {
     /// User and password of the client, because the other node asks for them, too.
@@ -57,7 +57,7 @@ pub struct ForwardingState {
     pub(crate) vouched: Option<Vec<u8>>,
     /// Another node speaks on this connection, and says for which user.
     pub speaks_for_others: bool,
-    /// How many users an ACL DELUSER removes that is under way.
+    /// Number of users removed by the ACL DELUSER in progress.
     pub removed_users: Option<usize>,
     /// The client's last password was wrong.
     pub is_refused: bool,
@@ -70,7 +70,7 @@ pub struct ForwardingState {
     /// A slot whose keys are watched on another node.
     pub watched: Option<u16>,
     /// Another node of the cluster fills these slots, which are about to be this one's.
-    pub filled: Option<SlotRange>,
+    pub filled: Option<SlotBounds>,
 }
 
 impl ForwardingState {
@@ -81,22 +81,22 @@ impl ForwardingState {
         *self = ForwardingState { relays, speaks_for_others, ..ForwardingState::default() };
     }
 
-    /// Whoever logs in as somebody else has that user's rights only. A connection that relays clients changes between
-    /// them.
+    /// Revokes the right to act for other users after a new login, except on a connection that relays clients.
     pub fn end_speaking(&mut self) {
         self.speaks_for_others &= self.relays;
     }
 
-    /// The client has said who it is.
+    /// Stores the client's credentials for logging in to other nodes.
     pub fn log_in(&mut self, name: &[u8], password: &[u8]) {
         (self.credentials, self.vouched) = (Some((name.to_vec(), password.to_vec())), None);
     }
 
-    /// This node knows who the client is, and other nodes believe it: it logs in there as itself, with the next of these that it has
-    /// not tried. False if it has tried all, and begins again.
-    pub fn vouch(&mut self, name: &[u8], logins: Vec<Login>) -> bool {
-        let logins =
-            logins.into_iter().map(|Login { user, password }| (user.into_bytes(), password.into_bytes()));
+    /// Vouches for the client's user: this node logs in to others as itself, with the next untried entry of `logins`.
+    /// Returns false, and starts over, once all were tried.
+    pub fn vouch(&mut self, name: &[u8], logins: Vec<NodeCredentials>) -> bool {
+        let logins = logins
+            .into_iter()
+            .map(|NodeCredentials { user, password }| (user.into_bytes(), password.into_bytes()));
         let mut logins: Vec<_> = logins.map(Some).collect();
         if logins.is_empty() {
             logins.push(None);
@@ -144,7 +144,7 @@ pub(crate) fn await_route(
     if session.postpone(limit_ms, LOOK_AGAIN_MS) { Ok(Some(Admission::Wait)) } else { Err(late) }
 }
 
-/// Whether requests can be sent to the primary without checking each of them here.
+/// True if requests can be forwarded to the primary without checking each one here.
 pub fn carries_freely(shared: &Shared, state: &ForwardingState, session: &Session, routing: Routing) -> bool {
     let is_plain = session.is_authenticated()
         && session.multi().is_none()
@@ -159,11 +159,11 @@ pub fn carries_freely(shared: &Shared, state: &ForwardingState, session: &Sessio
 
 /// The name of a queued command that only the client's own node can run, if there is one.
 pub fn bound_in(multi: &Multi) -> Option<&'static str> {
-    let mut bound = multi.queue().iter().map(Queued::command).filter(|command| !may_travel(command));
+    let mut bound = multi.queue().iter().map(QueuedCommand::command).filter(|command| !may_travel(command));
     bound.next().map(|command| command.full_name)
 }
 
-/// Whether another node may run a command as part of a transaction that came here.
+/// True if a command may run on another node as part of a forwarded transaction.
 fn may_travel(command: &Command) -> bool {
     use ConnectionOp::{Echo, Ping};
     use EngineOp::{Help, Publish, Script, Select, Spublish, Unwatch};

@@ -1,8 +1,8 @@
-//! How much is forwarded.
+//! Statistics of forwarding.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// Counts of relayed clients.
+/// Counters of the clients and commands that are forwarded to the primary.
 #[derive(Debug, Default)]
 pub struct Figures {
     /// Clients of this node that are being relayed.

@@ -1,5 +1,5 @@
-//! What a relayed client has asked for and has not been answered: which bytes go to the primary, which of its replies go to
-//! the client, and what becomes of requests when the primary is lost. No sockets, no clock.
+//! State machine for a relayed client's unanswered requests: which bytes go to the primary, which replies go to the
+//! client, and what happens to requests when the primary is lost. No sockets, no clock.
 //!
 //! A request is in the queue until it is answered. Requests behind one another in the queue were all meant for the same
 //! state of the connection (database, protocol): whatever changes that waits until the queue is empty. So the queue can
@@ -17,10 +17,10 @@ use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
 
-/// What a node answers on a connection of a relay when it is not the serving primary. Nothing was executed, nor will
-/// anything be that follows on the connection.
+/// Error sent on a relay connection by a node that is not the serving primary. Neither this request nor any later one
+/// on the connection is executed.
 pub(crate) const NOT_PRIMARY: &str = "NOTPRIMARY not executed: this node is not the primary";
-/// The same as the answer to EXEC.
+/// Prefix of `NOT_PRIMARY` in the reply to EXEC.
 const NOT_PRIMARY_EXEC: &str = "EXECABORT Transaction discarded because of: ";
 /// The answer to a request whose outcome nobody knows.
 const UNKNOWN: &str = "ERR the primary was lost before it answered: the outcome of this command is unknown";
@@ -41,29 +41,29 @@ const REPEATS_MAX: u32 = 3;
 /// Answered requests up to this size may stay in front of the queue, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
 
-/// What matters about a request beside its bytes.
+/// Properties of a request that matter for forwarding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestTraits {
     /// Replies that come before the one that answers it, and go to nobody.
     pub skips: usize,
     /// The client wants no reply.
     pub muted: bool,
-    /// It changes nothing: executing it twice is executing it later.
+    /// True if the request is read-only, and so safe to retry.
     pub reads: bool,
-    /// It may wait for a key.
+    /// True if the request may block on a key.
     pub blocks: bool,
 }
 
-struct Entry {
+struct RelayedRequest {
     len: usize,
     nature: RequestTraits,
-    /// It will be answered with this error when its turn comes; its bytes are gone.
+    /// Error that answers the request when its turn comes. Its bytes are already dropped.
     fate: Option<&'static str>,
 }
 
-/// What came of bytes received.
+/// Result of processing bytes from the primary.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Received {
+pub enum ReceiveStatus {
     /// They were replies.
     Fine,
     /// The node does not lead: everything in the queue is for another.
@@ -74,9 +74,9 @@ pub enum Received {
     Broken,
 }
 
-/// The connection to the primary.
+/// State of the connection to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum UpstreamPhase {
     /// There is none.
     Away,
     /// This many replies to what it begins with are awaited.
@@ -84,29 +84,29 @@ enum Phase {
     Ready,
 }
 
-enum Answer {
+enum ReplyDisposition {
     Pass,
     Swallow,
-    Stop(Received),
+    Stop(ReceiveStatus),
 }
 
 /// The requests of one relayed client that have no reply yet.
-pub struct Machine {
+pub struct RelayQueue {
     /// Requests, from `front` on.
     queue: Vec<u8>,
     front: usize,
-    /// What stands before was given to the connection.
+    /// Offset in `queue` up to which bytes were written to the connection.
     sent: usize,
-    entries: VecDeque<Entry>,
-    phase: Phase,
-    /// What the connection begins with, or what changes its state; goes before the queue.
+    entries: VecDeque<RelayedRequest>,
+    phase: UpstreamPhase,
+    /// Handshake or state-changing commands, sent before the queue.
     setup: Vec<u8>,
     setup_sent: usize,
     /// Goes behind the queue, and is not answered.
     word: Vec<u8>,
     word_sent: usize,
     scanner: ReplyScanner,
-    /// Where the reply being read begins in the buffer.
+    /// Offset in the buffer of the reply being read.
     frame: usize,
     /// Replies skipped for the first request.
     skipped: usize,
@@ -114,18 +114,18 @@ pub struct Machine {
     passing: bool,
     /// The last reply was a list that is one.
     listed: bool,
-    /// How often connections were lost, with requests on them, since the last reply.
+    /// Number of connections lost with requests in flight since the last reply.
     losses: u32,
 }
 
-impl Default for Machine {
-    fn default() -> Machine {
-        Machine {
+impl Default for RelayQueue {
+    fn default() -> RelayQueue {
+        RelayQueue {
             queue: Vec::new(),
             front: 0,
             sent: 0,
             entries: VecDeque::new(),
-            phase: Phase::Away,
+            phase: UpstreamPhase::Away,
             setup: Vec::new(),
             setup_sent: 0,
             word: Vec::new(),
@@ -140,8 +140,8 @@ impl Default for Machine {
     }
 }
 
-impl Machine {
-    /// Whether everything is answered.
+impl RelayQueue {
+    /// True if all requests are answered.
     #[inline]
     pub fn is_idle(&self) -> bool {
         self.entries.is_empty()
@@ -153,47 +153,47 @@ impl Machine {
         self.queue.len() - self.front
     }
 
-    /// Whether the last reply was a list: that of a transaction that ran.
+    /// True if the last reply was an array, as it is for a transaction that ran.
     #[inline]
     pub fn has_succeeded(&self) -> bool {
         self.listed
     }
 
-    /// Whether a request is under way that may wait for a key.
+    /// True if an unanswered request may block on a key.
     #[inline]
     pub fn may_block(&self) -> bool {
         self.entries.iter().any(|entry| entry.nature.blocks)
     }
 
-    /// Whether the primary has a request now that may wait for a key.
+    /// True if the oldest request was fully sent and may block on a key.
     #[inline]
     pub fn is_blocked(&self) -> bool {
         self.entries.front().is_some_and(|entry| entry.nature.blocks && self.front + entry.len <= self.sent)
     }
 
-    /// Says this to the primary, behind what has been sent, if it has a request that waits.
+    /// Queues `word` behind the bytes already sent, if a request is blocked on the primary.
     pub(crate) fn interrupt(&mut self, word: Vec<u8>) {
         if self.is_blocked() && self.word.is_empty() {
             self.word = word;
         }
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the memory used by the queue, bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.queue.capacity() + self.entries.capacity() * size_of::<Entry>()
+        self.queue.capacity() + self.entries.capacity() * size_of::<RelayedRequest>()
     }
 
-    /// Whether any byte of a request that is not answered has been sent.
+    /// True if any byte of an unanswered request has been sent.
     pub(crate) fn is_in_flight(&self) -> bool {
         self.sent > self.front
     }
 
-    /// Whether the connection has taken everything it begins with.
+    /// True if the connection's handshake is complete.
     pub(crate) fn is_ready(&self) -> bool {
-        self.phase == Phase::Ready
+        self.phase == UpstreamPhase::Ready
     }
 
-    /// Whether part of a reply has gone to the client: nothing may come between.
+    /// True if the client has got part of a reply, so that no other output may be inserted.
     #[inline]
     pub fn is_within_reply(&self) -> bool {
         self.passing
@@ -210,20 +210,24 @@ impl Machine {
             self.queue.extend_from_slice(&input[..end]);
             input.drain(..end);
         }
-        let entry = |(len, nature): &(usize, RequestTraits)| Entry { len: *len, nature: *nature, fate: None };
+        let entry = |(len, nature): &(usize, RequestTraits)| RelayedRequest {
+            len: *len,
+            nature: *nature,
+            fate: None,
+        };
         self.entries.extend(requests.iter().map(entry));
     }
 
     /// Takes one request.
     pub(crate) fn carry(&mut self, request: &[u8], nature: RequestTraits) {
         self.queue.extend_from_slice(request);
-        self.entries.push_back(Entry { len: request.len(), nature, fate: None });
+        self.entries.push_back(RelayedRequest { len: request.len(), nature, fate: None });
     }
 
-    /// There is a connection, which begins with `setup`, answered by `replies` replies.
+    /// Begins to use a new upstream connection. `setup` is sent first, and gets `replies` replies.
     pub(crate) fn attach(&mut self, setup: Vec<u8>, replies: usize) {
         debug_assert!(!self.is_in_flight(), "there was another connection");
-        self.phase = Phase::Ready;
+        self.phase = UpstreamPhase::Ready;
         self.scanner = ReplyScanner::default();
         self.frame = 0;
         self.begin(setup, replies);
@@ -231,31 +235,31 @@ impl Machine {
 
     /// Changes the connection's state before anything else is sent. Nothing is in flight.
     pub(crate) fn begin(&mut self, setup: Vec<u8>, replies: usize) {
-        debug_assert!(self.phase == Phase::Ready && !self.is_in_flight());
+        debug_assert!(self.phase == UpstreamPhase::Ready && !self.is_in_flight());
         self.setup = setup;
         self.setup_sent = 0;
         if replies > 0 {
-            self.phase = Phase::Setup(replies);
+            self.phase = UpstreamPhase::Setup(replies);
         }
     }
 
-    /// What is to be written next. Requests only if `may_send`.
+    /// Returns the bytes to write next. Requests are included only if `may_send`.
     #[inline]
     pub(crate) fn unsent(&self, may_send: bool) -> &[u8] {
         if self.setup_sent < self.setup.len() {
             &self.setup[self.setup_sent..]
         } else if !self.word.is_empty() && self.is_words_turn() {
             &self.word[self.word_sent..]
-        } else if self.phase == Phase::Ready && may_send {
+        } else if self.phase == UpstreamPhase::Ready && may_send {
             &self.queue[self.sent..]
         } else {
             &[]
         }
     }
 
-    /// Between two requests.
+    /// True if `word` may be written now without splitting a request.
     fn is_words_turn(&self) -> bool {
-        self.phase == Phase::Ready && (self.word_sent > 0 || self.sent == self.queue.len())
+        self.phase == UpstreamPhase::Ready && (self.word_sent > 0 || self.sent == self.queue.len())
     }
 
     /// `n` bytes of what is unsent were written.
@@ -278,7 +282,7 @@ impl Machine {
         }
     }
 
-    /// How many replies will answer what is unsent; that is whole requests.
+    /// Returns the number of replies expected for the unsent bytes, which are whole requests.
     pub(crate) fn unsent_replies(&self) -> usize {
         let mut left = self.queue.len() - self.sent;
         let unsent = self.entries.iter().rev().filter(|entry| entry.fate.is_none()).map_while(|entry| {
@@ -294,22 +298,22 @@ impl Machine {
     }
 
     /// Takes what the primary has sent: replies go to `out`, the rest of `buf` stays for next time.
-    pub fn received(&mut self, buf: &mut Vec<u8>, out: &mut Output) -> Received {
+    pub fn received(&mut self, buf: &mut Vec<u8>, out: &mut Output) -> ReceiveStatus {
         // What stands before has been dealt with.
         let mut from = 0;
         let outcome = loop {
             let end = match self.scanner.next(buf) {
                 Ok(Some(end)) => end,
-                Ok(None) => break Received::Fine,
-                Err(BrokenReply) => break Received::Broken,
+                Ok(None) => break ReceiveStatus::Fine,
+                Err(BrokenReply) => break ReceiveStatus::Broken,
             };
             match self.answer(&buf[self.frame..end]) {
-                Answer::Pass => {}
-                Answer::Swallow => {
+                ReplyDisposition::Pass => {}
+                ReplyDisposition::Swallow => {
                     out.buffer.extend_from_slice(&buf[from..self.frame]);
                     from = end;
                 }
-                Answer::Stop(why) => break why,
+                ReplyDisposition::Stop(why) => break why,
             }
             self.frame = end;
             self.passing = false;
@@ -339,43 +343,44 @@ impl Machine {
         self.frame = 0;
     }
 
-    /// Whether the reply that begins with this byte may go to the client before it is complete.
+    /// True if the reply that begins with this byte may be streamed to the client before it is complete.
     fn may_pass(&self, first: u8) -> bool {
-        let wanted =
-            |entry: &Entry| entry.fate.is_none() && !entry.nature.muted && self.skipped == entry.nature.skips;
-        self.phase == Phase::Ready
+        let wanted = |entry: &RelayedRequest| {
+            entry.fate.is_none() && !entry.nature.muted && self.skipped == entry.nature.skips
+        };
+        self.phase == UpstreamPhase::Ready
             && !matches!(first, b'-' | b'>')
             && self.entries.front().is_some_and(wanted)
     }
 
-    /// What becomes of a complete reply.
+    /// Decides whether a complete reply is passed on, dropped, or ends the exchange.
     #[inline]
-    fn answer(&mut self, frame: &[u8]) -> Answer {
+    fn answer(&mut self, frame: &[u8]) -> ReplyDisposition {
         if !self.passing && frame[0] == b'>' {
-            return Answer::Pass;
+            return ReplyDisposition::Pass;
         }
-        if let Phase::Setup(left) = self.phase {
+        if let UpstreamPhase::Setup(left) = self.phase {
             if frame[0] == b'-' {
-                return Answer::Stop(Received::Refused(line(frame)));
+                return ReplyDisposition::Stop(ReceiveStatus::Refused(line(frame)));
             }
-            self.phase = if left > 1 { Phase::Setup(left - 1) } else { Phase::Ready };
-            return Answer::Swallow;
+            self.phase = if left > 1 { UpstreamPhase::Setup(left - 1) } else { UpstreamPhase::Ready };
+            return ReplyDisposition::Swallow;
         }
-        let Some(first) = self.entries.front() else { return Answer::Stop(Received::Broken) };
+        let Some(first) = self.entries.front() else { return ReplyDisposition::Stop(ReceiveStatus::Broken) };
         if self.front + first.len > self.sent {
-            return Answer::Stop(Received::Broken);
+            return ReplyDisposition::Stop(ReceiveStatus::Broken);
         }
         if !self.passing && frame[0] == b'-' && is_refusal(frame) {
-            return Answer::Stop(Received::NotPrimary);
+            return ReplyDisposition::Stop(ReceiveStatus::NotPrimary);
         }
         if self.skipped < first.nature.skips {
             self.skipped += 1;
-            return Answer::Swallow;
+            return ReplyDisposition::Swallow;
         }
         let muted = first.nature.muted;
         self.listed = self.passing || (frame[0] == b'*' && !frame.starts_with(b"*-1"));
         self.answered();
-        if muted { Answer::Swallow } else { Answer::Pass }
+        if muted { ReplyDisposition::Swallow } else { ReplyDisposition::Pass }
     }
 
     /// The first request is answered.
@@ -403,7 +408,7 @@ impl Machine {
     /// The connection is gone. Answers requests whose outcome is unknown; the others stay. How many were answered so, or
     /// nothing if the client's connection must end because it has part of a reply.
     pub fn lost(&mut self, out: &mut Output) -> Option<usize> {
-        self.phase = Phase::Away;
+        self.phase = UpstreamPhase::Away;
         self.setup = Vec::new();
         self.setup_sent = 0;
         if self.passing {
@@ -453,7 +458,7 @@ impl Machine {
     /// The node executes nothing of the queue. Everything is to be sent to another.
     #[inline]
     pub fn refused(&mut self) {
-        self.phase = Phase::Away;
+        self.phase = UpstreamPhase::Away;
         self.rewind(self.front);
     }
 
@@ -469,7 +474,7 @@ impl Machine {
         self.skipped = 0;
     }
 
-    /// Answers requests that come first and have no hope.
+    /// Answers the requests at the front of the queue that are marked with an error.
     fn meet_fates(&mut self, out: &mut Output) {
         while let Some(entry) = self.entries.pop_front_if(|entry| entry.fate.is_some()) {
             if let Some(text) = entry.fate.filter(|_| !entry.nature.muted) {

@@ -23,10 +23,10 @@ pub use admit::{ForwardingState, bound_in, carries_freely, concerns_data, may_sh
 pub(crate) use admit::{LATE, await_route};
 pub use figures::Figures;
 pub(crate) use machine::NOT_PRIMARY;
-pub use machine::{Received, RequestTraits};
-pub use relay::{Relay, exec_request, unblock_request};
+pub use machine::{ReceiveStatus, RequestTraits};
+pub use relay::{Forwarder, exec_request, unblock_request};
 pub use shared_connection::SharedConnections;
-pub use split::{Split, may_split};
+pub use split::{SplitCall, may_split};
 pub use state::is_about_login;
 pub use upstream_event::UpstreamEvent;
 

@@ -1,12 +1,12 @@
 //! A relayed client's connection to the primary: made when there is something to send, kept while its node leads.
 
 use super::Figures;
-use super::action::{Deadlines, Facts, Limits, RelayAction, next_action};
+use super::action::{RelayAction, RelayInputs, RelayTimeouts, RelayTimers, next_action};
 use super::admit::ForwardingState;
-use super::machine::{Machine, RequestTraits};
-use super::shared_connection::{SharedConnections, SharedPlace};
-use super::split::Split;
-use super::state::{Commands, State, encode};
+use super::machine::{RelayQueue, RequestTraits};
+use super::shared_connection::{SharedConnHandle, SharedConnections};
+use super::split::SplitCall;
+use super::state::{SetupCommands, UpstreamState, encode};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::{Endpoint, Route, View};
@@ -38,19 +38,19 @@ const SHARED_BYTES_MAX: usize = 64 * 1024;
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Socket>>>>;
 
-enum Link {
+enum UpstreamLink {
     Connecting(Connecting),
     Up(Socket),
     /// One that others use, too.
-    Shared(SharedPlace),
+    Shared(SharedConnHandle),
 }
 
 struct Upstream {
     endpoint: Endpoint,
-    link: Link,
-    /// When it was begun, or was last told of a change of the client's state.
+    link: UpstreamLink,
+    /// Time at which connecting began, or a change of the client's state was last sent.
     since: Instant,
-    state: State,
+    state: UpstreamState,
     /// Keys were watched on it, and the node has said so.
     watches: bool,
 }
@@ -61,34 +61,34 @@ pub struct ExclusiveRequest {
     pub transaction: Option<Multi>,
     /// The client wants no reply.
     pub muted: bool,
-    /// It is done in parts, one shard after the other.
-    pub split: Option<Box<Split>>,
-    /// It is WATCH.
+    /// Set if the request is split and runs shard by shard.
+    pub split: Option<Box<SplitCall>>,
+    /// True for WATCH.
     pub watches: bool,
 }
 
-/// The way of one client's requests to the primary.
-pub struct Relay {
+/// Forwards one client's requests to the primary, and the replies back.
+pub struct Forwarder {
     shared: Arc<Shared>,
     /// State machine of the forwarded connection.
-    pub machine: Machine,
+    pub machine: RelayQueue,
     upstream: Option<Upstream>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
     slot: Option<u16>,
-    /// Whether that shard is this node's.
+    /// True if the target shard is this node's.
     is_home: bool,
     /// Connections to the primaries of other shards, where nothing is under way.
     others: Vec<Upstream>,
     /// Buffer of replies for the client.
     pub replies: Vec<u8>,
     read_bytes: usize,
-    /// Whether the client can use a shared connection, because it has sent nothing that needs one of its own.
+    /// True if the client can use a shared connection, because it has sent nothing that needs its own.
     shares: bool,
     /// The client needs another connection and gets it once nothing is under way.
     moves: bool,
     views: watch::Receiver<Arc<View>>,
     route: Route,
-    limits: Limits,
+    limits: RelayTimeouts,
     /// The request that must be answered first.
     pub special: Option<ExclusiveRequest>,
     /// The client's state may differ from that of the connection.
@@ -100,20 +100,20 @@ pub struct Relay {
     refused_since: Option<Instant>,
     rests_until: Option<Instant>,
     rest: Duration,
-    /// When it was last decided what to do: what ends later wakes the client's task.
+    /// Time of the last decision. Timers that expire later wake the client's task.
     decided_at: Instant,
 }
 
-impl Relay {
-    /// For a client of a node whose failover is switched on.
-    pub fn new(shared: &Arc<Shared>) -> Option<Box<Relay>> {
+impl Forwarder {
+    /// Creates the forwarder of a client; `None` if failover is off.
+    pub fn new(shared: &Arc<Shared>) -> Option<Box<Forwarder>> {
         let views = shared.ha.as_ref()?.watch();
         let limits = limits(&views.borrow());
         shared.forward.relayed.fetch_add(1, Relaxed);
         shared.forward.total.fetch_add(1, Relaxed);
-        Some(Box::new(Relay {
+        Some(Box::new(Forwarder {
             shared: Arc::clone(shared),
-            machine: Machine::default(),
+            machine: RelayQueue::default(),
             upstream: None,
             slot: None,
             is_home: true,
@@ -146,10 +146,10 @@ impl Relay {
     /// Memory of its buffers, bytes.
     #[inline]
     pub fn memory(&self) -> usize {
-        self.machine.memory() + self.replies.capacity() + size_of::<Relay>()
+        self.machine.memory() + self.replies.capacity() + size_of::<Forwarder>()
     }
 
-    /// Whether there is nothing to decide: all goes to the primary.
+    /// True if requests simply go to the primary and no routing decision is due.
     #[inline]
     pub fn is_settled(&self, serving: bool) -> bool {
         !serving
@@ -161,7 +161,7 @@ impl Relay {
             && !self.views.has_changed().unwrap_or(false)
     }
 
-    /// Whether this node answers what is under way, if it serves.
+    /// True if the pending requests are for this node's shard, so that this node answers them if it serves.
     #[inline]
     pub fn is_home(&self) -> bool {
         // Parts of a call go to their shard like all others, be it this one's.
@@ -174,7 +174,7 @@ impl Relay {
         self.slot
     }
 
-    /// What comes next is about this slot. Nothing is under way.
+    /// Sets the slot that the next requests are routed by. No request may be in flight.
     pub fn aim(&mut self, slot: Option<u16>) {
         if self.slot == slot {
             return;
@@ -204,7 +204,7 @@ impl Relay {
         }
     }
 
-    /// Whether this connection is the one that keys are watched on: another says nothing of their changes.
+    /// True if keys are watched on the current connection. Another connection would not detect their changes.
     #[inline]
     pub fn watches(&self) -> bool {
         self.upstream.as_ref().is_some_and(|upstream| upstream.watches)
@@ -215,15 +215,15 @@ impl Relay {
         let at = self.others.iter().position(|other| other.endpoint == *endpoint)?;
         let other = self.others.swap_remove(at);
         let is_there = match &other.link {
-            Link::Connecting(_) => false,
+            UpstreamLink::Connecting(_) => false,
             // Whatever is there to be read, it answers nothing.
-            Link::Up(stream) => stream.is_quiet(),
-            Link::Shared(place) => self.shares && place.is_open(),
+            UpstreamLink::Up(stream) => stream.is_quiet(),
+            UpstreamLink::Shared(place) => self.shares && place.is_open(),
         };
         is_there.then_some(other)
     }
 
-    /// What is to be done, by what is known of the deployment.
+    /// Chooses the next action from the current view of the deployment.
     pub fn next_action(&mut self, serving: bool, now: Instant) -> RelayAction {
         self.decided_at = now;
         let has_changed = self.views.has_changed().unwrap_or(false);
@@ -263,7 +263,7 @@ impl Relay {
         }
         let since = |at: Option<Instant>| at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         let connecting = self.upstream.as_ref().filter(|_| leads).map(|upstream| upstream.since);
-        next_action(&Facts {
+        next_action(&RelayInputs {
             route: &self.route,
             upstream: self.upstream.as_ref().map(|upstream| &upstream.endpoint),
             is_ready,
@@ -285,7 +285,7 @@ impl Relay {
         }
     }
 
-    /// Whether the connection is to the primary, as far as is known.
+    /// True if the connection is to the node known as the primary.
     fn is_led(&self) -> bool {
         matches!((&self.route, &self.upstream), (Route::To(primary), Some(upstream)) if *primary == upstream.endpoint)
     }
@@ -299,26 +299,26 @@ impl Relay {
         shared_connections: &mut SharedConnections,
     ) {
         self.replies.clear();
-        let common = if self.shares { State::of(session, forwarding).common() } else { None };
+        let common = if self.shares { UpstreamState::of(session, forwarding).common() } else { None };
         let link = match common {
-            Some(state) => Link::Shared(shared_connections.board(&self.shared, &endpoint, state)),
-            None => Link::Connecting(open(&endpoint, self.shared.tls.to_nodes())),
+            Some(state) => UpstreamLink::Shared(shared_connections.board(&self.shared, &endpoint, state)),
+            None => UpstreamLink::Connecting(open(&endpoint, self.shared.tls.to_nodes())),
         };
         self.upstream =
-            Some(Upstream { endpoint, link, since: now, state: State::default(), watches: false });
+            Some(Upstream { endpoint, link, since: now, state: UpstreamState::default(), watches: false });
     }
 
-    /// The connection is made: says who is speaking.
+    /// Queues the handshake for a newly made connection.
     pub fn greet(&mut self, session: &Session, forwarding: &ForwardingState) {
         let Some(upstream) = &mut self.upstream else { return };
-        if matches!(upstream.link, Link::Shared(_)) {
+        if matches!(upstream.link, UpstreamLink::Shared(_)) {
             self.machine.attach(Vec::new(), 0);
             // The client's state may be another by now.
             self.changed = true;
             return;
         }
-        upstream.state = State::of(session, forwarding);
-        let Commands { bytes, count, .. } = upstream.state.greeting(&self.shared);
+        upstream.state = UpstreamState::of(session, forwarding);
+        let SetupCommands { bytes, count, .. } = upstream.state.greeting(&self.shared);
         self.machine.attach(bytes, count);
         self.changed = false;
     }
@@ -333,12 +333,12 @@ impl Relay {
             return;
         }
         self.changed = false;
-        let wanted = State::of(session, forwarding);
-        if let Link::Shared(place) = &upstream.link {
+        let wanted = UpstreamState::of(session, forwarding);
+        if let UpstreamLink::Shared(place) = &upstream.link {
             self.moves |= wanted.common().as_ref() != Some(place.state());
             return;
         }
-        let Commands { bytes, count, .. } = upstream.state.changes(
+        let SetupCommands { bytes, count, .. } = upstream.state.changes(
             &wanted,
             self.shared.renamed.as_ref(),
             self.shared.replication.node_protocol(),
@@ -350,14 +350,14 @@ impl Relay {
         }
     }
 
-    /// Something is sent that needs a connection of its own.
+    /// Stops using the shared connection, because the client sends a command that needs its own.
     #[inline]
     pub fn keep_apart(&mut self) {
         self.shares = false;
-        self.moves |= matches!(&self.upstream, Some(Upstream { link: Link::Shared(_), .. }));
+        self.moves |= matches!(&self.upstream, Some(Upstream { link: UpstreamLink::Shared(_), .. }));
     }
 
-    /// Whether the connection is to be exchanged.
+    /// True if the connection is due to be replaced.
     #[inline]
     pub fn is_moving(&self) -> bool {
         self.moves && !self.machine.is_in_flight()
@@ -381,7 +381,7 @@ impl Relay {
 
     /// Closes the connection, if there is one. The machine has been told.
     pub fn hang_up(&mut self) {
-        if let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream
+        if let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream
             && !place.is_open()
         {
             // Who comes next would wait for the same connection again.
@@ -394,7 +394,7 @@ impl Relay {
         self.moves = false;
     }
 
-    /// The node could not be reached, or refused: it is left alone for a moment.
+    /// Backs off after the node could not be reached, or refused.
     #[inline]
     pub fn rest(&mut self, now: Instant) {
         self.rests_until = Some(now + self.rest);
@@ -410,7 +410,7 @@ impl Relay {
     /// A node said that it is not the primary.
     #[inline]
     pub fn note_refusal(&mut self, now: Instant) {
-        if let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream {
+        if let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream {
             place.retire();
         }
         self.refused_since.get_or_insert(now);
@@ -441,13 +441,13 @@ impl Relay {
         }
     }
 
-    /// When there is something to decide although nothing happens.
+    /// Returns the time of the next timeout or retry.
     pub fn wakes_at(&self, now: Instant) -> Option<Instant> {
         if self.machine.is_idle() && self.upstream.is_none() {
             return None;
         }
         let is_settled = matches!(self.route, Route::To(_));
-        let deadlines = Deadlines {
+        let deadlines = RelayTimers {
             decided_at: self.decided_at,
             rests_until: self.rests_until.filter(|_| self.upstream.is_none()),
             looks_again: self.waits_since.is_some() && !is_settled,
@@ -466,11 +466,11 @@ impl Relay {
     pub fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
         let Some(upstream) = &mut self.upstream else { return Poll::Pending };
         match &mut upstream.link {
-            Link::Connecting(connecting) => {
+            UpstreamLink::Connecting(connecting) => {
                 return match connecting.as_mut().poll(cx) {
                     Poll::Pending => Poll::Pending,
                     Poll::Ready(Ok(stream)) => {
-                        upstream.link = Link::Up(stream);
+                        upstream.link = UpstreamLink::Up(stream);
                         Poll::Ready(UpstreamEvent::Connected)
                     }
                     Poll::Ready(Err(error)) => {
@@ -480,11 +480,11 @@ impl Relay {
                     }
                 };
             }
-            Link::Shared(place) => match place.poll(cx, room, &mut self.replies) {
+            UpstreamLink::Shared(place) => match place.poll(cx, room, &mut self.replies) {
                 Poll::Ready(happened) => return Poll::Ready(self.note_shared(happened)),
                 Poll::Pending => return self.poll_write(cx),
             },
-            Link::Up(_) => {}
+            UpstreamLink::Up(_) => {}
         }
         if room && let Poll::Ready(happened) = self.poll_read(cx) {
             return Poll::Ready(happened);
@@ -492,9 +492,11 @@ impl Relay {
         self.poll_write(cx)
     }
 
-    /// Something happened to the shared connection.
+    /// Handles an event of the shared upstream connection.
     fn note_shared(&mut self, happened: UpstreamEvent) -> UpstreamEvent {
-        let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream else { return happened };
+        let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream else {
+            return happened;
+        };
         match happened {
             UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(place.unwritten()),
             UpstreamEvent::Read if self.replies.len() >= SHARED_BYTES_MAX => self.keep_apart(),
@@ -504,7 +506,9 @@ impl Relay {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
-        let Some(Upstream { link: Link::Up(stream), .. }) = &mut self.upstream else { return Poll::Pending };
+        let Some(Upstream { link: UpstreamLink::Up(stream), .. }) = &mut self.upstream else {
+            return Poll::Pending;
+        };
         self.replies.reserve(self.read_bytes);
         let read = poll_fill(&mut self.replies, |buf| stream.poll_read(cx, buf));
         let filled = match read {
@@ -524,8 +528,8 @@ impl Relay {
     pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
         let may_send = self.is_led() && !self.moves;
         let stream = match &mut self.upstream {
-            Some(Upstream { link: Link::Up(stream), .. }) => stream,
-            Some(Upstream { link: Link::Shared(_), .. }) => return self.push(may_send),
+            Some(Upstream { link: UpstreamLink::Up(stream), .. }) => stream,
+            Some(Upstream { link: UpstreamLink::Shared(_), .. }) => return self.push(may_send),
             _ => return Poll::Pending,
         };
         let mut wrote = false;
@@ -551,7 +555,9 @@ impl Relay {
             return Poll::Ready(UpstreamEvent::Wrote);
         }
         let bytes = self.machine.unsent(may_send);
-        let Some(Upstream { link: Link::Shared(place), .. }) = &self.upstream else { return Poll::Pending };
+        let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream else {
+            return Poll::Pending;
+        };
         // Its end is yet to be heard of, and what it was given now would count as sent.
         if bytes.is_empty() || place.is_lost() {
             return Poll::Pending;
@@ -564,7 +570,7 @@ impl Relay {
     /// Takes over the transaction that EXEC ends, to be sent in one piece.
     pub fn carry_transaction(&mut self, transaction: Multi, nature: RequestTraits) {
         self.keep_apart();
-        let mut request = Commands::new(self.shared.renamed.as_ref());
+        let mut request = SetupCommands::new(self.shared.renamed.as_ref());
         request.add(b"MULTI", &[]);
         transaction.queue().iter().for_each(|queued| encode(&queued.words(), &mut request.bytes));
         let count = transaction.queue().len();
@@ -590,7 +596,7 @@ impl Relay {
     }
 
     /// Takes the next parts of a call that is done in parts. Gives it back if there are none.
-    pub fn carry_parts(&mut self, mut split: Box<Split>, muted: bool) -> Option<Box<Split>> {
+    pub fn carry_parts(&mut self, mut split: Box<SplitCall>, muted: bool) -> Option<Box<SplitCall>> {
         let Some(slot) = split.next_slot() else { return Some(split) };
         self.aim(Some(slot));
         let view = Arc::clone(&self.views.borrow());
@@ -605,13 +611,13 @@ impl Relay {
     }
 
     /// The requests under way, and where their replies go: to the client, or to the call that they are parts of.
-    pub fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut Machine, &'r mut Output) {
+    pub fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut RelayQueue, &'r mut Output) {
         let split = self.special.as_mut().and_then(|special| special.split.as_mut());
         (&mut self.machine, split.map_or(client, |split| &mut split.replies))
     }
 }
 
-impl Drop for Relay {
+impl Drop for Forwarder {
     fn drop(&mut self) {
         self.shared.forward.relayed.fetch_sub(1, Relaxed);
     }
@@ -628,18 +634,18 @@ fn open(endpoint: &Endpoint, tls: Option<Arc<ClientConfig>>) -> Connecting {
     })
 }
 
-fn limits(view: &View) -> Limits {
-    let time = |span: redoubt_ha::Span| Duration::from_micros(span.0);
-    Limits {
+fn limits(view: &View) -> RelayTimeouts {
+    let time = |span: redoubt_ha::TimeSpan| Duration::from_micros(span.0);
+    RelayTimeouts {
         patience: 2 * time(view.timing.handover),
         grace: time(view.timing.reachable),
         connect: time(view.timing.node_timeout),
     }
 }
 
-/// What a node that relays a client says behind a command that waits, to have it wait no longer. It is not answered.
+/// Builds the request with which a relaying node unblocks its client's blocked command. It gets no reply.
 pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8) -> Vec<u8> {
-    let mut request = Commands::new(renames);
+    let mut request = SetupCommands::new(renames);
     request.add(
         b"REPLCONF",
         &NodeCommand::Unblock.words(protocol, &[if with_error { b"error" } else { b"timeout" }]),
@@ -649,7 +655,7 @@ pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8
 
 /// The request EXEC.
 pub fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
-    let mut request = Commands::new(renames);
+    let mut request = SetupCommands::new(renames);
     request.add(b"EXEC", &[]);
     request.bytes
 }

@@ -1,10 +1,10 @@
 //! A connection to the primary that many clients of one worker share, as long as they send nothing that needs a
 //! connection of its own: requests of all that are at hand go in one write, their replies come in one read.
 //!
-//! A client's [`Machine`](super::Machine) does not know the difference: it has a [`SharedPlace`] in place of a socket.
+//! A client's [`RelayQueue`](super::Machine) does not know the difference: it has a [`SharedConnHandle`] in place of a socket.
 
 use super::sharing::{ClientReplies, SharedQueue};
-use super::state::{Commands, State, is_about_login};
+use super::state::{SetupCommands, UpstreamState, is_about_login};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::Endpoint;
@@ -21,13 +21,13 @@ const READ_BYTES: usize = 64 * 1024;
 /// Reads before others get their turn.
 const READS_PER_TURN: usize = 8;
 
-/// The shared connections of a worker.
+/// A worker's connections to primaries, each shared by several forwarded clients.
 #[derive(Default)]
 pub struct SharedConnections(Vec<Weak<SharedConnection>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// It is being made, or has not taken what it begins with.
+enum SharedPhase {
+    /// Connecting, or waiting for the handshake's replies.
     Coming,
     Ready,
     Lost,
@@ -36,8 +36,8 @@ enum Phase {
 struct SharedConnection {
     shared: Arc<Shared>,
     endpoint: Endpoint,
-    state: State,
-    phase: Cell<Phase>,
+    state: UpstreamState,
+    phase: Cell<SharedPhase>,
     /// Nobody else is to use it.
     retired: Cell<bool>,
     /// The node does not accept how its clients log in.
@@ -48,17 +48,22 @@ struct SharedConnection {
     waker: RefCell<Option<Waker>>,
 }
 
-/// A client's place on a shared connection. Dropped, it leaves: replies to what it has sent go to nobody.
-pub(super) struct SharedPlace {
+/// A client's handle on a shared connection. Once it is dropped, the client's outstanding replies are discarded.
+pub(super) struct SharedConnHandle {
     connection: Rc<SharedConnection>,
     seat: Rc<ClientReplies>,
-    /// It was told that the connection is there.
+    /// True once the client has got the `Connected` event.
     told: bool,
 }
 
 impl SharedConnections {
-    /// A place on a connection to this node, of this state.
-    pub(super) fn board(&mut self, shared: &Arc<Shared>, endpoint: &Endpoint, state: State) -> SharedPlace {
+    /// Returns a handle on a shared connection to this node with this state.
+    pub(super) fn board(
+        &mut self,
+        shared: &Arc<Shared>,
+        endpoint: &Endpoint,
+        state: UpstreamState,
+    ) -> SharedConnHandle {
         self.0.retain(|connection| connection.strong_count() > 0);
         let fits = |connection: &Rc<SharedConnection>| {
             !connection.retired.get() && connection.endpoint == *endpoint && connection.state == state
@@ -74,18 +79,18 @@ impl SharedConnections {
         seat.index.set(seats.len());
         seats.push(Rc::clone(&seat));
         drop(seats);
-        SharedPlace { connection, seat, told: false }
+        SharedConnHandle { connection, seat, told: false }
     }
 }
 
 impl SharedConnection {
-    /// Begins to make one.
-    fn begin(shared: &Arc<Shared>, endpoint: Endpoint, state: State) -> Rc<SharedConnection> {
+    /// Starts to open a shared connection.
+    fn begin(shared: &Arc<Shared>, endpoint: Endpoint, state: UpstreamState) -> Rc<SharedConnection> {
         let connection = Rc::new(SharedConnection {
             shared: Arc::clone(shared),
             endpoint,
             state,
-            phase: Cell::new(Phase::Coming),
+            phase: Cell::new(SharedPhase::Coming),
             retired: Cell::new(false),
             refused: Cell::new(false),
             sharing: RefCell::default(),
@@ -105,25 +110,25 @@ impl SharedConnection {
             },
         }
         self.retired.set(true);
-        self.phase.set(Phase::Lost);
+        self.phase.set(SharedPhase::Lost);
         self.sharing.borrow_mut().lost();
         self.wake_all();
     }
 
-    /// Until the connection is lost.
+    /// Connects, then exchanges requests and replies until the connection is lost.
     async fn serve(&self) -> io::Result<()> {
         let Endpoint { host, port, .. } = &self.endpoint;
         let mut stream = Socket::connect(host, *port, self.shared.tls.to_nodes()).await?;
         let mut buf = self.greet(&mut stream).await?;
-        self.phase.set(Phase::Ready);
+        self.phase.set(SharedPhase::Ready);
         self.wake_all();
         std::future::poll_fn(|cx| self.poll(cx, &mut stream, &mut buf)).await
     }
 
-    /// Says who is speaking, and waits until that is taken. What came beyond it.
+    /// Performs the handshake. Returns the bytes received after its replies.
     async fn greet(&self, stream: &mut Socket) -> io::Result<Vec<u8>> {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let Commands { bytes, count, .. } = self.state.greeting(&self.shared);
+        let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared);
         stream.write_all(&bytes).await?;
         let mut buf = Vec::with_capacity(READ_BYTES);
         let mut scanner = ReplyScanner::default();
@@ -184,9 +189,9 @@ impl SharedConnection {
     }
 }
 
-impl SharedPlace {
+impl SharedConnHandle {
     /// The state its connection has.
-    pub(super) fn state(&self) -> &State {
+    pub(super) fn state(&self) -> &UpstreamState {
         &self.connection.state
     }
 
@@ -198,7 +203,7 @@ impl SharedPlace {
         replies: &mut Vec<u8>,
     ) -> Poll<UpstreamEvent> {
         let phase = self.connection.phase.get();
-        if phase == Phase::Ready && !std::mem::replace(&mut self.told, true) {
+        if phase == SharedPhase::Ready && !std::mem::replace(&mut self.told, true) {
             return Poll::Ready(UpstreamEvent::Connected);
         }
         if self.seat.has_replies() {
@@ -206,7 +211,7 @@ impl SharedPlace {
                 self.seat.take_replies(replies);
                 return Poll::Ready(UpstreamEvent::Read);
             }
-        } else if phase == Phase::Lost {
+        } else if phase == SharedPhase::Lost {
             let is_refused = self.connection.refused.get();
             return Poll::Ready(if is_refused { UpstreamEvent::Refused } else { UpstreamEvent::Lost });
         }
@@ -229,14 +234,14 @@ impl SharedPlace {
         self.seat.unwritten()
     }
 
-    /// Whether requests can be sent on it.
+    /// True if requests can be sent on the connection.
     pub(super) fn is_open(&self) -> bool {
-        self.connection.phase.get() == Phase::Ready && !self.connection.retired.get()
+        self.connection.phase.get() == SharedPhase::Ready && !self.connection.retired.get()
     }
 
-    /// Whether it has ended.
+    /// True if the connection has ended.
     pub(super) fn is_lost(&self) -> bool {
-        self.connection.phase.get() == Phase::Lost
+        self.connection.phase.get() == SharedPhase::Lost
     }
 
     /// The node does not take requests on this connection any more.
@@ -245,7 +250,7 @@ impl SharedPlace {
     }
 }
 
-impl Drop for SharedPlace {
+impl Drop for SharedConnHandle {
     fn drop(&mut self) {
         self.seat.leave();
         let mut seats = self.connection.seats.borrow_mut();

@@ -1,4 +1,4 @@
-//! What the clients of a shared connection have sent on it, in order, and whose the replies are. No sockets.
+//! Queues the requests of a shared connection in order, and hands each reply to its client. No sockets.
 
 use redoubt_engine::output;
 use redoubt_resp::{BrokenReply, ReplyScanner};
@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
-/// One client's end.
+/// One client's reply buffer on a shared connection.
 #[derive(Default)]
 pub(super) struct ClientReplies {
     /// Replies it has not taken.
     replies: RefCell<Vec<u8>>,
     waker: RefCell<Option<Waker>>,
-    /// It takes no more.
+    /// True if the client has left and takes no more replies.
     left: Cell<bool>,
     /// Bytes of its requests that were never written, once the connection is lost.
     unwritten: Cell<usize>,
@@ -50,7 +50,7 @@ impl ClientReplies {
         }
     }
 
-    /// Nobody takes what comes.
+    /// Discards further replies for this client.
     pub(super) fn leave(&self) {
         self.left.set(true);
     }
@@ -67,8 +67,8 @@ impl ClientReplies {
     }
 }
 
-/// Requests of one client that are not all answered.
-struct Load {
+/// One client's requests on a shared upstream connection that still await replies.
+struct ClientRequests {
     seat: Rc<ClientReplies>,
     replies: usize,
     bytes: usize,
@@ -79,7 +79,7 @@ struct Load {
 pub(super) struct SharedQueue {
     out: Vec<u8>,
     written: usize,
-    loads: VecDeque<Load>,
+    loads: VecDeque<ClientRequests>,
     scanner: ReplyScanner,
     /// Inside a frame, and whether that is a push, which answers nothing.
     frame: Option<bool>,
@@ -91,11 +91,13 @@ impl SharedQueue {
         self.out.extend_from_slice(requests);
         match self.loads.back_mut().filter(|load| Rc::ptr_eq(&load.seat, seat)) {
             Some(load) => (load.replies, load.bytes) = (load.replies + replies, load.bytes + requests.len()),
-            None => self.loads.push_back(Load { seat: Rc::clone(seat), replies, bytes: requests.len() }),
+            None => {
+                self.loads.push_back(ClientRequests { seat: Rc::clone(seat), replies, bytes: requests.len() })
+            }
         }
     }
 
-    /// What is to be written next.
+    /// Returns the bytes to write next.
     pub(super) fn unsent(&self) -> &[u8] {
         &self.out[self.written..]
     }
@@ -137,7 +139,7 @@ impl SharedQueue {
         Ok(())
     }
 
-    /// The connection is lost: tells seats what of theirs never left.
+    /// After the connection is lost, records for each client how many of its bytes were never written.
     pub(super) fn lost(&mut self) {
         let mut left = self.unsent().len();
         for load in self.loads.iter().rev() {

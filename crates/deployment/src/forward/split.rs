@@ -11,9 +11,9 @@ use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_store::slot_of;
 use std::collections::HashMap;
 
-/// How the replies of the parts become one: what Redis says of the command in COMMAND INFO.
+/// Rule for merging the replies of the parts, as Redis gives it in COMMAND INFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Join {
+enum ResponsePolicy {
     /// One value for each key, in the order of the keys.
     Values,
     Sum,
@@ -21,31 +21,31 @@ enum Join {
     Ok,
 }
 
-struct Part {
+struct SlotRequest {
     slot: u16,
     words: Vec<u8>,
     count: usize,
-    /// Which of the call's keys these are.
+    /// Indices of this part's keys among the call's keys.
     keys: Vec<usize>,
     is_done: bool,
 }
 
-/// The call, with those of its parts that are still to be done.
-pub struct Split {
-    join: Join,
+/// A call on keys of several slots, split into one request per slot.
+pub struct SplitCall {
+    join: ResponsePolicy,
     nature: RequestTraits,
     name: Vec<u8>,
-    parts: Vec<Part>,
+    parts: Vec<SlotRequest>,
     /// The parts whose replies come next.
     under_way: Vec<usize>,
-    /// What has come of them.
+    /// Replies received for the parts in flight.
     pub(super) replies: Output,
     values: Vec<Vec<u8>>,
     sum: i64,
     error: Option<String>,
 }
 
-/// Whether a call may be done in parts.
+/// True if a call can be split by slot.
 pub fn may_split(command: &Command, args: &Args<'_>) -> bool {
     let mut keys = KeyList::new();
     let are_found = keys_of(command.spec, args, &mut keys).is_ok() && !keys.is_empty();
@@ -53,40 +53,46 @@ pub fn may_split(command: &Command, args: &Args<'_>) -> bool {
     join_of(command).is_some() && are_found && (args.len() - 1).is_multiple_of(keys.len())
 }
 
-fn join_of(command: &Command) -> Option<Join> {
+fn join_of(command: &Command) -> Option<ResponsePolicy> {
     let tips = command.spec.tips;
     // Where keys are counted, something follows them that holds for all.
     let counts = command.spec.flags.has(Flags::MOVABLEKEYS);
     let is_plain = tips.contains(&"request_policy:multi_shard") && !counts;
     let join = match () {
-        () if tips.contains(&"response_policy:agg_sum") => Join::Sum,
-        () if tips.contains(&"response_policy:all_succeeded") => Join::Ok,
-        () => Join::Values,
+        () if tips.contains(&"response_policy:agg_sum") => ResponsePolicy::Sum,
+        () if tips.contains(&"response_policy:all_succeeded") => ResponsePolicy::Ok,
+        () => ResponsePolicy::Values,
     };
     is_plain.then_some(join)
 }
 
-impl Split {
-    /// Nothing: such a call cannot be done in parts.
-    pub fn new(command: &Command, words: &[&[u8]]) -> Option<Split> {
+impl SplitCall {
+    /// Splits a call by slot; `None` if it cannot be split.
+    pub fn new(command: &Command, words: &[&[u8]]) -> Option<SplitCall> {
         let join = join_of(command)?;
         let mut keys = KeyList::new();
         keys_of(command.spec, &Args::new(words), &mut keys).ok()?;
-        let mut parts: Vec<Part> = Vec::new();
+        let mut parts: Vec<SlotRequest> = Vec::new();
         let mut places: HashMap<u16, usize> = HashMap::new();
         for (number, key) in keys.iter().enumerate() {
             let slot = slot_of(words[key.index]);
             let end = keys.get(number + 1).map_or(words.len(), |next| next.index);
             let at = *places.entry(slot).or_insert(parts.len());
             if at == parts.len() {
-                parts.push(Part { slot, words: Vec::new(), count: 0, keys: Vec::new(), is_done: false });
+                parts.push(SlotRequest {
+                    slot,
+                    words: Vec::new(),
+                    count: 0,
+                    keys: Vec::new(),
+                    is_done: false,
+                });
             }
             let part = &mut parts[at];
             words[key.index..end].iter().for_each(|word| Reply::new(&mut part.words, false).bulk(word));
             part.count += end - key.index;
             part.keys.push(number);
         }
-        Some(Split {
+        Some(SplitCall {
             join,
             nature: traits_of(command),
             name: words[0].to_vec(),
@@ -146,9 +152,9 @@ impl Split {
             (_, b'-') => {
                 self.error.get_or_insert_with(|| line(frame));
             }
-            (Join::Sum, _) => self.sum += line(frame).parse().unwrap_or(0),
-            (Join::Ok, _) => {}
-            (Join::Values, _) => {
+            (ResponsePolicy::Sum, _) => self.sum += line(frame).parse().unwrap_or(0),
+            (ResponsePolicy::Ok, _) => {}
+            (ResponsePolicy::Values, _) => {
                 let header = frame.iter().position(|byte| *byte == b'\n').map_or(frame.len(), |end| end + 1);
                 let mut rest = &frame[header..];
                 for key in &self.parts[part].keys {
@@ -163,9 +169,9 @@ impl Split {
     pub fn answer(&self, reply: &mut Reply<'_>) {
         match (&self.error, self.join) {
             (Some(error), _) => reply.error(error),
-            (None, Join::Sum) => reply.int(self.sum),
-            (None, Join::Ok) => reply.ok(),
-            (None, Join::Values) => {
+            (None, ResponsePolicy::Sum) => reply.int(self.sum),
+            (None, ResponsePolicy::Ok) => reply.ok(),
+            (None, ResponsePolicy::Values) => {
                 reply.array(self.values.len());
                 self.values.iter().for_each(|value| reply.raw(value));
             }
@@ -186,15 +192,15 @@ mod tests {
     use super::*;
     use redoubt_commands::table::lookup;
 
-    fn split(call: &str) -> Split {
+    fn split(call: &str) -> SplitCall {
         let words: Vec<&[u8]> = call.split(' ').map(str::as_bytes).collect();
         let command = lookup(words[0]).unwrap();
         assert!(may_split(command, &Args::new(&words)));
-        Split::new(command, &words).unwrap()
+        SplitCall::new(command, &words).unwrap()
     }
 
     /// Has each part answered by `answer`, shard by shard: slots below `border` are in one, the others in another.
-    fn run(split: &mut Split, border: u16, mut answer: impl FnMut(&str) -> String) -> String {
+    fn run(split: &mut SplitCall, border: u16, mut answer: impl FnMut(&str) -> String) -> String {
         while let Some(slot) = split.next_slot() {
             let requests = split.requests(|other| (other < border) == (slot < border));
             assert!(!requests.is_empty());

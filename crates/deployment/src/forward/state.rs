@@ -1,5 +1,5 @@
-//! What a connection to the primary has to have in common with the client's: compared before requests are sent, brought
-//! about by commands whose replies nobody sees.
+//! Client state that a connection to the primary must mirror. It is compared before requests are sent, and set by
+//! commands whose replies are discarded.
 
 use super::admit::ForwardingState;
 use crate::Shared;
@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 /// The state of a connection, as far as the replies to commands on data depend on it, or people who look at the primary's
 /// list of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct State {
+pub(super) struct UpstreamState {
     pub(super) db: usize,
     pub(super) resp3: bool,
     /// User and password, as the client gave them.
@@ -33,9 +33,9 @@ pub(super) struct State {
 }
 
 /// A new connection's state.
-impl Default for State {
-    fn default() -> State {
-        State {
+impl Default for UpstreamState {
+    fn default() -> UpstreamState {
+        UpstreamState {
             db: 0,
             resp3: false,
             credentials: None,
@@ -49,21 +49,21 @@ impl Default for State {
     }
 }
 
-/// Whether a node refuses with this error how somebody logs in: it would let in another node.
+/// True if this error rejects the client's login, where a node's login would be accepted.
 pub fn is_about_login(error: &str) -> bool {
     error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") || error == TOO_MANY.to_string()
 }
 
-/// Commands, and how many. The node they are for has renamed those that this one has.
-pub(super) struct Commands<'n> {
+/// Encoded commands and their count. The target node is assumed to have the same `rename-command` settings.
+pub(super) struct SetupCommands<'n> {
     pub(super) bytes: Vec<u8>,
     pub(super) count: usize,
     renames: Option<&'n Renames>,
 }
 
-impl<'n> Commands<'n> {
-    pub(super) fn new(renames: Option<&'n Renames>) -> Commands<'n> {
-        Commands { bytes: Vec::new(), count: 0, renames }
+impl<'n> SetupCommands<'n> {
+    pub(super) fn new(renames: Option<&'n Renames>) -> SetupCommands<'n> {
+        SetupCommands { bytes: Vec::new(), count: 0, renames }
     }
 
     pub(super) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
@@ -81,11 +81,11 @@ pub(super) fn encode(words: &[&[u8]], out: &mut Vec<u8>) {
     words.iter().for_each(|word| request.bulk(word));
 }
 
-impl State {
-    /// That of a client.
-    pub(super) fn of(session: &Session, forwarding: &ForwardingState) -> State {
+impl UpstreamState {
+    /// Returns the state of a client's connection.
+    pub(super) fn of(session: &Session, forwarding: &ForwardingState) -> UpstreamState {
         let client = session.client();
-        State {
+        UpstreamState {
             db: session.db(),
             resp3: session.resp3(),
             credentials: forwarding.credentials.clone(),
@@ -98,32 +98,32 @@ impl State {
         }
     }
 
-    /// That of a connection which clients in this state may share; none if theirs must be their own.
-    pub(super) fn common(mut self) -> Option<State> {
+    /// Reduces a client's state to that of an upstream connection that it can share; `None` if it needs its own.
+    pub(super) fn common(mut self) -> Option<UpstreamState> {
         let own = self.watches || self.flags != [false; 2] || !self.fieldsets.is_empty();
         self.name.clear();
         self.library = Default::default();
         (!own).then_some(self)
     }
 
-    /// What a connection begins with that is to have this state, from a node of this deployment.
-    pub(super) fn greeting<'s>(&self, shared: &'s Shared) -> Commands<'s> {
+    /// Returns the handshake that gives a new connection this state and identifies a node of this deployment.
+    pub(super) fn greeting<'s>(&self, shared: &'s Shared) -> SetupCommands<'s> {
         let protocol = shared.replication.node_protocol();
-        let mut commands = State::default().changes(self, shared.renamed.as_ref(), protocol);
+        let mut commands = UpstreamState::default().changes(self, shared.renamed.as_ref(), protocol);
         let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster);
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         commands.add(b"REPLCONF", &NodeCommand::Relay.words(protocol, &[cluster.as_bytes()]));
         commands
     }
 
-    /// What brings a connection from this state to that of `wanted`.
+    /// Returns the commands that change a connection from this state to `wanted`.
     pub(super) fn changes<'n>(
         &self,
-        wanted: &State,
+        wanted: &UpstreamState,
         renames: Option<&'n Renames>,
         protocol: u8,
-    ) -> Commands<'n> {
-        let mut commands = Commands::new(renames);
+    ) -> SetupCommands<'n> {
+        let mut commands = SetupCommands::new(renames);
         let is_other = self.credentials != wanted.credentials || self.vouched != wanted.vouched;
         if let Some((user, password)) = wanted.credentials.as_ref().filter(|_| is_other) {
             commands.add(b"AUTH", &[user, password]);
@@ -177,9 +177,9 @@ mod tests {
 
     #[test]
     fn only_what_differs_is_said() {
-        let new = State::default();
+        let new = UpstreamState::default();
         assert_eq!(new.changes(&new, None, 0).count, 0);
-        let wanted = State {
+        let wanted = UpstreamState {
             db: 3,
             resp3: true,
             credentials: Some((b"default".to_vec(), b"secret".to_vec())),
@@ -198,12 +198,13 @@ mod tests {
             "*3 $4 AUTH $7 default $6 secret *2 $5 HELLO $1 3 *3 $6 CLIENT $7 SETNAME $1 n \
              *4 $6 CLIENT $7 SETINFO $8 LIB-NAME $3 lib *3 $6 CLIENT $8 NO-TOUCH $2 ON *2 $6 SELECT $1 3 "
         );
-        let vouched = State { vouched: Some(b"app".to_vec()), ..State::default() };
-        let text = |commands: Commands<'_>| String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ");
+        let vouched = UpstreamState { vouched: Some(b"app".to_vec()), ..UpstreamState::default() };
+        let text =
+            |commands: SetupCommands<'_>| String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ");
         assert_eq!(text(new.changes(&vouched, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $3 app ");
         assert_eq!(text(vouched.changes(&new, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $7 default ");
         assert!(!text(vouched.changes(&wanted, None, 0)).contains("REPLCONF"), "it has logged in");
-        let unwatched = State { watches: false, ..wanted.clone() };
+        let unwatched = UpstreamState { watches: false, ..wanted.clone() };
         assert_eq!(wanted.changes(&unwatched, None, 0).bytes, b"*1\r\n$7\r\nUNWATCH\r\n");
     }
 
@@ -212,8 +213,8 @@ mod tests {
         let rename = |from: &str, to: &str| redoubt_config::Rename { from: from.into(), to: to.into() };
         let renames = [rename("select", "choose"), rename("AUTH", ""), rename("hello", "AUTH")];
         let renames = Renames::new(&renames).unwrap();
-        let wanted = State { db: 3, resp3: true, ..State::default() };
-        let all = State::default().changes(&wanted, Some(&renames), 0);
+        let wanted = UpstreamState { db: 3, resp3: true, ..UpstreamState::default() };
+        let all = UpstreamState::default().changes(&wanted, Some(&renames), 0);
         let text = String::from_utf8(all.bytes).unwrap().replace("\r\n", " ");
         assert_eq!(text, "*2 $4 auth $1 3 *2 $6 choose $1 3 ");
         assert_eq!(renames.name_of(b"AUTH"), None);

@@ -1,16 +1,16 @@
-//! What a connection to the primary tells its client's task.
+//! Events that a connection to the primary reports to its client's task.
 
-/// What happened to the connection to the primary.
+/// An event on the connection to the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpstreamEvent {
-    /// It is there.
+    /// The connection is established.
     Connected,
     /// Bytes were read.
     Read,
     /// Bytes were written.
     Wrote,
-    /// It is gone, or could not be made.
+    /// The connection was lost, or could not be made.
     Lost,
-    /// It could not be made, because the node does not accept how the client logs in.
+    /// The node rejected the client's login.
     Refused,
 }

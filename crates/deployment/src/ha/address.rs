@@ -1,10 +1,10 @@
-//! What the settings say of this node and its peers.
+//! This node's address and the deployment's password, derived from the settings.
 
 use redoubt_config::Values;
 use redoubt_system::listen::look_up;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 
-/// What the nodes of a deployment know and others do not.
+/// Returns the password that the nodes share: `masterauth`, or else `requirepass`.
 pub(super) fn password(values: &Values) -> &str {
     match values.replication.masterauth.as_str() {
         "" => &values.requirepass,
@@ -12,7 +12,7 @@ pub(super) fn password(values: &Values) -> &str {
     }
 }
 
-/// Whether this node is the one at that address.
+/// True if this address is this node's own.
 pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
     if peer.1 != values.client_port() {
         return false;

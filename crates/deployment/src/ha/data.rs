@@ -4,7 +4,7 @@
 use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_engine::vital::VitalThread;
-use redoubt_ha::node::Order;
+use redoubt_ha::node::DataOrder;
 use redoubt_ha::{Epoch, Process};
 use redoubt_links::{Membership, Watcher};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,20 +13,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Acquire, Ordering::Rele
 use std::sync::mpsc;
 use tokio::sync::Notify;
 
-/// An order, with what the data plane needs beside it.
+/// An order of the control plane to the data plane, with the deployment ID and address needed to carry it out.
 #[derive(Debug)]
-pub(super) struct Task {
+pub(super) struct OrderTask {
     pub(super) number: u64,
-    pub(super) order: Order,
+    pub(super) order: DataOrder,
     /// The deployment.
     pub(super) cluster: u128,
-    /// Where the primary is that is to be followed.
+    /// Address of the primary to follow.
     pub(super) address: Option<(String, u16)>,
 }
 
-/// What streams have told since it was last looked at.
+/// Reports from replication streams and data threads that the driver has yet to read.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct DataPlaneEvents {
     acks: Mutex<BTreeMap<(Process, Epoch), u64>>,
     receiving: Mutex<BTreeSet<(Process, Epoch)>>,
     /// The epoch of a primary that cannot go on from what is held, and 1; 0: none.
@@ -40,7 +40,7 @@ pub(super) struct News {
     pub(super) arrived: Notify,
 }
 
-impl News {
+impl DataPlaneEvents {
     /// Leaves acknowledgements to the next tick, or has each wake the driver again.
     pub(super) fn defer_acks(&self, on: bool) {
         self.defers_acks.store(on, Release);
@@ -85,7 +85,7 @@ impl News {
     }
 }
 
-impl Watcher for News {
+impl Watcher for DataPlaneEvents {
     fn acked(&self, from: Process, epoch: Epoch, offset: u64) {
         let mut acks = self.acks.lock();
         let ack = acks.entry((from, epoch)).or_default();
@@ -111,27 +111,27 @@ impl Watcher for News {
     }
 }
 
-/// Gives orders.
+/// Queue of the driver's orders to the data plane.
 #[derive(Debug)]
-pub(super) struct Orders {
-    sender: mpsc::Sender<Task>,
-    waiting: Option<mpsc::Receiver<Task>>,
-    news: Arc<News>,
+pub(super) struct OrderQueue {
+    sender: mpsc::Sender<OrderTask>,
+    waiting: Option<mpsc::Receiver<OrderTask>>,
+    news: Arc<DataPlaneEvents>,
 }
 
-impl Orders {
-    pub(super) fn new(news: Arc<News>) -> Orders {
+impl OrderQueue {
+    pub(super) fn new(news: Arc<DataPlaneEvents>) -> OrderQueue {
         let (sender, waiting) = mpsc::channel();
-        Orders { sender, waiting: Some(waiting), news }
+        OrderQueue { sender, waiting: Some(waiting), news }
     }
 
-    /// Gives an order. That it is carried out is told by [`News::last_done`].
-    pub(super) fn give(&self, task: Task) {
+    /// Gives an order. That it is carried out is told by [`DataPlaneEvents::last_done`].
+    pub(super) fn give(&self, task: OrderTask) {
         // The thread ends when the server does; nobody misses what it leaves undone.
         let _ = self.sender.send(task);
     }
 
-    /// Begins to carry them out, once the data is loaded.
+    /// Starts the thread that executes the orders, once the data is loaded.
     pub(super) fn start(&mut self, shared: &Arc<Shared>) -> std::io::Result<()> {
         let Some(waiting) = self.waiting.take_if(|_| self.news.is_loaded()) else { return Ok(()) };
         let (shared, news) = (Arc::clone(shared), Arc::clone(&self.news));
@@ -149,14 +149,14 @@ impl Orders {
     }
 }
 
-fn carry_out(shared: &Arc<Shared>, task: Task) {
-    let Task { order, cluster, address, .. } = task;
+fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
+    let OrderTask { order, cluster, address, .. } = task;
     let replication = &shared.replication;
     match order {
-        Order::Lead { me, shard, epoch } => {
+        DataOrder::Lead { me, shard, epoch } => {
             replication.lead_epoch(shared, Membership { cluster, shard, epoch, me });
         }
-        Order::Follow { me, shard, epoch, .. } => {
+        DataOrder::Follow { me, shard, epoch, .. } => {
             let Some((host, port)) = address else {
                 return tracing::error!(
                     "The primary says no address to copy from: see its replica-announce-ip"
@@ -167,10 +167,10 @@ fn carry_out(shared: &Arc<Shared>, task: Task) {
                 tracing::error!("Replication from {host}:{port} could not be started: {error}");
             }
         }
-        Order::Rest => replication.rest(shared),
-        Order::NewLife(me) => replication.new_life(me),
-        Order::Discard => replication.discard(),
-        Order::Empty => replication.begin_empty(shared),
-        Order::Settings(settings) => super::settings::take_over(shared, &settings),
+        DataOrder::Rest => replication.rest(shared),
+        DataOrder::NewLife(me) => replication.new_life(me),
+        DataOrder::Discard => replication.discard(),
+        DataOrder::Empty => replication.begin_empty(shared),
+        DataOrder::Settings(settings) => super::settings::take_over(shared, &settings),
     }
 }

@@ -2,11 +2,11 @@
 //! thread; nothing in it waits for data threads.
 
 use super::address::{is_own, password};
-use super::data::{News, Orders, Task};
+use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
 use super::key::NodeKey;
-use super::peers::{Group, Invitation};
-use super::place::OwnPlace;
-use super::shown::Shown;
+use super::peers::{HaRaftGroup, Invitation};
+use super::place::OwnAddress;
+use super::published::LastPublished;
 use super::view::is_covered;
 use super::watchdog::Watchdog;
 use super::{Done, Ha, Request, message, peers, settings};
@@ -15,30 +15,32 @@ use redoubt_config::host_and_port;
 use redoubt_consensus::{self, GroupError, Inbox, Peer, Secret, Standing};
 use redoubt_engine::client::Mail;
 use redoubt_engine::situation::Situation;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::group::GroupStep;
-use redoubt_ha::message::Message;
-use redoubt_ha::node::{self, Beginning, Effect, Input, Node, Order, Sender, Surroundings};
+use redoubt_ha::message::ControlMessage;
+use redoubt_ha::node::{
+    self, DataOrder, HaNode, LocalStatus, MessageSender, NodeEffect, NodeInput, NodeSetup,
+};
 use redoubt_ha::quorum_loss::Survivors;
-use redoubt_ha::topology::{Announcement, SlotRange, Topology};
-use redoubt_ha::{Incarnation, NodeId, Process, Rules, Span, Timing};
+use redoubt_ha::topology::{Announcement, SlotAssignment, Topology};
+use redoubt_ha::{Incarnation, NodeId, Process, SafetyRules, TimeSpan, Timing};
 use std::sync::Arc;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 /// Runs one node: tells it what happens, and carries out what it decides.
-pub(crate) struct Driver {
+pub(crate) struct HaDriver {
     pub(super) shared: Arc<Shared>,
-    pub(super) group: Group,
-    pub(super) node: Node,
-    pub(super) shown: Shown,
+    pub(super) group: HaRaftGroup,
+    pub(super) node: HaNode,
+    pub(super) shown: LastPublished,
     pub(super) timing: Timing,
-    orders: Orders,
-    news: Arc<News>,
+    orders: OrderQueue,
+    news: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
-    promise: peers::Promise,
-    /// What the nodes' secret was made of.
+    promise: peers::StoredPromise,
+    /// The password from which the nodes' secret was derived.
     password: String,
     pub(super) addresses: mpsc::Receiver<Vec<String>>,
     /// A step of a change of the group.
@@ -46,10 +48,10 @@ pub(crate) struct Driver {
     /// Another led the shard when this node was last part of one.
     was_replica: bool,
     /// This node has no place in its deployment any more: it begins anew.
-    departure: Option<Departure>,
-    /// What it was told before it came to this deployment.
+    departure: Option<ResetReason>,
+    /// The invitation with which this node joined the deployment.
     pub(super) invitation: Invitation,
-    /// Where it looks for other nodes, beside `ha-peers`.
+    /// Addresses at which to look for other nodes, besides `ha-peers`.
     pub(super) places: Vec<String>,
     /// The last entry of the log that this node was told of.
     applied: u64,
@@ -61,42 +63,42 @@ pub(crate) struct Driver {
     /// Since when it listens to the others.
     pub(super) began: redoubt_ha::Time,
     key: NodeKey,
-    place: OwnPlace,
+    place: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
-    slots: Vec<SlotRange>,
-    /// Whether they answer for them.
+    slots: Vec<SlotAssignment>,
+    /// True if the data threads serve these slots.
     is_up: bool,
     /// This tick is between two heartbeats: what can wait is left for the next.
     is_between: bool,
-    /// When replicas were last at work on what clients wait for.
+    /// Time at which replicas last made progress on writes that clients wait for.
     gets_on: redoubt_ha::Time,
 }
 
-/// What a node is started with, beside what it finds on its disk.
-pub(crate) struct Opened {
+/// Inputs for starting a node, besides its state on disk.
+pub(crate) struct NodeResources {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) group: Group,
+    pub(crate) group: HaRaftGroup,
     pub(crate) announcement: Announcement,
 }
 
-/// Why a node begins anew.
+/// Reason why a node leaves its deployment and starts over.
 #[derive(Clone, Debug)]
-pub(super) enum Departure {
+pub(super) enum ResetReason {
     /// The deployment has removed it: nobody will ever listen to it again.
     Forgotten {
-        /// It had a copy of what another led.
+        /// True if the node was a replica.
         was_replica: bool,
     },
-    /// It joins another deployment.
+    /// The node joins another deployment.
     Invited(Invitation),
     /// A majority is gone for good: it begins the deployment anew, under this name, for the nodes that are left.
     Refounds(u128, Survivors),
 }
 
-/// What outlives a node that begins anew in the same process: the way to its data.
+/// Channels to the data plane, which are kept when a node starts over in the same process.
 pub(crate) struct PreviousNode {
-    orders: Orders,
-    news: Arc<News>,
+    orders: OrderQueue,
+    news: Arc<DataPlaneEvents>,
     asked: u64,
 }
 
@@ -112,23 +114,23 @@ impl PreviousNode {
     }
 }
 
-impl Driver {
-    /// For a node that has just started, or was another before.
-    pub(crate) async fn new(opened: Opened, former: Option<PreviousNode>) -> Driver {
-        let Opened { shared, group, announcement } = opened;
+impl HaDriver {
+    /// Creates the driver of a node that has just started, or starts over.
+    pub(crate) async fn new(opened: NodeResources, former: Option<PreviousNode>) -> HaDriver {
+        let NodeResources { shared, group, announcement } = opened;
         let values = shared.values();
         let initialised = group.is_initialised().await.unwrap_or(false);
-        let promise = peers::Promise::read(&group).await;
+        let promise = peers::StoredPromise::read(&group).await;
         if let Some(ha) = &shared.ha {
             *ha.connections.lock() = group.connections();
         }
         let PreviousNode { orders, news, asked } = former.unwrap_or_else(|| {
-            let news = Arc::new(News::default());
+            let news = Arc::new(DataPlaneEvents::default());
             shared.replication.watch(Arc::clone(&news) as _);
-            PreviousNode { orders: Orders::new(Arc::clone(&news)), news, asked: 0 }
+            PreviousNode { orders: OrderQueue::new(Arc::clone(&news)), news, asked: 0 }
         });
         let invitation = Invitation::read(&group).await;
-        let beginning = Beginning {
+        let beginning = NodeSetup {
             me: group.me(),
             announcement,
             timing: values.ha.timing.clone(),
@@ -139,11 +141,11 @@ impl Driver {
             promised: promise.kept(),
             initialised,
             asked,
-            rules: Rules::default(),
+            rules: SafetyRules::default(),
         };
-        Driver {
-            node: Node::new(redoubt_consensus::now(), beginning),
-            shown: Shown::default(),
+        HaDriver {
+            node: HaNode::new(redoubt_consensus::now(), beginning),
+            shown: LastPublished::default(),
             timing: values.ha.timing.clone(),
             orders,
             news,
@@ -162,7 +164,7 @@ impl Driver {
             claimed: None,
             began: redoubt_consensus::now(),
             key: NodeKey::default(),
-            place: OwnPlace::new(&shared),
+            place: OwnAddress::new(&shared),
             slots: Vec::new(),
             is_up: false,
             is_between: true,
@@ -172,8 +174,8 @@ impl Driver {
         }
     }
 
-    /// Told when the data is loaded.
-    pub(crate) fn news(&self) -> Arc<News> {
+    /// Returns the channel on which the data plane reports, for example that the data is loaded.
+    pub(crate) fn news(&self) -> Arc<DataPlaneEvents> {
         Arc::clone(&self.news)
     }
 
@@ -181,13 +183,13 @@ impl Driver {
         self.shared.ha.as_ref().expect("a node runs where failover is switched on")
     }
 
-    /// Runs until the server stops, or this node has no place in its deployment any more: then something is left for who begins
-    /// anew.
+    /// Runs until the server stops or this node leaves its deployment. In the second case, returns the state and the
+    /// reason for starting over.
     pub(crate) async fn run(
         mut self,
         mut inbox: Inbox<Topology>,
         requests: &mut mpsc::UnboundedReceiver<Request>,
-    ) -> Option<(PreviousNode, Departure)> {
+    ) -> Option<(PreviousNode, ResetReason)> {
         let [half, idle] = [self.timing.heartbeat.part(1, 2), self.timing.idle_heartbeat()]
             .map(|span| std::time::Duration::from_micros(span.0));
         let mut ticks = redoubt_consensus::AlignedTimer::new(idle);
@@ -211,7 +213,7 @@ impl Driver {
                     self.on_standing(standing).await;
                 }
                 Some(request) = requests.recv() => self.on_request(request).await,
-                Some(addresses) = self.addresses.recv() => self.tell(Input::Addresses(addresses)).await,
+                Some(addresses) = self.addresses.recv() => self.tell(NodeInput::Addresses(addresses)).await,
                 () = ticks.tick(period) => self.tick().await,
             }
             self.group.set_idle(self.is_idle());
@@ -226,7 +228,7 @@ impl Driver {
         self.group.stop().await;
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
-            self.orders.give(Task { number: asked, order: Order::Rest, cluster: 0, address: None });
+            self.orders.give(OrderTask { number: asked, order: DataOrder::Rest, cluster: 0, address: None });
             (PreviousNode { orders: self.orders, news: self.news, asked }, departure)
         })
     }
@@ -271,11 +273,11 @@ impl Driver {
         } else if now.since(self.gets_on) > self.timing.replica_timeout {
             self.shared.log.give_up_after((patience / 1000) as i64);
         }
-        let waits_for_disk = Span(self.shared.aof.hung_for().as_micros() as u64);
+        let waits_for_disk = TimeSpan(self.shared.aof.hung_for().as_micros() as u64);
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
         let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
-        let surroundings = Surroundings {
+        let surroundings = LocalStatus {
             stalled_for: self.watchdog.look(&self.shared, watch_every).max(waits_for_disk).max(applies_for),
             writable: !self.shared.refusal.is_on() && !lacks_space && self.news.is_loaded(),
             lacks_space,
@@ -283,13 +285,13 @@ impl Driver {
             clients: self.place.now(&self.shared),
             initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
             cluster: self.group.cluster(),
-            leader_heard: heard.map(|heard| Span(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
+            leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
             regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
         };
-        self.tell(Input::Tick(surroundings)).await;
+        self.tell(NodeInput::Tick(surroundings)).await;
     }
 
-    /// Does what need not be done at once.
+    /// Does periodic housekeeping.
     async fn look_around(&mut self) {
         self.shown.may_differ();
         self.guard();
@@ -317,7 +319,7 @@ impl Driver {
         self.news.defer_acks(defers && self.ha().gate.is_open());
     }
 
-    /// Who is let in by other nodes follows the settings as they are now.
+    /// Applies the current password and protected mode to connections between nodes.
     fn guard(&mut self) {
         let values = self.shared.values();
         let password = password(&values);
@@ -356,7 +358,7 @@ impl Driver {
                 self.shared.replication.primary_is_at((id, shard.epoch), host, port);
             }
         }
-        self.tell(Input::Applied(applied.facts)).await;
+        self.tell(NodeInput::Applied(applied.facts)).await;
         self.tune_links();
         self.follow_names();
         self.place_slots();
@@ -394,8 +396,8 @@ impl Driver {
         let is_void = self.news.is_loaded() && self.shared.replication.has_given_up(&self.shared);
         let acks = acks.into_iter().map(|((from, epoch), offset)| (from, epoch, offset)).collect();
         let receiving = self.news.take_receiving().into_iter().collect();
-        let news = node::News { done, drained, resync, position, shard, is_void, acks, receiving };
-        self.tell(Input::News(news)).await;
+        let news = node::DataReport { done, drained, resync, position, shard, is_void, acks, receiving };
+        self.tell(NodeInput::News(news)).await;
     }
 
     /// A node as people know it, or where other nodes find it while the deployment does not know it yet.
@@ -420,13 +422,13 @@ impl Driver {
             self.shared.fail(&format!("this node cannot take part in its deployment any more: {why}"));
             return;
         }
-        self.tell(Input::Standing(standing)).await;
+        self.tell(NodeInput::Standing(standing)).await;
     }
 
     async fn on_message(&mut self, from: Peer, bytes: &[u8]) {
-        let sender = Sender { node: NodeId(from.node), address: from.address, cluster: from.cluster };
+        let sender = MessageSender { node: NodeId(from.node), address: from.address, cluster: from.cluster };
         match message::decode(bytes) {
-            Ok(message) => self.tell(Input::Message(sender, message)).await,
+            Ok(message) => self.tell(NodeInput::Message(sender, message)).await,
             Err(error) => {
                 let why = "sent a message that this version does not understand";
                 tracing::warn!("{} {why}: {error}", self.name(NodeId(from.node)));
@@ -436,18 +438,22 @@ impl Driver {
 
     async fn on_request(&mut self, request: Request) {
         let (wanted, done) = match request {
-            Request::Failover { to, leaving, done } => (node::Request::FailOver { to, leaving }, done),
-            Request::Leave { stops: true, done } => (node::Request::Leave, done),
-            Request::Leave { stops: false, done } => (node::Request::Stay, done),
-            Request::Forget { node, done } => (node::Request::Forget(node), done),
-            Request::Refound { cluster, done } => (node::Request::Refound(cluster), done),
+            Request::Failover { to, leaving, done } => {
+                (node::OperatorRequest::FailOver { to, leaving }, done)
+            }
+            Request::Leave { stops: true, done } => (node::OperatorRequest::Leave, done),
+            Request::Leave { stops: false, done } => (node::OperatorRequest::Stay, done),
+            Request::Forget { node, done } => (node::OperatorRequest::Forget(node), done),
+            Request::Refound { cluster, done } => (node::OperatorRequest::Refound(cluster), done),
             Request::Find { address, done } => return answer(done, self.find(address).await),
             Request::Claim { slots, done } => {
                 self.claims.extend(slots);
                 self.asked_for_slots += 1;
                 return answer(done, Ok(()));
             }
-            Request::Set { name, value, done } => return self.decide(Entry::Set { name, value }, done),
+            Request::Set { name, value, done } => {
+                return self.decide(TopologyEntry::Set { name, value }, done);
+            }
             Request::Decide { entry, done } => return self.decide(entry, done),
             Request::Settle { entry, done } => {
                 let group = self.group.clone();
@@ -466,7 +472,7 @@ impl Driver {
                 return answer(done, Ok(()));
             }
             Request::Join { invitation, done } => {
-                self.departure = Some(Departure::Invited(invitation));
+                self.departure = Some(ResetReason::Invited(invitation));
                 return answer(done, Ok(()));
             }
         };
@@ -476,19 +482,19 @@ impl Driver {
         answer(done, outcome.map_err(ToOwned::to_owned));
     }
 
-    /// The deployment does without this node.
+    /// Notes that the deployment has removed this node.
     fn leave(&mut self) {
-        self.departure = Some(Departure::Forgotten { was_replica: self.was_replica });
+        self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
     }
 
     /// Has all nodes agree on something that no controller has decided.
-    fn decide(&self, entry: Entry, done: Done) {
+    fn decide(&self, entry: TopologyEntry, done: Done) {
         let group = self.group.clone();
         tokio::spawn(async move {
             let outcome = match group.propose_anywhere(&entry).await {
                 Ok((_, Ok(_))) => Ok(()),
                 // A setting is what it was.
-                Ok((_, Err(_))) if matches!(entry, Entry::Set { .. }) => Ok(()),
+                Ok((_, Err(_))) if matches!(entry, TopologyEntry::Set { .. }) => Ok(()),
                 Ok((_, Err(void))) => Err(void.to_string()),
                 Err(error) => Err(error.to_string()),
             };
@@ -496,7 +502,7 @@ impl Driver {
         });
     }
 
-    pub(super) fn propose_anywhere(&self, entry: Entry) {
+    pub(super) fn propose_anywhere(&self, entry: TopologyEntry) {
         let group = self.group.clone();
         tokio::spawn(async move {
             // What comes of it is seen when it is applied; what is lost is proposed again.
@@ -506,27 +512,29 @@ impl Driver {
         });
     }
 
-    async fn tell(&mut self, input: Input) {
+    async fn tell(&mut self, input: NodeInput) {
         let mut effects = Vec::new();
         self.node.step(redoubt_consensus::now(), input, &mut effects);
         self.carry_out(effects).await;
     }
 
-    async fn carry_out(&mut self, effects: Vec<Effect>) {
+    async fn carry_out(&mut self, effects: Vec<NodeEffect>) {
         for effect in effects {
             match effect {
-                Effect::NewLife(incarnation) => {
+                NodeEffect::NewLife(incarnation) => {
                     if !self.new_life(incarnation).await {
                         // Nothing may leave any more: the number is not this process's.
                         return self.group.stop().await;
                     }
                 }
-                Effect::Hello(addresses, hello, promised) => {
+                NodeEffect::Hello(addresses, hello, promised) => {
                     if self.promise.keep(&self.group, promised).await {
-                        addresses.iter().for_each(|address| self.send_to(address, &Message::Hello(hello)));
+                        addresses
+                            .iter()
+                            .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
                     }
                 }
-                Effect::Initialise(places) => {
+                NodeEffect::Initialise(places) => {
                     if peers::initialise(&self.group, places).await {
                         settings::begin(&self.shared.config.read(), &self.group);
                     }
@@ -536,62 +544,62 @@ impl Driver {
         }
     }
 
-    fn carry_out_at_once(&mut self, effect: Effect) {
+    fn carry_out_at_once(&mut self, effect: NodeEffect) {
         match effect {
-            Effect::Tell(nodes, message) => self.send(&nodes, &message),
-            Effect::TellAt(address, message) => self.send_to(&address, &message),
-            Effect::Propose(entry) => self.propose(entry),
-            Effect::Regroup(step) => self.regroup(step),
-            Effect::Transfer(to) => self.transfer(to),
-            Effect::Order(number, order) => self.order(number, order),
-            Effect::Hold(on) => self.ha().hold(&self.shared, on),
-            Effect::Release(offset) => self.ha().release(offset),
-            Effect::WatchEnd(on) => {
+            NodeEffect::Tell(nodes, message) => self.send(&nodes, &message),
+            NodeEffect::TellAt(address, message) => self.send_to(&address, &message),
+            NodeEffect::Propose(entry) => self.propose(entry),
+            NodeEffect::Regroup(step) => self.regroup(step),
+            NodeEffect::Transfer(to) => self.transfer(to),
+            NodeEffect::Order(number, order) => self.order(number, order),
+            NodeEffect::Hold(on) => self.ha().hold(&self.shared, on),
+            NodeEffect::Release(offset) => self.ha().release(offset),
+            NodeEffect::WatchEnd(on) => {
                 if self.shared.replication.watch_end(on) {
                     self.news.arrived.notify_one();
                 }
             }
-            Effect::Keep(from) => self.shared.replication.keep_for_others(from),
-            Effect::InSync(members) => self.shared.replication.set_in_sync(members),
-            Effect::Writes(writes) => {
+            NodeEffect::Keep(from) => self.shared.replication.keep_for_others(from),
+            NodeEffect::InSync(members) => self.shared.replication.set_in_sync(members),
+            NodeEffect::Writes(writes) => {
                 self.ha().gate.set_writes(writes);
                 self.tune_links();
                 self.refresh_gate();
             }
-            Effect::Serve(until) => {
+            NodeEffect::Serve(until) => {
                 let served = self.ha().gate.serve(until);
                 self.shared.log.leased(self.ha().gate.leases());
                 if !served {
                     self.refresh_gate();
                 }
             }
-            Effect::Lapse => self.lapse(),
-            Effect::Fence => self.fence(),
-            Effect::Drain(number) => self.drain(number),
-            Effect::Event(event) => super::events::tell(&event, &self.ha().view()),
-            Effect::Meeting(decision) => {
+            NodeEffect::Lapse => self.lapse(),
+            NodeEffect::Fence => self.fence(),
+            NodeEffect::Drain(number) => self.drain(number),
+            NodeEffect::Event(event) => super::events::tell(&event, &self.ha().view()),
+            NodeEffect::Meeting(decision) => {
                 super::events::tell_meeting(&decision, &self.shared.values().ha);
             }
-            Effect::StartOver => self.leave(),
-            Effect::Learn(process, address) => self.group.learn(process, &address),
-            Effect::Refound(cluster, left) => self.departure = Some(Departure::Refounds(cluster, left)),
-            Effect::Rejoin(cluster, address) => {
+            NodeEffect::StartOver => self.leave(),
+            NodeEffect::Learn(process, address) => self.group.learn(process, &address),
+            NodeEffect::Refound(cluster, left) => self.departure = Some(ResetReason::Refounds(cluster, left)),
+            NodeEffect::Rejoin(cluster, address) => {
                 let invitation = Invitation {
                     peers: vec![address],
                     cluster: Some(cluster),
                     keeps_data: true,
                     ..Invitation::default()
                 };
-                self.departure = Some(Departure::Invited(invitation));
+                self.departure = Some(ResetReason::Invited(invitation));
             }
-            Effect::NewLife(_) | Effect::Hello(..) | Effect::Initialise(_) => {
+            NodeEffect::NewLife(_) | NodeEffect::Hello(..) | NodeEffect::Initialise(_) => {
                 unreachable!("what waits for the disk is carried out by the caller")
             }
         }
     }
 
-    /// On the disk before anybody hears of it. Nothing else is done meanwhile: if that takes long, another may lead the group.
-    /// Says whether the number is this process's.
+    /// Persists a new incarnation before it is announced. The driver does nothing else meanwhile; if that takes long,
+    /// another node may become Raft leader. Returns true if the incarnation is this process's.
     async fn new_life(&mut self, incarnation: Incarnation) -> bool {
         let group = self.group.clone();
         let mut written = std::pin::pin!(group.new_life(incarnation));
@@ -614,21 +622,21 @@ impl Driver {
         outcome.is_ok()
     }
 
-    fn send(&self, nodes: &[NodeId], message: &Message) {
+    fn send(&self, nodes: &[NodeId], message: &ControlMessage) {
         match message::encode(message) {
             Ok(bytes) => nodes.iter().for_each(|node| self.group.control(*node, bytes.clone())),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
-    fn send_to(&self, address: &str, message: &Message) {
+    fn send_to(&self, address: &str, message: &ControlMessage) {
         match message::encode(message) {
             Ok(bytes) => self.group.control_to(address, bytes),
             Err(error) => tracing::error!("A message to other nodes could not be written: {error}"),
         }
     }
 
-    fn propose(&self, entry: Entry) {
+    fn propose(&self, entry: TopologyEntry) {
         let group = self.group.clone();
         tokio::spawn(async move {
             // What comes of it is seen when it is applied; what is lost is proposed again.
@@ -652,14 +660,14 @@ impl Driver {
         self.regrouping = Some(tokio::spawn(regroup(self.group.clone(), step, done)));
     }
 
-    fn order(&mut self, number: u64, order: Order) {
+    fn order(&mut self, number: u64, order: DataOrder) {
         let address = match &order {
-            Order::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
+            DataOrder::Follow { primary, .. } => self.node.topology().members.get(&primary.node),
             _ => None,
         };
         let address = address.and_then(|member| host_and_port(&member.announcement.clients));
         let cluster = self.group.cluster().unwrap_or_default();
-        self.orders.give(Task { number, order, cluster, address });
+        self.orders.give(OrderTask { number, order, cluster, address });
     }
 
     /// Commands on data and their replies wait for the next lease.
@@ -679,7 +687,7 @@ impl Driver {
         self.refresh_gate();
     }
 
-    /// Has commands looked at more closely unless all is well, and has those look again that wait.
+    /// Sets `GATED` unless the gate is fully open, and wakes all clients so that waiting ones check again.
     fn refresh_gate(&self) {
         self.shared.situation.set(Situation::GATED, !self.ha().gate.is_open());
         for client in &self.shared.clients {
@@ -700,8 +708,8 @@ impl Driver {
     }
 }
 
-/// `done` says what has changed then.
-async fn regroup(group: Group, step: GroupStep, done: String) {
+/// Performs one step of a Raft membership change. `done` describes the change for the log.
+async fn regroup(group: HaRaftGroup, step: GroupStep, done: String) {
     let outcome = match &step {
         GroupStep::End => group.end_change().await,
         GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,

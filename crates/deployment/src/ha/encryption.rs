@@ -2,13 +2,14 @@
 
 use redoubt_consensus::{Encryption, Stream};
 use redoubt_system::socket::Socket;
-use redoubt_system::tls::{Tls, TlsSocket, UnknownSocket};
+use redoubt_system::tls::{MaybeTlsSocket, Tls, TlsSocket};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 
-/// Encrypts them if the settings say so. While the nodes are being switched over, connections that are there stay as they are.
+/// Applies TLS to connections between nodes if the settings ask for it. Existing connections stay as they are while the
+/// nodes are switched over.
 pub(crate) struct NodeEncryption(pub(crate) Arc<Tls>);
 
 impl fmt::Debug for NodeEncryption {
@@ -26,7 +27,7 @@ impl Encryption for NodeEncryption {
     }
 
     fn answer(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
-        let socket = UnknownSocket::new(stream, self.0.for_nodes());
+        let socket = MaybeTlsSocket::new(stream, self.0.for_nodes());
         Ok(Box::new(Socket::Unknown(Box::new(socket))))
     }
 }

@@ -1,54 +1,56 @@
-//! What happens in a deployment, a line each in the log.
+//! Log messages for the events of a deployment.
 
 use super::View;
 use redoubt_config::HaValues;
 use redoubt_ha::NodeId;
-use redoubt_ha::bootstrap::Decision;
-use redoubt_ha::event::{Cause, Event, Fenced, Waiting};
+use redoubt_ha::bootstrap::BootstrapDecision;
+use redoubt_ha::event::{FailoverBlocker, FailoverCause, FenceReason, HaEvent};
 use redoubt_ha::group::GroupStep;
 use redoubt_ha::topology::Topology;
 
-/// Says what has happened, in a deployment that looked like this just before.
-pub(super) fn tell(event: &Event, view: &View) {
+/// Logs an event. `view` is the deployment just before it.
+pub(super) fn tell(event: &HaEvent, view: &View) {
     let name = |node| name(&view.topology, node);
     match event {
-        Event::TookOffice => tracing::info!("This node decides for the deployment"),
-        Event::FailingOver { to, cause, .. } => {
+        HaEvent::TookOffice => tracing::info!("This node decides for the deployment"),
+        HaEvent::FailingOver { to, cause, .. } => {
             let to = name(to.node);
             match reason(*cause) {
-                None if *cause == Cause::Planned => tracing::info!("Planned handover to {to}"),
+                None if *cause == FailoverCause::Planned => tracing::info!("Planned handover to {to}"),
                 None => tracing::info!("{to} is the first primary"),
                 Some(why) => tracing::warn!("Failover to {to}: the primary {why}"),
             }
         }
-        Event::NoCandidate { why: Waiting::ForMember(node), .. } => {
+        HaEvent::NoCandidate { why: FailoverBlocker::ForMember(node), .. } => {
             tracing::warn!(
                 "No primary: waiting for {}, which has what was acknowledged. Start it again",
                 name(*node)
             );
         }
-        Event::NoCandidate { why: Waiting::ForCandidate, .. } => {
+        HaEvent::NoCandidate { why: FailoverBlocker::ForCandidate, .. } => {
             tracing::warn!("No primary: the nodes in sync have replica-priority 0, hang, or load their data");
         }
-        Event::NoCandidate { why: Waiting::ForFounders, .. } => {
+        HaEvent::NoCandidate { why: FailoverBlocker::ForFounders, .. } => {
             tracing::info!("No primary yet: waiting for all nodes of the deployment to be ready");
         }
-        Event::PossibleLoss { from, .. } => tracing::error!(
+        HaEvent::PossibleLoss { from, .. } => tracing::error!(
             "All nodes with the newest data have restarted: going on from {from}, the best copy there is. Acknowledged \
              writes after it that were on no disk are lost"
         ),
-        Event::Leading { epoch } => tracing::info!("This node is the primary of epoch {epoch}"),
-        Event::Following { primary, epoch } => {
+        HaEvent::Leading { epoch } => tracing::info!("This node is the primary of epoch {epoch}"),
+        HaEvent::Following { primary, epoch } => {
             tracing::info!("This node follows {} in epoch {epoch}", name(primary.node));
         }
-        Event::Fenced(Fenced::LeaseLost) => {
+        HaEvent::Fenced(FenceReason::LeaseLost) => {
             tracing::warn!("Refusing writes: {}", unreachable(view));
         }
-        Event::Fenced(Fenced::Deposed) => tracing::warn!("Refusing writes: another node is the primary now"),
-        Event::Fenced(Fenced::HandedOver) => {
+        HaEvent::Fenced(FenceReason::Deposed) => {
+            tracing::warn!("Refusing writes: another node is the primary now")
+        }
+        HaEvent::Fenced(FenceReason::HandedOver) => {
             tracing::info!("This node has handed over and takes no more writes")
         }
-        Event::HandoverFailed => tracing::warn!("The handover was given up: this node goes on as primary"),
+        HaEvent::HandoverFailed => tracing::warn!("The handover was given up: this node goes on as primary"),
     }
 }
 
@@ -63,7 +65,7 @@ pub(super) fn tell_majority(before: &View, is_lost: bool) {
     }
 }
 
-/// What a change of the nodes is, once it is made.
+/// Describes a completed membership change.
 pub(super) fn regrouped(step: &GroupStep, name: impl Fn(NodeId) -> String) -> String {
     match step {
         GroupStep::End => "The last change of who votes is complete".into(),
@@ -92,26 +94,26 @@ fn unreachable(view: &View) -> String {
     }
 }
 
-/// What the primary did that another takes over; nothing if nothing was wrong.
-fn reason(cause: Cause) -> Option<String> {
+/// Describes the fault of the old primary that caused a failover; `None` if there was no fault.
+fn reason(cause: FailoverCause) -> Option<String> {
     Some(match cause {
-        Cause::First | Cause::Planned => return None,
-        Cause::Silent(span) => format!("was silent for {span}"),
-        Cause::Restarted => "has restarted".into(),
-        Cause::Forgotten => "is no longer a member".into(),
-        Cause::Stalled(span) => format!("has not served its clients for {span}"),
-        Cause::Blocked(span) => format!("has reached no replica for {span}"),
-        Cause::AllRestarted => "and all nodes in sync have restarted".into(),
-        Cause::Unwritable => "cannot write to its disk".into(),
+        FailoverCause::First | FailoverCause::Planned => return None,
+        FailoverCause::Silent(span) => format!("was silent for {span}"),
+        FailoverCause::Restarted => "has restarted".into(),
+        FailoverCause::Forgotten => "is no longer a member".into(),
+        FailoverCause::Stalled(span) => format!("has not served its clients for {span}"),
+        FailoverCause::Blocked(span) => format!("has reached no replica for {span}"),
+        FailoverCause::AllRestarted => "and all nodes in sync have restarted".into(),
+        FailoverCause::Unwritable => "cannot write to its disk".into(),
     })
 }
 
-/// What is waited for before there is a deployment.
-pub(super) fn tell_meeting(decision: &Decision, values: &HaValues) {
+/// Logs the progress of bootstrapping a deployment.
+pub(super) fn tell_meeting(decision: &BootstrapDecision, values: &HaValues) {
     match decision {
-        Decision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
-        Decision::Join(_) => tracing::info!("Joining the deployment that is there already"),
-        Decision::Initialise(_) => {}
+        BootstrapDecision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
+        BootstrapDecision::Join(_) => tracing::info!("Joining the deployment that is there already"),
+        BootstrapDecision::Initialise(_) => {}
     }
 }
 

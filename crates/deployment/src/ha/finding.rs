@@ -1,7 +1,7 @@
-//! What a node of a cluster that people have made does to have its place: it asks for slots that nobody serves, and looks for the
-//! others where they may be now.
+//! Duties of a node in a manually managed cluster: claiming unserved slots, and finding peers whose addresses have
+//! changed.
 
-use super::driver::Driver;
+use super::driver::HaDriver;
 use super::settings::HOST_NAME;
 use super::{peers, view};
 use redoubt_config::{host_and_port, join_host_port};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// Time between two proposals of the same, unless something has come of it.
 const CLAIM_AGAIN: Duration = Duration::from_secs(1);
 
-impl Driver {
+impl HaDriver {
     /// Has the slots that this node had before it came to this deployment, or is to have now, once it leads a shard: as far as
     /// nobody else serves them.
     pub(super) async fn claim_slots(&mut self) {
@@ -53,7 +53,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Addresses may all change at once, and names still lead to the nodes.
+    /// Updates the hostnames at which peers are looked for, since all addresses may change at once.
     pub(super) fn follow_names(&mut self) {
         let places = named_places(self.node.topology());
         if places != self.places {
@@ -68,7 +68,7 @@ impl Driver {
     }
 }
 
-/// Where members talk to each other, by the names that they have announced (`cluster-announce-hostname`).
+/// Returns the members' peer addresses, using their announced hostnames (`cluster-announce-hostname`).
 fn named_places(topology: &Topology) -> Vec<String> {
     let names = topology.settings.range(HOST_NAME.to_owned()..);
     let names = names.take_while(|(key, _)| key.starts_with(HOST_NAME));

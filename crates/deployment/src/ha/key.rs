@@ -1,9 +1,9 @@
 //! The key by which the nodes of a deployment know each other, whatever becomes of users and passwords. They agree on it as on a setting.
 
-use super::peers::Group;
+use super::peers::HaRaftGroup;
 use super::settings::HOST_NAME;
 use redoubt_consensus::Secret;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::Topology;
 use redoubt_links::NodeLogin;
 use std::sync::LazyLock;
@@ -15,21 +15,21 @@ static NAME: LazyLock<String> = LazyLock::new(|| format!("{HOST_NAME}all nodes, 
 /// Between two proposals.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The key, as this node has it.
+/// This node's copy of the key with which nodes authenticate each other.
 #[derive(Debug, Default)]
 pub(super) struct NodeKey {
     key: String,
     proposed: Option<Instant>,
 }
 
-/// Whether an agreed fact is the key, and not what a node is called.
+/// True if a replicated setting is the node key and not a hostname.
 pub(crate) fn is_key(fact: &str) -> bool {
     fact == *NAME
 }
 
 impl NodeKey {
     /// The entry that gives a deployment a key which has none.
-    pub(super) fn missing(&mut self, topology: &Topology) -> Option<Entry> {
+    pub(super) fn missing(&mut self, topology: &Topology) -> Option<TopologyEntry> {
         if topology.settings.contains_key(&*NAME) || self.proposed.is_some_and(|at| at.elapsed() < AGAIN) {
             return None;
         }
@@ -37,11 +37,11 @@ impl NodeKey {
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes).ok()?;
         let key = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        Some(Entry::Set { name: NAME.clone(), value: Some(key) })
+        Some(TopologyEntry::Set { name: NAME.clone(), value: Some(key) })
     }
 
-    /// Lives by the key that was agreed on.
-    pub(super) fn take_over(&mut self, facts: &Topology, nodes: &NodeLogin, group: &Group) {
+    /// Starts using the key that the deployment has committed.
+    pub(super) fn take_over(&mut self, facts: &Topology, nodes: &NodeLogin, group: &HaRaftGroup) {
         let Some(key) = facts.settings.get(&*NAME).filter(|key| **key != self.key) else { return };
         self.key.clone_from(key);
         nodes.agree(key);

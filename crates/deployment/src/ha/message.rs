@@ -1,13 +1,13 @@
-//! What nodes say to each other beside Raft, as bytes.
+//! Encoding of the messages that nodes exchange outside Raft.
 
 use redoubt_consensus::codec::{self, CodecError, RecordKind};
-use redoubt_ha::message::Message;
+use redoubt_ha::message::ControlMessage;
 
-pub(super) fn encode(message: &Message) -> Result<Vec<u8>, CodecError> {
+pub(super) fn encode(message: &ControlMessage) -> Result<Vec<u8>, CodecError> {
     codec::encode(RecordKind::Control, message)
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Message, CodecError> {
+pub(super) fn decode(bytes: &[u8]) -> Result<ControlMessage, CodecError> {
     codec::decode(RecordKind::Control, bytes)
 }
 
@@ -20,10 +20,10 @@ mod tests {
     fn messages_travel() {
         let process = Process { node: NodeId(1), incarnation: Incarnation(2) };
         for message in [
-            Message::Join(process, "a:1".into()),
-            Message::Forget(NodeId(7)),
-            Message::Forgotten(NodeId(7), 8),
-            Message::Silent(vec![NodeId(7)]),
+            ControlMessage::Join(process, "a:1".into()),
+            ControlMessage::Forget(NodeId(7)),
+            ControlMessage::Forgotten(NodeId(7), 8),
+            ControlMessage::Silent(vec![NodeId(7)]),
         ] {
             assert_eq!(decode(&encode(&message).unwrap()).unwrap(), message);
         }
@@ -34,9 +34,9 @@ mod tests {
     #[test]
     fn what_other_versions_say_is_understood() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        assert_eq!(hex(&encode(&Message::Forget(NodeId(7))).unwrap()), "a7010b000200000067a611c30507");
+        assert_eq!(hex(&encode(&ControlMessage::Forget(NodeId(7))).unwrap()), "a7010b000200000067a611c30507");
         assert_eq!(
-            hex(&encode(&Message::Forgotten(NodeId(7), 8)).unwrap()),
+            hex(&encode(&ControlMessage::Forgotten(NodeId(7), 8)).unwrap()),
             "a7010b00030000000a0146ef060708"
         );
     }

@@ -19,9 +19,9 @@ mod key;
 mod message;
 mod peers;
 mod place;
+mod published;
 mod settings;
 mod show;
-mod shown;
 mod start;
 mod view;
 mod watchdog;
@@ -35,7 +35,7 @@ pub(crate) use settings::HOST_NAME;
 #[doc(hidden)]
 pub use settings::{FOLLOW, agree};
 #[doc(hidden)]
-pub use start::{Started, know_oneself, start};
+pub use start::{ReadyNode, know_oneself, start};
 pub use view::{Endpoint, Failover, Heard, Role, Route, View};
 
 use crate::Shared;
@@ -45,7 +45,7 @@ use redoubt_consensus::{Connection, Connections, Traffic};
 use redoubt_engine::log::ReleaseGate;
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::ranges;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -55,29 +55,29 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// Time that this node may take to learn what all have agreed on.
 const TAKE_OVER: Duration = Duration::from_secs(5);
 
-/// What an operator wants. The answer says what became of it, or why nothing will.
+/// An operator's request to the failover driver. The answer gives its result, or the reason for refusing it.
 #[derive(Debug)]
 pub enum Request {
     /// Another primary, as planned; nobody named: whoever has everything first. Answered when the deployment has accepted
     /// it, not when it is done: the view tells that.
     Failover {
-        /// Who is to lead.
+        /// The node that is to become primary.
         to: Option<NodeId>,
-        /// Whether this node is about to stop.
+        /// True if this node is about to stop.
         leaving: bool,
         /// The answer.
         done: Done,
     },
     /// This node, a replica, is about to stop: it leaves the in-sync set, or comes back since it does not stop after all.
     Leave {
-        /// Whether it stops.
+        /// True if the node stops; false if its shutdown was cancelled.
         stops: bool,
         /// The answer.
         done: Done,
     },
     /// The node is gone for good.
     Forget {
-        /// Who.
+        /// The node to remove.
         node: NodeId,
         /// The answer.
         done: Done,
@@ -91,7 +91,7 @@ pub enum Request {
     },
     /// A node of this deployment is at another address now.
     Find {
-        /// Where it talks to nodes.
+        /// The node's peer address.
         address: String,
         /// The answer, once that is known.
         done: Done,
@@ -105,15 +105,15 @@ pub enum Request {
     },
     /// All nodes are to agree on this.
     Decide {
-        /// What.
-        entry: Entry,
+        /// The entry to commit.
+        entry: TopologyEntry,
         /// The answer, once they do or it is void.
         done: Done,
     },
     /// An entry is to go through the log.
     Settle {
-        /// What.
-        entry: Entry,
+        /// The entry to append.
+        entry: TopologyEntry,
         /// Its index.
         done: oneshot::Sender<Result<u64, String>>,
     },
@@ -124,7 +124,7 @@ pub enum Request {
     },
     /// This node leaves its deployment, which is itself alone, and joins another.
     Join {
-        /// Which.
+        /// The deployment to join.
         invitation: Invitation,
         /// The answer, when it begins to.
         done: Done,
@@ -140,20 +140,21 @@ pub enum Request {
     },
 }
 
-/// Where the answer to a request goes.
+/// Channel for the answer to a request.
 pub type Done = oneshot::Sender<Result<(), String>>;
 
 /// Failover, as the rest of the server sees it. Part of `Shared`, where it is switched on.
 pub struct Ha {
-    /// What the threads that serve clients look at.
+    /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,
     view: watch::Sender<Arc<View>>,
     requests: mpsc::UnboundedSender<Request>,
     /// Holds replies back until the in-sync set has what they tell of, while this node leads.
     hold: Mutex<Option<ReleaseGate>>,
     /// Told when the data is loaded.
-    news: OnceLock<Arc<data::News>>,
-    /// What may be missing since the deployment has gone on without a majority; until whoever asked for that is told.
+    news: OnceLock<Arc<data::DataPlaneEvents>>,
+    /// Description of the data that may be lost after continuing without a majority; kept until it is reported to the
+    /// operator.
     pub missing: Mutex<String>,
     /// Index of the last entry that the view tells of.
     applied: AtomicU64,
@@ -161,7 +162,7 @@ pub struct Ha {
     claims: (AtomicU64, AtomicU64),
     /// This node knew its deployment when it started.
     had_record: AtomicBool,
-    /// Those of the node that runs; it is another after it began anew.
+    /// Peer connections of the running node; replaced when the node starts over.
     connections: Mutex<Arc<Connections>>,
     /// Taken by the driver when it starts.
     pending: Mutex<Option<mpsc::UnboundedReceiver<Request>>>,
@@ -185,7 +186,7 @@ impl Ha {
         }
     }
 
-    /// What is known now.
+    /// Returns the current view of the deployment.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.borrow())
@@ -196,13 +197,13 @@ impl Ha {
         self.connections.lock().list()
     }
 
-    /// What has gone over them.
+    /// Returns the traffic counters of the connections between nodes.
     #[inline]
     pub fn traffic(&self) -> Traffic {
         self.connections.lock().traffic()
     }
 
-    /// Tells of every change of what is known.
+    /// Returns a receiver that is notified of every new view.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<View>> {
         self.view.subscribe()
@@ -276,14 +277,14 @@ impl Ha {
     ///
     /// # Errors
     /// Why that is not known.
-    pub(crate) fn agreed_blocking(&self, entry: Entry) -> Result<u64, String> {
+    pub(crate) fn agreed_blocking(&self, entry: TopologyEntry) -> Result<u64, String> {
         let (done, answer) = oneshot::channel();
         let gone = || "the server is shutting down".to_owned();
         self.requests.send(Request::Settle { entry, done }).map_err(|_| gone())?;
         answer.blocking_recv().map_err(|_| gone())?
     }
 
-    /// Whether this is the name of the deployment, as nodes say it to each other.
+    /// True if this is the deployment's id, in the hexadecimal form that nodes exchange.
     pub fn is_of(&self, deployment: &[u8]) -> bool {
         self.view().cluster.is_some_and(|id| format!("{id:032x}").as_bytes() == deployment)
     }
@@ -304,16 +305,16 @@ impl Ha {
         answer.blocking_recv().map_err(|_| gone())?
     }
 
-    /// Has all nodes agree on an entry. Returns when whoever asks this node next finds it done.
+    /// Commits an entry through Raft, and returns once this node's view shows it.
     ///
     /// # Errors
     /// Why it was refused.
-    pub fn decide(&self, entry: &Entry) -> Result<(), String> {
+    pub fn decide(&self, entry: &TopologyEntry) -> Result<(), String> {
         self.request_blocking(|done| Request::Decide { entry: entry.clone(), done })?;
         self.await_view(|view| view.shows(entry), TAKE_OVER)
     }
 
-    /// Returns when this node knows of something that was agreed on.
+    /// Blocks until the view satisfies `done`, for at most `limit`.
     ///
     /// # Errors
     /// When it does not in time.
@@ -449,7 +450,7 @@ impl Ha {
         ))
     }
 
-    /// The data is loaded.
+    /// Tells the driver that the data is loaded.
     pub fn loaded(&self) {
         if let Some(news) = self.news.get() {
             news.loaded();
@@ -461,7 +462,7 @@ impl Ha {
         self.view.send_replace(Arc::new(view));
     }
 
-    /// Whether replies that are written from now on wait for copies. What waits for them goes on waiting.
+    /// Sets whether new replies wait for the in-sync replicas. Replies that already wait go on waiting.
     fn hold(&self, shared: &Shared, on: bool) {
         let mut hold = self.hold.lock();
         if on {

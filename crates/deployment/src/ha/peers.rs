@@ -1,17 +1,17 @@
-//! Where the nodes of `ha-peers` are, and what this node has promised them before there is a deployment (rule 8).
+//! Resolves the nodes of `ha-peers`, and persists this node's promises to them during bootstrap (rule 8).
 
 use redoubt_consensus::codec::{self, RecordKind};
 use redoubt_ha::NodeId;
-use redoubt_ha::bootstrap::Attempt;
+use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::topology::Topology;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tokio::sync::mpsc;
 
 /// One node of the Raft group of a deployment.
-pub(super) type Group = redoubt_consensus::Driver<Topology>;
+pub(super) type HaRaftGroup = redoubt_consensus::Driver<Topology>;
 
-/// What is kept on the disk of what was promised.
+/// Key under which the bootstrap promise is stored on disk.
 const KEPT: &str = "bootstrap";
 /// The Raft port is the client port and this.
 pub(super) const RAFT_PORT_OFFSET: u16 = 10_000;
@@ -49,23 +49,23 @@ async fn look_up_for(peers: Vec<(String, u16)>, met: Vec<String>, found: mpsc::S
     }
 }
 
-/// How often this node has tried to begin a deployment, and whose try it takes part in.
-type Promised = (u64, Option<Attempt>);
+/// Number of this node's bootstrap attempts, and the attempt that it takes part in.
+type BootstrapPromise = (u64, Option<BootstrapAttempt>);
 
-/// What was promised, as the disk has it.
-pub(super) struct Promise(Option<Vec<u8>>);
+/// The bootstrap promise as it is stored on disk.
+pub(super) struct StoredPromise(Option<Vec<u8>>);
 
-impl Promise {
-    pub(super) async fn read(group: &Group) -> Promise {
-        Promise(group.kept(KEPT).await)
+impl StoredPromise {
+    pub(super) async fn read(group: &HaRaftGroup) -> StoredPromise {
+        StoredPromise(group.kept(KEPT).await)
     }
 
-    pub(super) fn kept(&self) -> Promised {
+    pub(super) fn kept(&self) -> BootstrapPromise {
         self.0.as_deref().and_then(|kept| codec::decode(RecordKind::Control, kept).ok()).unwrap_or_default()
     }
 
-    /// Says whether the disk has it.
-    pub(super) async fn keep(&mut self, group: &Group, promised: Option<Promised>) -> bool {
+    /// Persists the promise. Returns true if it is on disk.
+    pub(super) async fn keep(&mut self, group: &HaRaftGroup, promised: Option<BootstrapPromise>) -> bool {
         let Some(promised) = promised else { return true };
         let Ok(kept) = codec::encode(RecordKind::Control, &promised) else { return false };
         if self.0.as_ref() == Some(&kept) {
@@ -84,54 +84,54 @@ impl Promise {
 const JOINS: &str = "joins";
 
 /// Notes that this node joins a deployment and begins none.
-pub(super) async fn only_join(group: &Group) -> std::io::Result<()> {
+pub(super) async fn only_join(group: &HaRaftGroup) -> std::io::Result<()> {
     group.keep(JOINS, vec![1]).await
 }
 
-/// Whether that was noted.
-pub(super) async fn only_joins(group: &Group) -> bool {
+/// True if this node is marked to join a deployment and never bootstrap one.
+pub(super) async fn only_joins(group: &HaRaftGroup) -> bool {
     group.kept(JOINS).await.is_some()
 }
 
 /// Kept by a node that was told to join a deployment, until it is a member with its slots.
 const INVITED: &str = "invited";
 
-/// What a node takes along that leaves its deployment for another.
+/// State that a node takes along when it leaves its deployment to join another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Invitation {
-    /// Where nodes of the other deployment talk to each other.
+    /// Peer addresses of nodes of the other deployment.
     pub peers: Vec<String>,
     /// The slots that it had, first and last of each range.
     pub slots: Vec<(u16, u16)>,
     /// The name of the other deployment, where it is to join no other.
     pub cluster: Option<u128>,
-    /// Whether it brings its data.
+    /// True if the node keeps its data.
     pub keeps_data: bool,
 }
 
 impl Invitation {
-    /// What this node was told before it left its last deployment.
-    pub(super) async fn read(group: &Group) -> Invitation {
+    /// Reads the invitation that this node stored when it left its last deployment.
+    pub(super) async fn read(group: &HaRaftGroup) -> Invitation {
         let kept = group.kept(INVITED).await;
         let (peers, slots) =
             kept.and_then(|kept| codec::decode(RecordKind::Control, &kept).ok()).unwrap_or_default();
         Invitation { peers, slots, ..Invitation::default() }
     }
 
-    /// What the node remembers of its last deployment.
+    /// Returns the records that the node keeps on disk when it starts over.
     pub(super) fn notes(&self) -> std::io::Result<BTreeMap<String, Vec<u8>>> {
         let kept = codec::encode(RecordKind::Control, &(&self.peers, &self.slots))?;
         Ok([(INVITED.to_owned(), kept), (JOINS.to_owned(), vec![1])].into())
     }
 
-    /// Has the disk say what it says now.
-    pub(super) async fn keep(&self, group: &Group) -> std::io::Result<()> {
+    /// Persists the invitation.
+    pub(super) async fn keep(&self, group: &HaRaftGroup) -> std::io::Result<()> {
         let kept = codec::encode(RecordKind::Control, &(&self.peers, &self.slots))?;
         group.keep(INVITED, kept).await
     }
 
-    /// The slots are this node's again.
-    pub(super) async fn settled(&mut self, group: &Group) {
+    /// Clears the invitation's slots once they have been claimed.
+    pub(super) async fn settled(&mut self, group: &HaRaftGroup) {
         self.slots.clear();
         if let Err(error) = self.keep(group).await {
             tracing::error!(
@@ -149,7 +149,7 @@ pub fn new_name() -> std::io::Result<u128> {
 }
 
 /// Begins a deployment of these nodes. Says whether it has begun.
-pub(super) async fn initialise(group: &Group, places: BTreeMap<NodeId, String>) -> bool {
+pub(super) async fn initialise(group: &HaRaftGroup, places: BTreeMap<NodeId, String>) -> bool {
     let name = match new_name() {
         Ok(name) => name,
         Err(error) => {

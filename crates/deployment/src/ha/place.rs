@@ -1,4 +1,4 @@
-//! Where clients reach this node: it changes when somebody changes its port or address while it runs.
+//! This node's client address, which follows changes of its port or address at runtime.
 
 use super::address::addresses;
 use crate::Shared;
@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// What says where a node is, among the settings, and the port it listens on.
+/// Returns the settings that determine a node's address, with its listening port, for comparison.
 fn seen(values: &Values, port: u16) -> impl PartialEq + use<> {
     let (replication, cluster) = (&values.replication, &values.ha.cluster);
     let ports = (port, replication.replica_announce_port, cluster.announce_port);
@@ -17,18 +17,22 @@ fn seen(values: &Values, port: u16) -> impl PartialEq + use<> {
     (ports, addresses.map(Clone::clone), values.bind.clone())
 }
 
-/// Looks again where this node is when its settings have changed.
-pub(super) struct OwnPlace {
+/// Recomputes this node's client address when its settings change.
+pub(super) struct OwnAddress {
     settings: Arc<Values>,
     port: u16,
-    /// What was found then; empty: nothing has changed since the start.
+    /// The recomputed address; empty: unchanged since the start.
     found: Arc<Mutex<String>>,
 }
 
-impl OwnPlace {
-    /// Of a node that has just said where it is.
-    pub(super) fn new(shared: &Shared) -> OwnPlace {
-        OwnPlace { settings: shared.values(), port: shared.port.load(Relaxed) as u16, found: Arc::default() }
+impl OwnAddress {
+    /// Creates the state for a node that has just announced its address.
+    pub(super) fn new(shared: &Shared) -> OwnAddress {
+        OwnAddress {
+            settings: shared.values(),
+            port: shared.port.load(Relaxed) as u16,
+            found: Arc::default(),
+        }
     }
 
     /// `host:port`; empty as long as it is where it was at the start.
@@ -48,7 +52,7 @@ impl OwnPlace {
     }
 }
 
-/// What a node says of itself that has these settings and ports.
+/// Builds the announcement of a node with these settings and ports.
 pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Announcement {
     let host = own_host(values);
     let (replication, cluster) = (&values.replication, &values.ha.cluster);

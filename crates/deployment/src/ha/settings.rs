@@ -1,11 +1,11 @@
 //! Settings that all nodes of a deployment have in common: agreed on through Raft, then taken over by each.
 
 use super::Request;
-use super::peers::Group;
+use super::peers::HaRaftGroup;
 use crate::Shared;
 use crate::settings::change;
 use redoubt_config::Config;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SHARDS};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 /// The primary outside of the deployment that it follows.
 pub const FOLLOW: &str = "ha-follow";
-/// How many replicas shards are to have. Primaries that went by different numbers would move slots to and fro.
+/// Setting for the number of replicas per shard. Primaries that used different numbers would move slots back and forth.
 const COPIES: &str = "cluster-replicas-per-shard";
-/// How the entries begin that are no settings, but what nodes are called: the id follows.
+/// Prefix of the entries that hold a node's hostname instead of a setting. The node id follows.
 pub(crate) const HOST_NAME: &str = "hostname of ";
-/// How long a node that has heard of a new value may take to live by it.
+/// Timeout for this node to apply a committed value.
 const TAKE_OVER: Duration = Duration::from_secs(5);
 /// Between two tries while a new deployment has no leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -79,7 +79,7 @@ fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
     }
 }
 
-/// Takes over what was agreed on. On a thread that may block.
+/// Applies the committed settings. Call it on a thread that may block.
 pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String>) {
     for (name, value) in settings {
         if name.starts_with(HOST_NAME) || holds(&shared.config.read(), name, value) {
@@ -101,10 +101,10 @@ pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String
 }
 
 /// Has the new deployment agree on its first settings, once it has a leader.
-async fn begin_with(driver: Group, settings: Vec<(String, String)>) {
+async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
     let end = Instant::now() + TAKE_OVER;
     for (name, value) in settings {
-        let entry = Entry::Set { name, value: Some(value) };
+        let entry = TopologyEntry::Set { name, value: Some(value) };
         while let Err(error) = driver.propose_anywhere(&entry).await {
             if Instant::now() > end {
                 return tracing::warn!(
@@ -117,7 +117,7 @@ async fn begin_with(driver: Group, settings: Vec<(String, String)>) {
 }
 
 /// Has a new deployment agree on its first settings: those of the node that began it, where they are decided by all.
-pub(super) fn begin(config: &Config, group: &Group) {
+pub(super) fn begin(config: &Config, group: &HaRaftGroup) {
     let value = |name: &str| config.get(&[name]).into_iter().next().map(|(_, value)| value);
     let min_replicas = value(MIN_REPLICAS).filter(|value| value != "0").unwrap_or_else(|| "auto".into());
     let mut first = vec![(MIN_REPLICAS.to_owned(), min_replicas)];

@@ -1,13 +1,13 @@
-//! What is shown of a node and its deployment to whoever looks.
+//! Publishes this node's view of its deployment.
 
-use super::driver::Driver;
-use super::shown::Shown;
+use super::driver::HaDriver;
+use super::published::LastPublished;
 use super::view::{Heard, Role, View};
 use redoubt_ha::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whether the same nodes were heard, however long ago.
+/// True if the same processes were heard from, ignoring when.
 fn is_heard_alike(before: &BTreeMap<NodeId, Heard>, now: &BTreeMap<NodeId, Heard>) -> bool {
     let alike = |one: &Heard, other: &Heard| {
         one.process == other.process && one.position.is_some() == other.position.is_some()
@@ -16,7 +16,7 @@ fn is_heard_alike(before: &BTreeMap<NodeId, Heard>, now: &BTreeMap<NodeId, Heard
         && before.iter().zip(now).all(|((one, heard), (other, again))| one == other && alike(heard, again))
 }
 
-impl Driver {
+impl HaDriver {
     fn role(&self) -> Role {
         let agent = self.node.agent();
         if let Some(epoch) = agent.leads() {
@@ -25,7 +25,7 @@ impl Driver {
         agent.follows().map_or(Role::Nobody, |(primary, epoch)| Role::Replica { primary, epoch })
     }
 
-    /// Shows what is known now to whoever looks, if it is something else than before.
+    /// Publishes a new view if anything has changed.
     pub(super) fn publish(&mut self) {
         let role = self.role();
         if !std::mem::take(&mut self.shown.may_differ) && self.shown.role == role {
@@ -37,7 +37,7 @@ impl Driver {
         let (cluster, is_cut_off) = (self.group.cluster(), self.node.is_lonely());
         let (topology, standing, heard) = (self.node.topology(), self.node.standing(), self.node.heard());
         let cannot_follow = self.node.cannot_follow(redoubt_consensus::now());
-        let Shown { failover, failovers, unplanned, .. } = self.shown;
+        let LastPublished { failover, failovers, unplanned, .. } = self.shown;
         let old = self.ha().view();
         let same = Arc::ptr_eq(&old.topology, topology)
             && (old.role, old.is_cut_off, old.me) == (role, is_cut_off, me)

@@ -1,7 +1,7 @@
 //! Starting a node: its file, its sockets, where it says it is.
 
 use super::address::{is_own, password};
-use super::driver::{Departure, Driver, Opened, PreviousNode};
+use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
 use super::encryption::NodeEncryption;
 use super::peers::RAFT_PORT_OFFSET;
 use super::place::announcement;
@@ -20,18 +20,18 @@ use tokio::sync::mpsc;
 const ATTEMPTS: usize = 100;
 const ATTEMPT: std::time::Duration = std::time::Duration::from_millis(50);
 
-/// A node that is ready to run.
-pub struct Started {
+/// The failover driver and its channels, set up but not yet running.
+pub struct ReadyNode {
     shared: Arc<Shared>,
-    driver: Driver,
+    driver: HaDriver,
     inbox: Inbox<Topology>,
     requests: mpsc::UnboundedReceiver<Request>,
 }
 
-impl Started {
+impl ReadyNode {
     /// Runs until the server stops. A node that was forgotten begins anew, as another that has its data.
     pub async fn run(self) {
-        let Started { shared, mut driver, mut inbox, mut requests } = self;
+        let ReadyNode { shared, mut driver, mut inbox, mut requests } = self;
         let _vital = VitalThread::new(&shared, "the node of the deployment");
         while let Some((former, departure)) = driver.run(inbox, &mut requests).await {
             match begin_anew(&shared, former, &departure).await {
@@ -66,25 +66,25 @@ pub async fn know_oneself(shared: &Shared) {
 async fn begin_anew(
     shared: &Arc<Shared>,
     former: PreviousNode,
-    departure: &Departure,
-) -> Result<(Driver, Inbox<Topology>), String> {
+    departure: &ResetReason,
+) -> Result<(HaDriver, Inbox<Topology>), String> {
     let dir = shared.values().dir.clone();
     // Where people make the cluster, who is forgotten is by itself again, without what it had copied, and whoever joins brings nothing.
     let is_by_hand = shared.values().ha.cluster.is_by_hand();
     match departure {
-        Departure::Forgotten { .. } => {
+        ResetReason::Forgotten { .. } => {
             let next = if is_by_hand { "it begins anew, by itself" } else { "it joins again, as another" };
             tracing::warn!("The deployment has forgotten this node: {next}");
             redoubt_consensus::discard(&dir).map_err(|error| error.to_string())?;
         }
-        Departure::Invited(invitation) => {
+        ResetReason::Invited(invitation) => {
             tracing::info!("This node joins the deployment of {}", invitation.peers.join(", "));
             let left = invitation
                 .notes()
                 .and_then(|notes| redoubt_consensus::leave_for(&dir, invitation.cluster, notes));
             left.map_err(|error| error.to_string())?;
         }
-        Departure::Refounds(cluster, left) => {
+        ResetReason::Refounds(cluster, left) => {
             tracing::warn!("A majority is given up. Nodes that go on as a new deployment: {}", left.len());
             let begun =
                 redoubt_consensus::refound(&dir, *cluster, |facts: &mut Topology| facts.keep_only(left));
@@ -92,9 +92,9 @@ async fn begin_anew(
         }
     }
     let begins_empty = match departure {
-        Departure::Forgotten { was_replica } => *was_replica,
-        Departure::Invited(invitation) => !invitation.keeps_data,
-        Departure::Refounds(..) => false,
+        ResetReason::Forgotten { was_replica } => *was_replica,
+        ResetReason::Invited(invitation) => !invitation.keeps_data,
+        ResetReason::Refounds(..) => false,
     };
     if is_by_hand && begins_empty {
         former.settled().await;
@@ -111,17 +111,17 @@ async fn begin_anew(
         }
         tokio::time::sleep(ATTEMPT).await;
     };
-    if !is_by_hand && !matches!(departure, Departure::Refounds(..)) {
+    if !is_by_hand && !matches!(departure, ResetReason::Refounds(..)) {
         super::peers::only_join(&opened.group).await.map_err(|error| error.to_string())?;
     }
-    Ok((Driver::new(opened, Some(former)).await, inbox))
+    Ok((HaDriver::new(opened, Some(former)).await, inbox))
 }
 
 /// Opens what a node needs. Its tasks run on the current runtime.
 ///
 /// # Errors
 /// A text for the operator.
-pub async fn start(shared: &Arc<Shared>) -> Result<Option<Started>, String> {
+pub async fn start(shared: &Arc<Shared>) -> Result<Option<ReadyNode>, String> {
     let Some(ha) = &shared.ha else { return Ok(None) };
     check(&shared.values())?;
     let followed = shared.config.read().get(&["replicaof"]).into_iter().next().map(|(_, value)| value);
@@ -138,14 +138,14 @@ pub async fn start(shared: &Arc<Shared>) -> Result<Option<Started>, String> {
         opened.group.stop().await;
         return Err(why);
     }
-    let driver = Driver::new(opened, None).await;
+    let driver = HaDriver::new(opened, None).await;
     let _ = ha.news.set(driver.news());
     let requests = ha.pending.lock().take().expect("a server starts once");
-    Ok(Some(Started { shared: Arc::clone(shared), driver, inbox, requests }))
+    Ok(Some(ReadyNode { shared: Arc::clone(shared), driver, inbox, requests }))
 }
 
-/// The node's file and sockets.
-async fn open(shared: &Arc<Shared>) -> Result<(Opened, Inbox<Topology>), String> {
+/// Opens the node's Raft file and sockets.
+async fn open(shared: &Arc<Shared>) -> Result<(NodeResources, Inbox<Topology>), String> {
     let values = shared.values();
     let client_port = shared.port.load(Relaxed) as u16;
     let port = match values.ha.port {
@@ -179,7 +179,7 @@ async fn open(shared: &Arc<Shared>) -> Result<(Opened, Inbox<Topology>), String>
         announcement.peers,
         me.node.0
     );
-    Ok((Opened { shared: Arc::clone(shared), group, announcement }, inbox))
+    Ok((NodeResources { shared: Arc::clone(shared), group, announcement }, inbox))
 }
 
 fn check(values: &Values) -> Result<(), String> {
@@ -196,7 +196,7 @@ fn check(values: &Values) -> Result<(), String> {
     Ok(())
 }
 
-/// Before a deployment begins: whether so few may do it that others could begin another one.
+/// Checks before bootstrap whether so few founders suffice that the other nodes could form a second deployment.
 fn check_founders(values: &Values) -> Result<(), String> {
     let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
     let founders: Vec<_> = peers.iter().filter(|peer| !values.ha.joining.contains(peer)).collect();

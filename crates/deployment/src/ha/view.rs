@@ -1,39 +1,39 @@
-//! What a node knows of its deployment: a copy, made anew with every change.
+//! A node's view of its deployment: an immutable snapshot, rebuilt on every change.
 
 use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
-use redoubt_ha::entry::Entry;
-use redoubt_ha::event::Cause;
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::event::FailoverCause;
+use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
-use redoubt_ha::node::Outlook;
-use redoubt_ha::topology::{Announcement, Member, Shard, SlotRange, Topology};
-use redoubt_ha::{Epoch, Incarnation, NodeId, Process, Span, Time, Timing};
+use redoubt_ha::topology::{Announcement, Shard, SlotAssignment, Topology, TopologyMember};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, Time, TimeSpan, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What this node is.
+/// Role of this node in its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Role {
     /// Rule 1: how every process starts.
     #[default]
     Nobody,
-    /// It follows a primary.
+    /// The node follows a primary.
     Replica {
-        /// Whom.
+        /// The primary that it follows.
         primary: Process,
         /// In this epoch.
         epoch: Epoch,
     },
-    /// It leads.
+    /// The node is the primary.
     Primary {
         /// In this epoch.
         epoch: Epoch,
-        /// Whether it has a lease, and has not handed over.
+        /// True if the node has a lease and has not handed over.
         serving: bool,
     },
 }
 
-/// Where clients reach a node.
+/// Client address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The node.
@@ -46,7 +46,7 @@ pub struct Endpoint {
 
 const CUT_OFF: &str = "a majority of the deployment's nodes cannot be reached";
 
-/// Where commands on data go.
+/// Destination of data commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
     /// They are executed here.
@@ -64,32 +64,38 @@ pub enum Route {
 pub struct Failover {
     /// Unix ms.
     pub at_ms: i64,
-    /// Who led before.
+    /// The previous primary.
     pub from: Option<NodeId>,
-    /// Who leads since.
+    /// The new primary.
     pub to: NodeId,
-    /// Why.
-    pub cause: Cause,
+    /// Cause of the failover.
+    pub cause: FailoverCause,
     /// From when writes were last known to be possible to when they were again, milliseconds; for the node that took over.
     pub took_ms: Option<u64>,
 }
 
-/// Whether every slot has a shard that is there, or was until a moment ago. `silent`: for how long a node was not heard.
-pub(super) fn is_covered(topology: &Topology, silent: impl Fn(NodeId) -> Span, patience: Span) -> bool {
+/// True if every slot has a shard with an in-sync node heard within `patience`. `silent` gives the time since a node
+/// was heard.
+pub(super) fn is_covered(
+    topology: &Topology,
+    silent: impl Fn(NodeId) -> TimeSpan,
+    patience: TimeSpan,
+) -> bool {
     let Topology { slots, shards, .. } = topology;
     let is_gone = |node: &NodeId| silent(*node) > patience;
-    let is_served =
-        |range: &SlotRange| shards.get(&range.shard).is_some_and(|shard| !shard.in_sync.keys().all(is_gone));
+    let is_served = |range: &SlotAssignment| {
+        shards.get(&range.shard).is_some_and(|shard| !shard.in_sync.keys().all(is_gone))
+    };
     let dealt: usize = slots.iter().map(|range| usize::from(range.last - range.first) + 1).sum();
     dealt == redoubt_store::SLOTS && slots.iter().all(is_served)
 }
 
-/// Whether none of the nodes that could lead a shard was heard for so long.
-pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> Span, patience: Span) -> bool {
+/// True if no in-sync node of a shard was heard within `patience`.
+pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> TimeSpan, patience: TimeSpan) -> bool {
     !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > patience)
 }
 
-/// What this node knows of its deployment.
+/// Snapshot of the deployment as this node knows it.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The deployment's name for Sentinel clients.
@@ -104,11 +110,11 @@ pub struct View {
     pub cluster: Option<u128>,
     /// The facts all agree on.
     pub topology: Arc<Topology>,
-    /// What this node is.
+    /// Role of this node in its shard.
     pub role: Role,
-    /// What it is in the Raft group.
+    /// Status of this node in the Raft group.
     pub standing: Standing,
-    /// Whether it has heard of no Raft leader for so long that nothing can be agreed on.
+    /// True while this node cannot reach a majority: it has not heard of a Raft leader for too long.
     pub is_cut_off: bool,
     /// Since when this node listens: those that it has never heard are silent from then on.
     pub began: Time,
@@ -153,7 +159,7 @@ impl View {
         own.or_else(|| self.topology.shards.values().next().filter(|_| self.topology.shards.len() == 1))
     }
 
-    /// Where clients reach a member.
+    /// Returns the client address of a member.
     #[must_use]
     pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
         let member = self.topology.members.get(&node)?;
@@ -161,14 +167,14 @@ impl View {
         Some(Endpoint { node, host, port })
     }
 
-    /// Where clients reach the primary of the newest epoch.
+    /// Returns the client address of the primary of the newest epoch.
     #[must_use]
     pub fn primary(&self) -> Option<Endpoint> {
         self.endpoint(self.shard()?.primary.node)
     }
 
     /// The members that hold copies, but the primary.
-    pub fn replicas(&self) -> impl Iterator<Item = (NodeId, &Member)> {
+    pub fn replicas(&self) -> impl Iterator<Item = (NodeId, &TopologyMember)> {
         let shard = self.shard();
         let nodes = shard.into_iter().flat_map(|shard| &shard.replicas);
         nodes.filter_map(move |node| {
@@ -177,7 +183,7 @@ impl View {
         })
     }
 
-    /// The node in its present life, as far as is known. The deployment agrees on a new life a moment after it has begun.
+    /// Returns the node's current incarnation, as far as is known. A new one is committed shortly after it begins.
     #[must_use]
     pub fn process_of(&self, node: NodeId) -> Option<Process> {
         let agreed = self.topology.members.get(&node)?.incarnation;
@@ -188,36 +194,35 @@ impl View {
         Some(Process { node, incarnation: seen.map_or(agreed, |seen| seen.max(agreed)) })
     }
 
-    /// Whether the node, in its present life, has everything that was acknowledged.
+    /// True if the node's current incarnation has all acknowledged writes.
     #[must_use]
     pub fn is_in_sync(&self, node: NodeId) -> bool {
         self.shard().zip(self.process_of(node)).is_some_and(|(shard, process)| shard.is_in_sync(process))
     }
 
-    /// How long the node was not heard, milliseconds; nothing if it never was.
+    /// Returns the milliseconds since the node was last heard; `None` if it never was.
     #[must_use]
     pub fn silent_ms(&self, node: NodeId, now: Time) -> Option<u64> {
         self.heard.get(&node).map(|heard| now.since(heard.at).0 / 1000)
     }
 
-    /// Whether the node has not been heard for so long that others may act on it.
+    /// True if another node has not been heard for longer than a lease.
     #[must_use]
     pub fn is_down(&self, node: NodeId, now: Time) -> bool {
         node != self.me.node
             && self.heard.get(&node).is_none_or(|heard| now.since(heard.at) > self.timing.lease)
     }
 
-    fn silence(&self, node: NodeId, now: Time) -> Span {
+    fn silence(&self, node: NodeId, now: Time) -> TimeSpan {
         now.since(self.heard.get(&node).map_or(self.began, |heard| heard.at))
     }
 
-    /// Whether every slot has a shard that is there, or was until a moment ago.
-    pub fn is_covered(&self, now: Time, patience: Span) -> bool {
+    /// True if every slot has a shard with an in-sync node heard within `patience`.
+    pub fn is_covered(&self, now: Time, patience: TimeSpan) -> bool {
         is_covered(&self.topology, |node| self.silence(node, now), patience)
     }
 
-    /// Whether nobody can answer for a shard: it has no nodes any more, or none that could lead it was heard for so long that
-    /// whoever came when that began has waited for long enough.
+    /// True if a shard is unavailable: it has no nodes, or no in-sync node was heard within the handover timeout.
     pub fn is_lost(&self, shard: &Shard, now: Time) -> bool {
         shard.replicas.is_empty() || is_silent(shard, |node| self.silence(node, now), self.timing.handover)
     }
@@ -239,13 +244,13 @@ impl View {
         is_led && self.takes_writes(cluster)
     }
 
-    /// Whether this node is the primary, or writes wait for it.
+    /// True if this node is the primary or in the in-sync set, so that writes wait for it.
     pub(crate) fn is_counted_on(&self) -> bool {
         let is_in_set = |shard: &Shard| shard.in_sync.contains_key(&self.me.node);
         self.shard().is_some_and(|shard| matches!(self.role, Role::Primary { .. }) || is_in_set(shard))
     }
 
-    /// Whether nobody else has all that was acknowledged, and somebody is there who could.
+    /// True if only this primary has all acknowledged writes, and a live replica could catch up.
     pub fn holds_last_copy(&self) -> bool {
         let (me, now) = (self.me.node, redoubt_consensus::now());
         let leads_alone = |shard: &&Shard| {
@@ -270,56 +275,56 @@ impl View {
         })
     }
 
-    /// Whether nobody could lead the deployment without this node, and somebody is there who could with its vote: it is to
-    /// pass it on before it stops.
+    /// True if there is no quorum without this node's vote and another node is alive. The vote should be passed on
+    /// before this node stops.
     pub fn holds_vote(&self) -> bool {
         let (me, voters, now) = (self.me.node, &self.standing.voters, redoubt_consensus::now());
         let mut others = self.topology.members.keys().filter(|node| **node != me);
         voters.contains(&me) && voters.len() <= 2 && others.any(|node| !self.is_down(*node, now))
     }
 
-    /// Whether a planned change of primary can begin.
+    /// Checks that a planned failover can begin.
     ///
     /// # Errors
     /// Why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         let View { me, topology, is_cut_off, cannot_follow, .. } = self;
-        let outlook = Outlook { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
+        let outlook = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
         outlook.may_fail_over(to).map_err(ToOwned::to_owned)
     }
 
-    /// Whether a slot was dealt to the shard that this node holds a copy of.
+    /// True if the slot belongs to this node's shard.
     pub fn has_slot(&self, slot: u16) -> bool {
         let owner = self.topology.owner_of(slot);
         owner.is_some() && owner == self.topology.shard_of(self.me.node).map(|(shard, _)| shard)
     }
 
     /// True if an entry that was agreed on shows in the owners of slots, or in this node's shard.
-    pub(super) fn shows(&self, entry: &Entry) -> bool {
+    pub(super) fn shows(&self, entry: &TopologyEntry) -> bool {
         match entry {
-            Entry::MoveSlots { ranges, to, .. } => {
+            TopologyEntry::MoveSlots { ranges, to, .. } => {
                 ranges.iter().all(|(first, _)| self.topology.owner_of(*first) == *to)
             }
-            Entry::Resettle { shard, .. } => {
+            TopologyEntry::Resettle { shard, .. } => {
                 self.topology.shard_of(self.me.node).is_some_and(|(home, _)| home == *shard)
             }
             _ => true,
         }
     }
 
-    /// Whether the node is the primary of a shard.
+    /// True if the node is the primary of a shard.
     pub(crate) fn leads(&self, node: NodeId) -> bool {
         self.topology.shards.values().any(|shard| shard.primary.node == node)
     }
 
-    /// Where clients reach the primary of a slot's shard, or of this node's.
+    /// Returns the client address of the primary of a slot's shard; without a slot, of this node's shard.
     pub(crate) fn endpoint_of(&self, slot: Option<u16>) -> Option<Endpoint> {
         let Some(slot) = slot else { return self.primary() };
         let owner = self.topology.owner_of(slot)?;
         self.endpoint(self.topology.shards.get(&owner)?.primary.node)
     }
 
-    /// Where commands on keys of a slot go. Without a slot: those of this node's shard.
+    /// Returns the destination of commands on a slot; without a slot, on this node's shard.
     pub fn route_of(&self, slot: Option<u16>) -> Route {
         let Some(slot) = slot.filter(|slot| !self.has_slot(*slot)) else { return self.route() };
         let owner = self.topology.owner_of(slot).and_then(|shard| self.topology.shards.get(&shard));
@@ -336,7 +341,7 @@ impl View {
         }
     }
 
-    /// Where commands on data go.
+    /// Returns the destination of data commands.
     #[must_use]
     pub fn route(&self) -> Route {
         match self.role {

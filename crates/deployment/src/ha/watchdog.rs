@@ -2,7 +2,7 @@
 //! batches of requests.
 
 use crate::Shared;
-use redoubt_ha::{Span, Time};
+use redoubt_ha::{Time, TimeSpan};
 use tokio::sync::oneshot;
 
 /// Notices when a thread that serves clients hangs.
@@ -13,17 +13,18 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// How long the slowest thread has not answered. Asks those that have, once in a `period`.
-    pub(super) fn look(&mut self, shared: &Shared, period: Span) -> Span {
+    /// Returns how long the slowest worker has left a probe unanswered. Once all have answered, probes them again every
+    /// `period`.
+    pub(super) fn look(&mut self, shared: &Shared, period: TimeSpan) -> TimeSpan {
         let now = redoubt_consensus::now();
         self.asked.retain_mut(|(_, answer)| answer.try_recv() == Err(oneshot::error::TryRecvError::Empty));
         if self.asked.is_empty() {
             if self.last.is_some_and(|last| now.since(last) < period) {
-                return Span(0);
+                return TimeSpan(0);
             }
             self.last = Some(now);
             self.asked = shared.ask_workers().into_iter().map(|answer| (now, answer)).collect();
-            return Span(0);
+            return TimeSpan(0);
         }
         self.asked.iter().map(|(at, _)| now.since(*at)).max().unwrap_or_default()
     }

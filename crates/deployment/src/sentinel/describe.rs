@@ -7,15 +7,15 @@ use crate::Shared;
 use crate::ha::{Endpoint, Role, View};
 use redoubt_clock::unix_ms;
 use redoubt_config::join_host_port;
-use redoubt_ha::topology::Member;
-use redoubt_ha::{NodeId, Span, Time};
+use redoubt_ha::topology::TopologyMember;
+use redoubt_ha::{NodeId, Time, TimeSpan};
 
-/// Names and values, in Sentinel's order.
-pub type Fields = Vec<(&'static str, String)>;
+/// Field names and values of a SENTINEL reply, in Redis Sentinel's order.
+pub type SentinelFields = Vec<(&'static str, String)>;
 
-/// When something is described.
+/// Clock readings and failover status at the time of a Sentinel reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment {
+pub struct ReportTime {
     /// On the clock of leases.
     pub now: Time,
     /// Unix time, milliseconds.
@@ -26,11 +26,11 @@ pub struct Moment {
     pub failing_over: bool,
 }
 
-impl Moment {
-    /// Now.
-    pub fn now(shared: &Shared, view: &View) -> Moment {
+impl ReportTime {
+    /// Reads the clocks and the failover status.
+    pub fn now(shared: &Shared, view: &View) -> ReportTime {
         let now = redoubt_consensus::now();
-        Moment {
+        ReportTime {
             now,
             unix_ms: unix_ms(),
             up_ms: shared.started.elapsed().map_or(0, |up| up.as_millis() as u64),
@@ -54,16 +54,16 @@ pub fn run_id(node: NodeId) -> String {
     format!("{:016x}{:016x}{:08x}", node.0, mixed(1), mixed(2) >> 32)
 }
 
-/// A view with the eyes of a Sentinel.
+/// Presents a view of the deployment in Sentinel's terms.
 #[derive(Clone, Copy)]
-pub struct Sentinels<'v> {
+pub struct SentinelView<'v> {
     /// This node's view of the deployment.
     pub view: &'v View,
     /// The time for which answers are given.
-    pub at: Moment,
+    pub at: ReportTime,
 }
 
-impl Sentinels<'_> {
+impl SentinelView<'_> {
     /// Nodes that must agree: a majority of those who vote.
     pub fn quorum(&self) -> usize {
         let voters = self.view.standing.voters.len();
@@ -77,7 +77,7 @@ impl Sentinels<'_> {
         voters.filter(|node| !self.view.is_down(**node, self.at.now)).count()
     }
 
-    /// Whether this node finds the primary down.
+    /// True if this node considers the primary down (SDOWN).
     pub fn is_primary_down(&self) -> bool {
         let Some(primary) = self.view.shard().map(|shard| shard.primary.node) else { return true };
         if primary == self.view.me.node {
@@ -87,14 +87,14 @@ impl Sentinels<'_> {
         self.view.is_down(primary, self.at.now)
     }
 
-    /// Whether those who decide can be expected to find so, too: there is a Raft leader, and it is not the primary.
+    /// True if the primary is down and another node is Raft leader, which can be expected to agree (ODOWN).
     pub fn is_agreed(&self) -> bool {
         let primary = self.view.shard().map(|shard| shard.primary.node);
         let leader = self.view.standing.leader;
         self.is_primary_down() && !self.view.is_cut_off && leader.is_some() && leader != primary
     }
 
-    /// Whether a replica could take over now.
+    /// True if a replica could take over now.
     pub fn has_candidate(&self) -> bool {
         self.view.replicas().any(|(node, member)| {
             let fit = member.announcement.priority != 0 && self.view.is_in_sync(node);
@@ -102,14 +102,14 @@ impl Sentinels<'_> {
         })
     }
 
-    /// Where the primary is; `?` and 0 before there is one.
+    /// Returns the primary's address; `?` and 0 before there is one.
     pub fn primary(&self) -> Endpoint {
         let unknown = || Endpoint { node: NodeId(0), host: "?".into(), port: 0 };
         self.view.primary().unwrap_or_else(unknown)
     }
 
     /// Replicas that have addresses.
-    pub fn replica_nodes(&self) -> impl Iterator<Item = (Endpoint, &Member)> {
+    pub fn replica_nodes(&self) -> impl Iterator<Item = (Endpoint, &TopologyMember)> {
         self.view.replicas().filter_map(|(node, member)| Some((self.view.endpoint(node)?, member)))
     }
 
@@ -119,7 +119,7 @@ impl Sentinels<'_> {
         others.filter_map(|node| self.view.endpoint(*node))
     }
 
-    /// Whether the node holds records of the primary's epoch, and can be heard saying so.
+    /// True if the node is alive and reports records of the primary's epoch.
     pub(crate) fn is_linked(&self, node: NodeId) -> bool {
         let epoch = self.view.shard().map(|shard| shard.epoch);
         let position = self.view.heard.get(&node).and_then(|heard| heard.position);
@@ -127,7 +127,7 @@ impl Sentinels<'_> {
     }
 
     /// SENTINEL MASTER.
-    pub fn master(&self) -> Fields {
+    pub fn master(&self) -> SentinelFields {
         let primary = self.primary();
         let down = self.is_primary_down();
         let in_progress = self.at.failing_over || (self.is_agreed() && self.view.standing.leads);
@@ -163,11 +163,11 @@ impl Sentinels<'_> {
     }
 
     /// SENTINEL REPLICAS.
-    pub fn replicas(&self) -> Vec<Fields> {
+    pub fn replicas(&self) -> Vec<SentinelFields> {
         self.replica_nodes().map(|(endpoint, member)| self.replica(&endpoint, member)).collect()
     }
 
-    fn replica(&self, endpoint: &Endpoint, member: &Member) -> Fields {
+    fn replica(&self, endpoint: &Endpoint, member: &TopologyMember) -> SentinelFields {
         let node = endpoint.node;
         let down = self.view.is_down(node, self.at.now);
         let linked = self.is_linked(node);
@@ -191,11 +191,11 @@ impl Sentinels<'_> {
     }
 
     /// SENTINEL SENTINELS. Nodes are named by their clients' port, where they answer SENTINEL as well as at any other.
-    pub fn others(&self) -> Vec<Fields> {
+    pub fn others(&self) -> Vec<SentinelFields> {
         self.other_nodes().map(|endpoint| self.other(&endpoint)).collect()
     }
 
-    fn other(&self, endpoint: &Endpoint) -> Fields {
+    fn other(&self, endpoint: &Endpoint) -> SentinelFields {
         let node = endpoint.node;
         let down = self.view.is_down(node, self.at.now);
         let mut fields = vec![("name", run_id(node))];
@@ -209,8 +209,8 @@ impl Sentinels<'_> {
         fields
     }
 
-    /// From `ip` to the links.
-    fn begin(&self, fields: &mut Fields, endpoint: &Endpoint, flags: &[(bool, &str)]) {
+    /// Appends the fields from `ip` to those about links.
+    fn begin(&self, fields: &mut SentinelFields, endpoint: &Endpoint, flags: &[(bool, &str)]) {
         let flags: Vec<&str> = flags.iter().filter(|(set, _)| *set).map(|(_, name)| *name).collect();
         let known = self.view.topology.members.contains_key(&endpoint.node);
         fields.extend([
@@ -223,8 +223,8 @@ impl Sentinels<'_> {
         ]);
     }
 
-    /// From `last-ping-sent` to `down-after-milliseconds`.
-    fn pings(&self, fields: &mut Fields, node: NodeId, down: bool, agreed: bool) {
+    /// Appends the fields from `last-ping-sent` to `down-after-milliseconds`.
+    fn pings(&self, fields: &mut SentinelFields, node: NodeId, down: bool, agreed: bool) {
         let silent = self.silent_ms(node);
         fields.extend([
             ("last-ping-sent", if down { silent } else { 0 }.to_string()),
@@ -240,8 +240,8 @@ impl Sentinels<'_> {
         fields.push(("down-after-milliseconds", millis(self.view.timing.lease).to_string()));
     }
 
-    /// From `info-refresh` to `role-reported-time`.
-    fn reported(&self, fields: &mut Fields, node: NodeId, role: &str) {
+    /// Appends the fields from `info-refresh` to `role-reported-time`.
+    fn reported(&self, fields: &mut SentinelFields, node: NodeId, role: &str) {
         fields.extend([
             ("info-refresh", self.silent_ms(node).to_string()),
             ("role-reported", role.into()),
@@ -249,7 +249,7 @@ impl Sentinels<'_> {
         ]);
     }
 
-    /// How long the node was not heard; since the start if never.
+    /// Returns the milliseconds since the node was heard, or since the start if it never was.
     pub fn silent_ms(&self, node: NodeId) -> u64 {
         if node == self.view.me.node {
             return 0;
@@ -257,19 +257,19 @@ impl Sentinels<'_> {
         self.view.silent_ms(node, self.at.now).unwrap_or(self.at.up_ms)
     }
 
-    /// How long it has been down.
+    /// Returns the milliseconds since the node began to count as down.
     fn down_ms(&self, node: NodeId) -> u64 {
         self.silent_ms(node).saturating_sub(millis(self.view.timing.lease))
     }
 
-    /// How long the roles have been what they are, as far as this process has seen.
+    /// Returns the milliseconds since the last failover that this process saw, or since its start.
     fn role_ms(&self) -> u64 {
         let since = self.view.failover.map(|failover| self.at.unix_ms.saturating_sub(failover.at_ms));
         since.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(self.at.up_ms)
     }
 }
 
-pub(super) fn millis(span: Span) -> u64 {
+pub(super) fn millis(span: TimeSpan) -> u64 {
     span.0 / 1000
 }
 

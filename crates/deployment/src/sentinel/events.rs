@@ -1,13 +1,13 @@
-//! What subscribers are told: the difference between two looks at the deployment, as Sentinel's messages.
+//! Sentinel events, derived from the difference between two snapshots of the deployment.
 //! <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#pubsub-messages>
 
-use super::{Moment, Sentinels, run_id};
+use super::{ReportTime, SentinelView, run_id};
 use crate::ha::{Endpoint, View};
 use redoubt_config::join_host_port;
 use redoubt_ha::{Epoch, Incarnation, NodeId, Time};
 use std::collections::BTreeMap;
 
-/// All messages there are.
+/// Kind of Sentinel event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EventKind {
     /// There is a primary, for the first time.
@@ -22,11 +22,11 @@ pub(super) enum EventKind {
     Reboot,
     /// This node finds an instance down.
     Sdown,
-    /// It does no more.
+    /// This node no longer considers the instance down.
     NotSdown,
     /// The primary is down, and there is somebody who will act on it.
     Odown,
-    /// It is not.
+    /// The primary is no longer objectively down.
     NotOdown,
     /// The shard's epoch.
     NewEpoch,
@@ -38,12 +38,12 @@ pub(super) enum EventKind {
     FailoverEnd,
     /// A replica has the new primary's stream.
     SlaveReconfDone,
-    /// The former primary has.
+    /// The former primary has the new primary's stream.
     ConvertToSlave,
 }
 
 impl EventKind {
-    /// Its channel.
+    /// Returns the channel on which the event is published.
     pub(super) fn channel(self) -> &'static str {
         match self {
             EventKind::Monitor => "+monitor",
@@ -65,34 +65,34 @@ impl EventKind {
     }
 }
 
-/// A message.
+/// A Sentinel event with the text of its message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Event {
+pub(super) struct SentinelEvent {
     pub(super) kind: EventKind,
     pub(super) text: String,
 }
 
-/// A member, as seen in one look.
+/// A member in a snapshot of the deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Instance {
     endpoint: Endpoint,
     incarnation: Incarnation,
-    /// It is this node.
+    /// True for this node.
     own: bool,
-    /// It is to hold a copy.
+    /// True if the member is assigned a copy of the data.
     copies: bool,
     down: bool,
     /// Epoch of the last record it was heard to hold; none while it loads or resyncs.
     held: Option<Epoch>,
 }
 
-/// What events are about, as it is at one moment.
+/// A snapshot of the deployment from which Sentinel events are derived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sight {
+pub(super) struct DeploymentSnapshot {
     name: String,
     epoch: Epoch,
     primary: Option<Endpoint>,
-    /// Who led before, if somebody did while this process looked.
+    /// The previous primary, if this process saw one.
     former: Option<NodeId>,
     primary_down: bool,
     agreed: bool,
@@ -101,9 +101,10 @@ pub(super) struct Sight {
     instances: BTreeMap<NodeId, Instance>,
 }
 
-impl Sight {
-    pub(super) fn of(view: &View, now: Time) -> Sight {
-        let sentinels = Sentinels { view, at: Moment { now, unix_ms: 0, up_ms: 0, failing_over: false } };
+impl DeploymentSnapshot {
+    pub(super) fn of(view: &View, now: Time) -> DeploymentSnapshot {
+        let sentinels =
+            SentinelView { view, at: ReportTime { now, unix_ms: 0, up_ms: 0, failing_over: false } };
         let copies = view.shard().map(|shard| &shard.replicas);
         let instances = view.topology.members.iter().filter_map(|(&node, member)| {
             let own = node == view.me.node;
@@ -117,7 +118,7 @@ impl Sight {
             };
             Some((node, instance))
         });
-        Sight {
+        DeploymentSnapshot {
             name: view.name.clone(),
             epoch: view.shard().map_or(Epoch(0), |shard| shard.epoch),
             primary: view.primary(),
@@ -129,7 +130,7 @@ impl Sight {
         }
     }
 
-    /// As if the replicas and the other nodes had not been seen yet.
+    /// Forgets the replicas and the other nodes, so that they count as newly discovered.
     pub(super) fn forget_instances(&mut self) {
         self.instances.clear();
     }
@@ -164,23 +165,23 @@ impl Sight {
 
 /// Collects messages; those about things that cannot be named yet are left out.
 #[derive(Default)]
-struct EventList(Vec<Event>);
+struct EventList(Vec<SentinelEvent>);
 
 impl EventList {
     fn add(&mut self, kind: EventKind, text: Option<String>) {
-        self.0.extend(text.map(|text| Event { kind, text }));
+        self.0.extend(text.map(|text| SentinelEvent { kind, text }));
     }
 }
 
-/// What a reset tells.
-pub(super) fn reset(sight: &Sight) -> Vec<Event> {
+/// Returns the events of SENTINEL RESET.
+pub(super) fn reset(sight: &DeploymentSnapshot) -> Vec<SentinelEvent> {
     let mut told = EventList::default();
     told.add(EventKind::ResetMaster, sight.master().map(|master| format!("master {master}")));
     told.0
 }
 
-/// What has happened from one look to the next, in the order that Sentinel tells it.
-pub(super) fn between(before: &Sight, after: &Sight) -> Vec<Event> {
+/// Returns the events between two snapshots, in Sentinel's order.
+pub(super) fn between(before: &DeploymentSnapshot, after: &DeploymentSnapshot) -> Vec<SentinelEvent> {
     let mut told = EventList::default();
     let moved = match (&before.primary, &after.primary) {
         (Some(old), Some(new)) => (&old.host, old.port) != (&new.host, new.port),
@@ -204,7 +205,12 @@ pub(super) fn between(before: &Sight, after: &Sight) -> Vec<Event> {
     told.0
 }
 
-fn downs(before: &Sight, after: &Sight, named: &Sight, told: &mut EventList) {
+fn downs(
+    before: &DeploymentSnapshot,
+    after: &DeploymentSnapshot,
+    named: &DeploymentSnapshot,
+    told: &mut EventList,
+) {
     for (node, instance) in &after.instances {
         let was_down = before.instances.get(node).is_some_and(|instance| instance.down);
         let kind = match (was_down, instance.down) {
@@ -237,8 +243,8 @@ fn downs(before: &Sight, after: &Sight, named: &Sight, told: &mut EventList) {
     }
 }
 
-/// Another primary, or the same at another address.
-fn switch(before: &Sight, after: &Sight, told: &mut EventList) {
+/// Adds the events for a new primary, or a new address of the same one.
+fn switch(before: &DeploymentSnapshot, after: &DeploymentSnapshot, told: &mut EventList) {
     let (Some(old), Some(new)) = (&before.primary, &after.primary) else { return };
     if old.node != new.node {
         told.add(EventKind::PromotedSlave, before.slave(new));
@@ -248,8 +254,8 @@ fn switch(before: &Sight, after: &Sight, told: &mut EventList) {
     told.add(EventKind::SwitchMaster, Some(text));
 }
 
-/// Replicas and nodes that were not there, and after a switch all replicas.
-fn arrivals(before: &Sight, after: &Sight, moved: bool, told: &mut EventList) {
+/// Adds the events for new replicas and nodes, and after a switch for all replicas.
+fn arrivals(before: &DeploymentSnapshot, after: &DeploymentSnapshot, moved: bool, told: &mut EventList) {
     for (node, instance) in &after.instances {
         let old = before.instances.get(node);
         if instance.copies && !after.is_primary(*node) && (moved || old.is_none_or(|old| !old.copies)) {
@@ -267,8 +273,8 @@ fn arrivals(before: &Sight, after: &Sight, moved: bool, told: &mut EventList) {
     }
 }
 
-/// Restarts, and replicas that have caught the new primary's stream.
-fn lives(before: &Sight, after: &Sight, told: &mut EventList) {
+/// Adds the events for restarts, and for replicas that now follow the new primary.
+fn lives(before: &DeploymentSnapshot, after: &DeploymentSnapshot, told: &mut EventList) {
     for (node, instance) in &after.instances {
         let Some(old) = before.instances.get(node) else { continue };
         if old.incarnation != instance.incarnation {

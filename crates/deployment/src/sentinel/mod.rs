@@ -9,14 +9,14 @@ mod events;
 mod parameters;
 mod sample;
 
-pub use describe::{Fields, Moment, Sentinels, run_id};
+pub use describe::{ReportTime, SentinelFields, SentinelView, run_id};
 pub use parameters::{config, durations};
 #[doc(hidden)]
 pub use sample::sample;
 
 use crate::Shared;
 use crate::ha::View;
-use events::{Event, Sight};
+use events::{DeploymentSnapshot, SentinelEvent};
 use parking_lot::Mutex;
 use redoubt_engine::log::ReplyWait;
 use redoubt_engine::pubsub::{Delivery, Hub};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// What the API remembers. Part of `Shared`, where failover is switched on.
+/// State of the Sentinel API. Part of `Shared` if failover is on.
 #[derive(Default)]
 pub struct Sentinel {
     /// Channels of the Sentinel port, which are not those of the server.
@@ -48,7 +48,7 @@ impl Sentinel {
         }
     }
 
-    /// Whether one is under way.
+    /// True while a failover requested on this node is in progress.
     pub(crate) fn is_failing_over(&self, view: &View, now: Time) -> bool {
         let epoch = view.shard().map(|shard| shard.epoch);
         self.failover.lock().is_some_and(|(ends, until)| epoch == Some(ends) && now < until)
@@ -61,7 +61,7 @@ pub async fn watch(shared: Arc<Shared>) {
     let (Some(ha), Some(sentinel)) = (&shared.ha, &shared.sentinel) else { return };
     let mut changes = ha.watch();
     let heartbeat = Duration::from_micros(ha.view().timing.heartbeat.0.max(1000));
-    let mut before = Sight::default();
+    let mut before = DeploymentSnapshot::default();
     let has_subscribers = || sentinel.hub.client_count() + shared.hub.client_count() > 0;
     // The last view and its time, while nobody listens.
     let mut skipped = None;
@@ -80,9 +80,9 @@ pub async fn watch(shared: Arc<Shared>) {
             continue;
         }
         if let Some((view, at)) = skipped.take() {
-            before = Sight::of(&view, at);
+            before = DeploymentSnapshot::of(&view, at);
         }
-        let after = Sight::of(&view, redoubt_consensus::now());
+        let after = DeploymentSnapshot::of(&view, redoubt_consensus::now());
         if forget {
             tell(&shared, &events::reset(&after));
             before.forget_instances();
@@ -92,7 +92,7 @@ pub async fn watch(shared: Arc<Shared>) {
     }
 }
 
-fn tell(shared: &Shared, events: &[Event]) {
+fn tell(shared: &Shared, events: &[SentinelEvent]) {
     let mut delivery = Delivery::default();
     for hub in shared.sentinel.iter().map(|sentinel| &*sentinel.hub).chain([&shared.hub]) {
         for event in events.iter().filter(|_| hub.client_count() > 0) {

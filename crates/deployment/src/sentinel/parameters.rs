@@ -1,13 +1,13 @@
 //! Parameters of a Sentinel: what SENTINEL CONFIG, SET and DEBUG answer. All of them follow from settings of the
 //! deployment, so none is set by the names it has here.
 
-use super::Sentinels;
+use super::SentinelView;
 use super::describe::millis;
 use redoubt_config::Values;
 use std::net::IpAddr;
 
-/// What SENTINEL CONFIG GET answers: names, values and the setting that decides each, in Sentinel's order.
-pub fn config(sentinels: &Sentinels<'_>, values: &Values) -> [(&'static str, String, &'static str); 6] {
+/// Returns the rows of SENTINEL CONFIG GET in Sentinel's order: name, value, and the setting that determines it.
+pub fn config(sentinels: &SentinelView<'_>, values: &Values) -> [(&'static str, String, &'static str); 6] {
     let me = sentinels.view.endpoint(sentinels.view.me.node);
     let host = me.map(|me| me.host).unwrap_or_default();
     let is_name = !host.is_empty() && host.parse::<IpAddr>().is_err();
@@ -24,8 +24,8 @@ pub fn config(sentinels: &Sentinels<'_>, values: &Values) -> [(&'static str, Str
     ]
 }
 
-/// What SENTINEL DEBUG answers: those of its durations that there are here, milliseconds.
-pub fn durations(sentinels: &Sentinels<'_>) -> [(&'static str, u64); 7] {
+/// Returns the durations of SENTINEL DEBUG that exist here, milliseconds.
+pub fn durations(sentinels: &SentinelView<'_>) -> [(&'static str, u64); 7] {
     let timing = &sentinels.view.timing;
     // Everything a node tells others is in its heartbeats.
     let heartbeat = millis(timing.heartbeat);

@@ -2,16 +2,16 @@
 
 use crate::ha::{Heard, Role, View};
 use redoubt_config::{HaValues, join_host_port};
-use redoubt_ha::event::Cause;
-use redoubt_ha::topology::{Announcement, Member, ONLY_SHARD, Shard, Topology};
-use redoubt_ha::{Epoch, Incarnation, NodeId, Position, Process, SetVersion, Time};
+use redoubt_ha::event::FailoverCause;
+use redoubt_ha::topology::{Announcement, ONLY_SHARD, Shard, Topology, TopologyMember};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, SetVersion, ShardPosition, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// When the sample was made: all nodes were heard a moment before.
+/// Time of the sample. All nodes were heard shortly before.
 pub(crate) const NOW: Time = Time(10_000_000);
 
-/// What node `me` sees.
+/// Returns the sample view of node `me`.
 pub fn sample(me: u64) -> View {
     let values: HaValues = redoubt_config::Config::new().values().ha;
     let process = |node: u64| Process { node: NodeId(node), incarnation: Incarnation(node * 10) };
@@ -22,7 +22,7 @@ pub fn sample(me: u64) -> View {
         primary: process(1),
         in_sync: (1..=3).map(|node| (NodeId(node), process(node).incarnation)).collect(),
         replicas: (1..=3).map(NodeId).collect(),
-        cause: Cause::First,
+        cause: FailoverCause::First,
         recoveries: 0,
     };
     let topology = Topology {
@@ -45,21 +45,21 @@ pub fn sample(me: u64) -> View {
     view
 }
 
-/// What is heard of a process that holds records up to this position.
+/// Returns a recent heartbeat of a process at this log position.
 pub(crate) fn heard(process: Process, epoch: u64, offset: u64) -> Heard {
-    let position = Some(Position { epoch: Epoch(epoch), offset });
+    let position = Some(ShardPosition { epoch: Epoch(epoch), offset });
     Heard { at: Time(NOW.0 - 20_000), process, position }
 }
 
 /// Node N is at 10.0.0.N.
-pub(crate) fn member(node: u64, incarnation: Incarnation) -> Member {
+pub(crate) fn member(node: u64, incarnation: Incarnation) -> TopologyMember {
     let announcement = Announcement {
         clients: join_host_port(&format!("10.0.0.{node}"), 6379),
         peers: join_host_port(&format!("10.0.0.{node}"), 16379),
         zone: String::new(),
         priority: 100,
     };
-    Member { incarnation, announcement }
+    TopologyMember { incarnation, announcement }
 }
 
 /// The view after a change of the facts.

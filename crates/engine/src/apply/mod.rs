@@ -1,7 +1,6 @@
-//! Commands that no client sent: those of an append-only file, and the stream of a primary. They take the way of any
-//! request, on the caller's thread, but nobody asks whether they may run, nobody gets the replies, nothing of them is
-//! recorded, and no expiry is judged by this server's clock (`Txn::judge_nothing`): handlers ask `Context::judged_ms` whether something
-//! has expired, and `now_ms` for the time.
+//! Applies the commands of an append-only file or of a primary's replication stream. They run like any request, on the
+//! caller's thread, but skip admission, get no replies, are not recorded, and expire nothing by this server's clock
+//! (`Txn::judge_nothing`): handlers use `Context::judged_ms` to test expiry, and `now_ms` for the time.
 //!
 //! The bytes of a primary are told to a [`Relay`] under the locks of the commit, a transaction in one piece, so that a cut of the
 //! data always lies between two of them.
@@ -13,39 +12,39 @@ pub use passage::Relay;
 
 use crate::client::Client;
 use crate::core::Core;
-use crate::local::{BATCH, Local, recycled};
+use crate::local::{BATCH, WorkerLocal, recycled};
 use crate::output::{self, Output};
-use crate::session::{Flow, Host, Passage, Session, Stream};
-use passage::Bytes;
+use crate::session::{CommandStream, Flow, Host, Session, StreamProgress};
+use passage::BatchBytes;
 use redoubt_clock::unix_ms;
-use redoubt_resp::{Limits, ProtocolError, RequestParser, Span, Status};
+use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Longest word of a stream, bytes: whoever wrote it has checked its lengths against settings of its own.
+/// Longest word of a stream, bytes. The stream's writer has already checked lengths against its own settings.
 const WORD_BYTES_MAX: usize = 1 << 40;
 
-/// Why a stream cannot go on.
+/// Error that stops a command stream.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind}, at byte {offset} of the stream")]
 pub struct ApplyError {
-    /// Where the request begins that could not be run, bytes from the beginning of the stream.
+    /// Offset of the failed request in the stream, bytes.
     pub offset: u64,
-    /// What is wrong with it.
+    /// Cause of the failure.
     pub kind: ApplyErrorKind,
 }
 
-/// What is wrong with a request that ends its stream.
+/// Reason why a request of a command stream could not be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyErrorKind {
-    /// It begins with another byte than requests do.
+    /// The first byte is not that of a request.
     #[error("no command begins with '{}'", .0.escape_ascii())]
     NoRequest(u8),
-    /// It is no request.
+    /// The request violates the protocol.
     #[error("{0}")]
     Malformed(ProtocolError),
-    /// It is none that this server can run.
+    /// This server cannot run the command.
     #[error("{0}")]
     Refused(Fault),
     /// Running it ended the session: it panicked, or asked for the end.
@@ -54,21 +53,21 @@ pub enum ApplyErrorKind {
 }
 
 /// A request of the batch: its words in `spans` and the position after it.
-struct Request {
+struct StreamRequest {
     from: usize,
     to: usize,
     end: usize,
 }
 
-/// Runs a stream of commands. One at a time writes the statistics' slot for streams.
-pub struct Applier {
+/// Applies a stream of commands. Only one applier at a time writes the statistics slot for streams.
+pub struct StreamApplier {
     session: Session,
     host: Box<dyn Host + Send>,
-    local: Local,
+    local: WorkerLocal,
     output: Output,
     parser: RequestParser,
-    spans: Vec<Span>,
-    batch: Vec<Request>,
+    spans: Vec<WordSpan>,
+    batch: Vec<StreamRequest>,
     /// Bytes of the stream before the buffer that `feed` is given.
     position: u64,
     /// Bytes of a transaction whose EXEC has not come.
@@ -76,23 +75,23 @@ pub struct Applier {
     relay: Option<Box<dyn Relay>>,
 }
 
-impl Applier {
-    /// One that begins on database 0. `host`: the server that it is for.
-    pub fn new(core: &Arc<Core>, origin: Origin, host: Box<dyn Host + Send>) -> Applier {
+impl StreamApplier {
+    /// Creates an applier that starts on database 0. `host` runs its server commands.
+    pub fn new(core: &Arc<Core>, origin: Origin, host: Box<dyn Host + Send>) -> StreamApplier {
         let client = Client::new(core.next_client_id(), String::new(), String::new(), -1, unix_ms());
-        Applier::of_client(core, origin, host, Arc::new(client))
+        StreamApplier::of_client(core, origin, host, Arc::new(client))
     }
 
-    /// One whose commands see this client.
+    /// Creates an applier whose commands run as this client.
     pub fn of_client(
         core: &Arc<Core>,
         origin: Origin,
         host: Box<dyn Host + Send>,
         client: Arc<Client>,
-    ) -> Applier {
+    ) -> StreamApplier {
         let session = Session::of_stream(Arc::clone(core), client, origin);
-        let local = Local::new(core.stats.stream(), core);
-        Applier {
+        let local = WorkerLocal::new(core.stats.stream(), core);
+        StreamApplier {
             session,
             host,
             local,
@@ -106,17 +105,17 @@ impl Applier {
         }
     }
 
-    fn stream(&mut self) -> &mut Stream {
+    fn stream(&mut self) -> &mut CommandStream {
         let Some(stream) = self.session.stream() else { unreachable!("it was begun as one") };
         stream
     }
 
-    /// Has every byte of the stream told to `relay` once it is applied.
+    /// Passes every byte of the stream to `relay` once it is applied.
     pub fn relay_to(&mut self, relay: Box<dyn Relay>) {
         self.relay = Some(relay);
     }
 
-    /// Has the stream end where a command cannot be run: what follows may depend on it.
+    /// Makes the stream stop at a command that cannot be run, since later ones may depend on it.
     pub fn end_at_refusals(&mut self) {
         self.stream().is_strict = true;
     }
@@ -135,7 +134,7 @@ impl Applier {
         exists
     }
 
-    /// Has the stream end at any error: the data were the primary's, so an error says that they are not any more.
+    /// Makes the stream stop at any error reply, since an error shows that the data has diverged from the primary's.
     pub fn end_at_errors(&mut self) {
         let stream = self.stream();
         stream.is_strict = true;
@@ -147,7 +146,7 @@ impl Applier {
         self.session.db()
     }
 
-    /// Whether a MULTI waits for its EXEC.
+    /// True between MULTI and EXEC.
     pub fn in_transaction(&self) -> bool {
         self.session.multi().is_some()
     }
@@ -162,12 +161,12 @@ impl Applier {
         self.parser.wanted()
     }
 
-    /// Errors that commands were answered with.
+    /// Returns the number of commands that replied with an error.
     pub fn faults(&self) -> u64 {
         self.session.stream_state().map_or(0, |stream| stream.faults)
     }
 
-    /// The first of them since this was last asked.
+    /// Takes the first error since the previous call.
     pub fn take_fault(&mut self) -> Option<Fault> {
         self.stream().fault.take()
     }
@@ -210,7 +209,7 @@ impl Applier {
     fn parse(&mut self, buffer: &mut [u8]) -> Result<(), ApplyErrorKind> {
         self.spans.clear();
         self.batch.clear();
-        let limits = Limits { bulk_len_max: WORD_BYTES_MAX, ..Limits::default() };
+        let limits = RequestLimits { bulk_len_max: WORD_BYTES_MAX, ..RequestLimits::default() };
         while self.batch.len() < BATCH {
             let at = self.parser.consumed();
             // A primary sends blank lines to show that it is there; lines of words are what people type.
@@ -222,10 +221,10 @@ impl Applier {
             let from = self.spans.len();
             let status = self.parser.parse(buffer, &mut self.spans, &limits);
             match status.map_err(ApplyErrorKind::Malformed)? {
-                Status::Incomplete => break,
-                Status::Complete { .. } if self.spans.len() == from => {}
-                Status::Complete { end } => {
-                    self.batch.push(Request { from, to: self.spans.len(), end });
+                ParseStatus::Incomplete => break,
+                ParseStatus::Complete { .. } if self.spans.len() == from => {}
+                ParseStatus::Complete { end } => {
+                    self.batch.push(StreamRequest { from, to: self.spans.len(), end });
                 }
             }
         }
@@ -235,14 +234,14 @@ impl Applier {
     /// Runs the requests parsed, which are `bytes` and stand at `start` of the buffer.
     fn run_batch(&mut self, bytes: &[u8], start: usize) -> Result<(), ApplyError> {
         let mut words: Vec<&[u8]> = recycled(std::mem::take(&mut self.local.words));
-        words.extend(self.spans.iter().map(|span| Span { start: span.start - start, ..*span }.of(bytes)));
+        words.extend(self.spans.iter().map(|span| WordSpan { start: span.start - start, ..*span }.of(bytes)));
         let ranges: SmallVec<[_; BATCH]> =
             self.batch.iter().map(|request| (request.from, request.to)).collect();
         let ends: SmallVec<[_; BATCH]> = self.batch.iter().map(|request| request.end - start).collect();
-        let mut passage = Bytes::new(bytes, &ends, &mut self.withheld, self.relay.as_deref_mut());
+        let mut passage = BatchBytes::new(bytes, &ends, &mut self.withheld, self.relay.as_deref_mut());
         let mut flow = Flow::Continue;
         if !ranges.is_empty() {
-            let source = Some(&mut passage as &mut dyn Passage);
+            let source = Some(&mut passage as &mut dyn StreamProgress);
             let (local, output) = (&mut self.local, &mut self.output);
             (_, flow) = self.session.run_from(local, &words, &ranges, output, &mut *self.host, source);
             self.output.discard();
@@ -262,14 +261,14 @@ impl Applier {
         Ok(())
     }
 
-    /// Runs requests that somebody else has read: ranges of `words`. For streams that nobody else is told.
+    /// Runs requests that are already parsed, given as ranges of `words`. For streams that are not relayed.
     ///
     /// # Errors
     /// The number of the request that cannot be run, and why.
     pub fn run(&mut self, words: &[&[u8]], ranges: &[(usize, usize)]) -> Result<(), (usize, ApplyErrorKind)> {
         for (number, ranges) in ranges.chunks(BATCH).enumerate() {
-            let mut count = passage::Count::default();
-            let source = Some(&mut count as &mut dyn Passage);
+            let mut count = passage::RequestCounter::default();
+            let source = Some(&mut count as &mut dyn StreamProgress);
             let (local, output) = (&mut self.local, &mut self.output);
             let (_, flow) = self.session.run_from(local, words, ranges, output, &mut *self.host, source);
             self.output.discard();

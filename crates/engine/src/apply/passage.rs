@@ -1,8 +1,8 @@
-//! How far a stream has been applied, and who is told its bytes.
+//! Tracks how much of a stream has been applied, and relays the applied bytes.
 
-use crate::session::Passage;
+use crate::session::StreamProgress;
 
-/// Receives the bytes of a stream, in order and without a gap, each when what it says has been done.
+/// Receives the bytes of a stream, in order and without gaps, after their commands have been applied.
 ///
 /// This is what appends a primary's stream to the log of its replica: the bytes are the primary's, so the offsets are
 /// too. A transaction comes as one piece, so a cut of the data lies before or after it.
@@ -14,11 +14,11 @@ pub trait Relay: Send {
 
 /// Counts the requests that ran.
 #[derive(Default)]
-pub(super) struct Count {
+pub(super) struct RequestCounter {
     pub(super) ran: usize,
 }
 
-impl Passage for Count {
+impl StreamProgress for RequestCounter {
     fn applied(&mut self, _db: usize) -> Option<u64> {
         None
     }
@@ -28,8 +28,8 @@ impl Passage for Count {
     }
 }
 
-/// The bytes of a batch.
-pub(super) struct Bytes<'b> {
+/// The raw bytes of a batch of replicated commands, and how many of them have been passed on.
+pub(super) struct BatchBytes<'b> {
     bytes: &'b [u8],
     /// Positions after each request.
     ends: &'b [usize],
@@ -41,15 +41,15 @@ pub(super) struct Bytes<'b> {
     relay: Option<&'b mut dyn Relay>,
 }
 
-impl<'b> Bytes<'b> {
+impl<'b> BatchBytes<'b> {
     pub(super) fn new(
         bytes: &'b [u8],
         ends: &'b [usize],
         withheld: &'b mut Vec<u8>,
         relay: Option<&'b mut (dyn Relay + 'static)>,
-    ) -> Bytes<'b> {
+    ) -> BatchBytes<'b> {
         let relay = relay.map(|relay| relay as &mut dyn Relay);
-        Bytes { bytes, ends, running: 0, handed: 0, withheld, relay }
+        BatchBytes { bytes, ends, running: 0, handed: 0, withheld, relay }
     }
 
     /// Bytes of the requests that ran.
@@ -81,7 +81,7 @@ impl<'b> Bytes<'b> {
     }
 }
 
-impl Passage for Bytes<'_> {
+impl StreamProgress for BatchBytes<'_> {
     fn applied(&mut self, db: usize) -> Option<u64> {
         self.hand_on(self.ends[self.running], db)
     }

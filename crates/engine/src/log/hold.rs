@@ -7,7 +7,7 @@ use crate::client::{Client, Mail};
 use parking_lot::{Mutex, MutexGuard};
 use redoubt_clock::steady_ms;
 pub use redoubt_ha::release::ReplyWait;
-use redoubt_ha::release::{Keeper, Ledger, Offsets, Released};
+use redoubt_ha::release::{ReleaseLedger, ReleaseOffsets, ReleaseSource, Released};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Acquire, Ordering::Release};
 
@@ -19,7 +19,7 @@ pub type Hold = ReleaseGate;
 /// reply waits until the gate has released what the reply tells of. A new gate replaces the one before it.
 pub struct ReleaseGate {
     holds: Arc<ReleaseGates>,
-    keeper: Keeper,
+    keeper: ReleaseSource,
     number: u64,
     /// The run of the log that `release` refers to.
     run: u64,
@@ -52,55 +52,61 @@ impl Drop for ReleaseGate {
 }
 
 /// A client whose next reply waits.
-struct Waiting {
+struct HeldClient {
     held: ReplyWait,
     client: Arc<Client>,
     /// By `steady_ms`.
     since_ms: i64,
 }
 
-struct State {
-    ledger: Ledger,
+struct ReleaseState {
+    ledger: ReleaseLedger,
     /// The numbers of the present gates.
     present: [u64; 2],
-    /// Where the log ended when each gate was last switched off: replies may still wait for as much.
+    /// End offset of the log when each gate was last switched off. Replies may still wait up to there.
     owed: [u64; 2],
     count: u64,
-    waiting: Vec<Waiting>,
+    waiting: Vec<HeldClient>,
 }
 
 /// All release gates, and the clients whose replies wait.
 pub(super) struct ReleaseGates {
-    /// Which gates are switched on, as bits.
+    /// Bit set of the gates that are switched on.
     asked: AtomicU8,
-    upto: Shared,
-    /// How far the log was released when a life of it ended, for lives with even and with odd numbers.
-    ended: [Shared; 2],
+    upto: AtomicOffsets,
+    /// Released offsets at the end of a life (a generation of held replies), for even and odd life numbers.
+    ended: [AtomicOffsets; 2],
     life: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<ReleaseState>,
 }
 
 impl Default for ReleaseGates {
     fn default() -> ReleaseGates {
-        let ledger = Ledger::new(redoubt_ha::Rules::default());
+        let ledger = ReleaseLedger::new(redoubt_ha::SafetyRules::default());
         ReleaseGates {
             asked: AtomicU8::new(0),
             upto: Default::default(),
             ended: Default::default(),
             life: AtomicU64::new(ledger.released().life),
-            state: Mutex::new(State { ledger, present: [0; 2], owed: [0; 2], count: 0, waiting: Vec::new() }),
+            state: Mutex::new(ReleaseState {
+                ledger,
+                present: [0; 2],
+                owed: [0; 2],
+                count: 0,
+                waiting: Vec::new(),
+            }),
         }
     }
 }
 
-/// [`Offsets`] that all threads see.
-type Shared = [AtomicU64; 3];
+/// [`ReleaseOffsets`] that all threads see.
+type AtomicOffsets = [AtomicU64; 3];
 
-fn load(offsets: &Shared) -> Offsets {
+fn load(offsets: &AtomicOffsets) -> ReleaseOffsets {
     [offsets[0].load(Acquire), offsets[1].load(Acquire), offsets[2].load(Acquire)]
 }
 
-fn store(to: &Shared, offsets: Offsets) {
+fn store(to: &AtomicOffsets, offsets: ReleaseOffsets) {
     to.iter().zip(offsets).for_each(|(to, offset)| to.store(offset, Release));
 }
 
@@ -110,8 +116,8 @@ impl ReleaseGates {
         self.asked.load(Acquire) != 0
     }
 
-    /// All of it is of the life it names: offsets of a later one are not there before its number is, and those of an earlier
-    /// one are gone by then.
+    /// Returns the released offsets, all from the same life: offsets of a new life are stored only after its number,
+    /// and those of the old one are cleared before.
     #[inline]
     pub(super) fn released(&self) -> Released {
         loop {
@@ -140,7 +146,7 @@ impl ReleaseGates {
     }
 
     /// A new hold, switched off.
-    pub(super) fn add(self: &Arc<ReleaseGates>, keeper: Keeper) -> ReleaseGate {
+    pub(super) fn add(self: &Arc<ReleaseGates>, keeper: ReleaseSource) -> ReleaseGate {
         let mut state = self.state.lock();
         state.count += 1;
         let number = state.count;
@@ -151,7 +157,7 @@ impl ReleaseGates {
         ReleaseGate { holds: Arc::clone(self), keeper, number, run }
     }
 
-    /// Whether replies wait for it that are written from now on. Returns whether they did.
+    /// Switches a gate on or off for replies written from now on. Returns true if it was on.
     pub(super) fn switch(&self, hold: &ReleaseGate, on: bool) -> bool {
         let mut state = self.state.lock();
         if state.present[hold.keeper as usize] != hold.number {
@@ -163,12 +169,12 @@ impl ReleaseGates {
         was_on
     }
 
-    /// The log ended here when the hold was switched off.
+    /// Records the end offset of the log at which the gate was switched off.
     pub(super) fn owes(&self, hold: &ReleaseGate, end: u64) {
         self.state.lock().owed[hold.keeper as usize] = end;
     }
 
-    /// Nobody will release anything for this hold any more: what waits for it becomes void.
+    /// Retires a gate: nothing more is released through it, so replies that still wait for it are voided.
     pub(super) fn retire(&self, hold: &ReleaseGate) {
         let mut state = self.state.lock();
         let keeper = hold.keeper as usize;
@@ -178,13 +184,13 @@ impl ReleaseGates {
         }
     }
 
-    /// The log goes on as another. Returns the number of its run.
+    /// Starts a new run of the log at `offset`. Returns the number of the run.
     pub(super) fn restart(&self, offset: u64) -> u64 {
         let mut state = self.state.lock();
         let run = state.ledger.restart();
         state.owed = [0; 2];
         // What comes before is in no file that anybody waits for.
-        state.ledger.release(Keeper::Disk, run, offset);
+        state.ledger.release(ReleaseSource::Disk, run, offset);
         self.settle(state);
         run
     }
@@ -193,11 +199,11 @@ impl ReleaseGates {
     pub(super) fn leased(&self, number: u64) {
         let mut state = self.state.lock();
         let run = state.ledger.run();
-        state.ledger.release(Keeper::Lease, run, number);
+        state.ledger.release(ReleaseSource::Lease, run, number);
         self.settle(state);
     }
 
-    /// What waits becomes void; what was released may still leave.
+    /// Voids all held replies. Those already released may still be sent.
     pub(super) fn void(&self) {
         let mut state = self.state.lock();
         state.ledger.end_life();
@@ -205,7 +211,7 @@ impl ReleaseGates {
     }
 
     /// Publishes what the ledger says, and wakes those who have waited for it.
-    fn settle(&self, mut state: MutexGuard<'_, State>) {
+    fn settle(&self, mut state: MutexGuard<'_, ReleaseState>) {
         let released = state.ledger.released();
         assert!(released.life >= self.life(), "replies that are void stay void");
         if self.life() == released.life {
@@ -218,7 +224,7 @@ impl ReleaseGates {
         }
         store(&self.upto, released.upto);
         self.asked.store(state.ledger.asked(), Release);
-        state.waiting.retain(|Waiting { held, client, .. }| {
+        state.waiting.retain(|HeldClient { held, client, .. }| {
             let ready = released.frees(*held) || released.voids(*held);
             if ready {
                 client.mailbox.wake();
@@ -233,7 +239,7 @@ impl ReleaseGates {
         if released.frees(held) || released.voids(held) {
             client.mailbox.wake();
         } else {
-            state.waiting.push(Waiting { held, client: Arc::clone(client), since_ms: steady_ms() });
+            state.waiting.push(HeldClient { held, client: Arc::clone(client), since_ms: steady_ms() });
         }
     }
 
@@ -241,21 +247,21 @@ impl ReleaseGates {
     pub(super) fn give_up_after(&self, limit_ms: i64) {
         let (state, before) = (self.state.lock(), steady_ms() - limit_ms);
         let released = state.ledger.released();
-        let is_late = |waiting: &&Waiting| {
-            waiting.since_ms < before && released.frees(waiting.held.sparing(Keeper::Copies))
+        let is_late = |waiting: &&HeldClient| {
+            waiting.since_ms < before && released.frees(waiting.held.sparing(ReleaseSource::Copies))
         };
         state.waiting.iter().filter(is_late).for_each(|late| late.client.mailbox.post(Mail::Unconfirmed));
     }
 }
 
-/// What other modules' tests are given.
+/// Fixtures for the tests of other modules.
 #[cfg(test)]
 pub(crate) mod sample {
-    use super::{Keeper, Ledger, Released, ReplyWait};
+    use super::{ReleaseLedger, ReleaseSource, Released, ReplyWait};
 
-    fn ledger() -> Ledger {
-        let mut ledger = Ledger::new(redoubt_ha::Rules::default());
-        ledger.ask(Keeper::Copies, true);
+    fn ledger() -> ReleaseLedger {
+        let mut ledger = ReleaseLedger::new(redoubt_ha::SafetyRules::default());
+        ledger.ask(ReleaseSource::Copies, true);
         ledger
     }
 
@@ -267,7 +273,7 @@ pub(crate) mod sample {
     /// Copies are there up to this offset.
     pub(crate) fn released(offset: u64) -> Released {
         let mut ledger = ledger();
-        ledger.release(Keeper::Copies, 0, offset);
+        ledger.release(ReleaseSource::Copies, 0, offset);
         ledger.released()
     }
 }
@@ -334,7 +340,7 @@ mod tests {
         let log = Log::default();
         log.restart(1000, 0);
         let disk = log.local_hold();
-        log.attach(Arc::new(Nobody), Some(&disk));
+        log.attach(Arc::new(NullConsumer), Some(&disk));
         assert!(log.released().frees(log.held(1000)), "it was there before");
         let (before, run) = (log.held(900), log.run());
         log.restart(50, 3);
@@ -347,9 +353,9 @@ mod tests {
         assert_eq!((log.position(), log.epoch_at(50)), ((3, 50), 3));
     }
 
-    struct Nobody;
+    struct NullConsumer;
 
-    impl super::super::Consumer for Nobody {
+    impl super::super::Consumer for NullConsumer {
         fn append(&self, _offset: u64, _frames: &[u8]) {}
     }
 }

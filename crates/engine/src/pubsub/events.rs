@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Classes that `A` stands for.
 const ALL: &str = "g$lshzxetda";
 
-/// Whether the value of `notify-keyspace-events` asks for `__keyspace@..__` and for `__keyevent@..__` messages.
+/// Returns whether `notify-keyspace-events` enables `__keyspace@..__` and `__keyevent@..__` messages.
 pub(super) fn targets(setting: &str) -> (bool, bool) {
     (setting.contains('K'), setting.contains('E'))
 }

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-/// Tells a client that it listens to a name, or no longer does, and to how many it does.
+/// Writes the confirmation of a subscribe or unsubscribe, with the client's subscription count.
 pub fn confirm(reply: &mut Reply<'_>, word: &str, name: Option<&[u8]>, count: usize) {
     reply.push(3);
     reply.bulk(word.as_bytes());
@@ -44,7 +44,7 @@ type Channels = DashMap<Bytes, Subscribers, foldhash::fast::RandomState>;
 #[deprecated(note = "it is called `ChannelKind` now")]
 pub type Kind = ChannelKind;
 
-/// Ways to listen, each with names of its own.
+/// Kind of subscription. Each kind has its own namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChannelKind {
     /// SUBSCRIBE
@@ -55,7 +55,7 @@ pub enum ChannelKind {
     Shard,
 }
 
-/// Clients that listen to one name, by id.
+/// The clients that subscribe to one channel or pattern, by ID.
 #[derive(Default)]
 struct Subscribers {
     list: Vec<(u64, Arc<Client>)>,
@@ -77,7 +77,7 @@ impl Subscribers {
     }
 }
 
-/// What a thread needs to deliver: whom to wake, and memory to encode in.
+/// Scratch state for delivering messages: the clients to wake, and encoding buffers.
 #[derive(Default)]
 pub struct Delivery {
     wakes: Vec<Arc<Client>>,
@@ -112,14 +112,14 @@ impl Delivery {
 /// A lock alone on its cache lines: the flags beside it are read with every command.
 #[derive(Default)]
 #[repr(align(128))]
-struct Apart<T>(T);
+struct CacheAligned<T>(T);
 
 /// The registry of channels and patterns, and of the clients that listen to them.
 #[derive(Default)]
 pub struct Hub {
     channels: Channels,
     shards: Channels,
-    patterns: Apart<RwLock<BTreeMap<Bytes, Subscribers>>>,
+    patterns: CacheAligned<RwLock<BTreeMap<Bytes, Subscribers>>>,
     /// Length of `patterns`, to be read without its lock.
     pattern_count: AtomicUsize,
     /// `pubsub_clients`.
@@ -127,11 +127,11 @@ pub struct Hub {
     /// Hard output limit of subscribers and of monitors, bytes; 0 = none.
     subscriber_bytes_max: AtomicUsize,
     monitor_bytes_max: AtomicUsize,
-    /// Whether events go to `__keyspace@..__` and to `__keyevent@..__` channels.
+    /// True if events go to `__keyspace@..__` channels; `keyevent` likewise for `__keyevent@..__`.
     keyspace: AtomicBool,
     keyevent: AtomicBool,
-    monitors: Apart<RwLock<Vec<Arc<Client>>>>,
-    /// Whether there are `monitors`.
+    monitors: CacheAligned<RwLock<Vec<Arc<Client>>>>,
+    /// True if `monitors` is not empty.
     monitored: AtomicBool,
 }
 
@@ -297,7 +297,7 @@ mod tests {
     const KINDS: [ChannelKind; 3] = [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard];
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum PubSubStep {
         Listen(usize, usize, usize),
         Leave(usize, usize, usize),
         LeaveAll(usize),
@@ -305,14 +305,14 @@ mod tests {
         PublishShard(usize),
     }
 
-    fn steps() -> impl Strategy<Value = Vec<Step>> {
+    fn steps() -> impl Strategy<Value = Vec<PubSubStep>> {
         let what = || (0..4usize, 0..KINDS.len(), 0..NAMES.len());
         let step = prop_oneof![
-            3 => what().prop_map(|(client, kind, name)| Step::Listen(client, kind, name)),
-            2 => what().prop_map(|(client, kind, name)| Step::Leave(client, kind, name)),
-            1 => (0..4usize).prop_map(Step::LeaveAll),
-            3 => (0..NAMES.len()).prop_map(Step::Publish),
-            1 => (0..NAMES.len()).prop_map(Step::PublishShard),
+            3 => what().prop_map(|(client, kind, name)| PubSubStep::Listen(client, kind, name)),
+            2 => what().prop_map(|(client, kind, name)| PubSubStep::Leave(client, kind, name)),
+            1 => (0..4usize).prop_map(PubSubStep::LeaveAll),
+            3 => (0..NAMES.len()).prop_map(PubSubStep::Publish),
+            1 => (0..NAMES.len()).prop_map(PubSubStep::PublishShard),
         ];
         proptest::collection::vec(step, 1..60)
     }
@@ -334,21 +334,21 @@ mod tests {
             let mut model: BTreeSet<(usize, usize, &str)> = BTreeSet::new();
             for step in steps {
                 match step {
-                    Step::Listen(client, kind, name) => {
+                    PubSubStep::Listen(client, kind, name) => {
                         own[client].add(&hub, KINDS[kind], NAMES[name].as_bytes(), &clients[client]);
                         model.insert((client, kind, NAMES[name]));
                     }
-                    Step::Leave(client, kind, name) => {
+                    PubSubStep::Leave(client, kind, name) => {
                         own[client].remove(&hub, KINDS[kind], NAMES[name].as_bytes(), &clients[client]);
                         model.remove(&(client, kind, NAMES[name]));
                     }
-                    Step::LeaveAll(client) => {
+                    PubSubStep::LeaveAll(client) => {
                         own[client].clear(&hub, &clients[client]);
                         model.retain(|(other, _, _)| *other != client);
                     }
-                    Step::Publish(name) | Step::PublishShard(name) => {
+                    PubSubStep::Publish(name) | PubSubStep::PublishShard(name) => {
                         let name = NAMES[name];
-                        let shard = matches!(step, Step::PublishShard(_));
+                        let shard = matches!(step, PubSubStep::PublishShard(_));
                         let fits = |kind: usize, other: &str| match KINDS[kind] {
                             ChannelKind::Channel => !shard && other == name,
                             ChannelKind::Pattern => !shard && glob::matches(other.as_bytes(), name.as_bytes()),

@@ -26,7 +26,7 @@ pub enum Caller {
 }
 
 impl Hub {
-    /// Whether anybody monitors. All that a call costs while nobody does.
+    /// True if any client runs MONITOR. Without one, this check is the only cost per call.
     #[inline]
     pub fn is_monitored(&self) -> bool {
         self.monitored.load(Relaxed)

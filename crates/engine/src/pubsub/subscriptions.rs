@@ -1,4 +1,4 @@
-//! What one connection listens to.
+//! The subscriptions of one connection.
 
 use super::{ChannelKind, Hub};
 use crate::client::Client;
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Names by kind. The registry in `Hub` holds the same, turned round.
+/// Channels and patterns that a connection subscribes to, by kind. `Hub` holds the inverse mapping.
 #[derive(Default)]
 pub struct Subscriptions {
     names: [BTreeSet<Bytes>; 3],
@@ -25,12 +25,12 @@ impl Subscriptions {
         &mut self.names[kind as usize]
     }
 
-    /// Whether nothing is listened to.
+    /// True if there are no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.names.iter().all(BTreeSet::is_empty)
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the memory used by the subscriptions, bytes.
     pub fn memory(&self) -> usize {
         self.memory
     }
@@ -51,7 +51,7 @@ impl Subscriptions {
         self.names[kind as usize].iter().cloned().collect()
     }
 
-    /// Listens, unless it does already.
+    /// Subscribes to a channel or pattern, unless already subscribed.
     pub fn add(&mut self, hub: &Hub, kind: ChannelKind, name: &[u8], client: &Arc<Client>) {
         if self.of(kind).contains(name) {
             return;
@@ -66,7 +66,7 @@ impl Subscriptions {
         self.publish(kind, client);
     }
 
-    /// Stops listening.
+    /// Unsubscribes from a channel or pattern.
     pub fn remove(&mut self, hub: &Hub, kind: ChannelKind, name: &[u8], client: &Client) {
         let Some(name) = self.of(kind).take(name) else { return };
         self.memory -= memory_of(&name);

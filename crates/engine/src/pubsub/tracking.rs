@@ -17,32 +17,32 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The channel on which clients that speak RESP2 are told.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// A client that is told of changes, or has others told.
+/// A client with CLIENT TRACKING on.
 #[derive(Clone)]
 pub struct Tracker {
     /// The client that reads.
     pub client: Arc<Client>,
-    /// Who is told in its place; 0: nobody.
+    /// Id of the client that gets the invalidation messages instead; 0: none.
     pub redirect: u64,
-    /// It is not told of what it has changed itself.
+    /// NOLOOP: no invalidations for the client's own changes.
     pub no_loop: bool,
-    /// How often it was told.
+    /// Number of invalidation messages sent.
     pub told: Arc<AtomicUsize>,
 }
 
-/// Somebody who has read a key.
+/// A tracking client that has read a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Reader {
+struct KeyReader {
     client: u64,
     /// Another node has answered it, whose newest changes may come here one by one: it is told of all that follow.
     stays: bool,
 }
 
-/// Who has read what.
+/// The invalidation table of client-side caching: which clients have read which keys.
 #[derive(Default)]
 pub struct Tracking {
     trackers: DashMap<u64, Tracker>,
-    readers: DashMap<Box<[u8]>, Vec<Reader>, foldhash::fast::RandomState>,
+    readers: DashMap<Box<[u8]>, Vec<KeyReader>, foldhash::fast::RandomState>,
     /// `tracking_total_items`.
     items: AtomicUsize,
     /// Clients in broadcast mode.
@@ -67,7 +67,7 @@ impl Tracking {
         }
     }
 
-    /// The client is told of nothing any more. What it has read is forgotten once it changes.
+    /// Stops tracking for a client. Its entries in the table are removed when their keys change.
     pub fn leave(&self, id: u64) {
         self.trackers.remove(&id);
         self.prefixes.write().retain(|_, clients| {
@@ -78,7 +78,7 @@ impl Tracking {
 
     /// The client has read a key. The key's partition is held, or another node answers.
     pub fn remember(&self, key: &[u8], client: u64, stays: bool) {
-        let reader = Reader { client, stays };
+        let reader = KeyReader { client, stays };
         let mut readers = self.readers.entry(key.into()).or_default();
         match readers.iter_mut().find(|known| known.client == client) {
             Some(known) => known.stays |= stays,
@@ -89,7 +89,7 @@ impl Tracking {
         }
     }
 
-    /// How often the client was told of changes.
+    /// Returns the number of invalidation messages sent for a client.
     pub(crate) fn told(&self, client: u64) -> usize {
         self.trackers.get(&client).map_or(0, |tracker| tracker.told.load(Relaxed))
     }
@@ -99,7 +99,7 @@ impl Tracking {
         self.tell_one(delivery, clients, id, Some(keys), 0);
     }
 
-    /// Keys have changed, by the doing of the client `by`; 0: of nobody. Their partitions are held.
+    /// Sends invalidations for keys changed by client `by` (0: the server). Their partitions are locked.
     pub(crate) fn tell(&self, delivery: &mut Delivery, clients: &Clients, events: &[Event], by: u64) {
         let changed = || events.iter().filter(|event| event.class == Class::Changed);
         if changed().any(|event| event.name == Event::EMPTIED) {
@@ -130,7 +130,7 @@ impl Tracking {
         }
     }
 
-    /// No key is what it was.
+    /// Invalidates all keys for all tracking clients.
     fn tell_emptied(&self, delivery: &mut Delivery, clients: &Clients) {
         self.readers.clear();
         self.items.store(0, Relaxed);

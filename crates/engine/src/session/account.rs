@@ -1,9 +1,9 @@
-//! What a batch begins and ends with, and what is counted of its commands.
+//! Setup and cleanup of a batch, and the statistics of its commands.
 
 use super::{Batch, Origin, RunStatus, Session, StatsSlot};
 use crate::client::flag;
-use crate::hotkeys::Sums;
-use crate::local::Plan;
+use crate::hotkeys::CallCost;
+use crate::local::PlannedRequest;
 use crate::parked::ParkedCall;
 use crate::pubsub::Caller;
 use crate::situation::Situation;
@@ -36,7 +36,7 @@ pub(super) fn noted_bytes(values: &Values) -> u64 {
     request.min(reply)
 }
 
-/// What a call takes at most on the wire beside its words, if it has few: nobody counts these bytes for each.
+/// Upper bound on the framing bytes of a call with few words, used to avoid counting them for each call.
 const FRAME_BYTES: u64 = 64;
 
 /// About how large a call is: its words lie one behind the other in what was received.
@@ -48,7 +48,7 @@ pub(super) fn about_bytes(args: &Args<'_>) -> u64 {
     end.saturating_sub(first.as_ptr() as usize) as u64 + FRAME_BYTES
 }
 
-/// What a call takes on the wire.
+/// Returns the size of a call in RESP, bytes.
 fn request_bytes(args: &Args<'_>) -> u64 {
     let header = |number: usize| number.max(1).ilog10() as usize + 4;
     let word = |word: &&[u8]| header(word.len()) + word.len() + 2;
@@ -84,8 +84,8 @@ impl Session {
         }
     }
 
-    /// Has what follows recorded, if anybody reads the log. Asked for again with every lock: whoever attaches to the log
-    /// and then takes all locks, to see the data at that moment, misses nothing of what is done afterwards.
+    /// Enables recording of effects if the log has a consumer. Checked again with every lock, so that a consumer that
+    /// attaches and then locks all partitions misses no later change.
     #[inline]
     pub fn record(&self, txn: &mut Txn<'_>) {
         txn.effects.enable(self.stream.is_none() && self.core.log.is_active());
@@ -118,13 +118,13 @@ impl Session {
         self.core.memory.report_if_limited();
     }
 
-    /// Whether its commands are those that another server has run: what had expired there says that server.
+    /// True if the session replays commands that another server has run. That server decides what has expired.
     #[inline]
     pub(super) fn repeats(&self) -> bool {
         self.stream.is_some() || self.client.has(flag::FILLS_SLOTS)
     }
 
-    /// Whether its commands come from a file: what was done before this server started is not what it did.
+    /// True if the commands come from a file being loaded, and so do not count as this server's activity.
     #[inline]
     fn is_loaded(&self) -> bool {
         self.stream.as_ref().is_some_and(|stream| stream.origin == Origin::Loading)
@@ -189,13 +189,13 @@ impl Session {
 
     /// Tells the search for hot keys of a call that took so long, and whose reply has so many bytes.
     #[cold]
-    pub(super) fn note_hot(&self, plan: &Plan<'_>, reply: u64, nanos: u64, now_ms: i64) {
+    pub(super) fn note_hot(&self, plan: &PlannedRequest<'_>, reply: u64, nanos: u64, now_ms: i64) {
         let Some(command) = plan.command.filter(|_| self.stream.is_none()) else { return };
         let mut places = KeyList::new();
         // Of a call that is wrong, those keys that were found count.
         let _ = keys_of(command.spec, &plan.args, &mut places);
         let keys: Vec<&[u8]> = places.iter().map(|place| plan.args.get(place.index)).collect();
-        self.core.hotkeys.note(&keys, Sums { nanos, bytes: request_bytes(&plan.args) + reply }, now_ms);
+        self.core.hotkeys.note(&keys, CallCost { nanos, bytes: request_bytes(&plan.args) + reply }, now_ms);
     }
 
     /// Counts a parked call that has ended, with an error if `failed`. The time it waited is not counted.

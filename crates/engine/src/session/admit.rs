@@ -2,12 +2,12 @@
 //! `admission`, and the node that has to run the call is chosen by the host.
 
 use super::{Batch, Session};
-use crate::admission::{Verdict, decide};
+use crate::admission::{AdmissionVerdict, decide};
 use crate::client::flag;
 use crate::errors::{NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
 use crate::eviction::{self, evict_clients_first, make_room};
 use crate::interpreter::with_functions;
-use crate::local::Plan;
+use crate::local::PlannedRequest;
 use crate::situation::Situation;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, ScriptOp, ServerOp};
@@ -15,7 +15,7 @@ use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
-use redoubt_script::{Flags as ScriptFlags, read_flags};
+use redoubt_script::{ScriptFlags, read_flags};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Next step for an admitted command.
@@ -36,7 +36,7 @@ impl Session {
     pub(super) fn admit(
         &mut self,
         command: &'static Command,
-        plan: &Plan<'_>,
+        plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
     ) -> Result<Admission, CommandError> {
         if self.stream.is_some() {
@@ -78,7 +78,7 @@ impl Session {
     fn admit_unserved(
         &mut self,
         command: &'static Command,
-        plan: &Plan<'_>,
+        plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
     ) -> Result<Option<Admission>, CommandError> {
         let Some(gate) = &self.core.gate else { return Ok(None) };
@@ -96,7 +96,7 @@ impl Session {
         batch.host.as_mut().map_or(Ok(None), |host| host.route(self, command, None, values))
     }
 
-    /// The situation that the client's next call finds.
+    /// Returns the admission conditions that hold for the client's next call.
     #[inline]
     pub(super) fn situation(&self, values: &Values) -> Situation {
         let core = &self.core;
@@ -123,7 +123,7 @@ impl Session {
     fn admit_closely(
         &mut self,
         command: &'static Command,
-        (plan, queues): (&Plan<'_>, bool),
+        (plan, queues): (&PlannedRequest<'_>, bool),
         mut situation: Situation,
         batch: &mut Batch<'_>,
     ) -> Result<Admission, CommandError> {
@@ -144,26 +144,28 @@ impl Session {
             situation |= self.occupation(command, &plan.args, batch);
         }
         match decide(needs, situation) {
-            Verdict::Run if queues => Ok(Admission::Queue),
-            Verdict::Run => Ok(Admission::Run),
+            AdmissionVerdict::Run if queues => Ok(Admission::Queue),
+            AdmissionVerdict::Run => Ok(Admission::Run),
             verdict => self.hold_up(command, verdict),
         }
     }
 
     /// Refuses a call, or has it wait.
-    fn hold_up(&mut self, command: &Command, verdict: &Verdict) -> Result<Admission, CommandError> {
+    fn hold_up(&mut self, command: &Command, verdict: &AdmissionVerdict) -> Result<Admission, CommandError> {
         match verdict {
-            Verdict::Run => return Ok(Admission::Run),
-            Verdict::Refuse(error) => return Err(error.clone()),
+            AdmissionVerdict::Run => return Ok(Admission::Run),
+            AdmissionVerdict::Refuse(error) => return Err(error.clone()),
             // Unless the disk takes data again by now.
-            Verdict::RefuseForDisk => return self.core.refusal.error().map_or(Ok(Admission::Run), Err),
-            Verdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
-            Verdict::AwaitHandover => self.waits.handover = true,
-            Verdict::AwaitPause => {
+            AdmissionVerdict::RefuseForDisk => {
+                return self.core.refusal.error().map_or(Ok(Admission::Run), Err);
+            }
+            AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
+            AdmissionVerdict::AwaitHandover => self.waits.handover = true,
+            AdmissionVerdict::AwaitPause => {
                 self.pause(Some(self.core.pause.until_ms.load(Relaxed)));
                 self.client.last_command.store(command.id + 1, Relaxed);
             }
-            Verdict::AwaitScript => drop(self.put_off()),
+            AdmissionVerdict::AwaitScript => drop(self.put_off()),
         }
         Ok(Admission::Wait)
     }

@@ -7,7 +7,7 @@ use super::{Batch, RunStatus, Session, StatsSlot};
 use crate::client::{Blocked, Mail, flag};
 use crate::errors::{DEMOTED, UNBLOCKED};
 use crate::job::BackgroundJob;
-use crate::local::Local;
+use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::parked::{CallState, ParkedCall, steady_deadline};
 use crate::situation::Situation;
@@ -23,7 +23,7 @@ use std::sync::{Arc, OnceLock};
 /// Milliseconds until a call is run again whose keys were locked for long.
 const RECHECK_AGAIN_MS: i64 = 5;
 
-/// A time of Unix, which is `now_ms` now, by `steady_ms`; not before the next millisecond.
+/// Converts a Unix time to `steady_ms`, at least one millisecond ahead. `now_ms` is the current Unix time.
 fn steady_after(at_ms: i64, now_ms: i64) -> i64 {
     steady_ms().saturating_add(at_ms.saturating_sub(now_ms).max(1))
 }
@@ -187,7 +187,7 @@ impl Session {
     }
 
     /// The deadline of the parked call has passed: answer as the command does then. False if a handler panicked: the connection must end.
-    pub fn timed_out(&mut self, local: &mut Local, output: &mut Output) -> bool {
+    pub fn timed_out(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let now = steady_ms();
         if self.waits.recheck_at.take_if(|at| *at <= now).is_some() && !self.recheck(local, output) {
             return false;
@@ -199,13 +199,13 @@ impl Session {
     }
 
     /// CLIENT UNBLOCK.
-    pub fn unblock(&mut self, local: &mut Local, with_error: bool, output: &mut Output) {
+    pub fn unblock(&mut self, local: &mut WorkerLocal, with_error: bool, output: &mut Output) {
         let error = with_error.then_some(UNBLOCKED);
         self.give_up(local, error, output);
     }
 
-    /// The server has become a replica.
-    pub fn demoted(&mut self, local: &mut Local, output: &mut Output) {
+    /// Ends the parked call with an error because the server has become a replica.
+    pub fn demoted(&mut self, local: &mut WorkerLocal, output: &mut Output) {
         self.give_up(local, Some(&DEMOTED.to_string()), output);
     }
 
@@ -221,17 +221,17 @@ impl Session {
     }
 
     /// Ends the parked call with an error that says why it waits in vain.
-    pub fn redirect(&mut self, local: &mut Local, error: &str, output: &mut Output) {
+    pub fn redirect(&mut self, local: &mut WorkerLocal, error: &str, output: &mut Output) {
         self.give_up(local, Some(error), output);
     }
 
-    /// Whether the call waits for what a read-only replica does not do. Its client is told otherwise, soon.
+    /// True if the parked call writes and this server is a read-only replica. The client is notified separately.
     fn is_refused(&self, call: &ParkedCall) -> bool {
         call.command.spec.is_write() && self.core.situation.any(Situation::READ_ONLY)
     }
 
     /// Ends the parked call without an element, unless it has been served.
-    fn give_up(&mut self, local: &mut Local, error: Option<&str>, output: &mut Output) {
+    fn give_up(&mut self, local: &mut WorkerLocal, error: Option<&str>, output: &mut Output) {
         let Some(call) = self.waits.parked.clone() else { return };
         if !call.state.give_up() {
             return;
@@ -265,7 +265,7 @@ impl Session {
 
     /// A stream that the parked call needs has gone while nobody could run the call: run it now. False if it panicked:
     /// the connection must end.
-    pub fn recheck(&mut self, local: &mut Local, output: &mut Output) -> bool {
+    pub fn recheck(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let Some(call) = self.waits.parked.clone() else { return true };
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
         let mut batch = Batch::new(&core, &values, local, output);
@@ -338,7 +338,7 @@ impl Session {
         RunStatus::NotYet
     }
 
-    /// How the work went that this command has waited for, if it has.
+    /// Takes the result of the background job that this command waited for, if any.
     pub fn job_done(&mut self) -> Option<Result<(), CommandError>> {
         let outcome = self.waits.job.as_ref()?.outcome().cloned();
         self.set_job(None);

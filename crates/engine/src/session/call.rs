@@ -1,7 +1,7 @@
 //! Calling commands: handlers over the partitions of their keys, and operations. Each is guarded: a panic ends its own client's
 //! connection and nothing else.
 
-use super::{Batch, Outcome, RunStatus, Session};
+use super::{Batch, OpResult, RunStatus, Session};
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
@@ -230,7 +230,7 @@ impl Session {
         command: &'static Command,
         args: &Args<'_>,
         batch: &mut Batch<'_>,
-    ) -> std::thread::Result<Outcome> {
+    ) -> std::thread::Result<OpResult> {
         match command.spec.run {
             Run::Engine(op) => catch_unwind(AssertUnwindSafe(|| self.engine_op(op, args, batch))),
             Run::Server(op) => {

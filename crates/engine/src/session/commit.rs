@@ -1,11 +1,11 @@
-//! What a command ends with while its partitions are held: the log, parked clients, keyspace events, replies that are held back.
+//! Commit of a command while its partitions are locked: the log, parked clients, keyspace events and held replies.
 
 use super::{Batch, Session, stream};
 use crate::commit;
 use crate::output::Output;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
-use redoubt_ha::release::Keeper;
+use redoubt_ha::release::ReleaseSource;
 
 impl Session {
     /// Ends a command or transaction whose reply begins at `position` of the output.
@@ -60,7 +60,7 @@ impl Session {
     #[inline(never)]
     pub(super) fn hold_reply(&self, output: &mut Output, position: usize, offset: u64, spares_disk: bool) {
         let held = self.core.log.held(offset);
-        let held = if spares_disk { held.sparing(Keeper::Disk) } else { held };
+        let held = if spares_disk { held.sparing(ReleaseSource::Disk) } else { held };
         if !self.core.log.released().frees(held) {
             output.hold(position, held);
         }

@@ -1,7 +1,7 @@
 //! EVAL and SCRIPT. <https://redis.io/docs/latest/develop/programmability/eval-intro/>
 
 use super::script::ScriptStatus;
-use super::{Batch, Outcome, RunStatus, Session};
+use super::{Batch, OpResult, RunStatus, Session};
 use crate::interpreter::{compile_script, with_functions};
 use crate::pubsub::Caller;
 use crate::scripts::Script;
@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script. Please use EVAL.");
 
-/// How many of the words are keys.
+/// Validates `numkeys` and returns the number of keys.
 fn key_count(count: i64, args: &Args<'_>) -> Result<usize, CommandError> {
     let count =
         usize::try_from(count).map_err(|_| CommandError::text("ERR Number of keys can't be negative"))?;
@@ -26,7 +26,7 @@ fn key_count(count: i64, args: &Args<'_>) -> Result<usize, CommandError> {
 }
 
 impl Session {
-    pub(super) fn script_op(&mut self, op: ScriptOp, args: &Args<'_>, batch: &mut Batch<'_>) -> Outcome {
+    pub(super) fn script_op(&mut self, op: ScriptOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
         let (core, position) = (Arc::clone(&self.core), batch.output.buffer.len());
         let scripts = &core.scripts;
         match op {
@@ -100,7 +100,7 @@ impl Session {
         self.core.scripts.get(&sha).map(|script| (by_text, script))
     }
 
-    fn fcall(&mut self, args: &Args<'_>, read_only: bool, batch: &mut Batch<'_>) -> Outcome {
+    fn fcall(&mut self, args: &Args<'_>, read_only: bool, batch: &mut Batch<'_>) -> OpResult {
         if let Some(step) = self.answer_from_apart(batch) {
             return step;
         }
@@ -134,7 +134,7 @@ impl Session {
         args: &Args<'_>,
         (by_hash, read_only): (bool, bool),
         batch: &mut Batch<'_>,
-    ) -> Outcome {
+    ) -> OpResult {
         if let Some(step) = self.answer_from_apart(batch) {
             return step;
         }
@@ -155,14 +155,14 @@ impl Session {
         outcome
     }
 
-    /// Runs it here, or where it keeps nobody waiting.
+    /// Runs a script on this thread, or on its own thread if it is slow.
     fn call_script(
         &mut self,
         named: (&str, &Arc<Script>),
         (count, args): (usize, &Args<'_>),
         read_only: bool,
         batch: &mut Batch<'_>,
-    ) -> Outcome {
+    ) -> OpResult {
         let script = named.1;
         // What others wait for, or begin, runs where it stands.
         let may_move = batch.ctx.may_block && !self.long.is_there;
@@ -200,7 +200,7 @@ impl Session {
         Ok(self.core.scripts.add(sha, script))
     }
 
-    /// In a deployment every node knows every script: EVALSHA must find it after a failover.
+    /// Propagates a change of the script cache in a deployment, so that EVALSHA works after a failover.
     fn tell_of_scripts(&mut self, ctx: &mut Context<'_>, words: &[&[u8]]) {
         let leads = self.core.gate.as_ref().is_some_and(|gate| gate.leads());
         if leads && self.stream.is_none() {

@@ -1,8 +1,8 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH. <https://redis.io/docs/latest/develop/interact/transactions/>
 
-use super::{Batch, Multi, Outcome, RunStatus, Session};
+use super::{Batch, Multi, OpResult, RunStatus, Session};
 use crate::errors::EXECABORT;
-use redoubt_acl::{Context as Place, Denial};
+use redoubt_acl::{Denial, DenialContext as Place};
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
@@ -22,8 +22,8 @@ fn lacking(denial: Denial) -> &'static str {
 }
 
 impl Session {
-    /// What the engine does itself.
-    pub(super) fn engine_op(&mut self, op: EngineOp, args: &Args<'_>, batch: &mut Batch<'_>) -> Outcome {
+    /// Runs a command that the engine implements itself.
+    pub(super) fn engine_op(&mut self, op: EngineOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
         match op {
             EngineOp::Exec => return self.exec(batch),
             EngineOp::Function(op) => return self.function_op(op, args, batch),
@@ -106,7 +106,7 @@ impl Session {
     }
 
     /// Runs the queue as one transaction over all its keys, unless a WATCHed key has changed.
-    fn exec(&mut self, batch: &mut Batch<'_>) -> Outcome {
+    fn exec(&mut self, batch: &mut Batch<'_>) -> OpResult {
         let runs = |multi: &&Multi| !multi.is_doomed() && !self.transaction.has_lost_watches();
         let partitions = self.multi().filter(runs).map(|multi| self.partitions_of_queue(multi));
         if !self.lock(&mut batch.ctx.txn, partitions.unwrap_or_default()) {
@@ -212,7 +212,7 @@ impl Session {
         Ok(())
     }
 
-    /// What EXEC takes: the partitions of all keys that the queued commands name, and of the watched ones.
+    /// Returns the partitions that EXEC locks: those of the queued commands' keys and of the watched keys.
     pub(super) fn partitions_of_queue(&self, multi: &Multi) -> PartitionSet {
         let mut all = PartitionSet::EMPTY;
         for queued in multi.queue() {
@@ -227,7 +227,7 @@ impl Session {
         all
     }
 
-    fn watch(&mut self, args: &Args<'_>, batch: &mut Batch<'_>) -> Outcome {
+    fn watch(&mut self, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
         if self.multi().is_some() {
             return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
         }
@@ -264,7 +264,7 @@ impl Session {
         self.transaction.watch_elsewhere();
     }
 
-    /// Whether another node does.
+    /// True if another node watches keys for the client.
     pub fn watches_elsewhere(&self) -> bool {
         self.transaction.watches_elsewhere()
     }
@@ -277,12 +277,12 @@ impl Session {
         }
     }
 
-    /// Whether keys are watched here.
+    /// True if the client watches keys on this node.
     pub fn has_watches(&self) -> bool {
         self.transaction.has_watches()
     }
 
-    /// Whether watched keys were lost.
+    /// True if the client's watches were lost, so that EXEC must abort.
     pub fn has_lost_watches(&self) -> bool {
         self.transaction.has_lost_watches()
     }

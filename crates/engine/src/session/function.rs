@@ -2,18 +2,18 @@
 //!
 //! The code of the libraries is kept where files and snapshots find it (`Loading`); each interpreter loads it when it has changed.
 
-use super::{Batch, Outcome, RunStatus, Session};
-use crate::interpreter::{Loader, with_functions};
+use super::{Batch, OpResult, RunStatus, Session};
+use crate::interpreter::{LibraryLoadHost, with_functions};
 use redoubt_commands::operation::FunctionOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_persistence::rdb;
 use redoubt_resp::Reply;
-use redoubt_script::{Flags, Libraries, Library, read_name};
+use redoubt_script::{Libraries, Library, ScriptFlags, read_name};
 use redoubt_store::glob;
 use std::sync::Arc;
 
 impl Session {
-    pub(super) fn function_op(&mut self, op: FunctionOp, args: &Args<'_>, batch: &mut Batch<'_>) -> Outcome {
+    pub(super) fn function_op(&mut self, op: FunctionOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
         if self.stream.is_some() {
             return self.apply_function(op, args).map(|()| RunStatus::Done);
         }
@@ -67,7 +67,8 @@ impl Session {
         Ok(())
     }
 
-    /// All partitions are held, so that replicas and files have the changes in the same order as this server.
+    /// Changes the function libraries with all partitions locked, so that replicas and files get the changes in this
+    /// server's order.
     fn change_libraries(
         &mut self,
         op: FunctionOp,
@@ -108,7 +109,7 @@ impl Session {
         Ok(())
     }
 
-    /// What a file or a primary says: it was right there.
+    /// Applies a FUNCTION command from a file or a primary, where it was already validated.
     fn apply_function(&self, op: FunctionOp, args: &Args<'_>) -> Result<(), CommandError> {
         let functions = self.core.loading.functions();
         match op {
@@ -140,7 +141,7 @@ impl Session {
             if !replaces && engine.libraries().get(&name).is_some() {
                 return Err(format!("ERR Library '{name}' already exists"));
             }
-            let library = engine.check_library(code, &mut Loader { is_first: true })?;
+            let library = engine.check_library(code, &mut LibraryLoadHost { is_first: true })?;
             engine.libraries().check(&library)?;
             Ok(library)
         });
@@ -161,7 +162,7 @@ impl Session {
         let checked = with_functions(&self.core, |engine| {
             let mut others = if flush { Libraries::default() } else { engine.libraries().clone() };
             for code in &codes {
-                let library = engine.check_library(code, &mut Loader { is_first: true })?;
+                let library = engine.check_library(code, &mut LibraryLoadHost { is_first: true })?;
                 if !replace && others.get(&library.name).is_some() {
                     return Err(format!("ERR Library {} already exists", library.name));
                 }
@@ -237,7 +238,7 @@ fn show(reply: &mut Reply<'_>, library: &Library, code: Option<&[u8]>) {
     }
 }
 
-fn names(flags: Flags) -> Vec<&'static str> {
+fn names(flags: ScriptFlags) -> Vec<&'static str> {
     let all = [
         (flags.no_writes, "no-writes"),
         (flags.allow_oom, "allow-oom"),

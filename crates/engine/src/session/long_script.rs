@@ -3,13 +3,13 @@
 
 use super::permit::Permit;
 use super::replay::CallJournal;
-use super::{Batch, Flow, Host, Outcome, RunStatus, Session, SessionStart};
+use super::{Batch, Flow, Host, OpResult, RunStatus, Session, SessionStart};
 use crate::commit;
 use crate::core::Core;
-use crate::local::Local;
+use crate::local::WorkerLocal;
 use crate::log::ReplyWait;
 use crate::output::Output;
-use crate::scripts::{Occupant, Script};
+use crate::scripts::{LongCallKind, Script};
 use crate::situation::Situation;
 use parking_lot::Mutex;
 use redoubt_clock::{steady_ms, unix_ms};
@@ -25,7 +25,7 @@ use std::time::Duration;
 const LOOK_EVERY_MS: i64 = 5;
 
 /// Answer of a script that ran on its own thread.
-struct Answer {
+struct LongScriptReply {
     bytes: Vec<u8>,
     held: Vec<ReplyWait>,
     flow: Flow,
@@ -33,7 +33,7 @@ struct Answer {
     written: u64,
 }
 
-/// The part of a session that knows of scripts on threads of their own.
+/// A session's state for a script that was moved to its own thread so that other clients go on.
 #[derive(Default)]
 pub(super) struct LongScript {
     /// This session is on such a thread.
@@ -43,7 +43,7 @@ pub(super) struct LongScript {
     /// Memory for the calls of the next script.
     pub(super) journal: CallJournal,
     /// Slot for the reply of the script that this client waits for.
-    answer: Option<Arc<Mutex<Option<Answer>>>>,
+    answer: Option<Arc<Mutex<Option<LongScriptReply>>>>,
 }
 
 impl LongScript {
@@ -54,20 +54,20 @@ impl LongScript {
     }
 }
 
-/// Partitions that a long call holds while this lives: nobody who serves clients waits for their locks.
-pub(crate) struct Occupation {
+/// Guard that marks partitions as held by a long call, so that workers do not block on their locks.
+pub(crate) struct LongCallGuard {
     core: Arc<Core>,
     partitions: PartitionSet,
 }
 
-impl Occupation {
-    pub(crate) fn begin(core: &Arc<Core>, partitions: PartitionSet, occupant: Occupant) -> Occupation {
+impl LongCallGuard {
+    pub(crate) fn begin(core: &Arc<Core>, partitions: PartitionSet, occupant: LongCallKind) -> LongCallGuard {
         core.scripts.occupy(partitions, occupant);
-        Occupation { core: Arc::clone(core), partitions }
+        LongCallGuard { core: Arc::clone(core), partitions }
     }
 }
 
-impl Drop for Occupation {
+impl Drop for LongCallGuard {
     fn drop(&mut self) {
         self.core.scripts.vacate(&self.partitions);
     }
@@ -81,7 +81,7 @@ pub(super) struct MovedScript {
     pub(super) random: u64,
     pub(super) permit: Permit,
     pub(super) txn: HeldTxn,
-    pub(super) occupation: Occupation,
+    pub(super) occupation: LongCallGuard,
 }
 
 /// A transaction between two threads. If nobody goes on with it, it ends as it is, and frees its partitions.
@@ -132,7 +132,7 @@ impl Session {
             rights: self.rights.clone(),
             hub: self.hub.clone(),
         };
-        let answer = Arc::<Mutex<Option<Answer>>>::default();
+        let answer = Arc::<Mutex<Option<LongScriptReply>>>::default();
         self.long.answer = Some(Arc::clone(&answer));
         self.wait_for("script", move || {
             let mut session = Session::new(Arc::clone(&core), client, beginning);
@@ -144,7 +144,7 @@ impl Session {
     }
 
     /// The answer of the script that this client has waited for, if it has.
-    pub(super) fn answer_from_apart(&mut self, batch: &mut Batch<'_>) -> Option<Outcome> {
+    pub(super) fn answer_from_apart(&mut self, batch: &mut Batch<'_>) -> Option<OpResult> {
         let answer = self.long.answer.take()?;
         // Counted where it ran.
         self.ran = None;
@@ -206,12 +206,12 @@ impl Session {
     }
 }
 
-fn run(session: &mut Session, core: &Core, words: &[Box<[u8]>], host: &mut dyn Host) -> Answer {
-    let mut local = Local::new(core.stats.stream(), core);
+fn run(session: &mut Session, core: &Core, words: &[Box<[u8]>], host: &mut dyn Host) -> LongScriptReply {
+    let mut local = WorkerLocal::new(core.stats.stream(), core);
     let mut output = Output::default();
     let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
     let (_, flow) = session.run(&mut local, &words, &[(0, words.len())], &mut output, host);
-    Answer {
+    LongScriptReply {
         held: output.all_holds(),
         flow,
         written: session.written.get(),

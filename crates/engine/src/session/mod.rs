@@ -1,6 +1,6 @@
-//! One client's session: what commands know of the client, and the way of its requests.
+//! One client's session: its state as commands see it, and the execution of its requests.
 //!
-//! The state is in parts, each with a file of its own: `transaction`, `listening`, `waits`, `stream`, `reply_mode`. The way of a
+//! The state is in parts, each with a file of its own: `transaction`, `subscriber`, `waits`, `stream`, `reply_mode`. The way of a
 //! request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
 //! what it has changed, `blocking` parks calls and serves them, `exec` and `script` run other commands.
 //!
@@ -14,7 +14,6 @@ mod commit;
 mod eval;
 mod exec;
 mod function;
-mod listening;
 mod long_script;
 mod permit;
 mod placement;
@@ -26,6 +25,7 @@ mod run;
 mod script;
 mod searching;
 mod stream;
+mod subscriber;
 mod thorough;
 mod tracking;
 mod transaction;
@@ -34,19 +34,18 @@ mod waits;
 pub use admit::Admission;
 pub use reply_mode::ReplyMode;
 pub use rights::{RELAY, Rights};
-pub(crate) use stream::Stream;
-pub use stream::{Fault, Origin, Passage};
-pub use tracking::{TrackingState, Wanted};
-pub use transaction::{Multi, Queued};
+pub(crate) use stream::CommandStream;
+pub use stream::{Fault, Origin, StreamProgress};
+pub use tracking::{TrackingMode, TrackingState};
+pub use transaction::{Multi, QueuedCommand};
 
 use crate::client::{Client, flag};
 use crate::core::Core;
-use crate::local::Local;
+use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::pubsub::{ChannelKind, Delivery, Hub, confirm};
 use crate::situation::Situation;
 use bytes::Bytes;
-use listening::Listening;
 use long_script::LongScript;
 use permit::Permit;
 use redoubt_clock::{steady_ms, unix_ms};
@@ -60,28 +59,29 @@ use redoubt_store::{Txn, slot_of};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use subscriber::SubscriberState;
 use transaction::Transaction;
-use waits::Waits;
+use waits::SessionWaits;
 
-/// What became of a request.
+/// Result of trying to run a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunStatus {
-    /// It ran.
+    /// The request ran.
     Done,
-    /// It ran, and the connection must close once the reply is out.
+    /// The request ran, and the connection must close once the reply is sent.
     Close,
-    /// It is parked: the reply comes later, nothing else may run before.
+    /// The request is blocked. Its reply comes later, and no other request of the client may run before.
     Parked,
-    /// It may not run yet: try it again later.
+    /// The request may not run yet and must be retried.
     NotYet,
     /// Another node has to run it.
     Elsewhere,
 }
 
-/// What an operation answers with.
-pub type Outcome = Result<RunStatus, CommandError>;
+/// Result of an engine or server operation.
+pub type OpResult = Result<RunStatus, CommandError>;
 
-/// How a connection goes on after a batch.
+/// Next action of a connection after a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
     /// With the next request.
@@ -100,18 +100,23 @@ pub enum Flow {
     Lost,
 }
 
-/// What the engine leaves to the server that it works for. Each session has one, which may keep what the server's own parts know
-/// of the client.
+/// Services that the engine needs from the server. Each session has its own host, which may keep the server's state for
+/// that client.
 pub trait Host {
     /// Runs a server command. No partition is held, unless a transaction or a script runs it.
     ///
     /// # Errors
     /// The answer, when it is one.
-    fn run(&mut self, session: &mut Session, op: ServerOp, args: &Args<'_>, batch: &mut Batch<'_>)
-    -> Outcome;
+    fn run(
+        &mut self,
+        session: &mut Session,
+        op: ServerOp,
+        args: &Args<'_>,
+        batch: &mut Batch<'_>,
+    ) -> OpResult;
 
-    /// What becomes of a command while the gate is closed, or after `Session::cut_off`; nothing: it goes on as ever.
-    /// In a cluster, `slot` is that of its keys, and may be another server's.
+    /// Routes a command while the gate is closed, or after `Session::cut_off`; `None`: normal admission continues. In a
+    /// cluster, `slot` is that of its keys and may belong to another server.
     ///
     /// # Errors
     /// Why it is refused.
@@ -123,7 +128,7 @@ pub trait Host {
         values: &Values,
     ) -> Result<Option<Admission>, CommandError>;
 
-    /// Whether a call on keys of several slots is to be done slot by slot, elsewhere.
+    /// True if a call on keys of several slots is to be split by slot and forwarded.
     fn spreads(&self, _session: &Session, _call: (&Command, &Args<'_>), _values: &Values) -> bool {
         false
     }
@@ -131,13 +136,13 @@ pub trait Host {
     /// A message was published here. In a cluster, others may have subscribers for it.
     fn published(&mut self, _channel: &[u8], _message: &[u8]) {}
 
-    /// Whether a server command looks at keys that a script may hold for long.
+    /// True if a server command accesses keys, which a long script may have locked.
     fn looks_at_keys(&self, op: ServerOp, args: &Args<'_>) -> bool;
 
-    /// All data were just removed at a client's wish. It is told once this returns.
+    /// Called after a client has flushed all data, before it gets the reply.
     fn emptied(&self);
 
-    /// The same server, for a session beside this one.
+    /// Creates a host of the same server for another session.
     fn another(&self) -> Box<dyn Host + Send>;
 
     /// Returns connections to all shards, in a cluster.
@@ -146,20 +151,20 @@ pub trait Host {
     }
 }
 
-/// What the requests of a batch share.
+/// State shared by the requests of a batch.
 pub struct Batch<'b> {
     /// The transaction over the data, and what else handlers are given.
     pub ctx: Context<'b>,
     /// The settings as they were when it began.
     pub values: &'b Arc<Values>,
-    /// Where its commands are counted.
+    /// Index of the worker whose statistics count the commands.
     pub worker: usize,
     /// For the time that commands take.
     pub clock: &'b quanta::Clock,
-    /// Where replies go.
+    /// Output buffer for the replies.
     pub output: &'b mut Output,
     /// The bytes of the requests, where they are handed on.
-    source: Option<&'b mut dyn Passage>,
+    source: Option<&'b mut dyn StreamProgress>,
     /// Away while it runs a command.
     host: Option<&'b mut dyn Host>,
     /// Commands that take this long are looked at more closely, nanoseconds.
@@ -168,7 +173,7 @@ pub struct Batch<'b> {
     noted_bytes: u64,
 }
 
-/// Where a call is counted.
+/// The worker index, settings and clock needed to count a call in the statistics.
 #[derive(Clone, Copy)]
 pub struct StatsSlot<'p> {
     /// The worker's number.
@@ -179,15 +184,15 @@ pub struct StatsSlot<'p> {
     pub clock: &'p quanta::Clock,
 }
 
-/// How a session begins.
+/// Initial state of a session.
 pub struct SessionStart {
-    /// Which commands there are for the client.
+    /// Selects the set of commands available to the client.
     pub audience: Audience,
-    /// It need not say a password.
+    /// True if the client need not authenticate.
     pub authenticated: bool,
-    /// What it may do.
+    /// The client's ACL permissions.
     pub rights: Rights,
-    /// Whose channels it listens to, where they are not the server's.
+    /// Pub/sub registry to use instead of the server's, if any.
     pub hub: Option<Arc<Hub>>,
 }
 
@@ -207,12 +212,12 @@ pub struct Session {
     seen: &'static Index,
     hub: Option<Arc<Hub>>,
     transaction: Transaction,
-    listening: Listening,
+    listening: SubscriberState,
     tracking: Option<Box<TrackingState>>,
-    read_elsewhere: Option<Box<tracking::ReadElsewhere>>,
-    waits: Waits,
+    read_elsewhere: Option<Box<tracking::ForwardedRead>>,
+    waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
-    stream: Option<Stream>,
+    stream: Option<CommandStream>,
     /// Scripts that take long.
     long: LongScript,
     /// Permit of the running transaction.
@@ -223,12 +228,12 @@ pub struct Session {
     written: Cell<u64>,
     /// A command on data has run in this batch.
     touched: Cell<bool>,
-    /// Whom the running batch has sent something to.
+    /// Clients that the running batch has sent messages to.
     delivery: RefCell<Delivery>,
 }
 
 impl Session {
-    /// Of a client that has just connected.
+    /// Creates the session of a newly connected client.
     pub fn new(core: Arc<Core>, client: Arc<Client>, beginning: SessionStart) -> Session {
         let SessionStart { audience, authenticated, rights, hub } = beginning;
         Session {
@@ -244,10 +249,10 @@ impl Session {
             seen: table::table().seen_by(audience),
             hub,
             transaction: Transaction::default(),
-            listening: Listening::default(),
+            listening: SubscriberState::default(),
             tracking: None,
             read_elsewhere: None,
-            waits: Waits::default(),
+            waits: SessionWaits::default(),
             stream: None,
             long: LongScript::default(),
             permit: None,
@@ -258,7 +263,7 @@ impl Session {
         }
     }
 
-    /// Of a stream of commands that no client sends.
+    /// Creates a session that applies a command stream and has no real client.
     pub(crate) fn of_stream(core: Arc<Core>, client: Arc<Client>, origin: Origin) -> Session {
         let beginning = SessionStart {
             audience: Audience::Stream,
@@ -267,18 +272,18 @@ impl Session {
             hub: None,
         };
         let mut session = Session::new(core, client, beginning);
-        session.stream = Some(Stream::new(origin));
+        session.stream = Some(CommandStream::new(origin));
         session.reply_mode = ReplyMode::Off;
         session
     }
 
     /// The stream that its commands come from.
-    pub(crate) fn stream(&mut self) -> Option<&mut Stream> {
+    pub(crate) fn stream(&mut self) -> Option<&mut CommandStream> {
         self.stream.as_mut()
     }
 
-    /// As it stands.
-    pub(crate) fn stream_state(&self) -> Option<&Stream> {
+    /// Returns the state of the command stream, if the session applies one.
+    pub(crate) fn stream_state(&self) -> Option<&CommandStream> {
         self.stream.as_ref()
     }
 
@@ -287,7 +292,7 @@ impl Session {
         &self.core
     }
 
-    /// What others know of the client.
+    /// Returns the client state that other threads can see.
     pub fn client(&self) -> &Arc<Client> {
         &self.client
     }
@@ -308,7 +313,7 @@ impl Session {
         self.fieldsets.as_deref()
     }
 
-    /// Whether the client speaks RESP3.
+    /// True if the client uses RESP3.
     pub fn resp3(&self) -> bool {
         self.resp3
     }
@@ -321,17 +326,17 @@ impl Session {
         self.client.resp.store(if resp3 { 3 } else { 2 }, Relaxed);
     }
 
-    /// Whether the client has said its password, or need not.
+    /// True if the client has authenticated, or need not.
     pub fn is_authenticated(&self) -> bool {
         self.authenticated
     }
 
-    /// Notes whether it has.
+    /// Sets whether the client is authenticated.
     pub fn set_authenticated(&mut self, on: bool) {
         self.authenticated = on;
     }
 
-    /// Whether the client talks to a Sentinel, not to a server: what state the data are in is nothing to it.
+    /// True if the client uses the Sentinel API, which works regardless of the state of the data.
     pub fn is_sentinel(&self) -> bool {
         self.audience == Audience::Sentinel
     }
@@ -341,23 +346,23 @@ impl Session {
         self.seen
     }
 
-    /// Which commands are answered.
+    /// Returns the CLIENT REPLY mode.
     pub fn reply_mode(&mut self) -> &mut ReplyMode {
         &mut self.reply_mode
     }
 
-    /// Whether the client wants no reply to its next command.
+    /// True if the client wants no reply to its next command.
     #[inline]
     pub fn mutes(&self) -> bool {
         self.reply_mode.mutes()
     }
 
-    /// Whether its commands come from a stream: they were admitted elsewhere, and nobody gets the replies.
+    /// True if the commands come from a stream: they were admitted elsewhere, and replies are discarded.
     pub fn is_stream(&self) -> bool {
         self.stream.is_some()
     }
 
-    /// Whether the connection is a replica's.
+    /// True if the client is a replica.
     pub fn is_replica(&self) -> bool {
         self.client.has(flag::REPLICA)
     }
@@ -373,7 +378,7 @@ impl Session {
         self.written.get()
     }
 
-    /// What it has written goes up to here.
+    /// Sets the log offset after the client's last write.
     pub fn set_written(&self, offset: u64) {
         self.written.set(offset);
     }
@@ -383,23 +388,23 @@ impl Session {
         self.listening.restrict();
     }
 
-    /// Whether not every command may run: subscriptions in RESP2, MONITOR, or a replica.
+    /// True if only some commands may run: with subscriptions in RESP2, under MONITOR, or for a replica.
     pub fn is_restricted(&self) -> bool {
         self.listening.is_restricted()
     }
 
-    /// Whether others may send to it at any time.
+    /// True if messages may be pushed to the client at any time.
     #[inline]
     pub fn listens(&self) -> bool {
         self.listening.listens()
     }
 
-    /// Whether it has subscriptions.
+    /// True if the client has subscriptions.
     pub fn is_subscribed(&self) -> bool {
         self.listening.is_subscribed()
     }
 
-    /// Whose channels it listens to.
+    /// Returns the pub/sub registry that the client uses.
     pub fn hub(&self) -> &Hub {
         self.hub.as_deref().unwrap_or(&self.core.hub)
     }
@@ -439,7 +444,7 @@ impl Session {
         }
     }
 
-    /// Names it listens to.
+    /// Returns the subscribed channels or patterns of one kind.
     pub fn subscriptions(&self, kind: ChannelKind) -> Vec<Bytes> {
         self.listening.names(kind)
     }
@@ -476,7 +481,7 @@ impl Session {
         self.client.set(flag::CUT_OFF, true);
     }
 
-    /// Whether everything on data is refused.
+    /// True if all data commands of this client are refused.
     pub fn is_cut_off(&self) -> bool {
         self.client.has(flag::CUT_OFF)
     }
@@ -487,7 +492,7 @@ impl Session {
         (queued, queued + watched + self.listening.memory())
     }
 
-    /// Whether requests must wait: for a parked call or for the end of a pause.
+    /// True if the next request must wait, for example for a parked call or the end of a pause.
     pub fn is_waiting(&mut self) -> bool {
         if let Some(until) = self.waits.paused_until
             && (until <= steady_ms() || self.core.pause.until_ms.load(Relaxed) == 0)
@@ -502,12 +507,12 @@ impl Session {
         self.waits.any()
     }
 
-    /// When the session has something to do by itself, by `steady_ms`.
+    /// Returns the time of the session's next timeout or retry, by `steady_ms`.
     pub fn wakes_at(&self) -> Option<i64> {
         self.waits.wakes_at()
     }
 
-    /// Whether the client is in a blocking call that waits for keys.
+    /// True if the client is in a blocking call that waits for keys.
     pub fn is_parked(&self) -> bool {
         self.waits.parked.is_some()
     }
@@ -531,12 +536,12 @@ impl Session {
         self.core.stats.parked(1);
     }
 
-    /// Whether the client waits for such an event.
+    /// True during a wait begun by `wait_for_word`.
     pub fn waits_for_word(&self) -> bool {
         self.waits.waits_for_word()
     }
 
-    /// Ends that wait. False if the client was not waiting.
+    /// Ends a wait begun by `wait_for_word`. False if the client was not waiting.
     pub fn end_word(&mut self) -> bool {
         let waited = self.waits.end_word();
         if waited {
@@ -611,11 +616,11 @@ impl Session {
 }
 
 impl<'b> Batch<'b> {
-    /// One without requests yet.
+    /// Creates an empty batch.
     fn new(
         core: &'b Core,
         values: &'b Arc<Values>,
-        local: &'b mut Local,
+        local: &'b mut WorkerLocal,
         output: &'b mut Output,
     ) -> Batch<'b> {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), local.rng.fork());
@@ -642,13 +647,14 @@ impl<'b> Batch<'b> {
         }
     }
 
-    /// The settings have changed: whether what set them was slow is judged by those that hold now.
+    /// Updates the thresholds for slow and large calls, so that the command that changed the settings is judged by the
+    /// new ones.
     pub fn settings_changed(&mut self, values: &Values) {
         self.noted_nanos = account::noted_nanos(values);
         self.noted_bytes = account::noted_bytes(values);
     }
 
-    /// Where what runs here is counted.
+    /// Returns the statistics slot in which this batch's calls are counted.
     pub fn place(&self) -> StatsSlot<'b> {
         StatsSlot { worker: self.worker, values: self.values, clock: self.clock }
     }

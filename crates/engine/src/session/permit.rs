@@ -1,7 +1,7 @@
 //! Permits: scripts and transactions are admitted once, and then run to their end.
 
 use super::Session;
-use crate::admission::{Verdict, decide};
+use crate::admission::{AdmissionVerdict, decide};
 use crate::core::Core;
 use crate::errors::FOREIGN_KEY;
 use crate::situation::Situation;
@@ -42,8 +42,8 @@ impl Session {
         // In scripts, Redis looks at memory last.
         for needs in [needs - Needs::HEALTH - Needs::MEMORY, needs - Needs::HEALTH] {
             match decide(needs, permit.situation) {
-                Verdict::Refuse(error) => return Err(error.clone()),
-                Verdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
+                AdmissionVerdict::Refuse(error) => return Err(error.clone()),
+                AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
                 _ => {}
             }
         }

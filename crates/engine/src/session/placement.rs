@@ -1,4 +1,4 @@
-//! Where a command belongs in a cluster: all keys of a call are in one hash slot, and the slot says which server runs it.
+//! Routing of commands in a cluster: all keys of a call are in one hash slot, which determines the server that runs it.
 
 use super::{Admission, Batch, Session};
 use crate::errors::CROSS_SLOT;
@@ -31,7 +31,7 @@ fn same_slot(before: Option<u16>, slot: u16) -> Result<Option<u16>, CommandError
 }
 
 impl Session {
-    /// What becomes of a command in a cluster; nothing: it runs here. `serves`: this server may answer for its slots.
+    /// Routes a command in a cluster; `None`: it runs here. `serves`: this server may answer for its slots.
     pub(super) fn admit_placed(
         &mut self,
         command: &'static Command,
@@ -78,7 +78,7 @@ impl Session {
     }
 }
 
-/// Whether an error says that a call belongs elsewhere. EXEC answers with it as it is, so that clients go there.
+/// True for cluster routing errors such as MOVED. EXEC returns them unchanged, so that clients can act on them.
 pub(super) fn says_where(error: &str) -> bool {
     ["MOVED ", "ASK ", "CROSSSLOT ", "TRYAGAIN ", "CLUSTERDOWN "].iter().any(|word| error.starts_with(word))
 }

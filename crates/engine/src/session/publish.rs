@@ -35,8 +35,8 @@ impl Session {
         Ok(())
     }
 
-    /// What a message waits for: its sender knows of what it has written itself, and of a transaction that has not been
-    /// appended yet; of anything else it has been told.
+    /// Returns the wait condition of a published message: the sender's own writes, including a transaction not yet
+    /// appended. Anything else that the sender has seen is already released.
     fn hold_of_message(&self, ctx: &Context<'_>) -> ReplyWait {
         let log = &self.core.log;
         if !log.holds_replies() || self.stream.is_some() {

@@ -4,7 +4,7 @@
 use foldhash::fast::FixedState;
 use std::hash::{BuildHasher, Hasher};
 
-/// Calls in order, and what they were answered with.
+/// Record of the commands that a script has called and their replies, so that it can be restarted on another thread.
 #[derive(Default)]
 pub(super) struct CallJournal {
     /// Hash of each call's words, and where its reply ends in `replies`.
@@ -14,14 +14,14 @@ pub(super) struct CallJournal {
     times: Vec<f64>,
 }
 
-/// Answers calls from a journal.
+/// Gives a restarted script the recorded replies to the commands that it has already run.
 pub(super) struct Replay {
     journal: CallJournal,
     next: usize,
     next_time: usize,
 }
 
-/// A script made another call than before.
+/// Error: a restarted script has called a different command than in its first run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Diverged;
 
@@ -38,7 +38,7 @@ fn hash_of(words: &[&[u8]]) -> u64 {
 const KEPT_BYTES: usize = 4096;
 
 impl CallJournal {
-    /// An empty one, in the same memory.
+    /// Clears the journal and reuses its memory.
     pub(super) fn begin_anew(mut self) -> CallJournal {
         self.calls.clear();
         self.replies.clear();

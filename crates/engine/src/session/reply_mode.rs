@@ -1,6 +1,6 @@
 //! CLIENT REPLY: which commands a client wants to be answered.
 
-/// Which of its commands a client wants to be answered.
+/// CLIENT REPLY mode: which commands get a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplyMode {
     /// All.
@@ -15,13 +15,13 @@ pub enum ReplyMode {
 }
 
 impl ReplyMode {
-    /// Whether the reply to the next command is dropped.
+    /// True if the reply to the next command is dropped.
     #[inline]
     pub fn mutes(self) -> bool {
         self != ReplyMode::On
     }
 
-    /// Whether the reply of the command that just ran is to be dropped. The next command comes next.
+    /// Advances to the next command. Returns true if the reply of the one that just ran is to be dropped.
     pub fn step(&mut self) -> bool {
         match self {
             ReplyMode::On => false,

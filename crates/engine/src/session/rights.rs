@@ -1,10 +1,10 @@
-//! Who the client is, and what that allows. The default user may do everything unless somebody has changed that, and then nothing is
-//! looked at.
+//! The client's ACL user and permission checks. Checks are skipped for a user with all permissions, as the default user
+//! initially is.
 
 use super::Session;
 use crate::client::flag;
 use crate::pubsub::ChannelKind;
-use redoubt_acl::{Context as Place, DEFAULT, Denial, User};
+use redoubt_acl::{DEFAULT, Denial, DenialContext as Place, User};
 use redoubt_commands::operation::{EngineOp, ReplicationOp, ServerOp};
 use redoubt_commands::spec::{Categories, Flags, Run};
 use redoubt_commands::table::Command;
@@ -14,19 +14,19 @@ use std::sync::Arc;
 /// `REPLCONF` with this: another node relays a client that it has let in.
 pub const RELAY: &str = "redoubt-relay";
 
-/// A client's user as he was when somebody changed users last.
+/// A client's ACL user, cached since the last change of users.
 #[derive(Clone, Default)]
 pub struct Rights {
     /// None: the server itself, or the program that it is part of. It may do everything.
     user: Option<Arc<User>>,
-    /// Whether calls have to be looked at.
+    /// True if calls must be checked against the user's permissions.
     is_limited: bool,
-    /// When it was looked up: `Core::generation`.
+    /// `Core::generation` at the time the user was looked up.
     generation: u64,
 }
 
 impl Rights {
-    /// Those of a user.
+    /// Returns the rights of a user.
     pub fn of(user: &Arc<User>) -> Rights {
         Rights { user: Some(Arc::clone(user)), is_limited: !user.may_do_all(), generation: 0 }
     }
@@ -71,7 +71,7 @@ impl Session {
         self.rights.generation = generation;
     }
 
-    /// Whether everything that the client listens to is still allowed to it.
+    /// True if the user may still access all of the client's subscriptions.
     pub fn may_go_on_listening(&mut self) -> bool {
         self.look_up_rights(self.rights.generation);
         let Some(user) = &self.rights.user else { return true };
@@ -81,7 +81,7 @@ impl Session {
         })
     }
 
-    /// Whether the client's user may make this call.
+    /// Checks that the client's user may make this call.
     #[inline]
     pub(super) fn check_rights(
         &self,
@@ -112,7 +112,7 @@ impl Session {
         }
     }
 
-    /// Whether the call is a relaying node's own, by which it gives the connection the state of its client.
+    /// True if a relaying node sends this call itself, to give the connection its client's state.
     #[cold]
     fn is_relays(&self, command: &Command, args: &Args<'_>) -> bool {
         let is_state = command.categories.has(Categories::CONNECTION)
@@ -143,7 +143,7 @@ impl Session {
         CommandError::owned(format!("NOPERM {}", self.refused(denial, place, command, args)))
     }
 
-    /// Whether the client's user may make a call that a script asks about.
+    /// True if the client's user may make a call that a script asks about.
     pub(super) fn may_call(&self, command: &Command, args: &Args<'_>) -> bool {
         self.rights.user.as_ref().is_none_or(|user| user.check(command, args, self.db()).is_ok())
     }

@@ -6,9 +6,9 @@
 use super::account::about_bytes;
 use super::admit::Admission;
 use super::placement::says_where;
-use super::{Batch, Flow, Host, Passage, RunStatus, Session};
-use crate::gate::Confirmation;
-use crate::local::{Local, Plan, recycled};
+use super::{Batch, Flow, Host, RunStatus, Session, StreamProgress};
+use crate::gate::LeaseCheck;
+use crate::local::{PlannedRequest, WorkerLocal, recycled};
 use crate::output::{FLUSH_BYTES, Output};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
@@ -28,7 +28,7 @@ impl Session {
     /// Runs a batch. Returns how many of its requests are done with, and how to go on.
     pub fn run(
         &mut self,
-        local: &mut Local,
+        local: &mut WorkerLocal,
         words: &[&[u8]],
         ranges: &[(usize, usize)],
         output: &mut Output,
@@ -40,12 +40,12 @@ impl Session {
     /// As `run`, for requests that may be part of a stream.
     pub(crate) fn run_from(
         &mut self,
-        local: &mut Local,
+        local: &mut WorkerLocal,
         words: &[&[u8]],
         ranges: &[(usize, usize)],
         output: &mut Output,
         host: &mut dyn Host,
-        source: Option<&mut dyn Passage>,
+        source: Option<&mut dyn StreamProgress>,
     ) -> (usize, Flow) {
         local.refresh(&self.core);
         self.follow_rights(local.generation);
@@ -61,7 +61,7 @@ impl Session {
         let mut batch = Batch::new(&core, &values, local, output);
         batch.host = Some(host);
         batch.ctx.may_block = self.stream.is_none();
-        batch.source = source.map(|source| source as &mut dyn Passage);
+        batch.source = source.map(|source| source as &mut dyn StreamProgress);
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.fieldsets = self.fieldsets.take();
         let mut outcome = self.run_plans(&mut batch, &plans, ahead.as_ref(), (generation, millisecond));
@@ -78,14 +78,14 @@ impl Session {
             && let Some((tenure, gate)) = tenure.zip(core.gate.as_ref())
         {
             match gate.confirm(tenure) {
-                Confirmation::Sound => {}
-                Confirmation::ByLease(number) => {
+                LeaseCheck::Sound => {}
+                LeaseCheck::ByLease(number) => {
                     output.hold_since(end, ReplyWait::for_lease(number, life));
                     if outcome.1 == Flow::Continue {
                         outcome.1 = Flow::Late;
                     }
                 }
-                Confirmation::Void => outcome.1 = Flow::Lost,
+                LeaseCheck::Void => outcome.1 = Flow::Lost,
             }
         }
         outcome
@@ -96,7 +96,7 @@ impl Session {
     fn run_plans(
         &mut self,
         batch: &mut Batch<'_>,
-        plans: &[Plan<'_>],
+        plans: &[PlannedRequest<'_>],
         ahead: Option<&Lookahead<'_>>,
         (generation, millisecond): (u64, u64),
     ) -> (usize, Flow) {
@@ -147,7 +147,7 @@ impl Session {
         words: &'a [&'a [u8]],
         ranges: &[(usize, usize)],
         ahead: Option<&Lookahead<'_>>,
-        plans: &mut Vec<Plan<'a>>,
+        plans: &mut Vec<PlannedRequest<'a>>,
     ) {
         for (from, to) in ranges {
             let plan = self.plan_one(&words[*from..*to], plans.last());
@@ -161,9 +161,15 @@ impl Session {
         plans.iter().filter_map(|plan| plan.key.as_ref()).for_each(|key| ahead.entry(key));
     }
 
-    /// Asks for what the requests right behind the one at `index` will need.
+    /// Prefetches the memory that the requests after the one at `index` will need.
     #[inline]
-    fn fetch(&self, txn: &mut Txn<'_>, plans: &[Plan<'_>], index: usize, ahead: Option<&Lookahead<'_>>) {
+    fn fetch(
+        &self,
+        txn: &mut Txn<'_>,
+        plans: &[PlannedRequest<'_>],
+        index: usize,
+        ahead: Option<&Lookahead<'_>>,
+    ) {
         if let Some((ahead, key)) = ahead.zip(key_at(plans, index + LOOK_UP_LAG)) {
             ahead.entry_now(key);
         }
@@ -172,10 +178,10 @@ impl Session {
         }
     }
 
-    /// Where a run of calls for elements of one collection begins, asks for the memory of all of them.
-    fn look_ahead(&self, txn: &mut Txn<'_>, plans: &[Plan<'_>], index: usize) {
+    /// At the start of a run of calls on one collection, prefetches the elements of all of them.
+    fn look_ahead(&self, txn: &mut Txn<'_>, plans: &[PlannedRequest<'_>], index: usize) {
         let Some((command, key)) = plans[index].command.zip(plans[index].key) else { return };
-        let joins = |plan: &Plan<'_>| plan.key.is_some_and(|other| other.hash == key.hash);
+        let joins = |plan: &PlannedRequest<'_>| plan.key.is_some_and(|other| other.hash == key.hash);
         if index > 0 && joins(&plans[index - 1]) {
             return;
         }
@@ -191,9 +197,9 @@ impl Session {
         }
     }
 
-    /// `before`: the request before it, whose command is often the same.
+    /// Looks up the command and key of a request. `before` is the previous request, whose command is often the same.
     #[inline]
-    fn plan_one<'a>(&self, words: &'a [&'a [u8]], before: Option<&Plan<'_>>) -> Plan<'a> {
+    fn plan_one<'a>(&self, words: &'a [&'a [u8]], before: Option<&PlannedRequest<'_>>) -> PlannedRequest<'a> {
         let args = Args::new(words);
         let command = match before {
             Some(before) if before.args.get(0) == args.get(0) => before.command,
@@ -205,7 +211,7 @@ impl Session {
             }
             _ => None,
         };
-        Plan { args, command, key }
+        PlannedRequest { args, command, key }
     }
 
     /// The command that the client means by this name.
@@ -224,7 +230,7 @@ impl Session {
 
     /// Runs a request; its reply goes again when the client wants none.
     #[inline]
-    fn run_one(&mut self, plan: &Plan<'_>, batch: &mut Batch<'_>) -> RunStatus {
+    fn run_one(&mut self, plan: &PlannedRequest<'_>, batch: &mut Batch<'_>) -> RunStatus {
         let position = batch.output.buffer.len();
         let step = self.check_and_run(plan, batch);
         if self.mutes() {
@@ -235,7 +241,7 @@ impl Session {
 
     /// Takes back the reply that begins at `position` of the output, if the client wants none.
     #[cold]
-    fn mute(&mut self, plan: &Plan<'_>, step: RunStatus, position: usize, batch: &mut Batch<'_>) {
+    fn mute(&mut self, plan: &PlannedRequest<'_>, step: RunStatus, position: usize, batch: &mut Batch<'_>) {
         // Confirmations of subscriptions are pushes, not replies.
         let pushes = Flags::PUBSUB.with(Flags::NOSCRIPT);
         let subscribes = plan.command.is_some_and(|command| command.spec.flags.has(pushes));
@@ -247,7 +253,7 @@ impl Session {
 
     /// Resolves subcommands, checks the arity and the rules of admission, then runs or queues.
     #[inline]
-    fn check_and_run(&mut self, plan: &Plan<'_>, batch: &mut Batch<'_>) -> RunStatus {
+    fn check_and_run(&mut self, plan: &PlannedRequest<'_>, batch: &mut Batch<'_>) -> RunStatus {
         let resolved = match plan.command {
             Some(command) if command.subcommands.is_empty() || plan.args.len() == 1 => Ok(command),
             Some(command) => command
@@ -310,7 +316,12 @@ impl Session {
     }
 
     #[inline]
-    fn execute(&mut self, command: &'static Command, plan: &Plan<'_>, batch: &mut Batch<'_>) -> RunStatus {
+    fn execute(
+        &mut self,
+        command: &'static Command,
+        plan: &PlannedRequest<'_>,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
         self.ran = Some(command);
         match command.spec.run {
             Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
@@ -341,7 +352,7 @@ impl Session {
 /// Keeps the time of a batch's transaction within a millisecond: requests may take long, and the next one must not find
 /// what has expired meanwhile.
 struct BatchClock {
-    /// When the time was looked up last, in raw ticks.
+    /// Time of the last clock reading, in raw ticks.
     since: u64,
     millisecond: u64,
 }
@@ -356,14 +367,14 @@ impl BatchClock {
     }
 }
 
-/// Whether a call begins as a header of an HTTP request does: a web page can make a browser send one here, with calls
-/// in its body.
+/// True if a call begins like an HTTP request or header. A web page can make a browser send one here, with commands in
+/// its body.
 fn is_http(word: &[u8]) -> bool {
     word.eq_ignore_ascii_case(b"post") || word.eq_ignore_ascii_case(b"host:")
 }
 
 /// The key of the request at `index`, if there is one.
 #[inline]
-fn key_at<'p, 'a>(plans: &'p [Plan<'a>], index: usize) -> Option<&'p Key<'a>> {
+fn key_at<'p, 'a>(plans: &'p [PlannedRequest<'a>], index: usize) -> Option<&'p Key<'a>> {
     plans.get(index)?.key.as_ref()
 }

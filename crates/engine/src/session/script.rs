@@ -1,6 +1,6 @@
 //! Running a script: it is a transaction over its keys, or over all where it could touch others.
 
-use super::long_script::{HeldTxn, MovedScript, Occupation};
+use super::long_script::{HeldTxn, LongCallGuard, MovedScript};
 use super::permit::Permit;
 use super::placement::slot_of_call;
 use super::replay::{CallJournal, Replay};
@@ -8,32 +8,32 @@ use super::{Batch, RunStatus, Session};
 use crate::errors::{FOREIGN_KEY, MASTERDOWN, NO_REPLICAS};
 use crate::interpreter::{discard_interpreter, log_line, with_interpreter};
 use crate::pubsub::Caller;
-use crate::scripts::{Occupant, Script, ScriptRun};
+use crate::scripts::{LongCallKind, Script, ScriptRun};
 use crate::situation::Situation;
-use redoubt_acl::Context as Place;
+use redoubt_acl::DenialContext as Place;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_resp::Reply;
-use redoubt_script::{Call, Ending, Failure, Host as ScriptHost};
+use redoubt_script::{AbortReason, ScriptCall, ScriptError, ScriptHost};
 use redoubt_store::{PartitionSet, slot_of};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How long a script may run on the thread of its client before it is moved to another thread.
+/// Time that a script may run on its client's worker before it moves to its own thread.
 const PATIENCE: Duration = Duration::from_millis(5);
 
 /// State of a running script.
-struct Progress {
+struct ScriptProgress {
     permit: Permit,
     /// Its calls, where it may have to begin again on another thread.
     calls: Option<CallJournal>,
     /// Calls that it made before it came here.
     replay: Option<Replay>,
     /// Others know that it holds its partitions for long.
-    occupation: Option<Occupation>,
+    occupation: Option<LongCallGuard>,
     /// True if the script has to end because this server is about to hand over its keys.
     is_sent_away: bool,
     random: u64,
@@ -74,16 +74,16 @@ impl Session {
             &mut answer,
             batch,
         );
-        if matches!(outcome, Err(Failure::Ended(Ending::Moved)))
+        if matches!(outcome, Err(ScriptError::Ended(AbortReason::Moved)))
             && !progress.is_sent_away
             && let Some(calls) = progress.calls.take()
         {
             discard_interpreter();
-            let occupation = Occupation::begin(&self.core, batch.ctx.txn.held(), Occupant::Script);
+            let occupation = LongCallGuard::begin(&self.core, batch.ctx.txn.held(), LongCallKind::Script);
             let txn = HeldTxn::of(&self.core, &mut batch.ctx.txn);
             self.db = db;
             batch.ctx.txn.set_db(db);
-            let Progress { permit, random, .. } = progress;
+            let ScriptProgress { permit, random, .. } = progress;
             let script = Arc::clone(script);
             let moved = MovedScript { script, calls, random, permit, txn, occupation };
             return Ok(ScriptStatus::Moves(Box::new(moved)));
@@ -116,8 +116,8 @@ impl Session {
         keys: &[&[u8]],
         read_only: bool,
         batch: &mut Batch<'_>,
-    ) -> Result<Option<Progress>, CommandError> {
-        let progress = |permit, replay, occupation, random| Progress {
+    ) -> Result<Option<ScriptProgress>, CommandError> {
+        let progress = |permit, replay, occupation, random| ScriptProgress {
             permit,
             calls: None,
             replay,
@@ -155,7 +155,7 @@ impl Session {
             return fits.map(|()| None);
         }
         let occupation =
-            self.long.is_there.then(|| Occupation::begin(&self.core, partitions, Occupant::Script));
+            self.long.is_there.then(|| LongCallGuard::begin(&self.core, partitions, LongCallKind::Script));
         Ok(Some(progress(permit, None, occupation, 0)))
     }
 
@@ -171,16 +171,17 @@ impl Session {
         (sha, script): (&str, &Script),
         (keys, args): (&[&[u8]], &[&[u8]]),
         (refuses_writes, is_part): (bool, bool),
-        progress: &mut Progress,
+        progress: &mut ScriptProgress,
         answer: &mut Vec<u8>,
         batch: &mut Batch<'_>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ScriptError> {
         let (resp3, ran) = (self.resp3, self.ran);
         let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
         let position = batch.output.buffer.len();
         let core = Arc::clone(&self.core);
         // A function is known by its name, and has no body of its own.
-        let call = Call { body: Some(&*script.body).filter(|body| !body.is_empty()), name: sha, keys, args };
+        let call =
+            ScriptCall { body: Some(&*script.body).filter(|body| !body.is_empty()), name: sha, keys, args };
         let outcome = with_interpreter(&core.scripts, |interpreter| {
             match &progress.replay {
                 Some(_) => interpreter.engine.set_random(progress.random),
@@ -188,7 +189,7 @@ impl Session {
             }
             let run = interpreter.activity.begin(is_part);
             let has_written = progress.permit.has_written();
-            let mut runner = Runner {
+            let mut runner = SessionScriptHost {
                 refuses_writes,
                 allows_oom: script.flags.allow_oom,
                 patience: Some(Instant::now() + PATIENCE).filter(|_| progress.occupation.is_none()),
@@ -199,7 +200,7 @@ impl Session {
             };
             // Whoever wants to end it, now or in a moment, has to know.
             if has_written && !runner.run.may_write() {
-                return Ok(Err(Failure::Error(KILLED.into())));
+                return Ok(Err(ScriptError::Error(KILLED.into())));
             }
             Ok(interpreter.engine.run(&call, &mut runner, &mut Reply::new(answer, resp3)))
         });
@@ -207,21 +208,21 @@ impl Session {
         batch.output.buffer.truncate(position);
         if progress.is_sent_away {
             // Whatever it made of that: it has written nothing, and begins again.
-            return Err(Failure::Ended(Ending::Moved));
+            return Err(ScriptError::Ended(AbortReason::Moved));
         }
-        outcome.unwrap_or_else(|text| Err(Failure::Error(text)))
+        outcome.unwrap_or_else(|text| Err(ScriptError::Error(text)))
     }
 
     fn end_script(
         &mut self,
-        outcome: Result<(), Failure>,
+        outcome: Result<(), ScriptError>,
         is_own: bool,
         batch: &mut Batch<'_>,
     ) -> Result<ScriptStatus, CommandError> {
         let ending = match outcome {
             Ok(()) => return Ok(ScriptStatus::Status(RunStatus::Done)),
-            Err(Failure::Error(text)) => return Err(CommandError::owned(text)),
-            Err(Failure::Ended(ending)) => ending,
+            Err(ScriptError::Error(text)) => return Err(CommandError::owned(text)),
+            Err(ScriptError::Ended(ending)) => ending,
         };
         // It was ended before it had changed anything but what it found expired.
         discard_interpreter();
@@ -229,8 +230,8 @@ impl Session {
             batch.ctx.txn.release();
         }
         match ending {
-            Ending::Moved if is_own => Ok(ScriptStatus::Status(self.put_off())),
-            Ending::Moved | Ending::Killed => Err(CommandError::text(KILLED)),
+            AbortReason::Moved if is_own => Ok(ScriptStatus::Status(self.put_off())),
+            AbortReason::Moved | AbortReason::Killed => Err(CommandError::text(KILLED)),
         }
     }
 
@@ -289,19 +290,19 @@ const DIVERGED: CommandError = CommandError::text(
     "ERR The script was moved to a thread of its own, and made other calls there than before",
 );
 
-/// Runs what a script calls.
-struct Runner<'r, 'b> {
+/// Script host that runs a script's commands in the client's session.
+struct SessionScriptHost<'r, 'b> {
     session: &'r mut Session,
     batch: &'r mut Batch<'b>,
     refuses_writes: bool,
     allows_oom: bool,
-    progress: &'r mut Progress,
+    progress: &'r mut ScriptProgress,
     /// Time at which the script is moved to its own thread, or, as part of a transaction, marked as long.
     patience: Option<Instant>,
     run: ScriptRun<'r>,
 }
 
-impl Runner<'_, '_> {
+impl SessionScriptHost<'_, '_> {
     /// The command that these words call, if a script may call it now.
     fn admit(&mut self, args: &Args<'_>) -> Result<&'static Command, CommandError> {
         const UNKNOWN: CommandError = CommandError::text("ERR Unknown Redis command called from script");
@@ -383,7 +384,7 @@ impl Runner<'_, '_> {
     }
 }
 
-impl ScriptHost for Runner<'_, '_> {
+impl ScriptHost for SessionScriptHost<'_, '_> {
     fn call(&mut self, words: &[&[u8]], resp3: bool, answer: &mut Vec<u8>) {
         if self.repeat(words, resp3, answer) {
             return;
@@ -393,7 +394,7 @@ impl ScriptHost for Runner<'_, '_> {
         self.session.resp3 = resp3;
         match self.admit(&args) {
             Ok(command) if command.spec.flags.has(Flags::WRITE) && !self.run.may_write() => {
-                self.progress.is_sent_away = self.run.ending() == Some(Ending::Moved);
+                self.progress.is_sent_away = self.run.ending() == Some(AbortReason::Moved);
                 Reply::new(&mut self.batch.output.buffer, resp3).error(KILLED);
             }
             Ok(command) => {
@@ -412,9 +413,9 @@ impl ScriptHost for Runner<'_, '_> {
         self.batch.output.buffer.truncate(position);
     }
 
-    fn look(&mut self) -> Option<Ending> {
+    fn look(&mut self) -> Option<AbortReason> {
         if let Some(ending) = self.run.ending() {
-            self.progress.is_sent_away = ending == Ending::Moved;
+            self.progress.is_sent_away = ending == AbortReason::Moved;
             return Some(ending);
         }
         if self.patience.is_none_or(|until| Instant::now() < until) {
@@ -422,11 +423,11 @@ impl ScriptHost for Runner<'_, '_> {
         }
         self.patience = None;
         if self.progress.calls.is_some() {
-            return Some(Ending::Moved);
+            return Some(AbortReason::Moved);
         }
         // Part of a transaction, which cannot move: others need not wait for the locks at least.
         let held = self.batch.ctx.txn.held();
-        self.progress.occupation = Some(Occupation::begin(&self.session.core, held, Occupant::Script));
+        self.progress.occupation = Some(LongCallGuard::begin(&self.session.core, held, LongCallKind::Script));
         None
     }
 

@@ -4,7 +4,7 @@
 use super::{Batch, RunStatus, Session};
 use crate::client::flag;
 use crate::core::Core;
-use crate::local::Plan;
+use crate::local::PlannedRequest;
 use redoubt_acl::User;
 use redoubt_commands::Args;
 use redoubt_commands::long_call::{CallServices, LongCall};
@@ -69,7 +69,7 @@ impl Session {
     pub(super) fn run_search(
         &mut self,
         command: &'static Command,
-        plan: &Plan<'_>,
+        plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         if let Some(outcome) = self.answer_from_apart(batch) {

@@ -12,7 +12,7 @@ const SHOWN_BYTES: usize = 256;
 /// Most names of commands that are remembered as passed over.
 const PASSED_NAMED: usize = 100;
 
-/// Where commands come from.
+/// Source of a command stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// From a file, before the server serves its data. What they do is not counted as this server's doing, and a command
@@ -22,7 +22,7 @@ pub enum Origin {
     Primary,
 }
 
-/// A command of a stream that was answered with an error.
+/// A command from the replication stream or the AOF that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The call, cut where it is long.
@@ -40,15 +40,15 @@ impl std::fmt::Display for Fault {
 }
 
 /// Passes a stream on, request by request, while the partitions of each request are locked.
-pub trait Passage {
+pub trait StreamProgress {
     /// The stream has been applied up to the end of the running request. Returns the end of the log, if that has moved.
     fn applied(&mut self, db: usize) -> Option<u64>;
     /// The running request is done with.
     fn done(&mut self);
 }
 
-/// How a stream is run, and what went wrong in it.
-pub(crate) struct Stream {
+/// Error policy and recorded errors of a command stream.
+pub(crate) struct CommandStream {
     pub(crate) origin: Origin,
     /// The stream ends if a command cannot be run.
     pub(crate) is_strict: bool,
@@ -62,9 +62,9 @@ pub(crate) struct Stream {
     pub(crate) faults: u64,
 }
 
-impl Stream {
-    pub(super) fn new(origin: Origin) -> Stream {
-        Stream { origin, is_strict: false, is_exact: false, passed: None, fault: None, faults: 0 }
+impl CommandStream {
+    pub(super) fn new(origin: Origin) -> CommandStream {
+        CommandStream { origin, is_strict: false, is_exact: false, passed: None, fault: None, faults: 0 }
     }
 
     /// Returns true if an unknown command of the stream is skipped (`load-skip-unknown`).
@@ -124,7 +124,7 @@ fn shown(args: &Args<'_>) -> String {
 
 /// Hands a request on that has been applied, and whose partitions are held.
 #[cold]
-pub(super) fn hand_on(source: &mut dyn Passage, db: usize, ctx: &mut Context<'_>) {
+pub(super) fn hand_on(source: &mut dyn StreamProgress, db: usize, ctx: &mut Context<'_>) {
     if let Some(end) = source.applied(db) {
         ctx.txn.set_log_offset(end);
     }

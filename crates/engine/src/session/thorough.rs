@@ -1,10 +1,10 @@
 //! Commands that visit every element of their keys (ZUNIONSTORE, SORT, KEYS). A call with many of them moves to a thread of its own, as a
 //! long script does, so that its worker goes on serving other clients.
 
-use super::long_script::Occupation;
+use super::long_script::LongCallGuard;
 use super::{Batch, RunStatus, Session};
-use crate::local::Plan;
-use crate::scripts::Occupant;
+use crate::local::PlannedRequest;
+use crate::scripts::LongCallKind;
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Flags, KeyFlags};
@@ -20,7 +20,7 @@ impl Session {
     pub(super) fn run_thorough(
         &mut self,
         command: &'static Command,
-        plan: &Plan<'_>,
+        plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         if let Some(outcome) = self.answer_from_apart(batch) {
@@ -50,7 +50,7 @@ impl Session {
             batch.ctx.txn.release();
             return self.put_off();
         }
-        let occupation = Occupation::begin(&self.core, batch.ctx.txn.held(), Occupant::Command);
+        let occupation = LongCallGuard::begin(&self.core, batch.ctx.txn.held(), LongCallKind::Command);
         batch.ctx.txn.prime(plan.key.as_ref());
         let status = self.run_data(command, &plan.args, batch);
         batch.ctx.txn.release();

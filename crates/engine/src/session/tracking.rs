@@ -1,4 +1,4 @@
-//! The part of a session that says which of the keys it reads it wants to hear of. <https://redis.io/docs/latest/commands/client-tracking/>
+//! A session's CLIENT TRACKING state. <https://redis.io/docs/latest/commands/client-tracking/>
 
 use super::{RunStatus, Session};
 use crate::client::flag;
@@ -11,9 +11,9 @@ use redoubt_commands::{Args, CommandError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Which keys it wants to hear of.
+/// Mode of CLIENT TRACKING: selects the keys for which the client gets invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum TrackingMode {
     /// All that it reads.
     Read,
     /// Those that it reads after CLIENT CACHING YES.
@@ -24,14 +24,14 @@ pub enum Wanted {
     Broadcast,
 }
 
-/// What a client has asked for by CLIENT TRACKING.
+/// A client's CLIENT TRACKING options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrackingState {
-    /// Which keys.
-    pub wanted: Wanted,
+    /// Selects the keys that are tracked.
+    pub wanted: TrackingMode,
     /// Not of its own changes.
     pub no_loop: bool,
-    /// Who is told in its place; 0: nobody.
+    /// Id of the client that gets the invalidation messages instead; 0: none.
     pub redirect: u64,
     /// In broadcast mode.
     pub prefixes: Vec<Vec<u8>>,
@@ -39,20 +39,20 @@ pub struct TrackingState {
     pub is_told: bool,
 }
 
-/// Keys that a client reads from another node, until that has answered.
-pub(super) struct ReadElsewhere {
+/// Keys of a forwarded read, kept for client-side cache tracking until the reply arrives.
+pub(super) struct ForwardedRead {
     keys: Vec<Box<[u8]>>,
-    /// How often the client had been told of changes before.
+    /// Number of invalidation messages sent to the client before the read.
     told: usize,
 }
 
 impl Session {
-    /// What the client has asked for, if it has.
+    /// Returns the tracking options, if tracking is on.
     pub fn tracking(&self) -> Option<&TrackingState> {
         self.tracking.as_deref()
     }
 
-    /// The client wants to hear of changes from now on, or no more.
+    /// Turns tracking on with these options, or off.
     pub fn track(&mut self, wanted: Option<TrackingState>) {
         let id = self.client.id;
         self.core.tracking.leave(id);
@@ -67,7 +67,7 @@ impl Session {
         }
         self.client.set(flag::BROKEN_REDIRECT, false);
         self.client.set(flag::TRACKING, wanted.is_some());
-        let broadcasts = wanted.as_ref().is_some_and(|state| state.wanted == Wanted::Broadcast);
+        let broadcasts = wanted.as_ref().is_some_and(|state| state.wanted == TrackingMode::Broadcast);
         self.client.set(flag::BROADCAST, broadcasts);
         let redirect = wanted.as_ref().map_or(-1, |state| state.redirect as i64);
         self.client.redirect.store(redirect, Relaxed);
@@ -92,7 +92,7 @@ impl Session {
         );
         let state = self.tracking.as_mut().ok_or(NOT_TRACKING)?;
         match (yes, state.wanted) {
-            (true, Wanted::OptIn) | (false, Wanted::OptOut) => state.is_told = true,
+            (true, TrackingMode::OptIn) | (false, TrackingMode::OptOut) => state.is_told = true,
             (true, _) => return Err(NOT_IN),
             (false, _) => return Err(NOT_OUT),
         }
@@ -116,7 +116,7 @@ impl Session {
         let elsewhere = status == RunStatus::Elsewhere;
         if elsewhere {
             let told = self.core.tracking.told(self.client.id);
-            self.read_elsewhere = Some(Box::new(ReadElsewhere { keys: Vec::new(), told }));
+            self.read_elsewhere = Some(Box::new(ForwardedRead { keys: Vec::new(), told }));
         }
         if self.multi().is_none() {
             self.note_reads(command, args, elsewhere);
@@ -139,10 +139,10 @@ impl Session {
     pub(super) fn note_reads(&mut self, command: &Command, args: &Args<'_>, elsewhere: bool) {
         let Some(state) = &self.tracking else { return };
         let is_wanted = match state.wanted {
-            Wanted::Read => true,
-            Wanted::OptIn => state.is_told,
-            Wanted::OptOut => !state.is_told,
-            Wanted::Broadcast => elsewhere,
+            TrackingMode::Read => true,
+            TrackingMode::OptIn => state.is_told,
+            TrackingMode::OptOut => !state.is_told,
+            TrackingMode::Broadcast => elsewhere,
         };
         // What a script reads there is not told here.
         let may_read = elsewhere && matches!(command.spec.run, Run::Engine(EngineOp::Script(_)));
@@ -153,7 +153,7 @@ impl Session {
         if keys_of(command.spec, args, &mut keys).is_err() {
             return;
         }
-        let (id, is_broadcast) = (self.client.id, state.wanted == Wanted::Broadcast);
+        let (id, is_broadcast) = (self.client.id, state.wanted == TrackingMode::Broadcast);
         for key in keys.iter().map(|key| args.get(key.index)) {
             if !is_broadcast {
                 self.core.tracking.remember(key, id, elsewhere);
@@ -164,8 +164,8 @@ impl Session {
         }
     }
 
-    /// Another node has answered. The stream of changes may have been faster than its reply: whoever was told of a change before he had
-    /// the old value is told again.
+    /// Called when a forwarded read was answered. The replication stream may have overtaken the reply, so a client that
+    /// got an invalidation meanwhile gets another.
     pub fn answered_elsewhere(&mut self) {
         let Some(read) = self.read_elsewhere.take() else { return };
         let (core, id) = (&self.core, self.client.id);

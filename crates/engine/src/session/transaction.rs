@@ -12,13 +12,13 @@ use std::collections::HashSet;
 use std::sync::atomic::{Ordering::Acquire, Ordering::Relaxed};
 
 /// A command waiting for EXEC.
-pub struct Queued {
+pub struct QueuedCommand {
     pub(super) command: &'static Command,
     words: Vec<Box<[u8]>>,
 }
 
-impl Queued {
-    /// What is called.
+impl QueuedCommand {
+    /// Returns the queued command.
     pub fn command(&self) -> &'static Command {
         self.command
     }
@@ -32,7 +32,7 @@ impl Queued {
 /// An open MULTI.
 #[derive(Default)]
 pub struct Multi {
-    queue: Vec<Queued>,
+    queue: Vec<QueuedCommand>,
     /// Memory of what is queued, bytes.
     memory: usize,
     /// A command was refused: EXEC will fail.
@@ -42,19 +42,20 @@ pub struct Multi {
 }
 
 impl Multi {
-    /// Whether EXEC will fail.
+    /// True if EXEC will fail.
     pub fn is_doomed(&self) -> bool {
         self.doomed
     }
 
     /// The queued commands, in order.
-    pub fn queue(&self) -> &[Queued] {
+    pub fn queue(&self) -> &[QueuedCommand] {
         &self.queue
     }
 
     /// The database that its last SELECT selects, if there is one.
     pub fn selects(&self) -> Option<usize> {
-        let selects = |queued: &&Queued| matches!(queued.command.spec.run, Run::Engine(EngineOp::Select));
+        let selects =
+            |queued: &&QueuedCommand| matches!(queued.command.spec.run, Run::Engine(EngineOp::Select));
         let last = self.queue.iter().rev().find(selects)?;
         Args::new(&last.words()).int(1).ok().and_then(|db| usize::try_from(db).ok())
     }
@@ -63,14 +64,14 @@ impl Multi {
         self.needs |= needs;
         let words: Vec<Box<[u8]>> = args.words().iter().map(|word| Box::from(*word)).collect();
         let lengths = words.iter().map(|word| size_of::<Box<[u8]>>() + word.len());
-        self.memory += size_of::<Queued>() + lengths.sum::<usize>();
-        self.queue.push(Queued { command, words });
+        self.memory += size_of::<QueuedCommand>() + lengths.sum::<usize>();
+        self.queue.push(QueuedCommand { command, words });
     }
 }
 
 /// WATCHed keys of a connection.
 #[derive(Default)]
-pub(super) struct Watched {
+pub(super) struct WatchedKeys {
     mark: WatchMark,
     keys: HashSet<(usize, Box<[u8]>), FixedState>,
     /// Memory of the names, here and where they are watched, bytes.
@@ -81,7 +82,7 @@ pub(super) struct Watched {
     lost: bool,
 }
 
-impl Watched {
+impl WatchedKeys {
     /// Takes the marks of the keys back. Their partitions are held.
     pub(super) fn forget(self, txn: &mut Txn<'_>) {
         let before = txn.db();
@@ -98,7 +99,7 @@ impl Watched {
 #[derive(Default)]
 pub(super) struct Transaction {
     multi: Option<Multi>,
-    watched: Watched,
+    watched: WatchedKeys,
 }
 
 impl Transaction {
@@ -162,12 +163,12 @@ impl Transaction {
         client.watch.store(self.watched.keys.len(), Relaxed);
     }
 
-    /// Whether the key is watched here.
+    /// True if the key is watched on this node.
     pub(super) fn watches(&self, db: usize, name: &[u8]) -> bool {
         !self.watched.keys.is_empty() && self.watched.keys.contains(&(db, Box::from(name)))
     }
 
-    /// Whether keys are watched here.
+    /// True if any key is watched on this node.
     pub(super) fn has_watches(&self) -> bool {
         !self.watched.keys.is_empty()
     }
@@ -181,7 +182,7 @@ impl Transaction {
         partitions
     }
 
-    /// Whether a watched key has changed. Looking at them expires those that are due, which marks them like any change.
+    /// True if a watched key has changed. The check expires keys that are due, which counts as a change.
     pub(super) fn has_changed(&self, txn: &mut Txn<'_>) -> bool {
         for (db, bytes) in &self.watched.keys {
             let before = txn.set_db(*db);
@@ -198,14 +199,14 @@ impl Transaction {
     }
 
     /// Takes out the keys watched here, which are still to be forgotten.
-    pub(super) fn take_watched(&mut self, client: &Client) -> Watched {
+    pub(super) fn take_watched(&mut self, client: &Client) -> WatchedKeys {
         client.watch.store(0, Relaxed);
-        let Watched { elsewhere, lost, .. } = self.watched;
+        let WatchedKeys { elsewhere, lost, .. } = self.watched;
         // With a fresh mark: a late writer may still hold the old one.
-        std::mem::replace(&mut self.watched, Watched { elsewhere, lost, ..Watched::default() })
+        std::mem::replace(&mut self.watched, WatchedKeys { elsewhere, lost, ..WatchedKeys::default() })
     }
 
-    /// Whether another node watches keys for the client.
+    /// True if another node watches keys for the client.
     pub(super) fn watches_elsewhere(&self) -> bool {
         self.watched.elsewhere
     }
@@ -221,12 +222,12 @@ impl Transaction {
         self.watched.lost = false;
     }
 
-    /// Nobody looks after the watched keys any more: nobody knows whether one has changed.
+    /// Marks the watches as lost: changes of the keys can no longer be detected.
     pub(super) fn lose_watches(&mut self) {
         self.watched.lost = true;
     }
 
-    /// Whether watched keys were lost.
+    /// True if the watches were lost, so that EXEC must abort.
     pub(super) fn has_lost_watches(&self) -> bool {
         self.watched.lost
     }

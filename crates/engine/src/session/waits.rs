@@ -7,37 +7,37 @@ use std::sync::Arc;
 
 /// A command that waits until it is clear which node has to run it.
 #[derive(Clone, Copy, Debug)]
-struct Postponed {
-    /// When it is refused, by `steady_ms`.
+struct PostponedCall {
+    /// Deadline after which the command is refused, by `steady_ms`.
     until_ms: i64,
-    /// When it is tried again.
+    /// Time of the next retry.
     again_ms: i64,
 }
 
 /// Everything that a client may be waiting for. Times are those of `steady_ms`.
 #[derive(Default)]
-pub(super) struct Waits {
+pub(super) struct SessionWaits {
     /// A blocking call.
     pub(super) parked: Option<Arc<ParkedCall>>,
     /// Time at which the parked call runs again, because its keys could not be locked, or something comes with time.
     pub(super) recheck_at: Option<i64>,
-    /// How long the parked call ran before it was parked, in ticks of the workers' clock.
+    /// Execution time of the call before it was parked, in ticks of the workers' clock.
     pub(super) spent: u64,
-    /// When the pause ends that holds the client up.
+    /// End of the pause that delays the client.
     pub(super) paused_until: Option<i64>,
     /// A write waits for the end of a handover.
     pub(super) handover: bool,
     /// Work that another thread does for the client.
     pub(super) job: Option<Arc<BackgroundJob>>,
-    /// When to check again whether a script has freed the partitions that the client needs.
+    /// Time of the next check whether a script has freed the partitions that the client needs.
     pub(super) partitions_at: Option<i64>,
     /// The client waits for an event that the server will report: until when, if it has a limit.
     told: Option<Option<i64>>,
-    postponed: Option<Postponed>,
+    postponed: Option<PostponedCall>,
 }
 
-impl Waits {
-    /// Whether the client waits for something that ends without a request of its own.
+impl SessionWaits {
+    /// True if the client waits for something that ends without a request of its own.
     pub(super) fn any(&self) -> bool {
         let works = self.job.as_ref().is_some_and(|job| job.outcome().is_none());
         let is_postponed = self.postponed.is_some_and(|it| it.again_ms > steady_ms());
@@ -50,7 +50,7 @@ impl Waits {
             || works
     }
 
-    /// When the session has to act although nothing happens.
+    /// Returns the time of the next timeout or retry.
     pub(super) fn wakes_at(&self) -> Option<i64> {
         match (&self.parked, self.told) {
             (Some(call), _) => call.deadline_ms.into_iter().chain(self.recheck_at).min(),
@@ -65,7 +65,7 @@ impl Waits {
     /// Has the next command wait and be tried again, but not for longer than `limit_ms` in all. False if it has been.
     pub(super) fn postpone(&mut self, limit_ms: i64, again_ms: i64) -> bool {
         let now = steady_ms();
-        let it = self.postponed.get_or_insert(Postponed { until_ms: now + limit_ms, again_ms: 0 });
+        let it = self.postponed.get_or_insert(PostponedCall { until_ms: now + limit_ms, again_ms: 0 });
         if now >= it.until_ms {
             self.postponed = None;
             return false;
@@ -80,14 +80,14 @@ impl Waits {
         self.postponed = None;
     }
 
-    /// Something has changed: a postponed command is tried again.
+    /// Makes a postponed command due for another attempt.
     pub(super) fn look_again(&mut self) {
         if let Some(it) = &mut self.postponed {
             it.again_ms = 0;
         }
     }
 
-    /// Whether the client waits for an event that the server will report.
+    /// True if the client waits for an event that the server will report.
     pub(super) fn waits_for_word(&self) -> bool {
         self.told.is_some()
     }
@@ -97,7 +97,7 @@ impl Waits {
         self.told = Some(deadline_ms);
     }
 
-    /// Ends that wait. False if the client was not waiting.
+    /// Ends a wait begun by `wait_for_word`. False if the client was not waiting.
     pub(super) fn end_word(&mut self) -> bool {
         self.told.take().is_some()
     }

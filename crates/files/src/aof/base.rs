@@ -1,8 +1,8 @@
-//! A rewrite's base file: what a cut says is written beside the folder's files, and then takes their place.
+//! The base file of an AOF rewrite: a snapshot is written beside the existing files and then replaces them.
 
 use super::outcome::ended;
-use super::queue::Queue;
-use super::ticket::Ticket;
+use super::queue::AofQueue;
+use super::ticket::RotationTicket;
 use crate::Storage;
 use crate::snapshot::{Purpose, SnapshotError, Target};
 use parking_lot::Mutex;
@@ -18,14 +18,14 @@ use std::time::Instant;
 /// Bytes between two syncs while a file grows, so that the last one is short (`aof-rewrite-incremental-fsync`).
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// What follows the base file.
-pub(super) enum Plan {
+/// The incremental file, if any, that follows a new base file.
+pub(super) enum IncrementalPlan {
     /// The incremental file that the writer begins at the cut.
     Next {
-        /// Where the file before ends.
-        queue: Arc<Queue>,
+        /// Queue in which the end of the previous file is marked.
+        queue: Arc<AofQueue>,
         /// Asks for it.
-        ticket: Arc<Ticket>,
+        ticket: Arc<RotationTicket>,
     },
     /// The first file of a log that begins at the cut.
     First(Arc<dyn Consumer>),
@@ -34,33 +34,33 @@ pub(super) enum Plan {
 }
 
 /// The base file of a rewrite that is being written.
-pub(super) struct Base {
+pub(super) struct AofBaseFile {
     pub(super) shared: Arc<Storage>,
     pub(super) directory: Arc<Mutex<Directory>>,
     pub(super) file: Box<dyn File>,
-    pub(super) plan: Plan,
-    /// Whether it is a snapshot rather than commands.
+    pub(super) plan: IncrementalPlan,
+    /// True for RDB format, false for commands.
     pub(super) rdb: bool,
     pub(super) sync_often: bool,
     pub(super) unsynced: u64,
 }
 
-impl Target for Base {
+impl Target for AofBaseFile {
     fn purpose(&self) -> Purpose {
         Purpose::Rewrite
     }
 
     fn cut(&mut self, offset: u64) {
         match &self.plan {
-            Plan::Next { queue, ticket } => {
+            IncrementalPlan::Next { queue, ticket } => {
                 queue.seal(offset, Arc::clone(ticket));
                 // The next file may be the first that somebody reads.
                 self.shared.log.reselect();
             }
-            Plan::First(consumer) => {
+            IncrementalPlan::First(consumer) => {
                 self.shared.log.attach(Arc::clone(consumer), None);
             }
-            Plan::Alone => {}
+            IncrementalPlan::Alone => {}
         }
     }
 
@@ -81,32 +81,32 @@ impl Target for Base {
         });
         let outcome = outcome.and_then(|()| self.join());
         if outcome.is_err() {
-            if let Plan::Next { ticket, .. } = &self.plan {
+            if let IncrementalPlan::Next { ticket, .. } = &self.plan {
                 ticket.drop_it();
             }
             let directory = self.directory.lock();
             // It may be what could not be created.
             let _ = directory.folder().and_then(|folder| folder.remove(&directory.temporary_base()));
         }
-        ended(&self.shared, matches!(self.plan, Plan::First(_)), outcome);
+        ended(&self.shared, matches!(self.plan, IncrementalPlan::First(_)), outcome);
     }
 }
 
-impl Base {
+impl AofBaseFile {
     /// Puts the finished file in its place.
     fn join(&mut self) -> Result<(), String> {
         let said = |error: io::Error| os_reason(&error);
         self.file.sync().map_err(said)?;
         let shared = &self.shared;
-        if let Plan::Next { ticket, .. } = &self.plan {
+        if let IncrementalPlan::Next { ticket, .. } = &self.plan {
             ticket.wait(|| shared.refusal.append_fails() || !shared.aof.is_on())?;
         }
         let mut directory = self.directory.lock();
         tracing::info!("Successfully created the temporary AOF base file {}", directory.temporary_base());
         let (apart, kept) = match self.plan {
-            Plan::Next { .. } => (false, 1),
-            Plan::First(_) => (true, 1),
-            Plan::Alone => (false, 0),
+            IncrementalPlan::Next { .. } => (false, 1),
+            IncrementalPlan::First(_) => (true, 1),
+            IncrementalPlan::Alone => (false, 0),
         };
         let started = Instant::now();
         let files = directory.finish_rewrite(self.rdb, apart, kept);

@@ -1,4 +1,4 @@
-//! What INFO says of the append-only file.
+//! Statistics of the append-only file, for INFO.
 
 use parking_lot::Mutex;
 use redoubt_clock::steady_ms;
@@ -14,7 +14,7 @@ pub struct Figures {
     pub(super) last_bytes: AtomicU64,
     /// All files when the last rewrite ended, or at the start.
     pub(super) base_bytes: AtomicU64,
-    /// What the writer has taken from the queue and not yet done with.
+    /// Bytes that the writer has taken from the queue and not yet finished.
     pub(super) pending_bytes: AtomicU64,
     /// Since when the writer is at what replies wait for, with `always`.
     pub(super) writing: Mutex<Option<Instant>>,
@@ -33,11 +33,11 @@ pub struct Figures {
     pub(super) rewrites: AtomicU64,
     /// Rewrites that failed since the last success.
     pub(super) failures: AtomicU64,
-    /// How the last one ended.
+    /// True if the last rewrite failed.
     pub(super) last_rewrite_failed: AtomicBool,
-    /// How long it took; -1: there was none.
+    /// Duration of the last rewrite; -1: there was none.
     pub(super) last_rewrite_seconds: AtomicI64,
-    /// When the one that runs began, by `steady_ms`; 0: none runs.
+    /// Start of the running rewrite, by `steady_ms`; 0: none runs.
     pub(super) rewrite_started_ms: AtomicI64,
 }
 
@@ -63,10 +63,10 @@ impl Default for Figures {
     }
 }
 
-/// The figures at one moment.
+/// Snapshot of the statistics of the append-only file.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "the fields of `Figures` say it")]
-pub struct State {
+pub struct AofStatus {
     pub bytes: u64,
     pub base_bytes: u64,
     pub syncing: bool,
@@ -80,7 +80,7 @@ pub struct State {
 }
 
 impl Figures {
-    /// All files that count.
+    /// Returns the total size of the current files, bytes.
     pub fn size(&self) -> u64 {
         self.older_bytes.load(Relaxed) + self.last_bytes.load(Relaxed)
     }
@@ -98,10 +98,10 @@ impl Figures {
         }
     }
 
-    /// All of them.
-    pub fn state(&self) -> State {
+    /// Returns a snapshot of the statistics.
+    pub fn state(&self) -> AofStatus {
         let started = self.rewrite_started_ms.load(Relaxed);
-        State {
+        AofStatus {
             bytes: self.size(),
             base_bytes: self.base_bytes.load(Relaxed),
             syncing: self.syncing.load(Relaxed),

@@ -22,7 +22,7 @@ pub use start::start_anew;
 
 use crate::Storage;
 use parking_lot::Mutex;
-use queue::Queue;
+use queue::AofQueue;
 use redoubt_config::Values;
 use redoubt_engine::log::{Consumer, ReleaseGate};
 use redoubt_persistence::aof::{Directory, Mark};
@@ -31,21 +31,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use writer::Writer;
+use writer::AofWriter;
 
 /// Bytes that may wait for the disk on a primary whose replies do not.
 const WAITING_BYTES_MAX: u64 = 256 << 20;
-/// How long a worker waits to hear who writes.
+/// Longest time that a worker waits for the lock that guards the appender.
 const PATIENCE: Duration = Duration::from_micros(50);
 
-/// `appendfsync`.
+/// Value of `appendfsync`: when the append-only file is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
     /// Replies wait until their writes are safe.
     Always,
     /// A sync each second.
     Everysec,
-    /// When the operating system likes.
+    /// The operating system decides when to sync.
     No,
 }
 
@@ -58,25 +58,26 @@ impl Policy {
         }
     }
 
-    /// Whether replies wait for the file: what is written, synced or not, outlives the process. So do the copies of a
-    /// deployment, which therefore waits for no disk but with `always`.
+    /// True if replies wait for the file, since written data survives the process even without a sync. In a deployment
+    /// replicas ensure that, so replies wait for the disk only with `always`.
     fn holds(self, shared: &Storage) -> bool {
         self == Policy::Always || shared.gate.is_none()
     }
 }
 
-/// Who takes what is committed.
+/// The queue, writer thread and release gate that append commits to the file.
 struct Appender {
-    queue: Arc<Queue>,
+    queue: Arc<AofQueue>,
     consumer: Arc<dyn Consumer>,
     /// Replies wait for it.
     hold: Arc<ReleaseGate>,
-    writer: Arc<Mutex<Writer>>,
+    writer: Arc<Mutex<AofWriter>>,
     thread: JoinHandle<()>,
 }
 
 impl Appender {
-    /// Ends it, when all it was given is written and synced, if the disk takes it: if not, nobody is told that it was.
+    /// Stops the appender after writing and syncing its queue. If the disk fails, the affected writes are never
+    /// acknowledged.
     fn end(self, shared: &Storage) {
         // First: whoever waits for the file tells of what the file is still given.
         shared.log.switch(&self.hold, false);
@@ -88,28 +89,28 @@ impl Appender {
     }
 }
 
-/// The log is on.
-struct RunningLog {
+/// State of the append-only file while it is switched on.
+struct ActiveAof {
     directory: Arc<Mutex<Directory>>,
     /// None while it waits for its first rewrite to begin.
     appender: Option<Appender>,
-    /// It was switched on and has no base file that fits yet: what is in the folder is older.
+    /// True from switching on until there is a matching base file. Until then the files in the folder are older.
     awaits_base: bool,
 }
 
 /// The state of the append-only file, part of `Storage`.
 #[derive(Default)]
 pub struct Aof {
-    running: Mutex<Option<RunningLog>>,
+    running: Mutex<Option<ActiveAof>>,
     policy: AtomicU8,
     spare_sync_on_rewrite: AtomicBool,
     /// A rewrite is to begin when it can.
     scheduled: AtomicBool,
     /// Before that none begins by itself, by `steady_ms`.
     not_before_ms: AtomicI64,
-    /// When the log is to be begun again, which a full sync has ended, by `steady_ms`; 0: it is as it should be.
+    /// Time at which to restart the append-only file after a full sync stopped it, by `steady_ms`; 0: not needed.
     resume_at_ms: AtomicI64,
-    /// When to look next whether the files are there, by `steady_ms`.
+    /// Time of the next check that the files still exist, by `steady_ms`.
     look_at_ms: AtomicI64,
     resuming: Mutex<()>,
     /// For INFO.
@@ -122,13 +123,13 @@ impl Aof {
         [Policy::Always, Policy::Everysec, Policy::No][usize::from(self.policy.load(Relaxed))]
     }
 
-    /// Whether changes are written to a file.
+    /// True if the append-only file is switched on.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.running.lock().is_some()
     }
 
-    /// Whether changes are written to a file that nothing is there for yet to be based on: by itself it is no data.
+    /// True if the append-only file has no base file yet, so that the data cannot be restored from it.
     pub fn awaits_base(&self) -> bool {
         self.running.lock().as_ref().is_some_and(|running| running.awaits_base)
     }
@@ -143,7 +144,7 @@ impl Aof {
         }
     }
 
-    /// How far the files in the folder have got; none if there are none, or none that can be read.
+    /// Returns the end position of the files in the folder; `None` if there are no readable ones.
     pub(crate) fn mark(&self, shared: &Storage) -> Option<Mark> {
         let values = shared.values();
         let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname);
@@ -185,7 +186,7 @@ impl Aof {
         }
     }
 
-    /// How long the disk has neither taken nor refused what replies wait for, with `always`.
+    /// Returns how long the current write and sync have been pending, with `always`.
     pub fn hung_for(&self) -> Duration {
         self.figures.writing.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
@@ -198,7 +199,7 @@ impl Aof {
         }
         // Held for longer only while files are opened or closed.
         let Some(running) = self.running.try_lock_for(PATIENCE) else { return };
-        let Some(RunningLog { appender: Some(appender), .. }) = &*running else { return };
+        let Some(ActiveAof { appender: Some(appender), .. }) = &*running else { return };
         let (queue, writer) = (Arc::clone(&appender.queue), Arc::clone(&appender.writer));
         drop(running);
         if !writer.try_lock().is_some_and(|mut writer| writer.write_through()) {
@@ -206,7 +207,7 @@ impl Aof {
         }
     }
 
-    /// Whether a rewrite waits for something else to end.
+    /// True if a rewrite is scheduled to begin as soon as it can.
     pub fn is_rewrite_scheduled(&self) -> bool {
         self.scheduled.load(Relaxed)
     }
@@ -216,13 +217,13 @@ impl Aof {
         self.scheduled.store(true, Relaxed);
     }
 
-    /// As `schedule_rewrite`, although earlier ones have failed.
+    /// Schedules a rewrite without the delay that follows failed ones.
     pub fn schedule_rewrite_at_once(&self) {
         self.figures.failures.store(0, Relaxed);
         self.schedule_rewrite();
     }
 
-    /// Whether syncs are left out because a snapshot keeps the disk busy (`no-appendfsync-on-rewrite`).
+    /// True if syncs are skipped because a snapshot keeps the disk busy (`no-appendfsync-on-rewrite`).
     pub fn spares_sync(&self, shared: &Storage) -> bool {
         self.spare_sync_on_rewrite.load(Relaxed) && shared.snapshots.running().is_some()
     }
@@ -232,7 +233,7 @@ impl Aof {
         let policy = Policy::of(values);
         self.policy.store(policy as u8, Relaxed);
         self.spare_sync_on_rewrite.store(values.no_appendfsync_on_rewrite, Relaxed);
-        if let Some(RunningLog { appender: Some(appender), awaits_base, .. }) = &*self.running.lock() {
+        if let Some(ActiveAof { appender: Some(appender), awaits_base, .. }) = &*self.running.lock() {
             appender.queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
             // Without a base file nothing is safe that is synced.
             shared.log.switch(&appender.hold, policy.holds(shared) && !awaits_base);
@@ -240,17 +241,16 @@ impl Aof {
         }
     }
 
-    /// What is appended from now on is part of this stream, and the file says so.
+    /// Sets the replication id that the file records for the commands appended from now on.
     pub fn set_stream(&self, stream: ReplId) {
-        if let Some(RunningLog { appender: Some(appender), .. }) = &*self.running.lock() {
+        if let Some(ActiveAof { appender: Some(appender), .. }) = &*self.running.lock() {
             appender.queue.set_stream(stream);
         }
     }
 
     /// Ends the writing: what was committed is written and synced when this returns, if the disk takes it.
     pub fn stop(&self, shared: &Storage) {
-        let Some(RunningLog { directory, appender: Some(appender), awaits_base }) =
-            self.running.lock().take()
+        let Some(ActiveAof { directory, appender: Some(appender), awaits_base }) = self.running.lock().take()
         else {
             return;
         };

@@ -1,6 +1,6 @@
-//! What follows from the end of a rewrite.
+//! Handles the success or failure of an AOF rewrite.
 
-use super::RunningLog;
+use super::ActiveAof;
 use crate::Storage;
 use redoubt_clock::steady_ms;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,7 +23,7 @@ pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) 
             figures.failures.store(0, Relaxed);
             figures.last_rewrite_failed.store(false, Relaxed);
             figures.rewritten();
-            if let Some(RunningLog { appender: Some(appender), .. }) = &*state {
+            if let Some(ActiveAof { appender: Some(appender), .. }) = &*state {
                 // What could not be said to be safe may be now.
                 appender.queue.nudge();
             }
@@ -65,7 +65,7 @@ pub(super) fn failed(shared: &Storage) {
 }
 
 /// Takes down what was begun for a first file; that is tried again.
-pub(super) fn abandon(shared: &Storage, state: &mut Option<RunningLog>) {
+pub(super) fn abandon(shared: &Storage, state: &mut Option<ActiveAof>) {
     if let Some(running) = state.as_mut().filter(|running| running.awaits_base) {
         shared.aof.scheduled.store(true, Relaxed);
         if let Some(appender) = running.appender.take() {

@@ -1,10 +1,10 @@
-//! What the log hands to the append-only file, until the writer takes it. A commit only copies its bytes in here.
+//! Queue between the log and the writer of the append-only file. A commit only copies its bytes into it.
 //!
 //! It has no limit: whoever commits holds partitions and must not wait for a disk. If the disk is too slow,
 //! `aof_buffer_length` of INFO shows what has gathered. A primary refuses writes while its disk does; a replica's link stops
 //! reading while too much has gathered.
 
-use crate::aof::ticket::Ticket;
+use crate::aof::ticket::RotationTicket;
 use parking_lot::{Condvar, Mutex};
 use redoubt_clock::unix_ms;
 use redoubt_engine::log::Consumer;
@@ -16,34 +16,34 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// What a primary tells its replicas between commands: nothing that makes data.
+/// Control commands from a primary to its replicas, which change no data.
 const NOT_DATA: [&[u8]; 2] =
     [b"*1\r\n$4\r\nPING\r\n", b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"];
 
 /// Whole commands, to be written in one go.
 #[derive(Default)]
-pub(super) struct Batch {
+pub(super) struct AofBatch {
     pub(super) bytes: Vec<u8>,
     /// Run of the log they end in, and its offset after them.
     pub(super) run: u64,
     pub(super) end: u64,
     /// The log has got further, by what is not written.
     pub(super) passed: bool,
-    /// What comes after them belongs to the next file.
-    pub(super) then: Option<Arc<Ticket>>,
+    /// Set if the commands after this batch go to the next file.
+    pub(super) then: Option<Arc<RotationTicket>>,
 }
 
-impl Batch {
+impl AofBatch {
     fn is_empty(&self) -> bool {
         self.bytes.is_empty() && self.then.is_none() && !self.passed
     }
 }
 
 #[derive(Default)]
-struct Inner {
-    current: Batch,
+struct AofQueueState {
+    current: AofBatch,
     /// Batches before it that end a file.
-    sealed: VecDeque<Batch>,
+    sealed: VecDeque<AofBatch>,
     /// Memory of the batch that the writer is at, bytes.
     taken: usize,
     /// Length of the longest piece that has come since the writer last had nothing to do, bytes.
@@ -56,14 +56,14 @@ struct Inner {
     annotated: i64,
     /// The stream that the log is part of, if the file is to say so.
     stream: Option<ReplId>,
-    /// Where in that stream the next command stands, if what is in the file says so.
+    /// Replication offset of the next command, if it follows from the file's contents.
     expected: Option<u64>,
 }
 
 /// Commands that wait for the writer of the append-only file.
-pub(super) struct Queue {
-    inner: Mutex<Inner>,
-    /// Where it says what it takes.
+pub(super) struct AofQueue {
+    inner: Mutex<AofQueueState>,
+    /// Counters to which the queue reports its memory use.
     buffers: Arc<Buffers>,
     filled: Condvar,
     hurry: Condvar,
@@ -71,7 +71,7 @@ pub(super) struct Queue {
     pub(super) timestamps: AtomicBool,
 }
 
-impl Consumer for Queue {
+impl Consumer for AofQueue {
     fn append(&self, offset: u64, frames: &[u8]) {
         let mut inner = self.inner.lock();
         if NOT_DATA.contains(&frames) {
@@ -98,7 +98,8 @@ impl Consumer for Queue {
         inner.expected = None;
     }
 
-    /// What came before is in the files, and is safe once they are synced: somebody may wait to hear that.
+    /// Records the starting offset. Earlier data is in the files and durable after the next sync, which a client may
+    /// wait for.
     fn attached(&self, run: u64, offset: u64) {
         let mut inner = self.inner.lock();
         (inner.current.run, inner.current.end, inner.current.passed) = (run, offset, true);
@@ -128,7 +129,7 @@ impl Consumer for Queue {
     }
 }
 
-impl Inner {
+impl AofQueueState {
     /// Says from when the next command is, where a new second has begun.
     #[cold]
     fn annotate(&mut self) {
@@ -140,14 +141,14 @@ impl Inner {
     }
 }
 
-impl Inner {
-    fn take_current(&mut self, spare: &mut Vec<u8>) -> Option<Batch> {
+impl AofQueueState {
+    fn take_current(&mut self, spare: &mut Vec<u8>) -> Option<AofBatch> {
         if self.current.is_empty() {
             return None;
         }
         let mut bytes = std::mem::take(spare);
         bytes.clear();
-        let next = Batch { bytes, run: self.current.run, ..Batch::default() };
+        let next = AofBatch { bytes, run: self.current.run, ..AofBatch::default() };
         Some(std::mem::replace(&mut self.current, next))
     }
 
@@ -163,10 +164,10 @@ impl Inner {
     }
 }
 
-impl Queue {
-    /// An empty one that says there what it takes.
-    pub(super) fn new(buffers: &Arc<Buffers>) -> Queue {
-        Queue {
+impl AofQueue {
+    /// Creates an empty queue that reports its memory use to `buffers`.
+    pub(super) fn new(buffers: &Arc<Buffers>) -> AofQueue {
+        AofQueue {
             inner: Mutex::default(),
             buffers: Arc::clone(buffers),
             filled: Condvar::new(),
@@ -176,13 +177,13 @@ impl Queue {
     }
 
     #[inline]
-    fn note_memory(&self, inner: &Inner) {
+    fn note_memory(&self, inner: &AofQueueState) {
         let sealed: usize = inner.sealed.iter().map(|batch| batch.bytes.capacity()).sum();
         Buffers::note(&self.buffers.append_only, inner.current.bytes.capacity() + sealed + inner.taken);
     }
 
     /// The writer has done with what it took before, and takes this.
-    fn note_taken(&self, inner: &mut Inner, batch: Option<&Batch>) {
+    fn note_taken(&self, inner: &mut AofQueueState, batch: Option<&AofBatch>) {
         inner.taken = batch.map_or(0, |batch| batch.bytes.capacity());
         if batch.is_none() {
             inner.longest = 0;
@@ -190,18 +191,18 @@ impl Queue {
         self.note_memory(inner);
     }
 
-    /// What is appended from now on is part of this stream.
+    /// Sets the replication id of the commands appended from now on.
     pub(super) fn set_stream(&self, stream: ReplId) {
         let mut inner = self.inner.lock();
         inner.expected = inner.expected.filter(|_| inner.stream == Some(stream));
         inner.stream = Some(stream);
     }
 
-    /// What is appended from now on belongs to the next file. Called where nothing can be appended: all partitions are
-    /// held.
-    pub(super) fn seal(&self, end: u64, ticket: Arc<Ticket>) {
+    /// Ends the current file: later commands go to the next. All partitions must be locked, so that nothing is appended
+    /// meanwhile.
+    pub(super) fn seal(&self, end: u64, ticket: Arc<RotationTicket>) {
         let mut inner = self.inner.lock();
-        let next = Batch { run: inner.current.run, ..Batch::default() };
+        let next = AofBatch { run: inner.current.run, ..AofBatch::default() };
         let mut batch = std::mem::replace(&mut inner.current, next);
         batch.end = end;
         batch.then = Some(ticket);
@@ -237,7 +238,7 @@ impl Queue {
         self.filled.notify_one();
     }
 
-    /// Whether it was closed.
+    /// True if the queue is closed.
     pub(super) fn is_closed(&self) -> bool {
         self.inner.lock().closed
     }
@@ -262,7 +263,7 @@ impl Queue {
     }
 
     /// Takes what there is; `spare` is emptied and used for what comes.
-    pub(super) fn take(&self, spare: &mut Vec<u8>) -> Option<Batch> {
+    pub(super) fn take(&self, spare: &mut Vec<u8>) -> Option<AofBatch> {
         let mut inner = self.inner.lock();
         let batch = inner.sealed.pop_front().or_else(|| inner.take_current(spare));
         self.note_taken(&mut inner, batch.as_ref());
@@ -270,7 +271,7 @@ impl Queue {
     }
 
     /// As `take`, unless the next file has to be begun: `Err` then.
-    pub(super) fn take_open(&self, spare: &mut Vec<u8>) -> Result<Option<Batch>, ()> {
+    pub(super) fn take_open(&self, spare: &mut Vec<u8>) -> Result<Option<AofBatch>, ()> {
         let mut inner = self.inner.lock();
         if !inner.sealed.is_empty() {
             return Err(());

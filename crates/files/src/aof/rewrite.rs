@@ -1,11 +1,11 @@
 //! Beginning and ending rewrites: on BGREWRITEAOF, when the files have grown, when the log is switched on.
 
-use super::base::{Base, Plan};
+use super::base::{AofBaseFile, IncrementalPlan};
 use super::outcome::{FAILURES_LIMIT, abandon, failed};
-use super::queue::Queue;
-use super::ticket::Ticket;
-use super::writer::Writer;
-use super::{Appender, RunningLog};
+use super::queue::AofQueue;
+use super::ticket::RotationTicket;
+use super::writer::AofWriter;
+use super::{ActiveAof, Appender};
 use crate::Storage;
 use crate::snapshot::{self, Format, Purpose};
 use parking_lot::Mutex;
@@ -22,11 +22,11 @@ const RESUME_MS: i64 = 1000;
 /// Between two looks whether the files are there.
 const LOOK_MS: i64 = 1000;
 
-/// Why a rewrite did not begin.
-pub enum NotBegun {
+/// Reason why a rewrite did not start.
+pub enum RewriteStartError {
     /// Another snapshot runs.
     Busy(Purpose),
-    /// It cannot be; the log says why.
+    /// Starting failed; the reason is logged.
     Failed,
 }
 
@@ -34,10 +34,10 @@ pub enum NotBegun {
 ///
 /// # Errors
 /// When another snapshot runs, or when its file cannot be created.
-pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, NotBegun> {
+pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartError> {
     // Until it has ended, the folder may change.
     if let Some(running) = shared.snapshots.running() {
-        return Err(NotBegun::Busy(running.purpose));
+        return Err(RewriteStartError::Busy(running.purpose));
     }
     shared.aof.scheduled.store(false, Relaxed);
     let values = shared.values();
@@ -64,11 +64,11 @@ pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, NotBegun> {
             tracing::error!("Can't begin to rewrite the append-only file: {reason}");
             abandon(shared, &mut state);
             failed(shared);
-            return Err(NotBegun::Failed);
+            return Err(RewriteStartError::Failed);
         }
     };
     let rdb = values.aof_use_rdb_preamble;
-    let base = Base {
+    let base = AofBaseFile {
         shared: Arc::clone(shared),
         directory,
         file,
@@ -93,7 +93,7 @@ pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, NotBegun> {
         Err(busy) => {
             shared.aof.figures.rewrite_started_ms.store(0, Relaxed);
             abandon(shared, &mut state);
-            Err(NotBegun::Busy(busy.0))
+            Err(RewriteStartError::Busy(busy.0))
         }
     }
 }
@@ -112,32 +112,35 @@ pub(super) fn write_base(shared: &Arc<Storage>) -> io::Result<()> {
 /// The folder, and what is to follow the base file.
 fn prepare(
     shared: &Arc<Storage>,
-    state: &mut Option<RunningLog>,
-) -> Result<(Arc<Mutex<Directory>>, Plan), String> {
-    if let Some(RunningLog { directory, appender: Some(appender), .. }) = state {
+    state: &mut Option<ActiveAof>,
+) -> Result<(Arc<Mutex<Directory>>, IncrementalPlan), String> {
+    if let Some(ActiveAof { directory, appender: Some(appender), .. }) = state {
         let queue = Arc::clone(&appender.queue);
-        return Ok((Arc::clone(directory), Plan::Next { queue, ticket: Arc::new(Ticket::default()) }));
+        return Ok((
+            Arc::clone(directory),
+            IncrementalPlan::Next { queue, ticket: Arc::new(RotationTicket::default()) },
+        ));
     }
     let values = shared.values();
     let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
         .map_err(|error| error.to_string())?;
     let directory = Arc::new(Mutex::new(directory));
-    let Some(running) = state else { return Ok((directory, Plan::Alone)) };
+    let Some(running) = state else { return Ok((directory, IncrementalPlan::Alone)) };
     let file = directory.lock().begin_apart().map_err(|error| os_reason(&error))?;
-    let queue = Arc::new(Queue::new(&shared.memory.buffers));
+    let queue = Arc::new(AofQueue::new(&shared.memory.buffers));
     queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
     shared.lineage.stream_for_files().into_iter().for_each(|stream| queue.set_stream(stream));
     let hold = Arc::new(shared.log.local_hold());
-    let writer = Writer::new(shared, &queue, &directory, &hold, file, 0).and_then(Writer::spawn);
+    let writer = AofWriter::new(shared, &queue, &directory, &hold, file, 0).and_then(AofWriter::spawn);
     let (writer, thread) = writer.map_err(|error| os_reason(&error))?;
     let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
-    let plan = Plan::First(Arc::clone(&consumer));
+    let plan = IncrementalPlan::First(Arc::clone(&consumer));
     running.directory = Arc::clone(&directory);
     running.appender = Some(Appender { queue, consumer, hold, writer, thread });
     Ok((directory, plan))
 }
 
-/// Begins what is due. Called ten times a second or so.
+/// Starts a scheduled or automatic rewrite if one is due. Called about ten times a second.
 pub fn look(shared: &Arc<Storage>) {
     let aof = &shared.aof;
     resume_if_due(shared);
@@ -195,17 +198,17 @@ pub fn enable(shared: &Arc<Storage>) -> Result<(), ()> {
     let directory = Directory::open(shared.folder(), &values.appendfilename, &values.appenddirname)
         .map_err(|error| tracing::error!("Can't open the append-only file: {error}"))?;
     let directory = Arc::new(Mutex::new(directory));
-    *shared.aof.running.lock() = Some(RunningLog { directory, appender: None, awaits_base: true });
+    *shared.aof.running.lock() = Some(ActiveAof { directory, appender: None, awaits_base: true });
     match begin(shared) {
         Ok(_) => Ok(()),
-        Err(NotBegun::Busy(_)) => {
+        Err(RewriteStartError::Busy(_)) => {
             tracing::info!(
                 "AOF was enabled but there is already another background operation. The rewrite begins after it"
             );
             shared.aof.schedule_rewrite();
             Ok(())
         }
-        Err(NotBegun::Failed) => {
+        Err(RewriteStartError::Failed) => {
             *shared.aof.running.lock() = None;
             shared.aof.scheduled.store(false, Relaxed);
             Err(())

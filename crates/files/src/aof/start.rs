@@ -1,8 +1,8 @@
 //! Beginning to append when the server starts.
 
-use super::queue::Queue;
-use super::writer::Writer;
-use super::{Appender, Policy, RunningLog};
+use super::queue::AofQueue;
+use super::writer::AofWriter;
+use super::{ActiveAof, Appender, Policy};
 use crate::Storage;
 use crate::snapshot::any_field_expires;
 use parking_lot::Mutex;
@@ -59,17 +59,17 @@ fn append_to(shared: &Arc<Storage>, mut directory: Directory, removes_history: b
     figures.base_bytes.store(base, Relaxed);
     figures.older_bytes.store(total.saturating_sub(size), Relaxed);
     figures.last_bytes.store(size, Relaxed);
-    let queue = Arc::new(Queue::new(&shared.memory.buffers));
+    let queue = Arc::new(AofQueue::new(&shared.memory.buffers));
     queue.timestamps.store(values.aof_timestamp_enabled, Relaxed);
     shared.lineage.stream_for_files().into_iter().for_each(|stream| queue.set_stream(stream));
     let directory = Arc::new(Mutex::new(directory));
     let hold = Arc::new(shared.log.local_hold());
-    let (writer, thread) = Writer::new(shared, &queue, &directory, &hold, file, size)?.spawn()?;
+    let (writer, thread) = AofWriter::new(shared, &queue, &directory, &hold, file, size)?.spawn()?;
     let consumer: Arc<dyn Consumer> = Arc::clone(&queue) as _;
     shared.log.attach(Arc::clone(&consumer), Policy::of(&values).holds(shared).then_some(&*hold));
     let appender = Some(Appender { queue, consumer, hold, writer, thread });
     let is_too_new = has_newer_base(&directory.lock(), values.snapshot.options().version);
-    *shared.aof.running.lock() = Some(RunningLog { directory, appender, awaits_base: false });
+    *shared.aof.running.lock() = Some(ActiveAof { directory, appender, awaits_base: false });
     // Only the newest version can hold expiries of fields.
     if is_too_new && !shared.while_all_held(any_field_expires) {
         tracing::info!("The append-only file is rewritten in the version that 'rdb-version' says");

@@ -1,4 +1,4 @@
-//! How a rewrite asks the writer for the next incremental file, and learns what became of that.
+//! A rewrite's request that the writer start the next incremental file, and its result.
 
 use parking_lot::{Condvar, Mutex};
 use redoubt_persistence::disk::File;
@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 #[derive(Debug, Default)]
-enum Stage {
+enum RotationStage {
     #[default]
     Waiting,
     /// The next file is begun.
@@ -18,32 +18,32 @@ enum Stage {
 
 /// Asks the writer to go on in the next file after what was appended before the cut.
 #[derive(Debug, Default)]
-pub(super) struct Ticket {
-    stage: Mutex<Stage>,
+pub(super) struct RotationTicket {
+    stage: Mutex<RotationStage>,
     changed: Condvar,
 }
 
-impl Ticket {
+impl RotationTicket {
     /// The writer has come to the place: begins the file, unless nobody wants it any more.
     pub(super) fn settle(&self, begin: impl FnOnce() -> io::Result<Box<dyn File>>) -> Option<Box<dyn File>> {
         let mut stage = self.stage.lock();
-        if !matches!(*stage, Stage::Waiting) {
+        if !matches!(*stage, RotationStage::Waiting) {
             return None;
         }
         let begun = begin();
         *stage = match &begun {
-            Ok(_) => Stage::Done,
-            Err(error) => Stage::Failed(redoubt_config::os_reason(error)),
+            Ok(_) => RotationStage::Done,
+            Err(error) => RotationStage::Failed(redoubt_config::os_reason(error)),
         };
         self.changed.notify_all();
         begun.ok()
     }
 
-    /// Takes it back, unless the next file is begun.
+    /// Withdraws the request, unless the next file is already started.
     pub(super) fn drop_it(&self) {
         let mut stage = self.stage.lock();
-        if matches!(*stage, Stage::Waiting) {
-            *stage = Stage::Dropped;
+        if matches!(*stage, RotationStage::Waiting) {
+            *stage = RotationStage::Dropped;
             self.changed.notify_all();
         }
     }
@@ -54,11 +54,11 @@ impl Ticket {
         let mut stage = self.stage.lock();
         loop {
             match &*stage {
-                Stage::Done => return Ok(()),
-                Stage::Failed(reason) => return Err(reason.clone()),
-                Stage::Dropped => return Err("the append-only file cannot be written".into()),
-                Stage::Waiting if hopeless() => *stage = Stage::Dropped,
-                Stage::Waiting => drop(self.changed.wait_for(&mut stage, LOOK_EVERY)),
+                RotationStage::Done => return Ok(()),
+                RotationStage::Failed(reason) => return Err(reason.clone()),
+                RotationStage::Dropped => return Err("the append-only file cannot be written".into()),
+                RotationStage::Waiting if hopeless() => *stage = RotationStage::Dropped,
+                RotationStage::Waiting => drop(self.changed.wait_for(&mut stage, LOOK_EVERY)),
             }
         }
     }

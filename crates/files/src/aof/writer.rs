@@ -1,11 +1,11 @@
-//! Who writes the append-only file: takes what has gathered, writes it in one go, and syncs as `appendfsync` says. A thread
-//! of its own does that, and workers do it for themselves where it takes no sync (`write_through`). When the disk refuses,
-//! nothing is lost and nothing ends: writes are refused, and the thread tries again until it succeeds.
+//! The writer of the append-only file: writes queued commands in batches and syncs as `appendfsync` says. It has its
+//! own thread, but workers write directly if no sync is needed (`write_through`). After a disk error nothing is lost
+//! and the server keeps running: writes are refused, and the thread retries until it succeeds.
 
 use crate::Storage;
 use crate::aof::Policy;
-use crate::aof::queue::{Batch, Queue};
-use crate::aof::ticket::Ticket;
+use crate::aof::queue::{AofBatch, AofQueue};
+use crate::aof::ticket::RotationTicket;
 use parking_lot::Mutex;
 use redoubt_config::os_reason;
 use redoubt_engine::log::ReleaseGate;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// How long what no worker writes by itself waits for more to be written with.
+/// Time for which the writer's thread gathers commands that no worker writes directly.
 const GATHER: Duration = Duration::from_millis(2);
 /// Time between attempts while the disk refuses.
 const RETRY: Duration = Duration::from_millis(200);
@@ -36,16 +36,16 @@ struct RunningSync {
     outcome: Receiver<io::Result<()>>,
 }
 
-/// What the thread that syncs is asked for.
-struct Job {
+/// A request to the sync thread.
+struct FsyncJob {
     file: Box<dyn Syncer>,
     done: Sender<io::Result<()>>,
 }
 
 /// Writes and syncs the append-only file, on a thread of its own.
-pub(super) struct Writer {
+pub(super) struct AofWriter {
     shared: Arc<Storage>,
-    queue: Arc<Queue>,
+    queue: Arc<AofQueue>,
     directory: Arc<Mutex<Directory>>,
     file: Box<dyn File>,
     /// Bytes of the file that are whole commands.
@@ -58,33 +58,33 @@ pub(super) struct Writer {
     last_sync: Instant,
     running: Option<RunningSync>,
     /// Hands files to the thread that syncs.
-    syncs: Sender<Job>,
+    syncs: Sender<FsyncJob>,
     /// The batch that is not done with: not written, or with `always` not synced.
-    pending: Option<Batch>,
+    pending: Option<AofBatch>,
     written: bool,
     /// There is more in the file than `size` says.
     torn: bool,
-    /// Why the last attempt failed, for the log to say it once.
+    /// Error of the last attempt, kept so that it is logged only once.
     failing: Option<String>,
     /// A sync beside the writer failed, and none has succeeded since.
     sync_failed: Option<String>,
     spare: Vec<u8>,
 }
 
-impl Writer {
+impl AofWriter {
     /// A writer at the end of `file`, of which `size` bytes are there.
     ///
     /// # Errors
     /// When there is no thread to be had.
     pub(super) fn new(
         shared: &Arc<Storage>,
-        queue: &Arc<Queue>,
+        queue: &Arc<AofQueue>,
         directory: &Arc<Mutex<Directory>>,
         hold: &Arc<ReleaseGate>,
         file: Box<dyn File>,
         size: u64,
-    ) -> io::Result<Writer> {
-        let (syncs, jobs) = channel::<Job>();
+    ) -> io::Result<AofWriter> {
+        let (syncs, jobs) = channel::<FsyncJob>();
         std::thread::Builder::new().name("aof-sync".into()).spawn(move || {
             for job in jobs {
                 // The writer may have gone.
@@ -92,7 +92,7 @@ impl Writer {
             }
         })?;
         shared.aof.figures.files.fetch_add(1, Relaxed);
-        Ok(Writer {
+        Ok(AofWriter {
             shared: Arc::clone(shared),
             queue: Arc::clone(queue),
             directory: Arc::clone(directory),
@@ -118,7 +118,7 @@ impl Writer {
     ///
     /// # Errors
     /// When there is none to be had.
-    pub(super) fn spawn(self) -> io::Result<(Arc<Mutex<Writer>>, std::thread::JoinHandle<()>)> {
+    pub(super) fn spawn(self) -> io::Result<(Arc<Mutex<AofWriter>>, std::thread::JoinHandle<()>)> {
         let queue = Arc::clone(&self.queue);
         let vital = VitalThread::new(&self.shared, "the thread that writes the append-only file");
         let writer = Arc::new(Mutex::new(self));
@@ -160,7 +160,7 @@ impl Writer {
         self.shared.aof.policy()
     }
 
-    /// When there is something to do even if nothing comes.
+    /// Returns the time of the next sync or retry that is due without new data.
     fn due(&self) -> Option<Instant> {
         match self.policy() {
             _ if self.running.is_some() => Some(Instant::now() + Duration::from_millis(100)),
@@ -191,7 +191,7 @@ impl Writer {
         Ok(())
     }
 
-    fn begin(&mut self, batch: Batch) -> io::Result<()> {
+    fn begin(&mut self, batch: AofBatch) -> io::Result<()> {
         self.shared.aof.figures.pending_bytes.store(batch.bytes.len() as u64, Relaxed);
         self.pending = Some(batch);
         self.written = false;
@@ -207,7 +207,8 @@ impl Writer {
         outcome
     }
 
-    /// After an error all of the batch is done again, from where the file is sure to be right.
+    /// Writes the pending batch. After an error the whole batch is redone from the last known good position in the
+    /// file.
     fn go_on(&mut self, always: bool) -> io::Result<()> {
         let is_left = always && self.size > self.synced && self.pending.is_none();
         if is_left && !self.shared.aof.spares_sync(&self.shared) {
@@ -240,7 +241,7 @@ impl Writer {
         Ok(())
     }
 
-    fn finish(&mut self, batch: &Batch, always: bool) -> io::Result<()> {
+    fn finish(&mut self, batch: &AofBatch, always: bool) -> io::Result<()> {
         if self.torn {
             self.file.truncate(self.size)?;
             self.torn = false;
@@ -347,7 +348,7 @@ impl Writer {
         }
         self.directory.lock().settle()?;
         let (done, outcome) = channel();
-        if self.syncs.send(Job { file: self.file.syncer()?, done }).is_ok() {
+        if self.syncs.send(FsyncJob { file: self.file.syncer()?, done }).is_ok() {
             self.last_sync = Instant::now();
             figures.syncing.store(true, Relaxed);
             self.running =
@@ -357,7 +358,7 @@ impl Writer {
     }
 
     /// Goes on in the next file, unless the rewrite that wanted it is over.
-    fn rotate(&mut self, ticket: &Ticket) {
+    fn rotate(&mut self, ticket: &RotationTicket) {
         let rotated = ticket.settle(|| {
             // The file before must not lack its end when this one is there.
             self.sync()?;
@@ -394,7 +395,7 @@ impl Writer {
 }
 
 /// One round of the thread: waits, takes, writes, syncs. True once nothing is left to do, or nothing can be done.
-fn turn(writer: &Mutex<Writer>, queue: &Queue) -> bool {
+fn turn(writer: &Mutex<AofWriter>, queue: &AofQueue) -> bool {
     let (failing, due, always) = {
         let writer = writer.lock();
         (writer.failing.is_some(), writer.due(), writer.policy() == Policy::Always)

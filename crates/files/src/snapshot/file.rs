@@ -10,9 +10,9 @@ use std::time::Instant;
 /// Bytes between two syncs of a file that is synced as it is written (`rdb-save-incremental-fsync`).
 const SYNC_BYTES: usize = 4 * 1024 * 1024;
 
-/// Who asked for the file.
+/// The kind of command or rule that started a save.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asker {
+pub(super) enum SaveTrigger {
     /// BGSAVE and `save` rules.
     Background,
     /// SAVE and SHUTDOWN: somebody waits.
@@ -21,15 +21,15 @@ pub(super) enum Asker {
     Flush,
 }
 
-/// The file of BGSAVE and its like.
+/// Snapshot target that writes the RDB file of SAVE, BGSAVE and similar.
 pub(super) struct FileTarget {
     shared: Arc<Storage>,
-    asker: Asker,
+    asker: SaveTrigger,
     folder: Arc<dyn Folder>,
     name: String,
     temporary: String,
     file: Option<Box<dyn File>>,
-    /// Whether it is synced as it grows, and what has come since.
+    /// True if the file is synced as it grows. The next field counts the bytes since the last sync.
     incremental: bool,
     unsynced: usize,
     bytes: u64,
@@ -39,7 +39,7 @@ pub(super) struct FileTarget {
 }
 
 impl FileTarget {
-    pub(super) fn new(shared: &Arc<Storage>, asker: Asker) -> FileTarget {
+    pub(super) fn new(shared: &Arc<Storage>, asker: SaveTrigger) -> FileTarget {
         let values = shared.values();
         FileTarget {
             shared: Arc::clone(shared),

@@ -9,14 +9,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Where they are, below `dir`.
+/// Folder of the periodic snapshots, below `dir`.
 const FOLDER: &str = "snapshots";
 const NOBODY: u64 = u64::MAX;
 
-/// Whether one is being made.
+/// State of the periodic snapshot in progress, if any.
 #[derive(Debug)]
 pub struct KeptSnapshots {
-    /// How many saves had succeeded when it was asked for.
+    /// Number of successful saves when the snapshot was requested.
     before: AtomicU64,
 }
 
@@ -27,7 +27,7 @@ impl Default for KeptSnapshots {
 }
 
 impl KeptSnapshots {
-    /// Has one made when it is time for it, and keeps it when it is there.
+    /// Requests a periodic snapshot when one is due, and keeps it once it is saved.
     pub fn look(&self, shared: &Storage, values: &Values) {
         let (every, saves) = (values.snapshot.every_s, &shared.snapshots.saves);
         if every == 0 {

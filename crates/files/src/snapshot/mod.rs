@@ -1,11 +1,11 @@
 //! Snapshots while the server goes on: a thread walks a cut (`redoubt_store::CutWalk`) and hands what it saves to one or
 //! more targets: a file, the base of an append-only file, replicas.
 
-mod ending;
 mod file;
 mod kept;
 mod run;
 mod saves;
+mod shutdown_state;
 mod sink;
 
 pub(crate) use kept::KeptSnapshots;
@@ -14,18 +14,18 @@ pub(crate) use run::any_field_expires;
 pub use saves::emptied;
 pub use saves::{Saves, save, save_in_background};
 
-pub use super::lineage::Aux;
+pub use super::replication_metadata::Aux;
 use crate::Storage;
-use ending::Ending;
 use parking_lot::{Condvar, Mutex};
 use redoubt_clock::steady_ms;
 use redoubt_persistence::rdb;
+use shutdown_state::ShutdownState;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// What a snapshot is written as.
+/// Output format of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub enum Format {
     /// An RDB file, whole.
@@ -39,7 +39,7 @@ pub enum Format {
     Commands,
 }
 
-/// What a snapshot is for; INFO and the commands that begin one tell them apart.
+/// Purpose of a snapshot, as distinguished by INFO and the commands that start one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A file that was asked for: BGSAVE, SAVE, `save` rules, SHUTDOWN.
@@ -50,10 +50,10 @@ pub enum Purpose {
     Copy,
 }
 
-/// Why a snapshot failed.
+/// Reason why a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// It was cancelled.
+    /// The snapshot was cancelled.
     #[error("cancelled")]
     Cancelled,
     /// The target could not be written.
@@ -64,13 +64,13 @@ pub enum SnapshotError {
     Format(String),
 }
 
-/// A snapshot is running already.
+/// Error: another snapshot is already running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Busy(pub Purpose);
 
-/// Who gets the bytes of a snapshot. All calls but those of `Snapshots::start` come from the snapshot's thread.
+/// Receives the bytes of a snapshot. All calls except those of `Snapshots::start` come from the snapshot's thread.
 pub trait Target: Send {
-    /// What it is for.
+    /// Returns the purpose of the snapshot.
     fn purpose(&self) -> Purpose {
         Purpose::Copy
     }
@@ -85,11 +85,11 @@ pub trait Target: Send {
     /// When it cannot take them.
     fn write(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// All was written, or will not be.
+    /// Called once when the snapshot is complete or has failed.
     fn end(self: Box<Self>, outcome: Result<(), SnapshotError>);
 }
 
-/// One snapshot among all of this process.
+/// Identifies one snapshot of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -97,10 +97,10 @@ pub struct Ticket(u64);
 #[deprecated(note = "it is called `RunningSnapshot` now")]
 pub type Running = RunningSnapshot;
 
-/// The snapshot that runs.
+/// Purpose and progress of the snapshot that is being written.
 #[derive(Clone, Copy, Debug)]
 pub struct RunningSnapshot {
-    /// What for.
+    /// Purpose of the snapshot.
     pub purpose: Purpose,
     /// Since when.
     pub started: Instant,
@@ -111,15 +111,15 @@ pub struct RunningSnapshot {
 }
 
 #[derive(Default)]
-struct State {
+struct SnapshotsState {
     running: Option<(Purpose, Instant)>,
     begun: u64,
     cut: u64,
     ended: u64,
 }
 
-/// What is asked of a snapshot.
-struct Job {
+/// Format, auxiliary fields and targets of a requested snapshot.
+struct SnapshotJob {
     format: Format,
     aux: Box<dyn FnOnce(u64) -> Aux + Send>,
     targets: Vec<Box<dyn Target>>,
@@ -128,19 +128,19 @@ struct Job {
 /// The snapshots of a server, of which one at a time runs.
 #[derive(Default)]
 pub struct Snapshots {
-    state: Mutex<State>,
+    state: Mutex<SnapshotsState>,
     changed: Condvar,
     cancelled: AtomicBool,
     keys_saved: AtomicU64,
     keys_total: AtomicU64,
     staged: AtomicU64,
     staged_peak: AtomicU64,
-    /// Those to the file `dbfilename`.
+    /// State of saves to the file `dbfilename`.
     pub saves: Saves,
-    /// Those that are kept beside it.
+    /// State of the periodic snapshots kept beside that file.
     pub kept: KeptSnapshots,
     /// The end of the server, if it has begun.
-    pub ending: Ending,
+    pub ending: ShutdownState,
 }
 
 impl Snapshots {
@@ -168,10 +168,10 @@ impl Snapshots {
             self.staged_peak.store(0, Relaxed);
             Ticket(state.begun)
         };
-        let job = Arc::new(Mutex::new(Some(Job { format, aux: Box::new(aux), targets })));
+        let job = Arc::new(Mutex::new(Some(SnapshotJob { format, aux: Box::new(aux), targets })));
         let (theirs, of_thread) = (Arc::clone(shared), Arc::clone(&job));
         let spawned = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            let _over = Over(&theirs.snapshots);
+            let _over = SnapshotGuard(&theirs.snapshots);
             if let Some(job) = of_thread.lock().take() {
                 run::run(&theirs, job);
             }
@@ -181,7 +181,7 @@ impl Snapshots {
             let kind = error.kind();
             let targets = job.lock().take().map_or_else(Vec::new, |job| job.targets);
             targets.into_iter().for_each(|target| target.end(Err(io::Error::from(kind).into())));
-            drop(Over(self));
+            drop(SnapshotGuard(self));
         }
         Ok(ticket)
     }
@@ -215,7 +215,7 @@ impl Snapshots {
         self.changed.wait_while(&mut state, |state| state.running.is_some());
         state.running = Some((Purpose::Copy, Instant::now()));
         state.begun += 1;
-        Over(self)
+        SnapshotGuard(self)
     }
 
     /// Waits until the cut of this snapshot is made: what is committed from then on is not in it. The caller must not
@@ -249,12 +249,12 @@ impl Snapshots {
         self.wait(begun);
     }
 
-    /// Whether the server is about to end.
+    /// True while the server is shutting down.
     fn is_ending(&self) -> bool {
         self.ending.is_running()
     }
 
-    /// For how long, at most, replicas are still waited for before the server ends, milliseconds; none if they are not.
+    /// Returns the milliseconds that a shutdown will still wait for replicas; `None` if it is not waiting.
     pub fn shutdown_in_ms(&self) -> Option<i64> {
         Some((self.ending.waits_until_ms()? - steady_ms()).max(0))
     }
@@ -277,10 +277,10 @@ impl Snapshots {
     }
 }
 
-/// Says that the snapshot is over, even after a panic.
-struct Over<'s>(&'s Snapshots);
+/// Guard that marks the snapshot as ended when dropped, even after a panic.
+struct SnapshotGuard<'s>(&'s Snapshots);
 
-impl Drop for Over<'_> {
+impl Drop for SnapshotGuard<'_> {
     fn drop(&mut self) {
         let snapshots = self.0;
         snapshots.note_progress(0, 0);

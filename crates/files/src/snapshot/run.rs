@@ -1,7 +1,7 @@
 //! The thread of one snapshot: makes the cut, walks it, writes.
 
-use super::sink::{Facts, Sink};
-use super::{Aux, Format, Job, SnapshotError, Target};
+use super::sink::{AccessMetadata, Sink};
+use super::{Aux, Format, SnapshotError, SnapshotJob, Target};
 use crate::Storage;
 use redoubt_clock::unix_ms;
 use redoubt_engine::core::Core;
@@ -36,16 +36,16 @@ const STAGED_BYTES: usize = 1 << 30;
 /// A buffer that grew beyond this is not kept.
 const KEPT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Keys, and keys with an expiry, of a database.
-struct Size {
+/// Numbers of keys and of expiring keys in one database of a snapshot.
+struct DbKeyCounts {
     db: usize,
     keys: usize,
     expires: usize,
 }
 
 /// Runs a snapshot to its end.
-pub(super) fn run(shared: &Storage, job: Job) {
-    let Job { format, aux, mut targets } = job;
+pub(super) fn run(shared: &Storage, job: SnapshotJob) {
+    let SnapshotJob { format, aux, mut targets } = job;
     let facts = facts(shared);
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());
@@ -62,8 +62,15 @@ pub(super) fn run(shared: &Storage, job: Job) {
     txn.release();
     shared.note_latency("snapshot-cut", held);
     shared.snapshots.note_cut(walk.keys());
-    let mut writing =
-        Writing { shared, sink: &sink, targets, indexes, trailer: None, spare: Vec::new(), delayed: 0 };
+    let mut writing = SnapshotWriter {
+        shared,
+        sink: &sink,
+        targets,
+        indexes,
+        trailer: None,
+        spare: Vec::new(),
+        delayed: 0,
+    };
     let outcome = writing.file(walk, format, &aux, &sizes);
     writing.end(outcome);
     drop(sink);
@@ -99,27 +106,27 @@ fn staged_max(shared: &Storage) -> usize {
     (shared.memory.used() as usize / 2).max(STAGED_BYTES)
 }
 
-fn sizes(txn: &Txn<'_>) -> Vec<Size> {
+fn sizes(txn: &Txn<'_>) -> Vec<DbKeyCounts> {
     let databases = 0..txn.keyspace().databases();
-    let sizes = databases.map(|db| Size { db, keys: txn.len(db), expires: txn.expires(db) });
+    let sizes = databases.map(|db| DbKeyCounts { db, keys: txn.len(db), expires: txn.expires(db) });
     sizes.filter(|size| size.keys > 0).collect()
 }
 
-fn facts(shared: &Storage) -> Facts {
+fn facts(shared: &Storage) -> AccessMetadata {
     use EvictionPolicy::{AllkeysLfu, AllkeysLrm, AllkeysLru, VolatileLfu, VolatileLrm, VolatileLru};
     let values = shared.values();
     let mut clock = AccessClock::new(unix_ms());
     clock.lfu = values.commands.lfu;
     clock.decay_minutes = values.lfu_decay_time;
     match Core::eviction_policy(&values) {
-        AllkeysLru | VolatileLru | AllkeysLrm | VolatileLrm => Facts::Idle(clock),
-        AllkeysLfu | VolatileLfu => Facts::Frequency(clock),
-        _ => Facts::None,
+        AllkeysLru | VolatileLru | AllkeysLrm | VolatileLrm => AccessMetadata::Idle(clock),
+        AllkeysLfu | VolatileLfu => AccessMetadata::Frequency(clock),
+        _ => AccessMetadata::None,
     }
 }
 
-/// What is going on.
-struct Writing<'s> {
+/// Writes a running snapshot to its targets.
+struct SnapshotWriter<'s> {
     shared: &'s Storage,
     sink: &'s Sink,
     /// Those that have not failed.
@@ -133,14 +140,14 @@ struct Writing<'s> {
     delayed: u64,
 }
 
-impl Writing<'_> {
+impl SnapshotWriter<'_> {
     /// Writes everything. Whoever is in `targets` afterwards has to be told the outcome.
     fn file(
         &mut self,
         walk: CutWalk<'_>,
         format: Format,
         aux: &Aux,
-        sizes: &[Size],
+        sizes: &[DbKeyCounts],
     ) -> Result<(), SnapshotError> {
         if let Format::Rdb(options) = format {
             self.trailer = Some(rdb::Trailer::new(options.checksum));
@@ -171,7 +178,7 @@ impl Writing<'_> {
         &self,
         options: rdb::Options,
         aux: &Aux,
-        sizes: &[Size],
+        sizes: &[DbKeyCounts],
     ) -> Result<Vec<u8>, redoubt_persistence::Error> {
         let mut writer = rdb::Writer::beginning(options)?;
         let own = [

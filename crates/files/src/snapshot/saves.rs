@@ -1,6 +1,6 @@
 //! Saving to the file `dbfilename`: what INFO says of it, `save` rules, what its failure means for writes.
 
-use super::file::{Asker, FileTarget};
+use super::file::{FileTarget, SaveTrigger};
 use super::{Busy, Format, Purpose, SnapshotError, Ticket};
 use crate::Storage;
 use crate::{AppendPosition, BESIDE_FIELD};
@@ -25,7 +25,7 @@ pub struct Saves {
     successes: AtomicU64,
     /// Changes the last save has in it, of those counted since the start.
     saved_changes: AtomicU64,
-    /// When the last save that succeeded ended, or the server started, and when the last attempt began, by `steady_ms`.
+    /// End of the last successful save (at first, the server's start) and start of the last attempt, by `steady_ms`.
     last_ms: AtomicI64,
     tried_ms: AtomicI64,
     /// A save is to begin when it can.
@@ -54,7 +54,7 @@ impl Saves {
         self.last.load(Relaxed)
     }
 
-    /// Whether the last save failed.
+    /// True if the last save failed.
     pub fn has_failed(&self) -> bool {
         self.failed.load(Relaxed)
     }
@@ -83,7 +83,7 @@ impl Saves {
         self.scheduled.store(true, Relaxed);
     }
 
-    /// Takes that back. Returns whether a save was waiting for its turn.
+    /// Cancels a scheduled save. Returns true if one was scheduled.
     pub fn unschedule(&self) -> bool {
         self.scheduled.swap(false, Relaxed)
     }
@@ -91,12 +91,12 @@ impl Saves {
     pub(super) fn ended(
         &self,
         shared: &Storage,
-        asker: Asker,
+        asker: SaveTrigger,
         dirty: u64,
         seconds: u64,
         outcome: &Result<(), SnapshotError>,
     ) {
-        let background = asker == Asker::Background;
+        let background = asker == SaveTrigger::Background;
         if background {
             self.took.store(seconds as i64, Relaxed);
         }
@@ -151,7 +151,7 @@ impl Saves {
     }
 }
 
-fn begin(shared: &Arc<Storage>, asker: Asker) -> Result<Ticket, Busy> {
+fn begin(shared: &Arc<Storage>, asker: SaveTrigger) -> Result<Ticket, Busy> {
     let values = shared.values();
     let options = values.snapshot.options();
     let target = Box::new(FileTarget::new(shared, asker));
@@ -171,7 +171,7 @@ fn begin(shared: &Arc<Storage>, asker: Asker) -> Result<Ticket, Busy> {
     };
     let ticket = shared.snapshots.start(shared, Format::Rdb(options), aux, vec![target])?;
     let saves = &shared.snapshots.saves;
-    saves.count.fetch_add(u64::from(asker != Asker::Flush), Relaxed);
+    saves.count.fetch_add(u64::from(asker != SaveTrigger::Flush), Relaxed);
     saves.tried_ms.store(steady_ms(), Relaxed);
     Ok(ticket)
 }
@@ -181,7 +181,7 @@ fn begin(shared: &Arc<Storage>, asker: Asker) -> Result<Ticket, Busy> {
 /// # Errors
 /// While another snapshot runs.
 pub fn save_in_background(shared: &Arc<Storage>) -> Result<Ticket, Busy> {
-    let ticket = begin(shared, Asker::Background)?;
+    let ticket = begin(shared, SaveTrigger::Background)?;
     tracing::info!("Background saving started");
     Ok(ticket)
 }
@@ -197,7 +197,7 @@ pub fn emptied(shared: &Arc<Storage>) {
     }
     snapshots.cancel_save();
     while !shared.values().snapshot.save.is_empty() {
-        match begin(shared, Asker::Flush) {
+        match begin(shared, SaveTrigger::Flush) {
             Ok(ticket) => return snapshots.wait(ticket),
             Err(Busy(Purpose::Save)) => {
                 snapshots.cancel_save();
@@ -216,7 +216,7 @@ pub fn emptied(shared: &Arc<Storage>) {
 pub fn save(shared: &Arc<Storage>) -> Result<(), Option<Busy>> {
     loop {
         let before = shared.snapshots.saves.succeeded();
-        match begin(shared, Asker::Foreground) {
+        match begin(shared, SaveTrigger::Foreground) {
             Ok(ticket) => {
                 shared.snapshots.wait(ticket);
                 let saved = shared.snapshots.saves.succeeded() != before;

@@ -1,4 +1,4 @@
-//! Where saved keys are gathered as bytes, until the snapshot's thread takes them.
+//! Buffer of serialized keys, until the snapshot's thread takes them.
 
 use super::Format;
 use parking_lot::Mutex;
@@ -11,20 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// Elements from which on a value is saved in parts; a string from 256 KB on.
 const PARTS_FROM: usize = 2048;
 
-/// Which access facts are written beside a key.
+/// The LRU or LFU metadata that is written with each key.
 #[derive(Clone, Copy)]
-pub(super) enum Facts {
+pub(super) enum AccessMetadata {
     /// None: eviction does not go by them.
     None,
     /// Seconds since it was used.
     Idle(AccessClock),
-    /// How often it is used.
+    /// Access frequency (LFU).
     Frequency(AccessClock),
 }
 
-/// Bytes in the order they will be written.
+/// Encoded keys of a snapshot that wait to be written.
 #[derive(Default)]
-struct Stage {
+struct StagingBuffer {
     /// Database of the last key.
     db: Option<usize>,
     bytes: Vec<u8>,
@@ -34,39 +34,39 @@ struct Stage {
 
 /// A key that is saved in parts, which must follow each other: what else is saved waits meanwhile.
 #[derive(Default)]
-struct Parts {
+struct ChunkedKey {
     open: bool,
     bytes: Vec<u8>,
-    /// Where the next part of the key begins.
+    /// Position at which the next part of the key begins.
     place: PartPlace,
 }
 
 /// A writer of keys. They are kept between keys because they own tables for compression.
-enum Encoder {
+enum KeyEncoder {
     Rdb(Box<rdb::Writer<Vec<u8>>>),
     Commands,
 }
 
-/// Gathers the keys of a snapshot as bytes.
+/// Receives the keys of a running snapshot and encodes them.
 pub(super) struct Sink {
     format: Format,
-    facts: Facts,
+    facts: AccessMetadata,
     /// As many as threads save at the same time.
-    encoders: Mutex<Vec<Encoder>>,
+    encoders: Mutex<Vec<KeyEncoder>>,
     /// Locked before the stage where both are.
-    parts: Mutex<Parts>,
-    stage: Mutex<Stage>,
+    parts: Mutex<ChunkedKey>,
+    stage: Mutex<StagingBuffer>,
     failure: Mutex<Option<String>>,
     /// Bytes that may wait.
     limit: usize,
     /// More than that did: nobody takes them, and the snapshot is given up.
     full: AtomicBool,
-    /// Where it says what it takes.
+    /// Counters to which the sink reports its memory use.
     buffers: Arc<Buffers>,
 }
 
 impl Sink {
-    pub(super) fn new(format: Format, facts: Facts, limit: usize, buffers: Arc<Buffers>) -> Sink {
+    pub(super) fn new(format: Format, facts: AccessMetadata, limit: usize, buffers: Arc<Buffers>) -> Sink {
         Sink {
             buffers,
             limit,
@@ -107,7 +107,7 @@ impl Sink {
     fn append_part(&self, key: &CutKey<'_>, first: bool) -> Result<bool, Error> {
         let mut encoder = self.encoder()?;
         let mut parts = self.parts.lock();
-        let Parts { bytes, place, open } = &mut *parts;
+        let ChunkedKey { bytes, place, open } = &mut *parts;
         if first {
             // What is saved by now stands before, and what comes from now on stands after, perhaps in another database.
             let mut stage = self.stage.lock();
@@ -115,17 +115,17 @@ impl Sink {
             stage.db = None;
             *place = PartPlace::default();
             match encoder {
-                Encoder::Rdb(_) => rdb::write_select(bytes, key.db as u64),
-                Encoder::Commands => aof::write_select(bytes, key.db),
+                KeyEncoder::Rdb(_) => rdb::write_select(bytes, key.db as u64),
+                KeyEncoder::Commands => aof::write_select(bytes, key.db),
             }
         }
         let written = match &mut encoder {
-            Encoder::Rdb(writer) => {
+            KeyEncoder::Rdb(writer) => {
                 let written = writer.key_part(key.key, key.value, self.info(key), place);
                 writer.take_into(bytes);
                 written
             }
-            Encoder::Commands => {
+            KeyEncoder::Commands => {
                 let more = aof::write_key_part(bytes, key.key, key.value, key.expire_ms, place);
                 if key.is_blessed && !more {
                     aof::write_blessing(bytes, key.key);
@@ -140,11 +140,11 @@ impl Sink {
     }
 
     /// Notes the memory of what waits.
-    fn note_memory(&self, stage: &Stage) {
+    fn note_memory(&self, stage: &StagingBuffer) {
         Buffers::note(&self.buffers.snapshot, stage.bytes.capacity() + stage.taken);
     }
 
-    /// Whether so much waited that the snapshot is given up.
+    /// True if the buffer exceeded its limit, which aborts the snapshot.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Relaxed)
     }
@@ -164,18 +164,18 @@ impl Sink {
         self.failure.lock().get_or_insert(text);
     }
 
-    /// Why a key could not be saved, if one could not.
+    /// Returns the error of a key that could not be saved, if any.
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.lock().clone()
     }
 
-    fn encoder(&self) -> Result<Encoder, Error> {
+    fn encoder(&self) -> Result<KeyEncoder, Error> {
         if let Some(encoder) = self.encoders.lock().pop() {
             return Ok(encoder);
         }
         match self.format {
-            Format::Rdb(options) => Ok(Encoder::Rdb(Box::new(rdb::Writer::records(options)?))),
-            Format::Commands => Ok(Encoder::Commands),
+            Format::Rdb(options) => Ok(KeyEncoder::Rdb(Box::new(rdb::Writer::records(options)?))),
+            Format::Commands => Ok(KeyEncoder::Commands),
             Format::Portable | Format::ForValkey => unreachable!("the cut has settled it"),
         }
     }
@@ -184,17 +184,17 @@ impl Sink {
         let (expire_ms, is_blessed) = (key.expire_ms, key.is_blessed);
         let mut info = rdb::KeyInfo { expire_ms, is_blessed, ..rdb::KeyInfo::default() };
         match &self.facts {
-            Facts::None => {}
-            Facts::Idle(clock) => info.idle_s = Some(u64::from(clock.idle_seconds(key.access))),
-            Facts::Frequency(clock) => info.frequency = Some(clock.frequency(key.access) as u8),
+            AccessMetadata::None => {}
+            AccessMetadata::Idle(clock) => info.idle_s = Some(u64::from(clock.idle_seconds(key.access))),
+            AccessMetadata::Frequency(clock) => info.frequency = Some(clock.frequency(key.access) as u8),
         }
         info
     }
 
     /// Appends a key. The bytes of the value are made before the stage is locked.
-    fn append(&self, encoder: &mut Encoder, key: &CutKey<'_>) -> Result<usize, Error> {
+    fn append(&self, encoder: &mut KeyEncoder, key: &CutKey<'_>) -> Result<usize, Error> {
         match encoder {
-            Encoder::Rdb(writer) => {
+            KeyEncoder::Rdb(writer) => {
                 let written = writer.key(key.key, key.value, self.info(key));
                 if let Err(error) = written {
                     writer.discard();
@@ -211,7 +211,7 @@ impl Sink {
                 self.note_memory(&stage);
                 Ok(added)
             }
-            Encoder::Commands => {
+            KeyEncoder::Commands => {
                 let mut bytes = Vec::new();
                 aof::write_key(&mut bytes, key.key, key.value, key.expire_ms);
                 if key.is_blessed {
@@ -283,7 +283,7 @@ mod tests {
             let key = txn.key(&name);
             txn.insert(&key, redoubt_store::Value::Raw(vec![b'v'; 100]), None);
         }
-        let sink = Arc::new(Sink::new(Format::Commands, Facts::None, LIMIT, Arc::default()));
+        let sink = Arc::new(Sink::new(Format::Commands, AccessMetadata::None, LIMIT, Arc::default()));
         let mut walk = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>).unwrap();
         txn.release();
         while walk.step(redoubt_store::CutBudget { keys: 10, bytes: usize::MAX }) {

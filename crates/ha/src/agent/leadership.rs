@@ -1,24 +1,24 @@
-//! What a primary keeps while it leads: who has acknowledged what, whom it waits for, how long its lease lasts.
+//! State of a primary during one epoch: acknowledged offsets, the replicas it waits for, and its lease.
 
-use super::Writes;
-use crate::handover::Handover;
-use crate::ids::{Epoch, Incarnation, NodeId, Position, Process, SetVersion, ShardId};
-use crate::message::Leading;
-use crate::rules::{Rule, Rules};
-use crate::time::{Span, Time, Timing};
+use super::WriteAdmission;
+use crate::handover::HandoverState;
+use crate::ids::{Epoch, Incarnation, NodeId, Process, SetVersion, ShardId, ShardPosition};
+use crate::message::PrimaryReport;
+use crate::rules::{SafetyRule, SafetyRules};
+use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A process that has not acknowledged everything: where the log ended when that began, and how long it took to get to where
-/// the log had ended before.
+/// Lag of a replica that has not acknowledged everything: the end offset of the log when it fell behind, and the time
+/// it took to reach the previous such offset.
 #[derive(Debug, Clone, Copy)]
 struct Lag {
     target: u64,
     since: Time,
-    took: Option<Span>,
+    took: Option<TimeSpan>,
 }
 
-/// One epoch of leading.
+/// State of a primary during one epoch: lease, acknowledgements and commit offset.
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) shard: ShardId,
@@ -27,17 +27,17 @@ pub(super) struct Leadership {
     version: SetVersion,
     /// Rule 4: offered to the set, and waited for like a member until the version moves.
     offers: BTreeSet<Process>,
-    /// About to be offered, and since when: while somebody writes all the time, they lack the last write at any moment. The
-    /// commit offset waits for them for a moment, so that they have everything up to there.
+    /// Replicas about to be offered to the in-sync set, and since when. Under constant writes they always lack the last
+    /// one, so the commit offset waits briefly for them.
     awaited: BTreeMap<Process, Time>,
     /// Acknowledgements given in this epoch. Those of older ones tell nothing of this history (rule 5).
     acks: BTreeMap<NodeId, (Incarnation, u64)>,
-    /// Of all that are to hold a copy, in the set or not.
+    /// Lag of the shard's replicas, whether in sync or not.
     lag: BTreeMap<Process, Lag>,
-    /// When the lag was last looked at.
+    /// Time of the last lag check.
     watched: Time,
     began: Time,
-    /// Whether this process leads only to hand its data to one that may lead (`replica-priority 0`).
+    /// True if this process leads only to hand its data to one that may lead (`replica-priority 0`).
     pub(super) stands_in: bool,
     pub(super) commit: Option<u64>,
     /// The commit offset the data threads know.
@@ -45,12 +45,12 @@ pub(super) struct Leadership {
     pub(super) lease_until: Time,
     /// Leases that answer older heartbeats do not count.
     pub(super) lease_from: Time,
-    /// Whether replies may leave: the lease is live and nothing was handed over.
+    /// True if replies may be sent: the lease is valid and no handover has taken place.
     pub(super) serving: bool,
-    /// Whether the lease is over, and replies wait for the next.
+    /// True if the lease has expired and replies wait for the next one.
     pub(super) lapsed: bool,
-    pub(super) handover: Option<Handover>,
-    pub(super) told_writes: Option<Writes>,
+    pub(super) handover: Option<HandoverState>,
+    pub(super) told_writes: Option<WriteAdmission>,
 }
 
 impl Leadership {
@@ -77,8 +77,8 @@ impl Leadership {
         }
     }
 
-    pub(super) fn acked(&mut self, from: Process, epoch: Epoch, offset: u64, rules: Rules) {
-        if epoch != self.epoch && rules.hold(Rule::OldStreams) {
+    pub(super) fn acked(&mut self, from: Process, epoch: Epoch, offset: u64, rules: SafetyRules) {
+        if epoch != self.epoch && rules.hold(SafetyRule::OldStreams) {
             return;
         }
         let ack = self.acks.entry(from.node).or_insert((from.incarnation, 0));
@@ -89,8 +89,8 @@ impl Leadership {
         }
     }
 
-    /// A process gets on with a command that it cannot acknowledge before it has all of it: a large value takes its time, and
-    /// whoever takes it does not lag. Who has acknowledged nothing yet is still copying the data.
+    /// Records that a replica has received more of a large command that it cannot acknowledge yet, so that it does not
+    /// count as lagging. A replica that has acknowledged nothing is still in its full resync.
     pub(super) fn receives(&mut self, now: Time, from: Process, epoch: Epoch) {
         let follows = epoch == self.epoch && self.ack_of(from).is_some();
         if let Some(lag) = self.lag.get_mut(&from).filter(|_| follows) {
@@ -105,8 +105,8 @@ impl Leadership {
             .map(|ack| ack.1)
     }
 
-    /// An entry was applied: another version settles all offers, and an offered process that is no longer its node's latest
-    /// can never enter.
+    /// Updates the offers after a topology change: a new set version settles all of them, and an offered process that
+    /// has restarted can never join.
     pub(super) fn set_changed(&mut self, shard: &Shard, topology: &Topology) {
         assert!(
             shard.epoch == self.epoch && shard.version >= self.version,
@@ -121,7 +121,7 @@ impl Leadership {
         self.awaited.retain(|process, _| topology.is_current(*process));
     }
 
-    /// Everybody a write must reach before it is acknowledged, but this process.
+    /// Returns the other processes that must have a write before it is acknowledged.
     fn required<'a>(&'a self, topology: &'a Topology) -> impl Iterator<Item = Process> + 'a {
         let shard = &topology.shards[&self.shard];
         debug_assert_eq!(
@@ -134,18 +134,19 @@ impl Leadership {
         others.chain(self.offers.iter().chain(self.awaited.keys()).copied())
     }
 
-    /// Rule 3: moves the commit offset to what everybody required has. Rule 7: not while there are too few of them.
+    /// Advances the commit offset to the offset that all required replicas have (rule 3), unless there are too few of
+    /// them (rule 7).
     pub(super) fn advance(
         &mut self,
         now: Time,
         topology: &Topology,
-        position: Option<Position>,
+        position: Option<ShardPosition>,
         timing: &Timing,
-        rules: Rules,
+        rules: SafetyRules,
     ) {
         let end = position.map_or(0, |position| position.offset);
         // With `ha-acks local` too: when it is switched off, what was acknowledged under it counts only once all have it.
-        if !rules.hold(Rule::InSyncAcks) {
+        if !rules.hold(SafetyRule::InSyncAcks) {
             self.commit = Some(end);
             return;
         }
@@ -153,12 +154,12 @@ impl Leadership {
             return;
         }
         let counts = |process: &Process| {
-            if !rules.hold(Rule::OfferCounts) && self.offers.contains(process) {
+            if !rules.hold(SafetyRule::OfferCounts) && self.offers.contains(process) {
                 return false;
             }
             let is_late =
                 self.lag.get(process).is_some_and(|lag| now.since(lag.since) > timing.replica_timeout);
-            rules.hold(Rule::SetByEntry) || !is_late
+            rules.hold(SafetyRule::SetByEntry) || !is_late
         };
         let mut lowest = Some(end);
         for process in self.required(topology).filter(counts) {
@@ -167,39 +168,46 @@ impl Leadership {
         self.commit = self.commit.max(lowest);
     }
 
-    /// Whether nobody has to have a write but this process.
+    /// True if no other process must have a write before it is acknowledged.
     pub(super) fn is_alone(&self, topology: &Topology) -> bool {
         self.required(topology).next().is_none()
     }
 
-    /// Rule 4 broken: by itself it acknowledges what it has not told the agent of.
-    pub(super) fn leaves_alone(&self, topology: &Topology, rules: Rules) -> bool {
-        !rules.hold(Rule::HoldAlone) && self.is_alone(topology) && !self.has_too_few(topology, rules)
+    /// True if rule 4 is disabled for a test and this primary, being alone, acknowledges writes without telling the
+    /// agent.
+    pub(super) fn leaves_alone(&self, topology: &Topology, rules: SafetyRules) -> bool {
+        !rules.hold(SafetyRule::HoldAlone) && self.is_alone(topology) && !self.has_too_few(topology, rules)
     }
 
-    /// Rule 7.
-    fn has_too_few(&self, topology: &Topology, rules: Rules) -> bool {
-        !topology.has_enough_copies(&topology.shards[&self.shard]) && rules.hold(Rule::MinReplicas)
+    /// True if too few replicas are in sync to acknowledge writes (rule 7).
+    fn has_too_few(&self, topology: &Topology, rules: SafetyRules) -> bool {
+        !topology.has_enough_copies(&topology.shards[&self.shard]) && rules.hold(SafetyRule::MinReplicas)
     }
 
     /// Decides whether new writes are allowed, wait or are refused. In a new shard they wait a moment for the replicas, which come
     /// after the primary, and on a node that must not lead, for one that may.
-    pub(super) fn writes(&self, now: Time, topology: &Topology, timing: &Timing, rules: Rules) -> Writes {
+    pub(super) fn writes(
+        &self,
+        now: Time,
+        topology: &Topology,
+        timing: &Timing,
+        rules: SafetyRules,
+    ) -> WriteAdmission {
         match self.handover {
-            Some(_) if rules.hold(Rule::HoldOnHandover) => Writes::ReplyWait,
-            _ if !self.has_too_few(topology, rules) && !self.stands_in => Writes::Allowed,
-            _ if now.since(self.began) <= timing.replica_timeout => Writes::ReplyWait,
-            _ => Writes::Refused,
+            Some(_) if rules.hold(SafetyRule::HoldOnHandover) => WriteAdmission::ReplyWait,
+            _ if !self.has_too_few(topology, rules) && !self.stands_in => WriteAdmission::Allowed,
+            _ if now.since(self.began) <= timing.replica_timeout => WriteAdmission::ReplyWait,
+            _ => WriteAdmission::Refused,
         }
     }
 
-    /// Rule 4: offers followers that have everything committed, and go on getting what is written: the others would leave
-    /// again at once. While nothing is known to be committed in this epoch, all that is held here may be.
+    /// Rule 4: offers to the in-sync set the replicas that have all committed data and keep up; others would leave
+    /// again at once. Until this epoch has a commit offset, all local data counts as possibly committed.
     pub(super) fn offer(
         &mut self,
         now: Time,
         topology: &Topology,
-        position: Option<Position>,
+        position: Option<ShardPosition>,
         timing: &Timing,
     ) {
         let shard = &topology.shards[&self.shard];
@@ -238,16 +246,16 @@ impl Leadership {
         });
     }
 
-    /// Notes since when each one has been behind. While this node's own data threads hang they read no acknowledgements: that
-    /// time does not count.
+    /// Records since when each replica has lagged. Time in which the local data threads hang does not count, because
+    /// they read no acknowledgements then.
     pub(super) fn watch_lag(
         &mut self,
         now: Time,
         topology: &Topology,
-        position: Option<Position>,
+        position: Option<ShardPosition>,
         hangs: bool,
     ) {
-        let passed = if hangs { now.since(self.watched) } else { Span(0) };
+        let passed = if hangs { now.since(self.watched) } else { TimeSpan(0) };
         self.watched = now;
         let end = position.map_or(0, |position| position.offset);
         let shard = &topology.shards[&self.shard];
@@ -266,7 +274,7 @@ impl Leadership {
                 continue;
             }
             // Who had everything a moment ago took no time for it.
-            let (first, took) = if acked.is_none() { (self.began, None) } else { (now, Some(Span(0))) };
+            let (first, took) = if acked.is_none() { (self.began, None) } else { (now, Some(TimeSpan(0))) };
             let lag = self.lag.entry(process).or_insert(Lag { target: end, since: first, took });
             lag.since = lag.since.plus(passed).min(now);
             if acked.is_some_and(|acked| acked >= lag.target) {
@@ -294,13 +302,13 @@ impl Leadership {
         found.into_iter().map(|(_, process)| process)
     }
 
-    /// What the heartbeat says.
-    pub(super) fn report(&self, now: Time, timing: &Timing) -> Leading {
+    /// Returns the primary's part of the heartbeat.
+    pub(super) fn report(&self, now: Time, timing: &Timing) -> PrimaryReport {
         let lagging = |(&process, lag): (&Process, &Lag)| {
             let behind = now.since(lag.since);
             (behind > timing.heartbeat).then_some((process, behind))
         };
-        Leading {
+        PrimaryReport {
             shard: self.shard,
             epoch: self.epoch,
             version: self.version,

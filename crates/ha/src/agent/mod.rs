@@ -1,38 +1,39 @@
-//! The agent: what this node is, right now. It runs on every node's control thread and is told of every applied entry.
+//! The agent: the state machine that decides this node's role. It runs on every node's control thread and receives
+//! every applied entry.
 
 mod leadership;
 #[cfg(test)]
 mod tests;
 
-use crate::event::{Event, Fenced};
-use crate::handover::Handover;
-use crate::ids::{Epoch, Incarnation, NodeId, Position, Process, ShardId};
+use crate::event::{FenceReason, HaEvent};
+use crate::handover::HandoverState;
+use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::lease;
 use crate::message::{Heartbeat, Lease};
-use crate::rules::{Rule, Rules};
-use crate::time::{Span, Time, Timing};
+use crate::rules::{SafetyRule, SafetyRules};
+use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use leadership::Leadership;
 use std::sync::Arc;
 
-/// What an agent is told.
+/// An input to the agent's state machine.
 #[derive(Debug, Clone)]
-pub enum Input {
+pub enum AgentInput {
     /// By the driver, at least every half of a heartbeat.
     Tick,
     /// By the driver, after each applied entry that changed something, in order; and at start, what the disk says.
     Topology(Arc<Topology>),
     /// By the controller in office, in answer to a heartbeat.
     Lease(Lease),
-    /// By replication: what is held now; for a primary the end of its log, nothing while the data loads.
-    Holds(Option<Position>),
+    /// From replication: the local position. On a primary it is the end of the log; `None` while the data loads.
+    Holds(Option<ShardPosition>),
     /// By replication, on a primary: a follower of `epoch` has everything up to the offset.
     Acked {
         /// The follower.
         from: Process,
         /// The epoch it follows.
         epoch: Epoch,
-        /// Up to where it has everything.
+        /// The acknowledged replication offset.
         offset: u64,
     },
     /// By replication, on a primary: a follower of `epoch` has got more of a command that is too long to be acknowledged yet.
@@ -44,27 +45,27 @@ pub enum Input {
     },
     /// By the data threads' watchdog.
     Health {
-        /// Rule 10: how long they have made no progress.
-        stalled_for: Span,
-        /// Whether writes can be taken.
+        /// Rule 10: time for which the data threads have made no progress.
+        stalled_for: TimeSpan,
+        /// True if this node can accept writes.
         writable: bool,
     },
-    /// By an operator, by SIGTERM, or by the controller.
+    /// A handover request from an operator, SIGTERM or the controller.
     HandOver {
-        /// Who is to lead; nobody: whoever has everything first.
+        /// The successor; `None` for the first replica that catches up.
         to: Option<NodeId>,
-        /// Whether this node is about to stop.
+        /// True if this node is about to stop.
         leaving: bool,
     },
-    /// By replication, on a replica: the primary cannot go on from what is held here.
+    /// From replication, on a replica: the primary cannot serve a partial resync from the local position.
     ResyncNeeded,
     /// By the driver, on a replica that is about to stop: it leaves the in-sync set first, so that no write waits for it.
     Leaving,
 }
 
-/// What an agent wants done, in this order.
+/// An action that the agent requests. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub enum AgentEffect {
     /// To the driver: send this to every node, this one's controller included.
     Heartbeat(Box<Heartbeat>),
     /// To replication: this process is the primary of the epoch. It acknowledges nothing before `Serve`.
@@ -104,23 +105,23 @@ pub enum Effect {
         /// The offset.
         offset: u64,
     },
-    /// To the data threads: what becomes of new writes.
-    Writes(Writes),
-    /// To the driver and replication: this process has a new life; its number is on the disk before anything else happens.
-    /// Under it nothing is acknowledged, and no stream asked for, before `Discard` or the next `Follow`: an acknowledgement
-    /// of what is about to go would count as one of what comes.
+    /// To the data threads: allow, hold or refuse new writes.
+    Writes(WriteAdmission),
+    /// To the driver and replication: persist this new incarnation before anything else. Until `Discard` or the next
+    /// `Follow` nothing is acknowledged and no stream is requested: an acknowledgement of the old data would count for
+    /// the new.
     NewLife(Incarnation),
     /// To replication: the data may be thrown away now, for a full resync.
     Discard,
-    /// To the data threads: there are no data from here on, of whatever shard they were.
+    /// To the data threads: drop all data, regardless of its shard.
     Empty,
     /// To the log and INFO.
-    Event(Event),
+    Event(HaEvent),
 }
 
-/// What becomes of new writes on a primary.
+/// Treatment of new writes on a primary: executed, held or refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Writes {
+pub enum WriteAdmission {
     /// They are executed.
     Allowed,
     /// They wait for the end of a handover, or for the copies of a shard that begins.
@@ -130,7 +131,7 @@ pub enum Writes {
 }
 
 #[derive(Debug)]
-enum Role {
+enum AgentRole {
     /// Rule 1: how every process starts.
     Nobody,
     Replica {
@@ -140,19 +141,19 @@ enum Role {
     Primary(Box<Leadership>),
 }
 
-/// The agent of one node.
+/// The state machine that decides whether this node is primary or replica, and which writes it may acknowledge.
 #[derive(Debug)]
 pub struct Agent {
     me: Process,
     announcement: Announcement,
     timing: Timing,
-    rules: Rules,
+    rules: SafetyRules,
     topology: Arc<Topology>,
-    role: Role,
-    position: Option<Position>,
-    stalled_for: Span,
+    role: AgentRole,
+    position: Option<ShardPosition>,
+    stalled_for: TimeSpan,
     writable: bool,
-    /// A full resync waits for the new life to be known to all.
+    /// True while a full resync waits for the new incarnation to appear in the topology.
     resync: bool,
     seq: u64,
     last_heartbeat: Option<Time>,
@@ -162,16 +163,16 @@ pub struct Agent {
 impl Agent {
     /// An agent of a process that has just started, with an incarnation that is already on its disk.
     #[must_use]
-    pub fn new(me: Process, announcement: Announcement, timing: Timing, rules: Rules) -> Agent {
+    pub fn new(me: Process, announcement: Announcement, timing: Timing, rules: SafetyRules) -> Agent {
         Agent {
             me,
             announcement,
             timing,
             rules,
             topology: Arc::default(),
-            role: Role::Nobody,
+            role: AgentRole::Nobody,
             position: None,
-            stalled_for: Span(0),
+            stalled_for: TimeSpan(0),
             writable: true,
             resync: false,
             seq: Heartbeat::FIRST_SEQ,
@@ -180,7 +181,7 @@ impl Agent {
         }
     }
 
-    /// The process, in its present life.
+    /// Returns this process with its current incarnation.
     #[must_use]
     pub fn me(&self) -> Process {
         self.me
@@ -192,28 +193,29 @@ impl Agent {
         &self.announcement
     }
 
-    /// Says this of its priority (`replica-priority`), and where clients reach it, from the next heartbeat on.
+    /// Sets the priority (`replica-priority`) and the client address announced from the next heartbeat on.
     pub fn announce(&mut self, priority: u32, clients: &str) {
         self.announcement.priority = priority;
         if !clients.is_empty() && clients != self.announcement.clients {
             clients.clone_into(&mut self.announcement.clients);
         }
-        if let Role::Primary(leadership) = &mut self.role {
+        if let AgentRole::Primary(leadership) = &mut self.role {
             leadership.stands_in &= priority == 0;
         }
     }
 
-    /// Whether this process leads and may not: it takes no writes, and hands its data to one that may lead.
+    /// True if this process is primary although its priority forbids it: it takes no writes and hands its data to a
+    /// node that may lead.
     #[must_use]
     pub fn stands_in(&self) -> bool {
-        matches!(&self.role, Role::Primary(leadership) if leadership.stands_in)
+        matches!(&self.role, AgentRole::Primary(leadership) if leadership.stands_in)
     }
 
     /// The epoch this process leads in, if it does.
     #[must_use]
     pub fn leads(&self) -> Option<Epoch> {
         match &self.role {
-            Role::Primary(leadership) => Some(leadership.epoch),
+            AgentRole::Primary(leadership) => Some(leadership.epoch),
             _ => None,
         }
     }
@@ -222,47 +224,48 @@ impl Agent {
     #[must_use]
     pub fn follows(&self) -> Option<(Process, Epoch)> {
         match &self.role {
-            Role::Replica { primary, epoch } => Some((*primary, *epoch)),
+            AgentRole::Replica { primary, epoch } => Some((*primary, *epoch)),
             _ => None,
         }
     }
 
-    /// How long the lease lasts, for a primary that may acknowledge.
+    /// Returns the remaining lease time, if this process is a serving primary.
     #[must_use]
-    pub fn lease_left(&self, now: Time) -> Option<Span> {
+    pub fn lease_left(&self, now: Time) -> Option<TimeSpan> {
         match &self.role {
-            Role::Primary(leadership) if leadership.serving => Some(leadership.lease_until.since(now)),
+            AgentRole::Primary(leadership) if leadership.serving => Some(leadership.lease_until.since(now)),
             _ => None,
         }
     }
 
-    /// Everything committed, for a primary.
+    /// Returns the commit offset, if this process is a primary.
     #[must_use]
     pub fn committed(&self) -> Option<u64> {
         match &self.role {
-            Role::Primary(leadership) => leadership.commit,
+            AgentRole::Primary(leadership) => leadership.commit,
             _ => None,
         }
     }
 
-    /// Whether this process leads and a write is acknowledged as soon as it is executed (`ha-acks local`). Where it is not,
-    /// nothing past the commit offset is, also while nobody else is in the in-sync set: who is offered next has been
-    /// judged by that offset.
+    /// True if this process is primary and acknowledges a write as soon as it is executed (`ha-acks local`). Otherwise
+    /// nothing past the commit offset is acknowledged, even with no replica in sync, because offers to the in-sync set
+    /// are judged by that offset.
     #[must_use]
     pub fn acknowledges_at_once(&self) -> bool {
         match &self.role {
-            Role::Primary(leadership) => {
+            AgentRole::Primary(leadership) => {
                 self.topology.acks_local() || leadership.leaves_alone(&self.topology, self.rules)
             }
             _ => false,
         }
     }
 
-    /// Whether this process leads and nobody's acknowledgement moves its commit offset: it has to be told of every write.
+    /// True if this process is primary and no replica's acknowledgement advances its commit offset, so the agent must
+    /// be told of every write.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         match &self.role {
-            Role::Primary(leadership) => leadership.is_alone(&self.topology),
+            AgentRole::Primary(leadership) => leadership.is_alone(&self.topology),
             _ => false,
         }
     }
@@ -272,65 +275,65 @@ impl Agent {
         self.defers_heartbeats = on;
     }
 
-    /// Takes one input; what is to be done is appended to `effects`.
-    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
-        if !matches!(input, Input::Lease(_)) {
+    /// Processes one input and appends the resulting actions to `effects`.
+    pub fn step(&mut self, now: Time, input: AgentInput, effects: &mut Vec<AgentEffect>) {
+        if !matches!(input, AgentInput::Lease(_)) {
             // First: nothing that comes of the input counts once the lease is over.
             self.end_lease_if_over(now, effects);
         }
         match input {
-            Input::Tick => {}
-            Input::Topology(topology) => self.on_topology(now, topology, effects),
-            Input::Lease(lease) => self.on_lease(now, lease, effects),
-            Input::Holds(position) => {
+            AgentInput::Tick => {}
+            AgentInput::Topology(topology) => self.on_topology(now, topology, effects),
+            AgentInput::Lease(lease) => self.on_lease(now, lease, effects),
+            AgentInput::Holds(position) => {
                 self.position = position;
                 self.lead(now, effects);
             }
-            Input::Acked { from, epoch, offset } => {
-                if let Role::Primary(leadership) = &mut self.role {
+            AgentInput::Acked { from, epoch, offset } => {
+                if let AgentRole::Primary(leadership) = &mut self.role {
                     leadership.acked(from, epoch, offset, self.rules);
                 }
                 self.lead(now, effects);
             }
-            Input::Receives { from, epoch } => {
-                if let Role::Primary(leadership) = &mut self.role {
+            AgentInput::Receives { from, epoch } => {
+                if let AgentRole::Primary(leadership) = &mut self.role {
                     leadership.receives(now, from, epoch);
                 }
             }
-            Input::Health { stalled_for, writable } => {
+            AgentInput::Health { stalled_for, writable } => {
                 (self.stalled_for, self.writable) = (stalled_for, writable);
             }
-            Input::HandOver { to, leaving } => self.hand_over(now, to, leaving, effects),
-            Input::ResyncNeeded => self.new_life(now, effects),
-            Input::Leaving => self.leave_set(now, effects),
+            AgentInput::HandOver { to, leaving } => self.hand_over(now, to, leaving, effects),
+            AgentInput::ResyncNeeded => self.new_life(now, effects),
+            AgentInput::Leaving => self.leave_set(now, effects),
         }
         self.tick(now, effects);
     }
 
-    /// In the same epoch nobody else has led: what was executed under the last lease may be told under the next. Clients wait
-    /// for that as long as the nodes may take to choose another controller, which is who grants leases.
-    fn end_lease_if_over(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let Role::Primary(leadership) = &mut self.role else { return };
+    /// Stops serving if the lease has expired. An epoch has one primary, so replies held under one lease may be sent
+    /// under the next. Clients wait as long as it may take to elect a new controller, which grants the leases.
+    fn end_lease_if_over(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+        let AgentRole::Primary(leadership) = &mut self.role else { return };
         if leadership.serving && now >= leadership.lease_until {
             (leadership.serving, leadership.lapsed) = (false, true);
-            effects.push(Effect::Lapse);
+            effects.push(AgentEffect::Lapse);
         }
         if leadership.lapsed && now.since(leadership.lease_until) > self.timing.node_timeout.times(2) {
             leadership.lapsed = false;
-            effects.extend([Effect::Fence, Effect::Event(Event::Fenced(Fenced::LeaseLost))]);
+            effects.extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::LeaseLost))]);
         }
     }
 
-    fn tick(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn tick(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.end_lease_if_over(now, effects);
-        if let Role::Primary(leadership) = &mut self.role {
+        if let AgentRole::Primary(leadership) = &mut self.role {
             let hangs = self.stalled_for > self.timing.heartbeat;
             leadership.watch_lag(now, &self.topology, self.position, hangs);
             if leadership.handover.is_some_and(|handover| handover.is_overdue(now, &self.timing)) {
                 leadership.handover = None;
                 // What was granted for heartbeats before this one may be shared with a successor.
                 leadership.lease_from = now;
-                effects.push(Effect::Event(Event::HandoverFailed));
+                effects.push(AgentEffect::Event(HaEvent::HandoverFailed));
             }
         }
         self.lead(now, effects);
@@ -341,17 +344,17 @@ impl Agent {
         }
     }
 
-    fn heartbeat(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn heartbeat(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         self.seq += 1;
         self.last_heartbeat = Some(now);
         let leading = match &mut self.role {
-            Role::Primary(leadership) => {
+            AgentRole::Primary(leadership) => {
                 leadership.offer(now, &self.topology, self.position, &self.timing);
                 Some(leadership.report(now, &self.timing))
             }
             _ => None,
         };
-        effects.push(Effect::Heartbeat(Box::new(Heartbeat {
+        effects.push(AgentEffect::Heartbeat(Box::new(Heartbeat {
             from: self.me,
             seq: self.seq,
             sent: now,
@@ -363,8 +366,8 @@ impl Agent {
         })));
     }
 
-    /// Rule 1: what this process is comes from the newest applied entry, and from nothing else.
-    fn on_topology(&mut self, now: Time, topology: Arc<Topology>, effects: &mut Vec<Effect>) {
+    /// Rule 1: derives this process's role from the newest applied entry alone.
+    fn on_topology(&mut self, now: Time, topology: Arc<Topology>, effects: &mut Vec<AgentEffect>) {
         assert_eq!(topology.regression(&self.topology), None, "entries are applied in order");
         self.topology = topology;
         let topology = self.topology.clone();
@@ -372,11 +375,11 @@ impl Agent {
             return self.become_nobody(effects);
         };
         self.resettle(effects);
-        let by_node_only = !self.rules.hold(Rule::StartAsNobody);
+        let by_node_only = !self.rules.hold(SafetyRule::StartAsNobody);
         let names_me = shard.primary == self.me || (by_node_only && shard.primary.node == self.me.node);
         if names_me {
             match &mut self.role {
-                Role::Primary(leadership) if leadership.epoch == shard.epoch => {
+                AgentRole::Primary(leadership) if leadership.epoch == shard.epoch => {
                     leadership.set_changed(shard, &topology);
                 }
                 _ => self.become_primary(now, id, shard.epoch, effects),
@@ -385,80 +388,81 @@ impl Agent {
             self.become_nobody(effects);
         } else if self.follows() != Some((shard.primary, shard.epoch)) {
             self.fence_if_serving(effects);
-            self.role = Role::Replica { primary: shard.primary, epoch: shard.epoch };
+            self.role = AgentRole::Replica { primary: shard.primary, epoch: shard.epoch };
             // What the last primary could not go on from, this one may.
             self.resync = false;
-            effects.push(Effect::Follow { shard: id, primary: shard.primary, epoch: shard.epoch });
-            effects.push(Effect::Event(Event::Following { primary: shard.primary, epoch: shard.epoch }));
+            effects.push(AgentEffect::Follow { shard: id, primary: shard.primary, epoch: shard.epoch });
+            effects
+                .push(AgentEffect::Event(HaEvent::Following { primary: shard.primary, epoch: shard.epoch }));
         }
         self.discard_if_known(effects);
     }
 
-    /// Who is given a copy of another shard begins a new life by that, without data: those it has are of no use there.
-    fn resettle(&mut self, effects: &mut Vec<Effect>) {
+    /// Starts a new incarnation without data if this node was assigned to another shard, where its data is useless.
+    fn resettle(&mut self, effects: &mut Vec<AgentEffect>) {
         let next = Process { incarnation: self.me.incarnation.next(), ..self.me };
         // Only that entry gives a process that runs another number.
         if !self.topology.is_current(next) {
             return;
         }
         self.fence_if_serving(effects);
-        (self.role, self.me, self.resync, self.position) = (Role::Nobody, next, false, None);
+        (self.role, self.me, self.resync, self.position) = (AgentRole::Nobody, next, false, None);
         let begins = self.topology.shard_of(next.node).is_some_and(|(_, shard)| shard.primary == next);
         // Nobody has data for a shard that begins.
-        let without = if begins { Effect::Empty } else { Effect::Discard };
-        effects.extend([Effect::NewLife(next.incarnation), Effect::Rest, without]);
+        let without = if begins { AgentEffect::Empty } else { AgentEffect::Discard };
+        effects.extend([AgentEffect::NewLife(next.incarnation), AgentEffect::Rest, without]);
     }
 
-    fn become_nobody(&mut self, effects: &mut Vec<Effect>) {
-        if matches!(self.role, Role::Nobody) {
+    fn become_nobody(&mut self, effects: &mut Vec<AgentEffect>) {
+        if matches!(self.role, AgentRole::Nobody) {
             return;
         }
         self.fence_if_serving(effects);
-        self.role = Role::Nobody;
-        effects.push(Effect::Rest);
+        self.role = AgentRole::Nobody;
+        effects.push(AgentEffect::Rest);
     }
 
-    fn become_primary(&mut self, now: Time, id: ShardId, epoch: Epoch, effects: &mut Vec<Effect>) {
+    fn become_primary(&mut self, now: Time, id: ShardId, epoch: Epoch, effects: &mut Vec<AgentEffect>) {
         self.fence_if_serving(effects);
         let shard = &self.topology.shards[&id];
         assert!(shard.in_sync.contains_key(&self.me.node), "rule 5: the in-sync set has the primary");
         let mut leadership = Leadership::new(id, epoch, shard.version, now);
         leadership.stands_in = self.announcement.priority == 0;
-        effects.push(Effect::Lead { shard: id, epoch });
-        effects.push(Effect::Event(Event::Leading { epoch }));
-        if !self.rules.hold(Rule::StartAsNobody) {
+        effects.push(AgentEffect::Lead { shard: id, epoch });
+        effects.push(AgentEffect::Event(HaEvent::Leading { epoch }));
+        if !self.rules.hold(SafetyRule::StartAsNobody) {
             leadership.serving = true;
             leadership.lease_until = now.plus(self.timing.lease);
-            effects.push(Effect::Serve { epoch, until: leadership.lease_until });
+            effects.push(AgentEffect::Serve { epoch, until: leadership.lease_until });
         }
-        self.role = Role::Primary(Box::new(leadership));
+        self.role = AgentRole::Primary(Box::new(leadership));
         self.resync = false;
         // The lease is asked for at once: nothing is acknowledged before it is there.
         self.heartbeat(now, effects);
     }
 
-    fn fence_if_serving(&mut self, effects: &mut Vec<Effect>) {
-        if let Role::Primary(leadership) = &mut self.role
+    fn fence_if_serving(&mut self, effects: &mut Vec<AgentEffect>) {
+        if let AgentRole::Primary(leadership) = &mut self.role
             && (leadership.serving || leadership.lapsed)
         {
             (leadership.serving, leadership.lapsed) = (false, false);
-            effects.extend([Effect::Fence, Effect::Event(Event::Fenced(Fenced::Deposed))]);
+            effects.extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::Deposed))]);
         }
     }
 
-    /// Rule 2, the holder's side.
-    fn on_lease(&mut self, now: Time, lease: Lease, effects: &mut Vec<Effect>) {
-        let Role::Primary(leadership) = &mut self.role else { return };
+    /// Handles a lease granted by the controller (rule 2).
+    fn on_lease(&mut self, now: Time, lease: Lease, effects: &mut Vec<AgentEffect>) {
+        let AgentRole::Primary(leadership) = &mut self.role else { return };
         let is_ours = lease.to == self.me && lease.epoch == leadership.epoch;
         let surrendered = leadership.handover.is_some_and(|handover| handover.surrender().is_some());
         if !is_ours || lease.sent < leadership.lease_from || surrendered {
             return;
         }
         let end = lease::end(lease.sent, lease.left);
-        let end = if self.rules.hold(Rule::Lease) { end } else { Time::NEVER };
+        let end = if self.rules.hold(SafetyRule::Lease) { end } else { Time::NEVER };
         if end > now && end > leadership.lease_until {
             leadership.lease_until = end;
-            effects.push(Effect::Serve { epoch: leadership.epoch, until: end });
+            effects.push(AgentEffect::Serve { epoch: leadership.epoch, until: end });
             if !leadership.serving {
                 (leadership.serving, leadership.lapsed) = (true, false);
                 (leadership.announced, leadership.told_writes) = (None, None);
@@ -466,10 +470,10 @@ impl Agent {
         }
     }
 
-    /// What follows from acknowledgements, set and lease: the commit offset, what becomes of writes, the next step of a
-    /// handover.
-    fn lead(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let Role::Primary(leadership) = &mut self.role else { return };
+    /// Derives the commit offset, the admission of writes and the next handover step from acknowledgements, in-sync set
+    /// and lease.
+    fn lead(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+        let AgentRole::Primary(leadership) = &mut self.role else { return };
         leadership.advance(now, &self.topology, self.position, &self.timing, self.rules);
         if !leadership.serving {
             return;
@@ -479,31 +483,32 @@ impl Agent {
         let writes = leadership.writes(now, &self.topology, &self.timing, self.rules);
         if leadership.told_writes != Some(writes) {
             leadership.told_writes = Some(writes);
-            effects.push(Effect::Writes(writes));
+            effects.push(AgentEffect::Writes(writes));
         }
         if let Some(offset) = leadership.commit
             && leadership.announced.is_none_or(|announced| announced < offset)
         {
             leadership.announced = Some(offset);
-            effects.push(Effect::Commit { epoch: leadership.epoch, offset });
+            effects.push(AgentEffect::Commit { epoch: leadership.epoch, offset });
         }
         self.surrender_when_drained(now, effects);
     }
 
-    fn hand_over(&mut self, now: Time, to: Option<NodeId>, leaving: bool, effects: &mut Vec<Effect>) {
-        let Role::Primary(leadership) = &mut self.role else { return };
+    fn hand_over(&mut self, now: Time, to: Option<NodeId>, leaving: bool, effects: &mut Vec<AgentEffect>) {
+        let AgentRole::Primary(leadership) = &mut self.role else { return };
         if leadership.serving && leadership.handover.is_none() {
-            leadership.handover = Some(Handover::Draining { to, leaving, since: now });
+            leadership.handover = Some(HandoverState::Draining { to, leaving, since: now });
             self.lead(now, effects);
         }
     }
 
-    /// Rule 9: from the heartbeat that asks for the promotion on, nothing is acknowledged here.
-    fn surrender_when_drained(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let Role::Primary(leadership) = &mut self.role else { return };
+    /// Asks for the successor's promotion once it has caught up. From that heartbeat on nothing is acknowledged here
+    /// (rule 9).
+    fn surrender_when_drained(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+        let AgentRole::Primary(leadership) = &mut self.role else { return };
         let Some(handover) = leadership.handover else { return };
         let end = self.position.map_or(0, |position| position.offset);
-        let holds = self.rules.hold(Rule::HoldOnHandover);
+        let holds = self.rules.hold(SafetyRule::HoldOnHandover);
         let all_committed =
             self.topology.acks_local() || leadership.commit.is_some_and(|commit| commit >= end);
         let needed = if holds { end } else { 0 };
@@ -513,53 +518,54 @@ impl Agent {
         if holds {
             leadership.serving = false;
             leadership.lease_until = Time(0);
-            effects.extend([Effect::Fence, Effect::Event(Event::Fenced(Fenced::HandedOver))]);
+            effects
+                .extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::HandedOver))]);
         }
         self.heartbeat(now, effects);
     }
 
-    /// Rule 6: throwing data away is like a restart. All know of the new life before it happens, so that nobody counts on
-    /// the former.
-    fn new_life(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if self.resync || !matches!(self.role, Role::Replica { .. }) {
+    /// Starts a new incarnation before a full resync. Discarding data is like a restart, so all nodes must know of it
+    /// first and stop relying on the old data (rule 6).
+    fn new_life(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+        if self.resync || !matches!(self.role, AgentRole::Replica { .. }) {
             return;
         }
-        if !self.rules.hold(Rule::DiscardByEntry) {
+        if !self.rules.hold(SafetyRule::DiscardByEntry) {
             self.position = None;
-            effects.push(Effect::Discard);
+            effects.push(AgentEffect::Discard);
             return;
         }
         self.resync = true;
         self.me.incarnation = self.me.incarnation.next();
-        effects.push(Effect::NewLife(self.me.incarnation));
+        effects.push(AgentEffect::NewLife(self.me.incarnation));
         self.heartbeat(now, effects);
     }
 
-    /// A replica that stops is as good as restarted: known as that before it happens, it is in no set when it is gone.
-    fn leave_set(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if self.resync || !matches!(self.role, Role::Replica { .. }) {
+    /// Takes a stopping replica out of the in-sync set in advance, by announcing it as restarted.
+    fn leave_set(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+        if self.resync || !matches!(self.role, AgentRole::Replica { .. }) {
             return;
         }
         self.me.incarnation = self.me.incarnation.next();
-        effects.push(Effect::NewLife(self.me.incarnation));
+        effects.push(AgentEffect::NewLife(self.me.incarnation));
         self.heartbeat(now, effects);
     }
 
-    /// Whether the data here is about to go: who might is no candidate. It does not go while the primary it would be
-    /// replaced from is known to be gone; within an epoch that primary does not come back.
+    /// True if the local data is about to be discarded, which rules this node out for promotion. Data is kept while the
+    /// primary that would replace it is known to be gone; that primary cannot return within the epoch.
     fn will_discard(&self) -> bool {
         let shard = self.topology.shard_of(self.me.node).map(|(_, shard)| shard);
         self.resync && shard.is_some_and(|shard| self.topology.is_current(shard.primary))
     }
 
-    fn discard_if_known(&mut self, effects: &mut Vec<Effect>) {
+    fn discard_if_known(&mut self, effects: &mut Vec<AgentEffect>) {
         let Some((_, shard)) = self.topology.shard_of(self.me.node) else { return };
         let counted_on = shard.in_sync.contains_key(&self.me.node);
         if self.will_discard() && self.topology.is_current(self.me) && !counted_on {
             self.resync = false;
             // No heartbeat may tell of it any more, not even one of this very step.
             self.position = None;
-            effects.push(Effect::Discard);
+            effects.push(AgentEffect::Discard);
         }
     }
 }

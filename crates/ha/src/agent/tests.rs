@@ -1,10 +1,10 @@
-//! One agent, told what happens around it.
+//! Tests of one agent with scripted inputs.
 
 use super::*;
-use crate::entry::{Entry, ShardChange};
-use crate::event::Cause;
+use crate::entry::{ShardChange, TopologyEntry};
+use crate::event::FailoverCause;
 use crate::ids::Mandate;
-use crate::topology::{ACKS, Holder, MIN_REPLICAS, ONLY_SHARD};
+use crate::topology::{ACKS, MIN_REPLICAS, MandateHolder, ONLY_SHARD};
 
 fn process(node: u64, incarnation: u64) -> Process {
     Process { node: NodeId(node), incarnation: Incarnation(incarnation) }
@@ -14,22 +14,25 @@ fn announcement() -> Announcement {
     Announcement { clients: "c".into(), peers: "p".into(), zone: String::new(), priority: 100 }
 }
 
-/// Node 1's agent in a deployment of three, and the facts.
-struct Bench {
+/// Node 1's agent in a deployment of three, and the topology.
+struct AgentFixture {
     agent: Agent,
     topology: Topology,
     now: Time,
 }
 
-impl Bench {
-    fn new() -> Bench {
+impl AgentFixture {
+    fn new() -> AgentFixture {
         let mut topology = Topology::default();
-        let holder = Holder { process: process(2, 1), tenure: 1 };
-        let mut entries = vec![Entry::Mandate { holder }];
+        let holder = MandateHolder { process: process(2, 1), tenure: 1 };
+        let mut entries = vec![TopologyEntry::Mandate { holder }];
         entries.extend(
-            (1..=3).map(|node| Entry::Announce { process: process(node, 1), announcement: announcement() }),
+            (1..=3).map(|node| TopologyEntry::Announce {
+                process: process(node, 1),
+                announcement: announcement(),
+            }),
         );
-        entries.push(Entry::CreateShard {
+        entries.push(TopologyEntry::CreateShard {
             mandate: Mandate(1),
             shard: ONLY_SHARD,
             primary: process(1, 1),
@@ -37,15 +40,15 @@ impl Bench {
             slots: Vec::new(),
         });
         for entry in &entries {
-            topology.apply(entry, Rules::default()).unwrap();
+            topology.apply(entry, SafetyRules::default()).unwrap();
         }
-        let agent = Agent::new(process(1, 1), announcement(), Timing::default(), Rules::default());
-        Bench { agent, topology, now: Time(1_000_000) }
+        let agent = Agent::new(process(1, 1), announcement(), Timing::default(), SafetyRules::default());
+        AgentFixture { agent, topology, now: Time(1_000_000) }
     }
 
     /// All in sync, node 1 leads with a lease.
-    fn leading() -> Bench {
-        let mut bench = Bench::new();
+    fn leading() -> AgentFixture {
+        let mut bench = AgentFixture::new();
         for node in 2..=3 {
             let version = bench.topology.shards[&ONLY_SHARD].version;
             bench.change(ShardChange::Grow { version, member: process(node, 1) });
@@ -57,162 +60,178 @@ impl Bench {
 
     fn change(&mut self, change: ShardChange) {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
-        let entry = Entry::Change { mandate: Mandate(1), shard: ONLY_SHARD, epoch, change };
-        self.topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Change { mandate: Mandate(1), shard: ONLY_SHARD, epoch, change };
+        self.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
-    fn step(&mut self, input: Input) -> Vec<Effect> {
+    fn step(&mut self, input: AgentInput) -> Vec<AgentEffect> {
         let mut effects = Vec::new();
         self.agent.step(self.now, input, &mut effects);
         effects
     }
 
-    fn tell(&mut self) -> Vec<Effect> {
-        self.step(Input::Topology(Arc::new(self.topology.clone())))
+    fn tell(&mut self) -> Vec<AgentEffect> {
+        self.step(AgentInput::Topology(Arc::new(self.topology.clone())))
     }
 
-    fn after(&mut self, millis: u64) -> Vec<Effect> {
-        self.now = self.now.plus(Span::millis(millis));
-        self.step(Input::Tick)
+    fn after(&mut self, millis: u64) -> Vec<AgentEffect> {
+        self.now = self.now.plus(TimeSpan::millis(millis));
+        self.step(AgentInput::Tick)
     }
 
-    fn lease(&mut self) -> Vec<Effect> {
+    fn lease(&mut self) -> Vec<AgentEffect> {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
         let (shard, sent) = (ONLY_SHARD, self.now);
-        self.step(Input::Lease(Lease { to: self.agent.me(), shard, epoch, sent, left: Span::millis(400) }))
+        self.step(AgentInput::Lease(Lease {
+            to: self.agent.me(),
+            shard,
+            epoch,
+            sent,
+            left: TimeSpan::millis(400),
+        }))
     }
 
     fn set(&mut self, name: &str, value: &str) {
-        let entry = Entry::Set { name: name.into(), value: Some(value.into()) };
-        self.topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Set { name: name.into(), value: Some(value.into()) };
+        self.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
-    fn holds(&mut self, offset: u64) -> Vec<Effect> {
-        self.step(Input::Holds(Some(Position { epoch: Epoch(1), offset })))
+    fn holds(&mut self, offset: u64) -> Vec<AgentEffect> {
+        self.step(AgentInput::Holds(Some(ShardPosition { epoch: Epoch(1), offset })))
     }
 
-    fn acked(&mut self, node: u64, offset: u64) -> Vec<Effect> {
+    fn acked(&mut self, node: u64, offset: u64) -> Vec<AgentEffect> {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
-        self.step(Input::Acked { from: process(node, 1), epoch, offset })
+        self.step(AgentInput::Acked { from: process(node, 1), epoch, offset })
     }
 }
 
-fn commits(effects: &[Effect]) -> Vec<u64> {
-    let commit = |effect: &Effect| match effect {
-        Effect::Commit { offset, .. } => Some(*offset),
+fn commits(effects: &[AgentEffect]) -> Vec<u64> {
+    let commit = |effect: &AgentEffect| match effect {
+        AgentEffect::Commit { offset, .. } => Some(*offset),
         _ => None,
     };
     effects.iter().filter_map(commit).collect()
 }
 
-fn heartbeat(effects: &[Effect]) -> Option<&Heartbeat> {
+fn heartbeat(effects: &[AgentEffect]) -> Option<&Heartbeat> {
     effects.iter().rev().find_map(|effect| match effect {
-        Effect::Heartbeat(heartbeat) => Some(&**heartbeat),
+        AgentEffect::Heartbeat(heartbeat) => Some(&**heartbeat),
         _ => None,
     })
 }
 
 #[test]
 fn it_acknowledges_only_with_a_lease_and_when_all_in_sync_have_it() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     for node in 2..=3 {
         let version = bench.topology.shards[&ONLY_SHARD].version;
         bench.change(ShardChange::Grow { version, member: process(node, 1) });
     }
     let effects = bench.tell();
-    assert_eq!(effects[0], Effect::Lead { shard: ONLY_SHARD, epoch: Epoch(1) });
+    assert_eq!(effects[0], AgentEffect::Lead { shard: ONLY_SHARD, epoch: Epoch(1) });
     assert!(heartbeat(&effects).is_some_and(|heartbeat| heartbeat.leading.is_some()));
     bench.holds(10);
     bench.acked(2, 10);
     assert!(commits(&bench.acked(3, 8)).is_empty(), "no lease yet");
     let effects = bench.lease();
-    assert!(matches!(effects[0], Effect::Serve { until, .. } if until == Time(1_396_000)));
+    assert!(matches!(effects[0], AgentEffect::Serve { until, .. } if until == Time(1_396_000)));
     assert_eq!(commits(&effects), [8]);
-    assert!(effects.contains(&Effect::Writes(Writes::Allowed)));
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
     assert_eq!(commits(&bench.acked(3, 10)), [10]);
 }
 
 #[test]
 fn what_was_executed_waits_for_the_next_lease_and_not_for_ever() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     bench.acked(2, 10);
     bench.acked(3, 10);
-    assert!(!bench.after(390).contains(&Effect::Lapse));
-    assert!(bench.after(10).contains(&Effect::Lapse));
-    assert!(!bench.after(900).contains(&Effect::Fence), "others may choose another controller meanwhile");
+    assert!(!bench.after(390).contains(&AgentEffect::Lapse));
+    assert!(bench.after(10).contains(&AgentEffect::Lapse));
+    assert!(
+        !bench.after(900).contains(&AgentEffect::Fence),
+        "others may choose another controller meanwhile"
+    );
     let effects = bench.lease();
-    assert!(effects.iter().any(|effect| matches!(effect, Effect::Serve { .. })));
-    assert!(!effects.contains(&Effect::Fence) && !commits(&effects).is_empty(), "{effects:?}");
+    assert!(effects.iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })));
+    assert!(!effects.contains(&AgentEffect::Fence) && !commits(&effects).is_empty(), "{effects:?}");
     bench.after(500);
-    assert!(bench.after(1000).contains(&Effect::Fence));
-    assert!(!bench.after(1000).contains(&Effect::Fence), "once");
+    assert!(bench.after(1000).contains(&AgentEffect::Fence));
+    assert!(!bench.after(1000).contains(&AgentEffect::Fence), "once");
     let stranger = Lease {
         to: process(1, 0),
         shard: ONLY_SHARD,
         epoch: Epoch(1),
         sent: bench.now,
-        left: Span::millis(400),
+        left: TimeSpan::millis(400),
     };
     bench.after(500);
-    assert!(!bench.step(Input::Lease(stranger)).iter().any(|effect| matches!(effect, Effect::Serve { .. })));
+    assert!(
+        !bench
+            .step(AgentInput::Lease(stranger))
+            .iter()
+            .any(|effect| matches!(effect, AgentEffect::Serve { .. }))
+    );
 }
 
 /// A machine that was suspended finds that much time has passed.
 #[test]
 fn a_lease_that_ended_long_ago_fences_at_once() {
-    let mut bench = Bench::leading();
-    assert!(bench.after(60_000).contains(&Effect::Fence));
+    let mut bench = AgentFixture::leading();
+    assert!(bench.after(60_000).contains(&AgentEffect::Fence));
 }
 
 #[test]
 fn who_is_deposed_while_it_waits_for_a_lease_tells_nothing() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.after(400);
-    let cause = Cause::Silent(Span::millis(400));
+    let cause = FailoverCause::Silent(TimeSpan::millis(400));
     bench.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause });
-    assert_eq!(bench.tell()[0], Effect::Fence);
+    assert_eq!(bench.tell()[0], AgentEffect::Fence);
 }
 
 #[test]
 fn a_new_process_is_nobody_whatever_the_facts_say_of_the_old_one() {
-    let mut bench = Bench::new();
-    bench.agent = Agent::new(process(1, 2), announcement(), Timing::default(), Rules::default());
+    let mut bench = AgentFixture::new();
+    bench.agent = Agent::new(process(1, 2), announcement(), Timing::default(), SafetyRules::default());
     let effects = bench.tell();
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Lead { .. } | Effect::Follow { .. })));
+    assert!(
+        !effects.iter().any(|effect| matches!(effect, AgentEffect::Lead { .. } | AgentEffect::Follow { .. }))
+    );
     assert_eq!(bench.agent.leads(), None);
 }
 
 #[test]
 fn acknowledgements_of_another_epoch_or_life_do_not_count() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     bench.acked(2, 10);
-    let old = Input::Acked { from: process(3, 1), epoch: Epoch(0), offset: 10 };
+    let old = AgentInput::Acked { from: process(3, 1), epoch: Epoch(0), offset: 10 };
     assert!(commits(&bench.step(old)).is_empty());
-    let other = Input::Acked { from: process(3, 2), epoch: Epoch(1), offset: 10 };
+    let other = AgentInput::Acked { from: process(3, 2), epoch: Epoch(1), offset: 10 };
     assert!(commits(&bench.step(other)).is_empty());
 }
 
 #[test]
 fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     bench.tell();
     bench.holds(10);
     let effects = bench.lease();
-    assert!(effects.contains(&Effect::Writes(Writes::ReplyWait)));
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
     assert!(commits(&effects).is_empty());
     let later = (0..4).flat_map(|_| [bench.after(300), bench.lease()]).flatten().collect::<Vec<_>>();
-    assert!(later.contains(&Effect::Writes(Writes::Refused)), "{later:?}");
+    assert!(later.contains(&AgentEffect::Writes(WriteAdmission::Refused)), "{later:?}");
     assert!(commits(&later).is_empty());
     let version = bench.topology.shards[&ONLY_SHARD].version;
     bench.change(ShardChange::Grow { version, member: process(2, 1) });
-    assert!(bench.tell().contains(&Effect::Writes(Writes::Allowed)));
+    assert!(bench.tell().contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
 }
 
 #[test]
 fn an_offered_follower_is_waited_for_at_once() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     let version = bench.topology.shards[&ONLY_SHARD].version;
     bench.change(ShardChange::Grow { version, member: process(2, 1) });
     bench.tell();
@@ -231,17 +250,17 @@ fn an_offered_follower_is_waited_for_at_once() {
     assert_eq!(commits(&bench.tell()), [20]);
 }
 
-/// Somebody writes all the time, and each write takes a moment to the follower: it would never have the last one.
+/// Under constant writes and some delay, the follower never has the last write.
 #[test]
 fn a_follower_that_keeps_up_is_offered_under_constant_writes() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     bench.set(MIN_REPLICAS, "0");
     bench.tell();
     bench.lease();
     bench.holds(10);
     let (mut offered, mut committed) = (None, 0);
     for write in 2..200 {
-        bench.now = bench.now.plus(Span::millis(3));
+        bench.now = bench.now.plus(TimeSpan::millis(3));
         let effects = [bench.lease(), bench.holds(write * 10), bench.acked(2, write * 10 - 10)].concat();
         committed = commits(&effects).last().copied().unwrap_or(committed);
         assert!(
@@ -257,10 +276,10 @@ fn a_follower_that_keeps_up_is_offered_under_constant_writes() {
     assert_eq!(offered, Some(process(2, 1)));
 }
 
-/// It keeps up, and dies at the moment at which it is waited for.
+/// The follower keeps up, then dies just as the primary starts waiting for it.
 #[test]
 fn a_follower_that_falls_silent_is_not_waited_for_long() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     bench.set(MIN_REPLICAS, "0");
     bench.tell();
     bench.lease();
@@ -276,7 +295,7 @@ fn a_follower_that_falls_silent_is_not_waited_for_long() {
 
 #[test]
 fn acks_local_waits_for_nobody_and_commits_nothing_by_that() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.set(ACKS, "local");
     bench.tell();
     assert!(bench.agent.acknowledges_at_once());
@@ -290,102 +309,107 @@ fn acks_local_waits_for_nobody_and_commits_nothing_by_that() {
 
 #[test]
 fn with_acks_local_a_handover_waits_for_the_successor_only() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.set(ACKS, "local");
     bench.tell();
     bench.holds(10);
     bench.acked(2, 10);
-    assert!(bench.step(Input::HandOver { to: None, leaving: false }).contains(&Effect::Fence));
+    assert!(bench.step(AgentInput::HandOver { to: None, leaving: false }).contains(&AgentEffect::Fence));
 }
 
 #[test]
 fn a_handover_holds_drains_surrenders_and_follows() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     bench.acked(2, 10);
-    let effects = bench.step(Input::HandOver { to: None, leaving: false });
-    assert!(effects.contains(&Effect::Writes(Writes::ReplyWait)));
-    assert!(!effects.contains(&Effect::Fence), "3 has not acknowledged the last write");
+    let effects = bench.step(AgentInput::HandOver { to: None, leaving: false });
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
+    assert!(!effects.contains(&AgentEffect::Fence), "3 has not acknowledged the last write");
     let effects = bench.acked(3, 10);
-    assert!(effects.contains(&Effect::Fence));
+    assert!(effects.contains(&AgentEffect::Fence));
     let surrender = heartbeat(&effects).unwrap().leading.as_ref().unwrap().surrender.unwrap();
     assert_eq!(surrender.to, process(2, 1));
-    assert!(!bench.lease().iter().any(|effect| matches!(effect, Effect::Serve { .. })), "no way back");
+    assert!(!bench.lease().iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })), "no way back");
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: Cause::Planned });
-    let follow = Effect::Follow { shard: ONLY_SHARD, primary: candidate, epoch: Epoch(2) };
+    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
+    let follow = AgentEffect::Follow { shard: ONLY_SHARD, primary: candidate, epoch: Epoch(2) };
     assert!(bench.tell().contains(&follow));
 }
 
 #[test]
 fn a_handover_that_nobody_answers_is_given_up() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     bench.acked(2, 10);
     bench.acked(3, 10);
-    bench.step(Input::HandOver { to: None, leaving: false });
+    bench.step(AgentInput::HandOver { to: None, leaving: false });
     let before = bench.now;
     let effects = bench.after(2100);
-    assert!(effects.contains(&Effect::Event(Event::HandoverFailed)));
+    assert!(effects.contains(&AgentEffect::Event(HaEvent::HandoverFailed)));
     assert!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().surrender.is_none());
     let stale = Lease {
         to: process(1, 1),
         shard: ONLY_SHARD,
         epoch: Epoch(1),
         sent: before,
-        left: Span::millis(9000),
+        left: TimeSpan::millis(9000),
     };
-    assert!(!bench.step(Input::Lease(stale)).iter().any(|effect| matches!(effect, Effect::Serve { .. })));
+    assert!(
+        !bench
+            .step(AgentInput::Lease(stale))
+            .iter()
+            .any(|effect| matches!(effect, AgentEffect::Serve { .. }))
+    );
     let effects = bench.lease();
-    assert!(effects.contains(&Effect::Writes(Writes::Allowed)));
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
 }
 
 #[test]
 fn data_is_thrown_away_only_under_a_new_life_that_all_know() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: Cause::Planned });
+    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     bench.tell();
-    let effects = bench.step(Input::ResyncNeeded);
-    assert!(effects.contains(&Effect::NewLife(Incarnation(2))));
-    assert!(!effects.contains(&Effect::Discard));
-    assert!(!bench.tell().contains(&Effect::Discard));
-    let announce = Entry::Announce { process: process(1, 2), announcement: announcement() };
-    bench.topology.apply(&announce, Rules::default()).unwrap();
-    assert!(bench.tell().contains(&Effect::Discard));
+    let effects = bench.step(AgentInput::ResyncNeeded);
+    assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
+    assert!(!effects.contains(&AgentEffect::Discard));
+    assert!(!bench.tell().contains(&AgentEffect::Discard));
+    let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
+    bench.topology.apply(&announce, SafetyRules::default()).unwrap();
+    assert!(bench.tell().contains(&AgentEffect::Discard));
     assert!(!bench.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
 }
 
 #[test]
 fn a_replica_that_leaves_is_in_no_set_and_keeps_its_data() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: Cause::Planned });
+    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     bench.tell();
-    let effects = bench.step(Input::Leaving);
-    assert!(effects.contains(&Effect::NewLife(Incarnation(2))));
+    let effects = bench.step(AgentInput::Leaving);
+    assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
     assert_eq!(heartbeat(&effects).unwrap().from, process(1, 2));
-    let announce = Entry::Announce { process: process(1, 2), announcement: announcement() };
-    bench.topology.apply(&announce, Rules::default()).unwrap();
+    let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
+    bench.topology.apply(&announce, SafetyRules::default()).unwrap();
     assert!(!bench.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
-    assert!(!bench.tell().contains(&Effect::Discard));
+    assert!(!bench.tell().contains(&AgentEffect::Discard));
     assert!(heartbeat(&bench.after(100)).unwrap().position.is_some());
 }
 
 #[test]
 fn alone_it_commits_what_it_is_told_of_and_no_more() {
-    let mut bench = Bench::new();
+    let mut bench = AgentFixture::new();
     bench.set("min-replicas-to-write", "0");
     bench.tell();
     bench.lease();
     assert!(bench.agent.is_alone() && !bench.agent.acknowledges_at_once());
-    assert!(bench.holds(10).contains(&Effect::Commit { epoch: Epoch(1), offset: 10 }));
+    assert!(bench.holds(10).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 10 }));
     // Who has that much is offered, and waited for from then on.
     bench.acked(2, 10);
     bench.after(100);
     assert!(!bench.agent.is_alone());
-    assert!(!bench.holds(11).contains(&Effect::Commit { epoch: Epoch(1), offset: 11 }));
+    assert!(!bench.holds(11).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 11 }));
     bench.set(ACKS, "local");
     bench.tell();
     assert!(bench.agent.acknowledges_at_once());
@@ -393,13 +417,14 @@ fn alone_it_commits_what_it_is_told_of_and_no_more() {
 
 #[test]
 fn who_gets_another_shard_throws_its_data_away() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(7);
-    let promote = ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause: Cause::Planned };
+    let promote =
+        ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause: FailoverCause::Planned };
     bench.change(promote);
     bench.tell();
     let me = bench.agent.me();
-    let create = Entry::CreateShard {
+    let create = TopologyEntry::CreateShard {
         mandate: Mandate(1),
         shard: ShardId(1),
         primary: process(9, 1),
@@ -407,30 +432,33 @@ fn who_gets_another_shard_throws_its_data_away() {
         slots: Vec::new(),
     };
     for entry in [
-        Entry::Announce { process: process(9, 1), announcement: announcement() },
+        TopologyEntry::Announce { process: process(9, 1), announcement: announcement() },
         create,
-        Entry::Resettle { process: me, shard: ShardId(1) },
+        TopologyEntry::Resettle { process: me, shard: ShardId(1) },
     ] {
-        bench.topology.apply(&entry, Rules::default()).unwrap();
+        bench.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
     let effects = bench.tell();
-    let life = effects.iter().position(|effect| *effect == Effect::NewLife(me.incarnation.next()));
-    let discard = effects.iter().position(|effect| *effect == Effect::Discard);
-    let follow = effects.iter().position(|effect| matches!(effect, Effect::Follow { .. }));
+    let life = effects.iter().position(|effect| *effect == AgentEffect::NewLife(me.incarnation.next()));
+    let discard = effects.iter().position(|effect| *effect == AgentEffect::Discard);
+    let follow = effects.iter().position(|effect| matches!(effect, AgentEffect::Follow { .. }));
     assert!(life.is_some() && life < discard && discard < follow, "{effects:?}");
     assert_eq!(heartbeat(&bench.after(1000)).unwrap().position, None);
     // A shard that begins has no data to wait for.
     let me = bench.agent.me();
-    bench.topology.apply(&Entry::Resettle { process: me, shard: ShardId(2) }, Rules::default()).unwrap();
+    bench
+        .topology
+        .apply(&TopologyEntry::Resettle { process: me, shard: ShardId(2) }, SafetyRules::default())
+        .unwrap();
     let effects = bench.tell();
-    let empty = effects.iter().position(|effect| *effect == Effect::Empty);
-    let lead = effects.iter().position(|effect| matches!(effect, Effect::Lead { .. }));
+    let empty = effects.iter().position(|effect| *effect == AgentEffect::Empty);
+    let lead = effects.iter().position(|effect| matches!(effect, AgentEffect::Lead { .. }));
     assert!(empty.is_some() && empty < lead, "{effects:?}");
 }
 
 #[test]
 fn who_receives_a_large_value_does_not_lag() {
-    let mut bench = Bench::leading();
+    let mut bench = AgentFixture::leading();
     bench.holds(10);
     bench.acked(2, 10);
     bench.acked(3, 10);
@@ -438,12 +466,12 @@ fn who_receives_a_large_value_does_not_lag() {
     let mut behind = Vec::new();
     for _ in 0..4 {
         for (node, epoch) in [(2, 1), (3, 0)] {
-            bench.step(Input::Receives { from: process(node, 1), epoch: Epoch(epoch) });
+            bench.step(AgentInput::Receives { from: process(node, 1), epoch: Epoch(epoch) });
         }
         let effects = bench.after(100);
         let leading = heartbeat(&effects).and_then(|heartbeat| heartbeat.leading.as_ref());
         behind = leading.expect("it leads").lagging.clone();
     }
     // Node 2 has got more of it 100 ms ago; node 3 did so in another epoch.
-    assert_eq!(behind, [(process(2, 1), Span::millis(100)), (process(3, 1), Span::millis(400))]);
+    assert_eq!(behind, [(process(2, 1), TimeSpan::millis(100)), (process(3, 1), TimeSpan::millis(400))]);
 }

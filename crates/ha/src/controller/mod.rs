@@ -1,25 +1,25 @@
-//! The controller: who leads which shard, who is in its in-sync set, who votes. It runs on every node and listens
-//! everywhere, but acts only on the Raft leader.
+//! The controller: chooses each shard's primary and in-sync set, and the Raft voters. It runs and receives heartbeats
+//! on every node, but acts only on the Raft leader.
 
 mod shards;
 #[cfg(test)]
 mod tests;
 
-use crate::entry::Entry;
-use crate::event::Event;
+use crate::entry::TopologyEntry;
+use crate::event::HaEvent;
 use crate::ids::{Epoch, NodeId, Process, ShardId};
 use crate::lease;
 use crate::membership;
-use crate::message::{HandOver, Heartbeat, Lease};
-use crate::rules::{Rule, Rules};
-use crate::time::{Span, Time, Timing};
-use crate::topology::{Holder, Shard, Topology};
+use crate::message::{HandoverRequest, Heartbeat, Lease};
+use crate::rules::{SafetyRule, SafetyRules};
+use crate::time::{Time, TimeSpan, Timing};
+use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What a controller is told.
+/// An input to the controller's state machine.
 #[derive(Debug, Clone)]
-pub enum Input {
+pub enum ControllerInput {
     /// By the driver, at least every half of a heartbeat.
     Tick,
     /// By the driver, after each applied entry that changed something, in order; and at start, what the disk says.
@@ -28,7 +28,7 @@ pub enum Input {
     Heartbeat(Box<Heartbeat>),
     /// By Raft: this node leads the group.
     Elected {
-        /// Whether the former leader handed over: then leases it granted may still be live.
+        /// True if the previous leader transferred leadership, so its leases may still be valid.
         by_transfer: bool,
     },
     /// By Raft: this node leads the group no more, as far as it knows.
@@ -38,20 +38,20 @@ pub enum Input {
         /// By this node's clock.
         sent: Time,
     },
-    /// By Raft: who votes.
+    /// From Raft: the current voters.
     Voters(BTreeSet<NodeId>),
     /// By an operator, through whichever node.
-    Request(Request),
+    Request(ControllerRequest),
 }
 
-/// What an operator may want of the deployment.
+/// An operator's request to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Request {
-    /// `FAILOVER` and its kin: another primary, as planned.
+pub enum ControllerRequest {
+    /// A planned failover, as by `FAILOVER`.
     Failover {
         /// Of this shard.
         shard: ShardId,
-        /// Nobody: whoever has everything first.
+        /// The successor; `None` for the first replica that catches up.
         to: Option<NodeId>,
     },
     /// `CLUSTER FORGET`.
@@ -72,42 +72,42 @@ pub enum Request {
     },
 }
 
-/// What a controller wants done, in this order.
+/// An action that the controller requests. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub enum ControllerEffect {
     /// To Raft: append this, if this node still leads.
-    Propose(Entry),
+    Propose(TopologyEntry),
     /// To an agent.
     Lease(Lease),
     /// To an agent.
-    HandOver(HandOver),
+    HandOver(HandoverRequest),
     /// To Raft: these are to vote. One change at a time.
     Voters(BTreeSet<NodeId>),
     /// To the log and INFO.
-    Event(Event),
+    Event(HaEvent),
 }
 
-/// The last that was heard of a node.
+/// The last heartbeat received from a node, with its timestamps.
 #[derive(Debug)]
-struct Seen {
+struct LastHeartbeat {
     heartbeat: Box<Heartbeat>,
-    /// When it came.
+    /// Time of arrival.
     heard: Time,
     /// From when on silence is counted: later than that if this controller was stopped in between.
     at: Time,
-    /// When its position was first seen to be what it is.
+    /// Time at which the node first reported its current position.
     moved: Time,
 }
 
-/// Being the Raft leader.
+/// State that a controller has only while its node is the Raft leader.
 #[derive(Debug)]
-struct Office {
+struct LeaderState {
     /// Nothing is decided on silence before this: a former leader's leases may be live.
     quiet_until: Time,
     quorum_sent: Time,
 }
 
-/// The controller of one node.
+/// The state machine that grants leases and decides failovers, in-sync sets and voters. Acts only on the Raft leader.
 #[derive(Debug)]
 pub struct Controller {
     me: Process,
@@ -116,15 +116,16 @@ pub struct Controller {
     /// `cluster-shards`, if this node is to begin the deployment.
     shards: u64,
     timing: Timing,
-    rules: Rules,
+    rules: SafetyRules,
     topology: Arc<Topology>,
     voters: BTreeSet<NodeId>,
-    office: Option<Office>,
+    office: Option<LeaderState>,
     tenure: u64,
-    seen: BTreeMap<NodeId, Seen>,
-    /// When nodes were heard that are no members any more: until others vote in their place they do.
+    seen: BTreeMap<NodeId, LastHeartbeat>,
+    /// Time of the last heartbeat of each removed member. Such nodes vote until they are replaced.
     leaving: BTreeMap<NodeId, Time>,
-    /// When nodes were given a copy of another shard. What they say of their data may be about the former one for a moment.
+    /// Time at which each node was moved to another shard. Its reported position may briefly still be that of the old
+    /// shard.
     placed: BTreeMap<NodeId, Time>,
     /// From when on silence is counted for a node that was never heard.
     began: Time,
@@ -133,10 +134,10 @@ pub struct Controller {
     granted: BTreeMap<ShardId, (Epoch, Time)>,
     /// Shards for which another primary is proposed. No lease is granted for their epoch any more.
     moving: BTreeMap<ShardId, (Epoch, Time)>,
-    /// Since when there is somebody to replace the failing primary of an epoch.
+    /// Time since which a successor has been available for the failing primary of an epoch.
     settling: BTreeMap<ShardId, (Epoch, Time)>,
-    /// What was proposed lately.
-    proposed: Vec<(Effect, Time)>,
+    /// Recent proposals and their times.
+    proposed: Vec<(ControllerEffect, Time)>,
 }
 
 impl Controller {
@@ -146,7 +147,7 @@ impl Controller {
         me: Process,
         (expect, shards): (usize, u64),
         timing: Timing,
-        rules: Rules,
+        rules: SafetyRules,
         now: Time,
     ) -> Controller {
         Controller {
@@ -171,17 +172,18 @@ impl Controller {
         }
     }
 
-    /// Whether this node decides: it leads the Raft group and has applied everything older than its own mandate.
+    /// True if this controller is the active one: it leads the Raft group and has applied everything before its own
+    /// mandate.
     #[must_use]
     pub fn in_office(&self) -> bool {
-        let holder = Holder { process: self.me, tenure: self.tenure };
-        let has_mandate = self.topology.controller == Some(holder) || !self.rules.hold(Rule::Mandate);
+        let holder = MandateHolder { process: self.me, tenure: self.tenure };
+        let has_mandate = self.topology.controller == Some(holder) || !self.rules.hold(SafetyRule::Mandate);
         self.office.is_some() && has_mandate
     }
 
-    /// How long the node has not been heard.
+    /// Returns the time since the node was last heard.
     #[must_use]
-    pub fn silent_for(&self, now: Time, node: NodeId) -> Span {
+    pub fn silent_for(&self, now: Time, node: NodeId) -> TimeSpan {
         now.since(self.seen.get(&node).map_or(self.began, |seen| seen.at))
     }
 
@@ -196,35 +198,37 @@ impl Controller {
         self.topology.members.keys().map(protocol).min().unwrap_or(0).min(Heartbeat::PROTOCOL)
     }
 
-    /// Takes one input; what is to be done is appended to `effects`.
-    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+    /// Processes one input and appends the resulting actions to `effects`.
+    pub fn step(&mut self, now: Time, input: ControllerInput, effects: &mut Vec<ControllerEffect>) {
         self.forgive_own_pause(now);
         let mut answer = None;
         let heard = match &input {
-            Input::Heartbeat(heartbeat) if self.topology.is_large() || self.is_routine(heartbeat) => {
+            ControllerInput::Heartbeat(heartbeat)
+                if self.topology.is_large() || self.is_routine(heartbeat) =>
+            {
                 Some(heartbeat.from.node)
             }
             _ => None,
         };
         match input {
-            Input::Tick => {}
-            Input::Topology(topology) => self.on_topology(now, topology),
-            Input::Heartbeat(heartbeat) => answer = self.on_heartbeat(now, heartbeat),
-            Input::Elected { by_transfer } => self.take_office(now, by_transfer, effects),
-            Input::Deposed => self.office = None,
-            Input::Quorum { sent } => {
+            ControllerInput::Tick => {}
+            ControllerInput::Topology(topology) => self.on_topology(now, topology),
+            ControllerInput::Heartbeat(heartbeat) => answer = self.on_heartbeat(now, heartbeat),
+            ControllerInput::Elected { by_transfer } => self.take_office(now, by_transfer, effects),
+            ControllerInput::Deposed => self.office = None,
+            ControllerInput::Quorum { sent } => {
                 if let Some(office) = &mut self.office {
                     office.quorum_sent = office.quorum_sent.max(sent);
                 }
             }
-            Input::Voters(voters) => {
+            ControllerInput::Voters(voters) => {
                 let is_new = voters.contains(&self.me.node) && !self.voters.contains(&self.me.node);
                 if is_new && self.topology.is_large() {
                     self.listen_anew(now);
                 }
                 self.voters = voters;
             }
-            Input::Request(request) => self.on_request(now, request, effects),
+            ControllerInput::Request(request) => self.on_request(now, request, effects),
         }
         if !self.in_office() {
             self.renew_mandate(now, effects);
@@ -248,7 +252,7 @@ impl Controller {
             && self.topology.shard_of(heartbeat.from.node).is_some()
     }
 
-    /// A controller that was stopped for a while has heard nobody, and nobody is to blame for it.
+    /// Excludes a pause of this process from the time that other nodes count as silent.
     fn forgive_own_pause(&mut self, now: Time) {
         let gap = now.since(self.last_step);
         if gap > self.timing.heartbeat.times(3) {
@@ -261,35 +265,35 @@ impl Controller {
         self.last_step = now;
     }
 
-    /// Who votes hears all nodes from now on, and has not before.
+    /// Restarts all silence timers, because a new voter has not received every node's heartbeats before.
     fn listen_anew(&mut self, now: Time) {
         self.seen.values_mut().for_each(|seen| (seen.at, seen.moved) = (now, now));
         self.began = now;
     }
 
-    /// Rule 2: everything a former controller decided must be applied or void before this one grants a lease. Its own
-    /// mandate, applied, shows that.
-    fn take_office(&mut self, now: Time, by_transfer: bool, effects: &mut Vec<Effect>) {
-        let waits = by_transfer && self.rules.hold(Rule::TransferWait);
+    /// Starts acting as Raft leader by proposing a mandate. Once that is applied, all decisions of earlier controllers
+    /// are applied or void, and leases may be granted (rule 2).
+    fn take_office(&mut self, now: Time, by_transfer: bool, effects: &mut Vec<ControllerEffect>) {
+        let waits = by_transfer && self.rules.hold(SafetyRule::TransferWait);
         let quiet_until = if waits { now.plus(self.timing.lease) } else { now };
-        self.office = Some(Office { quiet_until, quorum_sent: Time(0) });
+        self.office = Some(LeaderState { quiet_until, quorum_sent: Time(0) });
         self.new_tenure(now, effects);
-        effects.push(Effect::Event(Event::TookOffice));
+        effects.push(ControllerEffect::Event(HaEvent::TookOffice));
     }
 
-    fn new_tenure(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn new_tenure(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         self.tenure += 1;
         self.moving.clear();
         self.proposed.clear();
         self.propose_mandate(now, effects);
     }
 
-    fn propose_mandate(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let holder = Holder { process: self.me, tenure: self.tenure };
-        self.once(now, Effect::Propose(Entry::Mandate { holder }), effects);
+    fn propose_mandate(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
+        let holder = MandateHolder { process: self.me, tenure: self.tenure };
+        self.once(now, ControllerEffect::Propose(TopologyEntry::Mandate { holder }), effects);
     }
 
-    fn renew_mandate(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn renew_mandate(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         if self.office.is_some() {
             self.propose_mandate(now, effects);
         }
@@ -324,19 +328,19 @@ impl Controller {
             last.filter(|seen| seen.heartbeat.from == from && seen.heartbeat.position == heartbeat.position);
         let moved = same.map_or(now, |seen| seen.moved);
         let asks = heartbeat.leading.is_some();
-        self.seen.insert(from.node, Seen { heartbeat, heard: now, at: now, moved });
+        self.seen.insert(from.node, LastHeartbeat { heartbeat, heard: now, at: now, moved });
         asks.then_some(from.node)
     }
 
-    /// Rule 2, the granter's side: only for the primary of the newest epoch, only while nothing else is decided for the
-    /// shard, only as long as a quorum confirms this leader.
-    fn grant(&mut self, now: Time, node: NodeId, effects: &mut Vec<Effect>) {
-        let Some(Seen { heartbeat, .. }) = self.seen.get(&node) else { return };
+    /// Grants a lease (rule 2): only to the primary of the newest epoch, while nothing else is decided for the shard,
+    /// and for as long as a quorum confirms this leader.
+    fn grant(&mut self, now: Time, node: NodeId, effects: &mut Vec<ControllerEffect>) {
+        let Some(LastHeartbeat { heartbeat, .. }) = self.seen.get(&node) else { return };
         let Some(leading) = &heartbeat.leading else { return };
         let Some(shard) = self.topology.shards.get(&leading.shard) else { return };
         let Some(office) = &self.office else { return };
         let leads = shard.primary == heartbeat.from && shard.epoch == leading.epoch;
-        let holds = leading.surrender.is_none() || !self.rules.hold(Rule::HoldOnHandover);
+        let holds = leading.surrender.is_none() || !self.rules.hold(SafetyRule::HoldOnHandover);
         let may = leads && holds && self.topology.is_current(heartbeat.from);
         if !may || self.moving.contains_key(&leading.shard) || self.withholds(now, shard) {
             return;
@@ -354,18 +358,18 @@ impl Controller {
         assert!(granted.0 <= leading.epoch, "rule 2: no lease follows one of a later epoch");
         *granted =
             if granted.0 == leading.epoch { (granted.0, granted.1.max(end)) } else { (leading.epoch, end) };
-        effects.push(Effect::Lease(lease));
+        effects.push(ControllerEffect::Lease(lease));
     }
 
-    /// Whether every lease that may be live for the shard's epoch is over.
+    /// True if every lease of the shard's epoch has certainly expired.
     fn leases_are_over(&self, now: Time, id: ShardId, shard: &Shard) -> bool {
         let granted = self.granted.get(&id).filter(|(epoch, _)| *epoch == shard.epoch);
         let quiet = self.office.as_ref().is_some_and(|office| now >= office.quiet_until);
         quiet && granted.is_none_or(|(_, end)| now >= *end)
     }
 
-    /// Everything that follows from what is known now.
-    fn decide(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Makes all decisions that follow from the current heartbeats and topology.
+    fn decide(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         if self.moving.values().any(|(_, since)| now.since(*since) > self.timing.retry) {
             // A proposal is lost or void, which of the two is not known: under a new mandate it can no longer be applied.
             self.new_tenure(now, effects);
@@ -388,7 +392,7 @@ impl Controller {
         self.decide_voters(now, effects);
     }
 
-    fn decide_shard_of(&mut self, now: Time, node: NodeId, effects: &mut Vec<Effect>) {
+    fn decide_shard_of(&mut self, now: Time, node: NodeId, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         if let Some((id, shard)) = topology.shard_of(node) {
             self.decide_shard(now, id, shard, effects);
@@ -396,9 +400,9 @@ impl Controller {
     }
 
     /// Rule 6: processes the topology does not know yet are announced before anything else is decided about them.
-    fn announce_members(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn announce_members(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let mut entries = Vec::new();
-        for Seen { heartbeat, .. } in self.seen.values() {
+        for LastHeartbeat { heartbeat, .. } in self.seen.values() {
             let known = self.topology.members.get(&heartbeat.from.node);
             let is_news = known.is_none_or(|member| {
                 let is_newer = member.incarnation < heartbeat.from.incarnation;
@@ -408,17 +412,17 @@ impl Controller {
             });
             if is_news {
                 let announcement = heartbeat.announcement.clone();
-                entries.push(Entry::Announce { process: heartbeat.from, announcement });
+                entries.push(TopologyEntry::Announce { process: heartbeat.from, announcement });
             }
         }
         for entry in entries {
-            self.once(now, Effect::Propose(entry), effects);
+            self.once(now, ControllerEffect::Propose(entry), effects);
         }
     }
 
-    /// Removes who will not come back: its address is another's now, or it was silent for `ha-forget-timeout`. Silence alone
-    /// takes nobody out of an in-sync set here: rule 7 binds.
-    fn forget_members(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Removes members whose address another node has taken, or that were silent for `ha-forget-timeout`. Silence alone
+    /// removes no member of an in-sync set here (rule 7).
+    fn forget_members(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         let me = self.me.node;
         for &node in topology.members.keys().filter(|node| **node != me) {
@@ -439,7 +443,7 @@ impl Controller {
     /// True if this node is removed, or about to be. If it removed the silent ones too, no member might be left.
     fn is_being_forgotten(&self) -> bool {
         let me = self.me.node;
-        let names_me = |effect: &Effect| matches!(effect, Effect::Propose(Entry::Forget { process, .. }) if process.node == me);
+        let names_me = |effect: &ControllerEffect| matches!(effect, ControllerEffect::Propose(TopologyEntry::Forget { process, .. }) if process.node == me);
         self.topology.forgotten.contains(&me) || self.proposed.iter().any(|(effect, _)| names_me(effect))
     }
 
@@ -447,7 +451,7 @@ impl Controller {
     fn replacement(&self, now: Time, node: NodeId) -> Option<NodeId> {
         let member = self.topology.members.get(&node)?;
         let silent_for = self.silent_for(now, node);
-        let has_its_address = |(other, seen): (&NodeId, &Seen)| {
+        let has_its_address = |(other, seen): (&NodeId, &LastHeartbeat)| {
             let is_live = now.since(seen.heard) < self.timing.reachable.min(silent_for);
             let same = seen.heartbeat.announcement.peers == member.announcement.peers;
             (*other != node && is_live && same && self.topology.members.contains_key(other)).then_some(*other)
@@ -455,14 +459,14 @@ impl Controller {
         self.seen.iter().find_map(has_its_address)
     }
 
-    fn forget(&mut self, now: Time, node: NodeId, spares_copies: bool, effects: &mut Vec<Effect>) {
+    fn forget(&mut self, now: Time, node: NodeId, spares_copies: bool, effects: &mut Vec<ControllerEffect>) {
         let Some(member) = self.topology.members.get(&node) else { return };
         let process = Process { node, incarnation: member.incarnation };
-        let entry = Entry::Forget { mandate: self.topology.mandate, process, spares_copies };
-        self.once(now, Effect::Propose(entry), effects);
+        let entry = TopologyEntry::Forget { mandate: self.topology.mandate, process, spares_copies };
+        self.once(now, ControllerEffect::Propose(entry), effects);
     }
 
-    fn decide_voters(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn decide_voters(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let members = &self.topology.members;
         let is_gone =
             |node: &NodeId| self.topology.forgotten.contains(node) || self.replacement(now, *node).is_some();
@@ -479,7 +483,7 @@ impl Controller {
             |node: NodeId| members.get(&node).map_or(String::new(), |one| one.announcement.zone.clone());
         let known: BTreeSet<NodeId> =
             members.keys().chain(&self.voters).copied().filter(|node| !is_gone(node)).collect();
-        let view = membership::View {
+        let view = membership::MembershipView {
             voters: self.voters.clone(),
             live: members.keys().copied().filter(is_live).collect(),
             leaving: self.voters.iter().copied().filter(is_leaving).collect(),
@@ -489,28 +493,32 @@ impl Controller {
             me: self.me.node,
         };
         if let Some(voters) = view.next_voters() {
-            self.once(now, Effect::Voters(voters), effects);
+            self.once(now, ControllerEffect::Voters(voters), effects);
         }
     }
 
-    fn on_request(&mut self, now: Time, request: Request, effects: &mut Vec<Effect>) {
+    fn on_request(&mut self, now: Time, request: ControllerRequest, effects: &mut Vec<ControllerEffect>) {
         if !self.in_office() {
             return;
         }
         match request {
-            Request::Failover { shard, to } => {
+            ControllerRequest::Failover { shard, to } => {
                 let Some(shard) = self.topology.shards.get(&shard) else { return };
-                let order = HandOver { primary: shard.primary, epoch: shard.epoch, to };
-                effects.push(Effect::HandOver(order));
+                let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
+                effects.push(ControllerEffect::HandOver(order));
             }
-            Request::Forget(node) => self.forget(now, node, false, effects),
-            Request::Set { name, value } => effects.push(Effect::Propose(Entry::Set { name, value })),
-            Request::User { name, rules } => effects.push(Effect::Propose(Entry::User { name, rules })),
+            ControllerRequest::Forget(node) => self.forget(now, node, false, effects),
+            ControllerRequest::Set { name, value } => {
+                effects.push(ControllerEffect::Propose(TopologyEntry::Set { name, value }))
+            }
+            ControllerRequest::User { name, rules } => {
+                effects.push(ControllerEffect::Propose(TopologyEntry::User { name, rules }))
+            }
         }
     }
 
     /// Emits the effect unless it was emitted lately and may still be under way; says whether it did.
-    fn once(&mut self, now: Time, effect: Effect, effects: &mut Vec<Effect>) -> bool {
+    fn once(&mut self, now: Time, effect: ControllerEffect, effects: &mut Vec<ControllerEffect>) -> bool {
         self.proposed.retain(|(_, at)| now.since(*at) < self.timing.retry);
         if self.proposed.iter().any(|(other, _)| *other == effect) {
             return false;

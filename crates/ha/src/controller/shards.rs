@@ -1,35 +1,42 @@
-//! Decisions about one shard: is its primary failing, who is next, who enters and leaves the in-sync set.
+//! The controller's decisions for one shard: failure detection, choice of a successor, and changes to the in-sync set.
 
-use super::{Controller, Effect, Seen};
-use crate::entry::{Entry, ShardChange};
-use crate::event::{Cause, Event, Leave, Waiting};
+use super::{Controller, ControllerEffect, LastHeartbeat};
+use crate::entry::{ShardChange, TopologyEntry};
+use crate::event::{FailoverBlocker, FailoverCause, HaEvent, LeaveReason};
 use crate::ids::{NodeId, Process, ShardId};
-use crate::message::{HandOver, Leading, Surrender};
+use crate::message::{HandoverRequest, PrimaryReport, PromotionRequest};
 use crate::placement;
-use crate::ranking::{Candidate, best};
-use crate::rules::Rule;
-use crate::time::{Span, Time};
+use crate::ranking::{FailoverCandidate, best};
+use crate::rules::SafetyRule;
+use crate::time::{Time, TimeSpan};
 use crate::topology::{ONLY_SHARD, SHARDS, Shard, Topology};
 use std::collections::BTreeSet;
 
-/// A primary that should not go on.
+/// The reason why a primary must be replaced, and the conditions for replacing it.
 #[derive(Debug)]
-struct Failing {
-    cause: Cause,
-    /// Whether its leases must run out first. Not if its process is gone, or if it has stopped by itself.
+struct PrimaryFailure {
+    cause: FailoverCause,
+    /// True if the primary's leases must expire first. False if its process is gone or it has stopped serving by
+    /// itself.
     waits_for_lease: bool,
     /// Rule 9: the successor it named.
-    surrender: Option<Surrender>,
+    surrender: Option<PromotionRequest>,
 }
 
-impl Failing {
-    fn new(cause: Cause, waits_for_lease: bool) -> Failing {
-        Failing { cause, waits_for_lease, surrender: None }
+impl PrimaryFailure {
+    fn new(cause: FailoverCause, waits_for_lease: bool) -> PrimaryFailure {
+        PrimaryFailure { cause, waits_for_lease, surrender: None }
     }
 }
 
 impl Controller {
-    pub(super) fn decide_shard(&mut self, now: Time, id: ShardId, shard: &Shard, effects: &mut Vec<Effect>) {
+    pub(super) fn decide_shard(
+        &mut self,
+        now: Time,
+        id: ShardId,
+        shard: &Shard,
+        effects: &mut Vec<ControllerEffect>,
+    ) {
         if self.moving.contains_key(&id) {
             return;
         }
@@ -48,52 +55,54 @@ impl Controller {
         id: ShardId,
         shard: &Shard,
         change: ShardChange,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<ControllerEffect>,
     ) -> bool {
-        let entry = Entry::Change { mandate: self.topology.mandate, shard: id, epoch: shard.epoch, change };
-        self.once(now, Effect::Propose(entry), effects)
+        let entry =
+            TopologyEntry::Change { mandate: self.topology.mandate, shard: id, epoch: shard.epoch, change };
+        self.once(now, ControllerEffect::Propose(entry), effects)
     }
 
-    /// What a primary says of its epoch, if this is the epoch and the primary.
-    fn report(&self, shard: &Shard) -> Option<&Leading> {
+    /// Returns the last report of the shard's primary, if it is for the current epoch.
+    fn report(&self, shard: &Shard) -> Option<&PrimaryReport> {
         let seen = self.seen.get(&shard.primary.node)?;
         let leading = seen.heartbeat.leading.as_ref()?;
         (seen.heartbeat.from == shard.primary && leading.epoch == shard.epoch).then_some(leading)
     }
 
-    fn failing(&self, now: Time, shard: &Shard) -> Option<Failing> {
+    fn failing(&self, now: Time, shard: &Shard) -> Option<PrimaryFailure> {
         let primary = shard.primary;
         let silent_for = self.silent_for(now, primary.node);
         match self.topology.members.get(&primary.node) {
-            None => return Some(Failing::new(Cause::Forgotten, true)),
+            None => return Some(PrimaryFailure::new(FailoverCause::Forgotten, true)),
             // Rule 6: the old process is gone, and its lease with it.
             Some(member) if member.incarnation != primary.incarnation => {
-                return Some(Failing::new(Cause::Restarted, false));
+                return Some(PrimaryFailure::new(FailoverCause::Restarted, false));
             }
             Some(_) if silent_for > self.timing.lease => {
-                return Some(Failing::new(Cause::Silent(silent_for), true));
+                return Some(PrimaryFailure::new(FailoverCause::Silent(silent_for), true));
             }
             Some(_) => {}
         }
         let seen = self.seen.get(&primary.node)?;
         let report = self.report(shard)?;
         if let Some(surrender) = report.surrender {
-            let cause = if seen.heartbeat.writable { Cause::Planned } else { Cause::Unwritable };
-            let mut planned = Failing::new(cause, false);
+            let cause =
+                if seen.heartbeat.writable { FailoverCause::Planned } else { FailoverCause::Unwritable };
+            let mut planned = PrimaryFailure::new(cause, false);
             planned.surrender = Some(surrender);
             return Some(planned);
         }
         // Rule 10: its control thread lives, its data threads do not.
         let stalled_for = seen.heartbeat.stalled_for;
-        if stalled_for > self.timing.stall_timeout && self.rules.hold(Rule::Stall) {
-            return Some(Failing::new(Cause::Stalled(stalled_for), true));
+        if stalled_for > self.timing.stall_timeout && self.rules.hold(SafetyRule::Stall) {
+            return Some(PrimaryFailure::new(FailoverCause::Stalled(stalled_for), true));
         }
         self.blocked(now, shard, report)
     }
 
-    /// A primary whose writes do not reach as many members as they must, while one of those it misses is well: that one leads.
-    /// Who is only slow may leave the set, as long as enough are left.
-    fn blocked(&self, now: Time, shard: &Shard, report: &Leading) -> Option<Failing> {
+    /// Detects a primary whose writes reach too few members while an unreached member is healthy and can take over. A
+    /// merely slow member may leave the set instead, if enough remain.
+    fn blocked(&self, now: Time, shard: &Shard, report: &PrimaryReport) -> Option<PrimaryFailure> {
         let limit = self.timing.replica_timeout;
         let late = report.lagging.iter().filter(|(process, behind)| {
             *behind > limit && *process != shard.primary && shard.is_in_sync(*process)
@@ -102,21 +111,21 @@ impl Controller {
             return None;
         }
         let behind = self.unreached(now, shard, limit).map(|(_, behind)| behind).max()?;
-        Some(Failing::new(Cause::Blocked(behind), true))
+        Some(PrimaryFailure::new(FailoverCause::Blocked(behind), true))
     }
 
-    /// Members that have got nothing of what the primary writes for longer than `limit`, and how long. They are well: whoever
-    /// works on a long command, or waits for a full disk, is only slow.
+    /// Returns the healthy members that have received nothing from the primary for longer than `limit`, and for how
+    /// long. A member with a long command or a full disk counts as slow, not unreached.
     fn unreached(
         &self,
         now: Time,
         shard: &Shard,
-        limit: Span,
-    ) -> impl Iterator<Item = (Process, Span)> + use<'_> {
+        limit: TimeSpan,
+    ) -> impl Iterator<Item = (Process, TimeSpan)> + use<'_> {
         let shard = shard.clone();
         let lagging = self.report(&shard).into_iter().flat_map(|report| report.lagging.iter().copied());
         lagging.filter(move |(process, behind)| {
-            let stands = |seen: &Seen| {
+            let stands = |seen: &LastHeartbeat| {
                 let is_idle = seen.heartbeat.stalled_for <= self.timing.heartbeat.times(2);
                 let holds = seen.heartbeat.position.is_some();
                 is_idle && holds && seen.heartbeat.writable && now.since(seen.moved) > limit.part(1, 2)
@@ -141,7 +150,7 @@ impl Controller {
     #[must_use]
     pub fn awaits_work(&self, now: Time) -> bool {
         let Some((_, shard)) = self.topology.shard_of(self.me.node) else { return false };
-        let works = |seen: &Seen| {
+        let works = |seen: &LastHeartbeat| {
             let since = seen.heartbeat.stalled_for;
             since > self.timing.heartbeat.times(2) && since <= self.timing.stall_timeout
         };
@@ -152,35 +161,40 @@ impl Controller {
         })
     }
 
-    /// Heard just now, in this life.
+    /// True if this incarnation of the node was heard recently.
     fn is_heard(&self, now: Time, process: Process) -> bool {
-        self.seen.get(&process.node).is_some_and(|Seen { heartbeat, heard, .. }| {
+        self.seen.get(&process.node).is_some_and(|LastHeartbeat { heartbeat, heard, .. }| {
             heartbeat.from == process && now.since(*heard) < self.timing.reachable
         })
     }
 
-    /// Heard just now, in this life, and not hung.
+    /// True if this incarnation of the node was heard recently and is not stalled.
     fn is_fit(&self, now: Time, process: Process) -> bool {
-        let hangs = |seen: &Seen| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
+        let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
         self.is_heard(now, process) && !self.seen.get(&process.node).is_some_and(hangs)
     }
 
-    fn candidate(&self, process: Process) -> Option<Candidate> {
+    fn candidate(&self, process: Process) -> Option<FailoverCandidate> {
         let heartbeat = &self.seen.get(&process.node)?.heartbeat;
         let priority = heartbeat.announcement.priority;
-        Some(Candidate { process, position: heartbeat.position, writable: heartbeat.writable, priority })
+        Some(FailoverCandidate {
+            process,
+            position: heartbeat.position,
+            writable: heartbeat.writable,
+            priority,
+        })
     }
 
     /// The members of the set that could take over.
-    fn successors(&self, now: Time, shard: &Shard) -> impl Iterator<Item = Candidate> {
+    fn successors(&self, now: Time, shard: &Shard) -> impl Iterator<Item = FailoverCandidate> {
         let members = self.topology.current_in_sync(shard);
         let others = members.filter(move |process| *process != shard.primary && self.is_fit(now, *process));
         others.filter_map(|process| self.candidate(process))
     }
 
     /// Rule 5: the best of the members of the set that can be reached.
-    fn successor(&self, now: Time, shard: &Shard) -> Option<Candidate> {
-        if !self.rules.hold(Rule::PromoteInSync) {
+    fn successor(&self, now: Time, shard: &Shard) -> Option<FailoverCandidate> {
+        if !self.rules.hold(SafetyRule::PromoteInSync) {
             let anyone = |process: &Process| process.node != shard.primary.node && self.is_fit(now, *process);
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
@@ -195,9 +209,8 @@ impl Controller {
         })
     }
 
-    /// Whether a member of the set has said something new of its data a moment ago. What a dead primary has sent may still be on its
-    /// way: whoever is chosen before all is there may lack what others have, who would have to copy everything. That does
-    /// not last: nobody waits for long.
+    /// True, for a short time only, if an in-sync member's position has just changed. Data from a dead primary may
+    /// still be in flight, and a successor chosen too early could force the others into a full resync.
     fn is_unsettled(&mut self, now: Time, id: ShardId, shard: &Shard) -> bool {
         let moment = self.timing.heartbeat.times(2);
         let moves = self.successors(now, shard).any(|candidate| {
@@ -210,7 +223,7 @@ impl Controller {
         moves && now.since(since) < moment.times(2)
     }
 
-    /// The latest processes of all that hold copies.
+    /// Returns the current process of each node of the shard.
     fn replicas<'a>(
         &self,
         topology: &'a Topology,
@@ -222,7 +235,7 @@ impl Controller {
         })
     }
 
-    /// Whether the failing primary should get no more leases: somebody else could lead.
+    /// True if the primary gets no more leases, because it is failing and a successor is available.
     pub(super) fn withholds(&self, now: Time, shard: &Shard) -> bool {
         self.failing(now, shard).is_some() && self.successor(now, shard).is_some()
     }
@@ -232,15 +245,15 @@ impl Controller {
         now: Time,
         id: ShardId,
         shard: &Shard,
-        failing: &Failing,
-        effects: &mut Vec<Effect>,
+        failing: &PrimaryFailure,
+        effects: &mut Vec<ControllerEffect>,
     ) {
         if self.topology.current_in_sync(shard).next().is_none() {
             return self.recover(now, id, shard, effects);
         }
         let named = failing.surrender.map(|surrender| surrender.to);
         let Some(candidate) = named.or_else(|| self.successor(now, shard).map(|best| best.process)) else {
-            let event = Event::NoCandidate { shard: id, why: self.awaited(now, shard) };
+            let event = HaEvent::NoCandidate { shard: id, why: self.awaited(now, shard) };
             self.note(now, event, effects);
             return;
         };
@@ -255,21 +268,21 @@ impl Controller {
         if self.change(now, id, shard, change, effects) {
             self.moving.insert(id, (shard.epoch, now));
             let took = self.silent_for(now, shard.primary.node);
-            let event = Event::FailingOver { shard: id, to: candidate, cause: failing.cause, took };
-            effects.push(Effect::Event(event));
+            let event = HaEvent::FailingOver { shard: id, to: candidate, cause: failing.cause, took };
+            effects.push(ControllerEffect::Event(event));
         }
     }
 
-    /// Whom a shard without a primary waits for.
-    fn awaited(&self, now: Time, shard: &Shard) -> Waiting {
+    /// Returns the reason why a shard without a primary cannot get one yet.
+    fn awaited(&self, now: Time, shard: &Shard) -> FailoverBlocker {
         let mut members = self.topology.current_in_sync(shard);
         let missing = members.find(|process| !self.is_fit(now, *process));
-        missing.map_or(Waiting::ForCandidate, |process| Waiting::ForMember(process.node))
+        missing.map_or(FailoverBlocker::ForCandidate, |process| FailoverBlocker::ForMember(process.node))
     }
 
-    /// Rule 6: the whole set has restarted. Once all of it has been heard again, the best copy there is leads; outside the
-    /// set too, for with everybody's disk read nobody can have more than the best.
-    fn recover(&mut self, now: Time, id: ShardId, shard: &Shard, effects: &mut Vec<Effect>) {
+    /// Rule 6: recovers a shard whose whole in-sync set has restarted. Once all members are heard again, the most
+    /// complete copy leads, even if it is outside the set: with all disks read, no node can have more.
+    fn recover(&mut self, now: Time, id: ShardId, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         let heard = |process: Process| self.is_heard(now, process) && self.has_position(process);
         let missing = shard.in_sync.keys().find(|node| {
@@ -286,7 +299,7 @@ impl Controller {
         };
         let late = || self.replicas(&topology, shard).find(is_late).map(|process| process.node);
         if let Some(node) = missing.copied().or_else(late) {
-            let event = Event::NoCandidate { shard: id, why: Waiting::ForMember(node) };
+            let event = HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForMember(node) };
             return self.note(now, event, effects);
         }
         if !topology.members.contains_key(&shard.primary.node) && !self.leases_are_over(now, id, shard) {
@@ -305,23 +318,24 @@ impl Controller {
             |all: Vec<Process>| best(all.into_iter().filter_map(|process| self.candidate(process)), has_heir);
         let nobody = || self.empty_candidate(now, shard);
         let Some(candidate) = best_of(known).or_else(|| best_of(new)).or_else(nobody) else {
-            let event = Event::NoCandidate { shard: id, why: Waiting::ForCandidate };
+            let event = HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForCandidate };
             return self.note(now, event, effects);
         };
         // Who has most and hangs is waited for, not overwritten.
         if !self.is_fit(now, candidate.process) {
-            let event = Event::NoCandidate { shard: id, why: Waiting::ForMember(candidate.process.node) };
+            let event =
+                HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForMember(candidate.process.node) };
             return self.note(now, event, effects);
         }
         if self.change(now, id, shard, ShardChange::Recover { candidate: candidate.process }, effects) {
             self.moving.insert(id, (shard.epoch, now));
             let from = candidate.position.unwrap_or_default();
-            effects.push(Effect::Event(Event::PossibleLoss { shard: id, from }));
+            effects.push(ControllerEffect::Event(HaEvent::PossibleLoss { shard: id, from }));
         }
     }
 
     /// Returns the replica that begins with no data, once all nodes that had the shard's data are forgotten.
-    fn empty_candidate(&self, now: Time, shard: &Shard) -> Option<Candidate> {
+    fn empty_candidate(&self, now: Time, shard: &Shard) -> Option<FailoverCandidate> {
         if shard.in_sync.keys().any(|node| self.topology.members.contains_key(node)) {
             return None;
         }
@@ -341,12 +355,13 @@ impl Controller {
         if let Some(member) = offer {
             return Some(ShardChange::Grow { version: shard.version, member });
         }
-        if shard.in_sync.len() <= 1 + self.topology.min_replicas(shard) && self.rules.hold(Rule::MinReplicas)
+        if shard.in_sync.len() <= 1 + self.topology.min_replicas(shard)
+            && self.rules.hold(SafetyRule::MinReplicas)
         {
             return None;
         }
         let others = self.topology.current_in_sync(shard).filter(|process| *process != shard.primary);
-        let lag_of = |member: Process| -> Option<Span> {
+        let lag_of = |member: Process| -> Option<TimeSpan> {
             let mut lagging = report?.lagging.iter();
             lagging.find(|(process, _)| *process == member).map(|(_, behind)| *behind)
         };
@@ -354,7 +369,7 @@ impl Controller {
             let silent = self.silent_for(now, member.node);
             let lagging = lag_of(member).unwrap_or_default();
             let worst = silent.max(lagging);
-            let why = if silent >= lagging { Leave::Silent } else { Leave::Lagging };
+            let why = if silent >= lagging { LeaveReason::Silent } else { LeaveReason::Lagging };
             let is_late = silent > self.timing.silence() || lagging > self.patience_with(member);
             is_late.then_some((worst, member, why))
         });
@@ -366,26 +381,27 @@ impl Controller {
         self.seen.get(&process.node).is_some_and(|seen| seen.heartbeat.writable)
     }
 
-    /// How far behind a member may be that is heard. Whose disk is full may acknowledge nothing until somebody clears it.
-    fn patience_with(&self, member: Process) -> Span {
+    /// Returns the lag allowed to a reachable member. It is short for one with a full disk, which may acknowledge
+    /// nothing until space is freed.
+    fn patience_with(&self, member: Process) -> TimeSpan {
         if self.is_writable(member) { self.timing.replica_timeout } else { self.timing.heartbeat.times(2) }
     }
 
     /// A primary that cannot take writes (its disk is full) is asked to hand over to one that can.
-    fn relieve_unwritable(&mut self, now: Time, shard: &Shard, effects: &mut Vec<Effect>) {
+    fn relieve_unwritable(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
         if self.report(shard).is_none() || self.is_writable(shard.primary) {
             return;
         }
         let able = self.successors(now, shard).filter(|one| one.writable && one.may_lead());
         if let Some(successor) = best(able, false) {
             let to = Some(successor.process.node);
-            let order = HandOver { primary: shard.primary, epoch: shard.epoch, to };
-            self.once(now, Effect::HandOver(order), effects);
+            let order = HandoverRequest { primary: shard.primary, epoch: shard.epoch, to };
+            self.once(now, ControllerEffect::HandOver(order), effects);
         }
     }
 
-    /// Every member holds a copy. In HA mode there is only one shard to choose.
-    pub(super) fn place_newcomers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Assigns each member without a shard to one. In HA mode there is only one shard.
+    pub(super) fn place_newcomers(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         let is_live = |node: NodeId| self.silent_for(now, node) < self.timing.replica_timeout;
         for (id, node) in placement::newcomers(&topology, is_live) {
@@ -393,25 +409,25 @@ impl Controller {
         }
     }
 
-    /// The founders have met.
-    pub(super) fn create_shards(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Creates the initial shards once the founding members have met.
+    pub(super) fn create_shards(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         if topology.shard_count() > 1 {
             return self.create_missing_shards(now, effects);
         }
         if self.shards != 1 {
             let (name, value) = (SHARDS.into(), Some(self.shards.to_string()));
-            self.once(now, Effect::Propose(Entry::Set { name, value }), effects);
+            self.once(now, ControllerEffect::Propose(TopologyEntry::Set { name, value }), effects);
             return;
         }
         self.create_only_shard(now, effects);
     }
 
-    /// Where people make the cluster, every node that comes begins a shard without slots. Numbers are not used again.
-    pub(super) fn create_own_shards(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// In a manually managed cluster, creates a shard without slots for each new node. Shard numbers are never reused.
+    pub(super) fn create_own_shards(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         let free = topology.next_shard().0;
-        let process = |(&node, member): (&_, &crate::topology::Member)| Process {
+        let process = |(&node, member): (&_, &crate::topology::TopologyMember)| Process {
             node,
             incarnation: member.incarnation,
         };
@@ -420,19 +436,20 @@ impl Controller {
             topology.shard_of(process.node).is_none() && is_ready
         });
         for (shard, primary) in (free..).map(ShardId).zip(new.collect::<Vec<_>>()) {
-            let entry = Entry::CreateShard {
+            let entry = TopologyEntry::CreateShard {
                 mandate: topology.mandate,
                 shard,
                 primary,
                 replicas: [primary.node].into(),
                 slots: Vec::new(),
             };
-            self.once(now, Effect::Propose(entry), effects);
+            self.once(now, ControllerEffect::Propose(entry), effects);
         }
     }
 
-    /// Each begins with one copy; the other nodes are dealt out when all shards are there. Some may be already: another controller began.
-    fn create_missing_shards(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Creates the shards that an earlier controller has not created, each with one node. The other nodes are assigned
+    /// once all shards exist.
+    fn create_missing_shards(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let topology = self.topology.clone();
         let count = topology.shard_count();
         let missing: Vec<ShardId> =
@@ -445,24 +462,25 @@ impl Controller {
         let ready: Vec<NodeId> = topology.members.keys().copied().filter(is_ready).collect();
         let enough = if topology.shards.is_empty() { self.expect.max(missing.len()) } else { missing.len() };
         if ready.len() < enough {
-            let event = Event::NoCandidate { shard: missing[0], why: Waiting::ForFounders };
+            let event = HaEvent::NoCandidate { shard: missing[0], why: FailoverBlocker::ForFounders };
             return self.note(now, event, effects);
         }
         for (shard, node) in placement::primaries(&topology, &ready, &missing) {
-            let entry = Entry::CreateShard {
+            let entry = TopologyEntry::CreateShard {
                 mandate: topology.mandate,
                 shard,
                 primary: process(node),
                 replicas: [node].into(),
                 slots: vec![placement::slots(shard, count)],
             };
-            self.once(now, Effect::Propose(entry), effects);
+            self.once(now, ControllerEffect::Propose(entry), effects);
         }
     }
 
-    /// In HA mode the node with most data leads first, so that one that was a server before keeps what it has.
-    fn create_only_shard(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let process = |(&node, member): (&_, &crate::topology::Member)| Process {
+    /// Creates the single shard of HA mode. The node with most data leads first, so a former standalone server keeps
+    /// its data.
+    fn create_only_shard(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
+        let process = |(&node, member): (&_, &crate::topology::TopologyMember)| Process {
             node,
             incarnation: member.incarnation,
         };
@@ -472,22 +490,22 @@ impl Controller {
         let fit = there.iter().filter(|process| self.is_fit(now, **process));
         let candidate = best(fit.filter_map(|process| self.candidate(*process)), false);
         let Some(candidate) = candidate.filter(|_| there.len() >= self.expect) else {
-            let event = Event::NoCandidate { shard: ONLY_SHARD, why: Waiting::ForFounders };
+            let event = HaEvent::NoCandidate { shard: ONLY_SHARD, why: FailoverBlocker::ForFounders };
             return self.note(now, event, effects);
         };
         let replicas: BTreeSet<_> = members.iter().map(|process| process.node).collect();
-        let entry = Entry::CreateShard {
+        let entry = TopologyEntry::CreateShard {
             mandate: self.topology.mandate,
             shard: ONLY_SHARD,
             primary: candidate.process,
             replicas,
             slots: vec![placement::slots(ONLY_SHARD, 1)],
         };
-        self.once(now, Effect::Propose(entry), effects);
+        self.once(now, ControllerEffect::Propose(entry), effects);
     }
 
-    /// Says the same thing at most once per retry.
-    fn note(&mut self, now: Time, event: Event, effects: &mut Vec<Effect>) {
-        self.once(now, Effect::Event(event), effects);
+    /// Emits an event, at most once per retry interval.
+    fn note(&mut self, now: Time, event: HaEvent, effects: &mut Vec<ControllerEffect>) {
+        self.once(now, ControllerEffect::Event(event), effects);
     }
 }

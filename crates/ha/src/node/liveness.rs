@@ -1,14 +1,14 @@
 //! Heartbeats between nodes: their receivers, and the conclusions from silence.
 
-use super::{Effect, Heard, Input, Node};
+use super::{HaNode, Heard, NodeEffect, NodeInput};
 use crate::controller;
 use crate::ids::{NodeId, Process};
-use crate::message::{Heartbeat, Message};
-use crate::time::{Span, Time};
+use crate::message::{ControlMessage, Heartbeat};
+use crate::time::{Time, TimeSpan};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Node {
+impl HaNode {
     /// True if nothing was written or decided for a moment and all members are healthy. An idle node needs a tick only
     /// every [`Timing::idle_heartbeat`](crate::Timing::idle_heartbeat), and sends its heartbeats then. Silence ends this
     /// state long before a lease does, so a failover is no slower.
@@ -25,7 +25,7 @@ impl Node {
         let mut shards = self.topology.shards.values();
         let is_settled = self.around.leader_heard.is_some_and(|heard| heard <= limit)
             && self.around.writable
-            && self.around.stalled_for == Span(0)
+            && self.around.stalled_for == TimeSpan(0)
             && (self.is_serving() || self.agent.follows().is_some())
             && self.topology.members.keys().all(is_healthy)
             && shards.all(|shard| self.topology.current_in_sync(shard).count() == shard.replicas.len());
@@ -36,19 +36,19 @@ impl Node {
     }
 
     /// True for any input but the periodic ones that report no change.
-    pub(super) fn is_activity(&self, input: &Input) -> bool {
+    pub(super) fn is_activity(&self, input: &NodeInput) -> bool {
         match input {
-            Input::Tick(_)
-            | Input::Addresses(_)
-            | Input::Message(_, Message::Lease(_) | Message::Silent(_)) => false,
-            Input::Message(_, Message::Heartbeat(heartbeat)) => {
+            NodeInput::Tick(_)
+            | NodeInput::Addresses(_)
+            | NodeInput::Message(_, ControlMessage::Lease(_) | ControlMessage::Silent(_)) => false,
+            NodeInput::Message(_, ControlMessage::Heartbeat(heartbeat)) => {
                 let before =
                     self.heard.get(&heartbeat.from.node).map(|heard| (heard.process, heard.position));
                 before != Some((heartbeat.from, heartbeat.position))
             }
-            Input::News(news) => news.position != self.reported,
-            Input::Standing(standing) => !standing.is_like(&self.standing),
-            Input::Applied(_) | Input::Message(..) => true,
+            NodeInput::News(news) => news.position != self.reported,
+            NodeInput::Standing(standing) => !standing.is_like(&self.standing),
+            NodeInput::Applied(_) | NodeInput::Message(..) => true,
         }
     }
 
@@ -60,7 +60,7 @@ impl Node {
 
     /// True if the Raft leader has just reported that it hears no majority, and this node has heard none for `limit`.
     /// Such a leader goes on sending heartbeats.
-    pub(super) fn leader_lacks_majority(&self, limit: Span) -> bool {
+    pub(super) fn leader_lacks_majority(&self, limit: TimeSpan) -> bool {
         let is_silent = |node: &NodeId| {
             let heard = self.heard.get(node).map(|heard| heard.at).unwrap_or_default();
             self.ticked.since(heard.max(self.awake_since)) > limit
@@ -77,24 +77,30 @@ impl Node {
     pub(super) fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) {
         let (process, position) = (heartbeat.from, heartbeat.position);
         self.heard.insert(process.node, Heard { at: now, process, position });
-        self.controller_input(controller::Input::Heartbeat(heartbeat));
+        self.controller_input(controller::ControllerInput::Heartbeat(heartbeat));
     }
 
-    /// To whoever has to know, this one's controller included.
-    pub(super) fn send_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>, effects: &mut Vec<Effect>) {
+    /// Sends a heartbeat to all its recipients, including the local controller.
+    pub(super) fn send_heartbeat(
+        &mut self,
+        now: Time,
+        heartbeat: Box<Heartbeat>,
+        effects: &mut Vec<NodeEffect>,
+    ) {
         let (direct, mut told) = self.listeners();
         let lacks_majority = self.standing.leads && self.is_lonely();
         if lacks_majority {
             told = self.topology.members.keys().copied().filter(|node| *node != self.me().node).collect();
         }
-        effects.push(Effect::Tell(direct, Message::Heartbeat(heartbeat.clone())));
+        effects.push(NodeEffect::Tell(direct, ControlMessage::Heartbeat(heartbeat.clone())));
         if (self.controller.in_office() || lacks_majority) && !told.is_empty() {
-            effects.push(Effect::Tell(told, Message::Silent(self.silent(now))));
+            effects.push(NodeEffect::Tell(told, ControlMessage::Silent(self.silent(now))));
         }
         self.on_heartbeat(now, heartbeat);
     }
 
-    /// Who hears this node, and who does not hear everybody, and so has to be told who is silent.
+    /// Returns the recipients of this node's heartbeats, and the nodes that do not hear all members and need the list
+    /// of silent ones.
     pub(super) fn listeners(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let (me, voters) = (self.me().node, &self.standing.voters);
         let group = voters.iter().chain(&self.standing.learners);
@@ -117,7 +123,8 @@ impl Node {
         self.topology.members.keys().copied().filter(|node| !is_heard(node)).collect()
     }
 
-    /// All members but these are there, as the controller in office says. What this node hears by itself it knows better.
+    /// Handles the active controller's list of silent members; all others count as alive. Heartbeats received directly
+    /// take precedence.
     pub(super) fn on_silent(&mut self, now: Time, silent: &[NodeId]) {
         self.minority_reported = (!self.has_majority_without(|node| silent.contains(node))).then_some(now);
         if !self.topology.is_large() || self.is_headless || self.standing.voters.contains(&self.me().node) {

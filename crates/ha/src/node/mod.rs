@@ -1,112 +1,112 @@
-//! One node of a deployment: its agent, its controller, and everything else that has to be decided between them, the Raft
-//! group, the data and the other nodes. The server carries out what it wants, and so does the simulator.
+//! The control plane of one node: its agent, its controller, and their coordination with Raft, the data and other
+//! nodes. The server and the simulator carry out its effects.
 
 mod backlog;
+mod discovery;
 mod liveness;
-mod meeting;
 mod plans;
-mod refounding;
+mod quorum_recovery;
 mod serving;
 #[cfg(test)]
 mod tests;
 
-pub use plans::{Outlook, Request};
+pub use plans::{FailoverCheck, OperatorRequest};
 
-use crate::agent::{self, Agent, Writes};
-use crate::bootstrap::{Attempt, Decision, Hello};
+use crate::agent::{self, Agent, WriteAdmission};
+use crate::bootstrap::{BootstrapAttempt, BootstrapDecision, Hello};
 use crate::controller::{self, Controller};
-use crate::entry::Entry;
-use crate::event::Event;
-use crate::group::{Changes, GroupStep, Standing};
-use crate::ids::{Epoch, Incarnation, NodeId, Position, Process, ShardId};
-use crate::message::Message;
+use crate::entry::TopologyEntry;
+use crate::event::HaEvent;
+use crate::group::{GroupChanges, GroupStep, Standing};
+use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
+use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
-use crate::rules::Rules;
-use crate::time::{Span, Time, Timing};
+use crate::rules::SafetyRules;
+use crate::time::{Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
-use backlog::KnownOfOthers;
-use meeting::Meeting;
-use plans::{Drain, Plan};
-use refounding::Refounding;
-use serving::{KnownToDataThreads, Leading};
+use backlog::BacklogNeeds;
+use discovery::Discovery;
+use plans::{PlannedFailover, WriteDrain};
+use quorum_recovery::QuorumRecovery;
+use serving::{PrimaryEpoch, ServingState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// What a node is told. Each is one moment: several inputs may share it.
+/// An input to a node's state machine. Each has a timestamp, which several inputs may share.
 #[derive(Debug)]
-pub enum Input {
-    /// At least every half of a heartbeat, unless [`Node::is_idle`].
-    Tick(Surroundings),
-    /// An entry of the Raft log, or a snapshot of it, was applied: the facts now.
+pub enum NodeInput {
+    /// At least every half of a heartbeat, unless [`HaNode::is_idle`].
+    Tick(LocalStatus),
+    /// The topology after a Raft entry or snapshot was applied.
     Applied(Arc<Topology>),
     /// This node's place in the Raft group has changed.
     Standing(Standing),
-    /// Another node says something.
-    Message(Sender, Message),
-    /// The data plane has something to tell.
-    News(News),
+    /// A message from another node.
+    Message(MessageSender, ControlMessage),
+    /// A report from the data plane.
+    News(DataReport),
     /// The names of `ha-peers` have these addresses now.
     Addresses(Vec<String>),
 }
 
-/// What the driver sees of the process and its machine.
+/// Health and settings of the local process, sampled by the driver at each tick.
 #[derive(Debug, Clone, Default)]
-pub struct Surroundings {
+pub struct LocalStatus {
     /// Rule 10: how long the data threads have made no progress.
-    pub stalled_for: Span,
-    /// Whether writes can be taken.
+    pub stalled_for: TimeSpan,
+    /// True if this node can accept writes.
     pub writable: bool,
-    /// Whether the disk has no room for the Raft log.
+    /// True if the disk has no space for the Raft log.
     pub lacks_space: bool,
     /// `replica-priority`.
     pub priority: u32,
     /// `host:port` where clients reach it; empty: where they did before.
     pub clients: String,
-    /// Whether the Raft log was ever initialised.
+    /// True if the Raft log was ever initialised.
     pub initialised: bool,
     /// The deployment's id, once there is one.
     pub cluster: Option<u128>,
-    /// How long ago a leader of the group was heard; 0 on the leader.
-    pub leader_heard: Option<Span>,
-    /// Whether a step of a change of the group is under way.
+    /// Time since a Raft leader was last heard; 0 on the leader.
+    pub leader_heard: Option<TimeSpan>,
+    /// True while a step of a Raft membership change is in progress.
     pub regrouping: bool,
 }
 
-/// Who says something.
+/// The sender of a control message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sender {
+pub struct MessageSender {
     /// The node.
     pub node: NodeId,
-    /// Where it listens.
+    /// The sender's listening address.
     pub address: String,
     /// The deployment it belonged to when it connected.
     pub cluster: Option<u128>,
 }
 
-/// What the data plane tells.
+/// The data plane's report to the control plane: completed orders, position and acknowledgements.
 #[derive(Debug, Clone, Default)]
-pub struct News {
+pub struct DataReport {
     /// The last order that was carried out, and with it all before.
     pub done: u64,
     /// The last drain that is over.
     pub drained: u64,
     /// The primary of this epoch cannot go on from what is held here.
     pub resync: Option<Epoch>,
-    /// What is held, looked at after `drained` and before `acks`; nothing while the data loads.
-    pub position: Option<Position>,
-    /// Whose data that is, as far as is known: a file may be older than the node's place in a shard.
+    /// The local position, read after `drained` and before `acks`; `None` while the data loads.
+    pub position: Option<ShardPosition>,
+    /// The shard that the data belongs to, if known: a file may predate the node's assignment to its shard.
     pub shard: Option<ShardId>,
     /// True if what was held is given up, and nothing has taken its place yet.
     pub is_void: bool,
-    /// Who has acknowledged what, in which epoch.
+    /// Acknowledgements: replica, epoch and offset.
     pub acks: Vec<(Process, Epoch, u64)>,
     /// Replicas that have received more of a command that is not complete there yet, each with its epoch.
     pub receiving: Vec<(Process, Epoch)>,
 }
 
-/// What a node's data is to become.
+/// An instruction to the data plane, such as to lead, follow or discard the data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Order {
+pub enum DataOrder {
     /// This process is the primary of the epoch.
     Lead {
         /// This process.
@@ -139,17 +139,17 @@ pub enum Order {
     Settings(BTreeMap<String, String>),
 }
 
-/// What a node wants done, in this order: what comes later may count on what was before.
+/// An action that a node requests. Actions must be carried out in order, because later ones may depend on earlier ones.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Effect {
+pub enum NodeEffect {
     /// To the control threads of these nodes.
-    Tell(Vec<NodeId>, Message),
-    /// To whoever listens there.
-    TellAt(String, Message),
-    /// To whoever listens there, once what was promised is on the disk.
-    Hello(Vec<String>, Hello, Option<(u64, Option<Attempt>)>),
+    Tell(Vec<NodeId>, ControlMessage),
+    /// Send the message to this address.
+    TellAt(String, ControlMessage),
+    /// Send the hello to these addresses, once the promise is persisted.
+    Hello(Vec<String>, Hello, Option<(u64, Option<BootstrapAttempt>)>),
     /// To Raft: append this, if this node leads the group.
-    Propose(Entry),
+    Propose(TopologyEntry),
     /// To Raft: one step of a change of the group.
     Regroup(GroupStep),
     /// To Raft: another is to lead the group.
@@ -158,33 +158,33 @@ pub enum Effect {
     Initialise(BTreeMap<NodeId, String>),
     /// This process has a new incarnation: on the disk before anything else happens.
     NewLife(Incarnation),
-    /// To the thread that carries out orders, one after the other. Its number comes back in [`News::done`].
-    Order(u64, Order),
-    /// Whether replies that are written from now on wait for [`Effect::Release`] (`release::Keeper::Copies`).
+    /// To the thread that carries out orders, one after the other. Its number comes back in [`DataReport::done`].
+    Order(u64, DataOrder),
+    /// Sets whether replies written from now on wait for [`NodeEffect::Release`] (`release::ReleaseSource::Copies`).
     Hold(bool),
     /// The in-sync set has everything up to here.
     Release(u64),
-    /// Whether every write is news.
+    /// Sets whether the data plane reports every write.
     WatchEnd(bool),
-    /// To replication: other nodes of the shard may ask for the stream from this offset on, whoever leads next; nothing:
-    /// nobody.
+    /// To replication: keep the backlog from this offset on, as other nodes may ask the next primary for it; `None` if
+    /// none will.
     Keep(Option<u64>),
     /// To replication: these are in the in-sync set of this node's shard.
     InSync(Vec<Process>),
-    /// To the data threads: what becomes of new writes.
-    Writes(Writes),
+    /// To the data threads: allow, hold or refuse new writes.
+    Writes(WriteAdmission),
     /// To the data threads: replies may leave until then.
     Serve(Time),
     /// To the data threads, at once: nothing is served before `Serve`, and what was executed waits for it.
     Lapse,
     /// To the data threads, at once: what waits is void, and nothing is served any more.
     Fence,
-    /// Tell, in [`News::drained`], when every write that was admitted before this has ended.
+    /// Tell, in [`DataReport::drained`], when every write that was admitted before this has ended.
     Drain(u64),
     /// To the log and INFO.
-    Event(Event),
+    Event(HaEvent),
     /// To the log: how far this node has come in finding the others.
-    Meeting(Decision),
+    Meeting(BootstrapDecision),
     /// The deployment has forgotten this node: it may begin anew, as another.
     StartOver,
     /// To the network: this process, a member, is there now.
@@ -195,23 +195,23 @@ pub enum Effect {
     Rejoin(u128, String),
 }
 
-/// The last that was heard of a node.
+/// Time, incarnation and position of a node when it was last heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// When, on this node's clock of leases.
+    /// The time, on this node's lease clock.
     pub at: Time,
-    /// In this life of it.
+    /// The node and its incarnation at that time.
     pub process: Process,
-    /// What it held; nothing while it loads or resyncs.
-    pub position: Option<Position>,
+    /// The node's position; `None` while it loads or resyncs.
+    pub position: Option<ShardPosition>,
 }
 
-/// What a node is started with.
+/// The settings and persisted state that a node starts with.
 #[derive(Debug, Clone)]
-pub struct Beginning {
+pub struct NodeSetup {
     /// This process, with an incarnation that is already on its disk.
     pub me: Process,
-    /// Where and what it is.
+    /// The node's addresses, zone and priority.
     pub announcement: Announcement,
     /// The durations.
     pub timing: Timing,
@@ -219,43 +219,43 @@ pub struct Beginning {
     pub expect: usize,
     /// `cluster-shards`; 1 in HA mode. With more, a node that was never in the deployment, or begins anew, has no data.
     pub shards: u64,
-    /// Whether it never begins a deployment, but joins one: so must a node that starts over, or several of them that do not
-    /// reach the deployment which has forgotten them would make another.
+    /// True if the node may only join a deployment, never found one. Required for a node that starts over: several of
+    /// them, cut off from the deployment that forgot them, would found a second one.
     pub joins: bool,
-    /// What the disk has of what was promised before there was a deployment: see [`Effect::Hello`].
-    pub promised: (u64, Option<Attempt>),
-    /// Whether the Raft log was ever initialised.
+    /// The persisted bootstrap promise; see [`NodeEffect::Hello`].
+    pub promised: (u64, Option<BootstrapAttempt>),
+    /// True if the Raft log was ever initialised.
     pub initialised: bool,
     /// The last number that orders and drains of this process have had, by a node before this one.
     pub asked: u64,
     /// The rules.
-    pub rules: Rules,
+    pub rules: SafetyRules,
 }
 
-/// Something for one of the machines.
+/// A queued input for the agent or the controller.
 #[derive(Debug)]
-enum Work {
-    Agent(agent::Input),
-    Controller(controller::Input),
+enum QueuedInput {
+    Agent(agent::AgentInput),
+    Controller(controller::ControllerInput),
 }
 
-/// One node of a deployment, with everything that it decides.
+/// The control plane state machine of one node. Combines agent, controller and peer discovery.
 #[derive(Debug)]
-pub struct Node {
+pub struct HaNode {
     agent: Agent,
     controller: Controller,
-    work: VecDeque<Work>,
-    rules: Rules,
+    work: VecDeque<QueuedInput>,
+    rules: SafetyRules,
     timing: Timing,
     topology: Arc<Topology>,
     standing: Standing,
-    around: Surroundings,
+    around: LocalStatus,
     heard: BTreeMap<NodeId, Heard>,
-    meeting: Meeting,
-    changes: Changes,
-    position: Option<Position>,
-    /// What the data threads have said last, and whose data that is, as far as it is known.
-    reported: Option<Position>,
+    meeting: Discovery,
+    changes: GroupChanges,
+    position: Option<ShardPosition>,
+    /// The position that the data threads last reported, and its shard if known.
+    reported: Option<ShardPosition>,
     held: Option<ShardId>,
     is_void: bool,
     /// The last number of an order or a drain.
@@ -265,22 +265,22 @@ pub struct Node {
     discard: u64,
     /// There are to be no data after that order, instead of those of others.
     empties: bool,
-    leading: Option<Leading>,
-    told: KnownToDataThreads,
+    leading: Option<PrimaryEpoch>,
+    told: ServingState,
     /// Nothing: replication was told nothing by this node yet.
-    others: Option<KnownOfOthers>,
-    drain: Option<Drain>,
-    plan: Option<Plan>,
-    refounding: Option<Refounding>,
+    others: Option<BacklogNeeds>,
+    drain: Option<WriteDrain>,
+    plan: Option<PlannedFailover>,
+    refounding: Option<QuorumRecovery>,
     /// Since when no leader of the group was heard, and whether that is so long that its voters may be gone for good: then
     /// all nodes hear all others, however many they are.
     lonely_since: Option<Time>,
     is_headless: bool,
     /// Time of the Raft leader's last report that it hears no majority of the voters.
     minority_reported: Option<Time>,
-    /// When this node last had another lead the group, since it cannot write itself or is about to stop.
+    /// Time at which this node last transferred Raft leadership because it cannot write or is about to stop.
     stepped_aside: Option<Time>,
-    /// It is about to stop; if it is still there then, it has not.
+    /// Set when the node is about to stop. If it still runs at this time, the stop counts as cancelled.
     leaves_until: Option<Time>,
     /// The last tick, and the one since which they have come without a long pause: a process that was suspended has heard nobody.
     ticked: Time,
@@ -289,11 +289,11 @@ pub struct Node {
     last_activity: Time,
 }
 
-impl Node {
+impl HaNode {
     /// A node that has just started.
     #[must_use]
-    pub fn new(now: Time, beginning: Beginning) -> Node {
-        let Beginning {
+    pub fn new(now: Time, beginning: NodeSetup) -> HaNode {
+        let NodeSetup {
             me,
             announcement,
             timing,
@@ -306,8 +306,8 @@ impl Node {
             rules,
         } = beginning;
         let founders = if joins { usize::MAX } else { expect };
-        Node {
-            meeting: Meeting::new(
+        HaNode {
+            meeting: Discovery::new(
                 me.node,
                 announcement.peers.clone(),
                 founders,
@@ -322,9 +322,9 @@ impl Node {
             timing,
             topology: Arc::default(),
             standing: Standing::default(),
-            around: Surroundings::default(),
+            around: LocalStatus::default(),
             heard: BTreeMap::new(),
-            changes: Changes::default(),
+            changes: GroupChanges::default(),
             position: None,
             reported: None,
             held: None,
@@ -333,7 +333,7 @@ impl Node {
             discard: 0,
             empties: false,
             leading: None,
-            told: KnownToDataThreads::default(),
+            told: ServingState::default(),
             others: None,
             drain: None,
             plan: None,
@@ -350,25 +350,25 @@ impl Node {
         }
     }
 
-    /// This process, in its present life.
+    /// Returns this process with its current incarnation.
     #[must_use]
     pub fn me(&self) -> Process {
         self.agent.me()
     }
 
-    /// What decides what this node is.
+    /// Returns the agent, which decides this node's role.
     #[must_use]
     pub fn agent(&self) -> &Agent {
         &self.agent
     }
 
-    /// The facts all agree on, as far as this node has applied them.
+    /// Returns the topology, as far as this node has applied it.
     #[must_use]
     pub fn topology(&self) -> &Arc<Topology> {
         &self.topology
     }
 
-    /// What it is in the Raft group.
+    /// Returns this node's Raft status.
     #[must_use]
     pub fn standing(&self) -> &Standing {
         &self.standing
@@ -398,7 +398,7 @@ impl Node {
         self.asked
     }
 
-    /// Whether this node belongs to no deployment, as far as it knows.
+    /// True if this node belongs to no deployment, as far as it knows.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.meeting.is_alone()
@@ -414,35 +414,35 @@ impl Node {
             || self.leader_lacks_majority(limit)
     }
 
-    /// Takes one input; what is to be done is appended to `effects`.
-    pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
+    /// Processes one input and appends the resulting actions to `effects`.
+    pub fn step(&mut self, now: Time, input: NodeInput, effects: &mut Vec<NodeEffect>) {
         if self.is_activity(&input) {
             self.last_activity = now;
         }
-        self.agent.defer_heartbeats(self.is_idle() && !matches!(input, Input::Tick(_)));
+        self.agent.defer_heartbeats(self.is_idle() && !matches!(input, NodeInput::Tick(_)));
         match input {
-            Input::Tick(around) => self.tick(now, around, effects),
-            Input::Applied(topology) => self.on_applied(topology, effects),
-            Input::Standing(standing) => self.on_standing(standing),
-            Input::Message(from, message) => self.on_message(now, &from, message, effects),
-            Input::News(news) => self.on_news(news, effects),
-            Input::Addresses(addresses) => self.meeting.addresses = addresses,
+            NodeInput::Tick(around) => self.tick(now, around, effects),
+            NodeInput::Applied(topology) => self.on_applied(topology, effects),
+            NodeInput::Standing(standing) => self.on_standing(standing),
+            NodeInput::Message(from, message) => self.on_message(now, &from, message, effects),
+            NodeInput::News(news) => self.on_news(news, effects),
+            NodeInput::Addresses(addresses) => self.meeting.addresses = addresses,
         }
         self.settle(now, effects);
     }
 
-    /// Has the machines work until there is nothing left to do.
-    fn settle(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Runs the agent and the controller until no input is queued.
+    fn settle(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         while let Some(work) = self.work.pop_front() {
             match work {
-                Work::Agent(input) => self.step_agent(now, input, effects),
-                Work::Controller(input) => self.step_controller(now, input, effects),
+                QueuedInput::Agent(input) => self.step_agent(now, input, effects),
+                QueuedInput::Controller(input) => self.step_controller(now, input, effects),
             }
         }
         self.tell_data(effects);
     }
 
-    fn tick(&mut self, now: Time, around: Surroundings, effects: &mut Vec<Effect>) {
+    fn tick(&mut self, now: Time, around: LocalStatus, effects: &mut Vec<NodeEffect>) {
         self.around = around;
         if now.since(self.ticked) > self.timing.lease {
             self.awake_since = now;
@@ -457,8 +457,8 @@ impl Node {
         // Of what a node announces, what may change while it runs.
         self.agent.announce(self.around.priority, &self.around.clients);
         let (stalled_for, writable) = (self.around.stalled_for, self.around.writable);
-        self.agent_input(agent::Input::Health { stalled_for, writable });
-        self.controller_input(controller::Input::Tick);
+        self.agent_input(agent::AgentInput::Health { stalled_for, writable });
+        self.controller_input(controller::ControllerInput::Tick);
         self.regroup(now, effects);
         self.pursue_plan(now, effects);
         self.pursue_refounding(now, effects);
@@ -468,17 +468,17 @@ impl Node {
         self.meet(now, effects);
     }
 
-    /// A leader of the group that cannot write has another lead: the group would get stuck with it sooner or later.
-    fn step_aside(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall.
+    fn step_aside(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let is_due = self.stepped_aside.is_none_or(|at| now.since(at) > self.timing.retry);
         if self.around.lacks_space && is_due {
             self.stepped_aside = Some(now);
-            effects.extend(self.standing.heir(self.me().node).map(Effect::Transfer));
+            effects.extend(self.standing.heir(self.me().node).map(NodeEffect::Transfer));
         }
     }
 
-    /// Begins the next step, on the leader, when the last one is over.
-    fn regroup(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    /// On the leader, starts the next step of a membership change once the previous one has ended.
+    fn regroup(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let may = self.standing.leads && (self.standing.settled || self.standing.half_changed);
         if !may || self.around.regrouping {
             return;
@@ -487,12 +487,12 @@ impl Node {
         if self.standing.voters.len() <= 2 && self.leaves_until.is_some_and(|until| now < until) {
             return effects.extend(self.pass_vote_on(now));
         }
-        effects.extend(self.changes.next(&self.standing, &self.topology, since).map(Effect::Regroup));
+        effects.extend(self.changes.next(&self.standing, &self.topology, since).map(NodeEffect::Regroup));
     }
 
-    /// Who is about to stop and has the only vote gives it to another, or nobody could lead any more: first both vote, then
-    /// the other leads the group, and has this one go.
-    fn pass_vote_on(&mut self, now: Time) -> Option<Effect> {
+    /// Moves the only vote to another node before this one stops, so that a leader can still be elected. First both
+    /// vote; then the other node leads and removes this one.
+    fn pass_vote_on(&mut self, now: Time) -> Option<NodeEffect> {
         // Both are needed from then on: it must be there, not only have been.
         let since = Time(now.0.saturating_sub(self.timing.heartbeat.times(2).0));
         let (me, standing) = (self.me().node, &self.standing);
@@ -500,36 +500,36 @@ impl Node {
             let is_heir =
                 |node: &&NodeId| !self.topology.forgotten.contains(node) && standing.may_vote(**node, since);
             let heir = standing.learners.iter().find(is_heir)?;
-            return Some(Effect::Regroup(GroupStep::Vote([me, *heir].into())));
+            return Some(NodeEffect::Regroup(GroupStep::Vote([me, *heir].into())));
         }
         let is_due = self.stepped_aside.is_none_or(|at| now.since(at) > self.timing.election_max);
         let heir = standing.heir(me).filter(|_| standing.voters.len() == 2 && is_due)?;
         self.stepped_aside = Some(now);
-        Some(Effect::Transfer(heir))
+        Some(NodeEffect::Transfer(heir))
     }
 
-    fn agent_input(&mut self, input: agent::Input) {
-        self.work.push_back(Work::Agent(input));
+    fn agent_input(&mut self, input: agent::AgentInput) {
+        self.work.push_back(QueuedInput::Agent(input));
     }
 
-    fn controller_input(&mut self, input: controller::Input) {
-        self.work.push_back(Work::Controller(input));
+    fn controller_input(&mut self, input: controller::ControllerInput) {
+        self.work.push_back(QueuedInput::Controller(input));
     }
 
-    fn order(&mut self, order: Order, effects: &mut Vec<Effect>) -> u64 {
+    fn order(&mut self, order: DataOrder, effects: &mut Vec<NodeEffect>) -> u64 {
         self.asked += 1;
-        effects.push(Effect::Order(self.asked, order));
+        effects.push(NodeEffect::Order(self.asked, order));
         self.asked
     }
 
-    fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<Effect>) {
+    fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<NodeEffect>) {
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
         // This node may be elsewhere than it was when its data were looked at.
         self.look_at_data(effects);
-        self.agent_input(agent::Input::Topology(Arc::clone(&topology)));
-        self.controller_input(controller::Input::Topology(topology));
+        self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));
+        self.controller_input(controller::ControllerInput::Topology(topology));
         if self.topology.settings != before.settings {
-            self.order(Order::Settings(self.topology.settings.clone()), effects);
+            self.order(DataOrder::Settings(self.topology.settings.clone()), effects);
         }
     }
 
@@ -539,41 +539,41 @@ impl Node {
         let is = self.standing.leads.then_some(self.standing.term);
         if was != is {
             if was.is_some() {
-                self.controller_input(controller::Input::Deposed);
+                self.controller_input(controller::ControllerInput::Deposed);
             }
             if is.is_some() {
                 let by_transfer = self.standing.by_transfer;
-                self.controller_input(controller::Input::Elected { by_transfer });
+                self.controller_input(controller::ControllerInput::Elected { by_transfer });
             }
         }
         if before.voters != self.standing.voters || was != is {
-            self.controller_input(controller::Input::Voters(self.standing.voters.clone()));
+            self.controller_input(controller::ControllerInput::Voters(self.standing.voters.clone()));
         }
         if let Some(sent) = self.standing.quorum {
-            self.controller_input(controller::Input::Quorum { sent });
+            self.controller_input(controller::ControllerInput::Quorum { sent });
         }
     }
 
-    fn on_news(&mut self, news: News, effects: &mut Vec<Effect>) {
+    fn on_news(&mut self, news: DataReport, effects: &mut Vec<NodeEffect>) {
         self.done = self.done.max(news.done);
         if news.resync.is_some() && news.resync == self.agent.follows().map(|(_, epoch)| epoch) {
-            self.agent_input(agent::Input::ResyncNeeded);
+            self.agent_input(agent::AgentInput::ResyncNeeded);
         }
         (self.reported, self.held, self.is_void) = (news.position, news.shard, news.is_void);
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
         self.look_at_data(effects);
         for (from, epoch, offset) in news.acks {
-            self.agent_input(agent::Input::Acked { from, epoch, offset });
+            self.agent_input(agent::AgentInput::Acked { from, epoch, offset });
         }
         for (from, epoch) in news.receiving {
-            self.agent_input(agent::Input::Receives { from, epoch });
+            self.agent_input(agent::AgentInput::Receives { from, epoch });
         }
         self.hand_over_if_drained(news.drained);
     }
 
-    /// What the data say counts if they are to stay, and are of the shard where this node is. With several shards a process knows its place
-    /// once it knows that it is a member: until then it may have been given a copy of another.
-    fn look_at_data(&mut self, effects: &mut Vec<Effect>) {
+    /// Accepts the reported position if the data is to be kept and belongs to this node's shard. With several shards, a
+    /// process is sure of its shard only once it sees itself as a member.
+    fn look_at_data(&mut self, effects: &mut Vec<NodeEffect>) {
         let (me, settled) = (self.me(), self.done >= self.discard);
         if settled && self.empties {
             self.empties = false;
@@ -584,7 +584,7 @@ impl Node {
         let position = self.reported.filter(|_| settled && is_placed && !is_foreign);
         if position != self.position {
             self.position = position;
-            self.agent_input(agent::Input::Holds(position));
+            self.agent_input(agent::AgentInput::Holds(position));
         }
         // Others may wait to hear what is here of their shard: it is nothing.
         let home = self.topology.shard_of(me.node).map(|(_, shard)| shard);
@@ -597,17 +597,18 @@ impl Node {
             if is_alone {
                 self.empty(effects);
             } else {
-                self.discard = self.order(Order::Discard, effects);
+                self.discard = self.order(DataOrder::Discard, effects);
             }
         }
     }
 
-    /// Has the data threads begin with nothing.
-    fn empty(&mut self, effects: &mut Vec<Effect>) {
-        (self.discard, self.empties) = (self.order(Order::Empty, effects), true);
+    /// Orders the data threads to start with an empty data set.
+    fn empty(&mut self, effects: &mut Vec<NodeEffect>) {
+        (self.discard, self.empties) = (self.order(DataOrder::Empty, effects), true);
     }
 
-    /// Whether data of this shard say nothing where this node is now. One without a place could get any, if there are several.
+    /// True if data of `shard` is of no use in this node's shard. With several shards, an unassigned node could be
+    /// given any of them.
     fn is_foreign(&self, shard: Option<ShardId>) -> bool {
         let Some(shard) = shard else { return false };
         match self.topology.shard_of(self.me().node) {
@@ -616,56 +617,67 @@ impl Node {
         }
     }
 
-    fn on_message(&mut self, now: Time, from: &Sender, message: Message, effects: &mut Vec<Effect>) {
+    fn on_message(
+        &mut self,
+        now: Time,
+        from: &MessageSender,
+        message: ControlMessage,
+        effects: &mut Vec<NodeEffect>,
+    ) {
         let is_ours = from.cluster.is_some() && from.cluster == self.around.cluster;
         if from.node == self.me().node || (!is_ours && !message.is_for_strangers()) {
             return;
         }
         match message {
-            Message::Heartbeat(heartbeat) if heartbeat.from.node == from.node => {
+            ControlMessage::Heartbeat(heartbeat) if heartbeat.from.node == from.node => {
                 self.on_heartbeat(now, heartbeat);
             }
-            Message::Heartbeat(_) => {}
-            Message::Silent(silent) => self.on_silent(now, &silent),
-            Message::Lease(lease) => self.agent_input(agent::Input::Lease(lease)),
-            Message::HandOver(order) => self.on_hand_over(now, order, effects),
-            Message::Hello(hello) => self.on_hello(now, from, hello, effects),
-            Message::Join(process, address) => self.on_join(from.node, process, address, effects),
-            Message::Forget(node) => self.forget(node, effects),
-            Message::Forgotten(node, cluster) => {
+            ControlMessage::Heartbeat(_) => {}
+            ControlMessage::Silent(silent) => self.on_silent(now, &silent),
+            ControlMessage::Lease(lease) => self.agent_input(agent::AgentInput::Lease(lease)),
+            ControlMessage::HandOver(order) => self.on_hand_over(now, order, effects),
+            ControlMessage::Hello(hello) => self.on_hello(now, from, hello, effects),
+            ControlMessage::Join(process, address) => self.on_join(from.node, process, address, effects),
+            ControlMessage::Forget(node) => self.forget(node, effects),
+            ControlMessage::Forgotten(node, cluster) => {
                 let is_us = node == self.me().node && Some(cluster) == self.around.cluster;
                 if is_us && self.is_lonely() {
-                    effects.push(Effect::StartOver);
+                    effects.push(NodeEffect::StartOver);
                 }
             }
-            Message::Refounded(cluster, address) if self.is_lonely() => {
-                effects.push(Effect::Rejoin(cluster, address));
+            ControlMessage::Refounded(cluster, address) if self.is_lonely() => {
+                effects.push(NodeEffect::Rejoin(cluster, address));
             }
-            Message::Refounded(..) => {}
+            ControlMessage::Refounded(..) => {}
         }
     }
 
-    fn step_controller(&mut self, now: Time, input: controller::Input, effects: &mut Vec<Effect>) {
+    fn step_controller(
+        &mut self,
+        now: Time,
+        input: controller::ControllerInput,
+        effects: &mut Vec<NodeEffect>,
+    ) {
         let mut wanted = Vec::new();
         self.controller.step(now, input, &mut wanted);
         let me = self.me().node;
         for effect in wanted {
             match effect {
-                controller::Effect::Propose(entry) => effects.push(Effect::Propose(entry)),
-                controller::Effect::Lease(lease) if lease.to.node == me => {
-                    self.agent_input(agent::Input::Lease(lease));
+                controller::ControllerEffect::Propose(entry) => effects.push(NodeEffect::Propose(entry)),
+                controller::ControllerEffect::Lease(lease) if lease.to.node == me => {
+                    self.agent_input(agent::AgentInput::Lease(lease));
                 }
-                controller::Effect::Lease(lease) => {
-                    effects.push(Effect::Tell(vec![lease.to.node], Message::Lease(lease)));
+                controller::ControllerEffect::Lease(lease) => {
+                    effects.push(NodeEffect::Tell(vec![lease.to.node], ControlMessage::Lease(lease)));
                 }
-                controller::Effect::HandOver(order) if order.primary.node == me => {
+                controller::ControllerEffect::HandOver(order) if order.primary.node == me => {
                     self.on_hand_over(now, order, effects);
                 }
-                controller::Effect::HandOver(order) => {
-                    effects.push(Effect::Tell(vec![order.primary.node], Message::HandOver(order)));
+                controller::ControllerEffect::HandOver(order) => {
+                    effects.push(NodeEffect::Tell(vec![order.primary.node], ControlMessage::HandOver(order)));
                 }
-                controller::Effect::Voters(voters) => self.changes.want_voters(now, voters),
-                controller::Effect::Event(event) => effects.push(Effect::Event(event)),
+                controller::ControllerEffect::Voters(voters) => self.changes.want_voters(now, voters),
+                controller::ControllerEffect::Event(event) => effects.push(NodeEffect::Event(event)),
             }
         }
     }

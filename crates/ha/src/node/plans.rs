@@ -1,29 +1,28 @@
-//! What operators want, and planned changes of primary: before a handover begins, writes are held, and those that were
-//! admitted before have ended. So the end of the log is the end, and every write that was executed here is acknowledged
-//! before this node stops serving.
+//! Operator requests and planned failovers. Before a handover, new writes are held and admitted ones finish. The log
+//! then no longer grows, and every executed write is acknowledged before this node stops serving.
 
-use super::{Effect, Node, Order};
+use super::{DataOrder, HaNode, NodeEffect};
 use crate::agent;
 use crate::controller;
 use crate::ids::{Epoch, NodeId, Process};
-use crate::message::{HandOver, Message};
+use crate::message::{ControlMessage, HandoverRequest};
 use crate::time::Time;
 use crate::topology::Topology;
 use std::collections::BTreeSet;
 
-/// What an operator, or the process itself, may want.
+/// A request to the control plane from an operator or from the process itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Request {
+pub enum OperatorRequest {
     /// Another primary, as planned.
     FailOver {
-        /// Who is to lead; nobody: whoever has everything first.
+        /// The successor; `None` for the first replica that catches up.
         to: Option<NodeId>,
-        /// Whether this node is about to stop.
+        /// True if this node is about to stop.
         leaving: bool,
     },
     /// This node, a replica, is about to stop: it leaves the in-sync set first.
     Leave,
-    /// It does not stop after all.
+    /// Cancels an announced stop.
     Stay,
     /// The node is gone for good.
     Forget(NodeId),
@@ -31,38 +30,38 @@ pub enum Request {
     Refound(u128),
 }
 
-/// A handover that begins when every thread that serves clients has been between two batches.
+/// A pending handover that waits for every worker thread to finish its current batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Drain {
+pub(super) struct WriteDrain {
     number: u64,
     to: Option<NodeId>,
     leaving: bool,
     since: Time,
 }
 
-/// A planned change of primary that was asked for here, of this epoch, until it is given up.
+/// A failover of one epoch that was requested on this node and is retried until a deadline.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Plan {
+pub(super) struct PlannedFailover {
     epoch: Epoch,
     to: Option<NodeId>,
     until: Time,
 }
 
-/// What a planned change of primary depends on, as one node sees it.
+/// The state from which a node judges whether a planned failover is possible.
 #[derive(Debug, Clone, Copy)]
-pub struct Outlook<'a> {
+pub struct FailoverCheck<'a> {
     /// The node that is asked.
     pub me: NodeId,
-    /// The facts.
+    /// The topology.
     pub topology: &'a Topology,
-    /// Whether nothing can be agreed on.
+    /// True while this node cannot reach a majority.
     pub is_cut_off: bool,
     /// In-sync members that do not get what the primary writes.
     pub cannot_follow: &'a BTreeSet<NodeId>,
 }
 
-impl Outlook<'_> {
-    /// Whether another primary can be had, this one if it is named.
+impl FailoverCheck<'_> {
+    /// Checks that a failover is possible, to the node `to` if given.
     ///
     /// # Errors
     /// Why it cannot.
@@ -105,32 +104,34 @@ impl Outlook<'_> {
     }
 }
 
-impl Node {
-    /// Does what an operator wants, or begins to.
+impl HaNode {
+    /// Carries out or starts an operator's request.
     ///
     /// # Errors
     /// Why it does not.
     pub fn request(
         &mut self,
         now: Time,
-        request: Request,
-        effects: &mut Vec<Effect>,
+        request: OperatorRequest,
+        effects: &mut Vec<NodeEffect>,
     ) -> Result<(), &'static str> {
         self.last_activity = now;
         match request {
-            Request::FailOver { leaving: true, .. } | Request::Leave => {
+            OperatorRequest::FailOver { leaving: true, .. } | OperatorRequest::Leave => {
                 self.leaves_until = Some(now.plus(self.timing.handover.times(2)));
             }
-            Request::Stay => self.leaves_until = None,
-            Request::FailOver { .. } | Request::Forget(_) | Request::Refound(_) => {}
+            OperatorRequest::Stay => self.leaves_until = None,
+            OperatorRequest::FailOver { .. } | OperatorRequest::Forget(_) | OperatorRequest::Refound(_) => {}
         }
         match request {
-            Request::FailOver { to, leaving } => self.fail_over(now, to, leaving, effects)?,
-            Request::Leave => self.agent_input(agent::Input::Leaving),
-            Request::Stay => self.stay(effects),
-            Request::Forget(node) if self.topology.members.contains_key(&node) => self.forget(node, effects),
-            Request::Forget(_) => return Err("unknown node"),
-            Request::Refound(cluster) => self.refound(now, cluster)?,
+            OperatorRequest::FailOver { to, leaving } => self.fail_over(now, to, leaving, effects)?,
+            OperatorRequest::Leave => self.agent_input(agent::AgentInput::Leaving),
+            OperatorRequest::Stay => self.stay(effects),
+            OperatorRequest::Forget(node) if self.topology.members.contains_key(&node) => {
+                self.forget(node, effects)
+            }
+            OperatorRequest::Forget(_) => return Err("unknown node"),
+            OperatorRequest::Refound(cluster) => self.refound(now, cluster)?,
         }
         self.settle(now, effects);
         Ok(())
@@ -141,9 +142,9 @@ impl Node {
         now: Time,
         to: Option<NodeId>,
         leaving: bool,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<NodeEffect>,
     ) -> Result<(), &'static str> {
-        let outlook = Outlook {
+        let outlook = FailoverCheck {
             me: self.me().node,
             topology: &self.topology,
             is_cut_off: self.is_lonely(),
@@ -154,46 +155,53 @@ impl Node {
         if shard.primary == self.me() {
             self.begin_handover(now, to, leaving, effects);
         } else {
-            self.plan = Some(Plan { epoch: shard.epoch, to, until: now.plus(self.timing.handover) });
+            self.plan =
+                Some(PlannedFailover { epoch: shard.epoch, to, until: now.plus(self.timing.handover) });
             self.pursue_plan(now, effects);
         }
         Ok(())
     }
 
-    /// The order may get lost: it is given until the epoch changes.
-    pub(super) fn pursue_plan(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let Some(Plan { epoch, to, until }) = self.plan else { return };
+    /// Repeats the handover request until the epoch changes, because messages may be lost.
+    pub(super) fn pursue_plan(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let Some(PlannedFailover { epoch, to, until }) = self.plan else { return };
         let shard = self.topology.shard_of(self.me().node).map(|(_, shard)| shard);
         match shard.filter(|shard| shard.epoch == epoch && now < until) {
             Some(shard) => {
-                let order = HandOver { primary: shard.primary, epoch, to };
-                effects.push(Node::tell(shard.primary.node, Message::HandOver(order)));
+                let order = HandoverRequest { primary: shard.primary, epoch, to };
+                effects.push(HaNode::tell(shard.primary.node, ControlMessage::HandOver(order)));
             }
             None => self.plan = None,
         }
     }
 
-    pub(super) fn on_hand_over(&mut self, now: Time, order: HandOver, effects: &mut Vec<Effect>) {
+    pub(super) fn on_hand_over(&mut self, now: Time, order: HandoverRequest, effects: &mut Vec<NodeEffect>) {
         if order.primary == self.me() && self.agent.leads() == Some(order.epoch) {
             self.begin_handover(now, order.to, false, effects);
         }
     }
 
     /// Begins a handover, unless one has begun.
-    fn begin_handover(&mut self, now: Time, to: Option<NodeId>, leaving: bool, effects: &mut Vec<Effect>) {
+    fn begin_handover(
+        &mut self,
+        now: Time,
+        to: Option<NodeId>,
+        leaving: bool,
+        effects: &mut Vec<NodeEffect>,
+    ) {
         if self.drain.is_some() || !self.is_serving() {
             return;
         }
         self.asked += 1;
         let number = self.asked;
-        self.drain = Some(Drain { number, to, leaving, since: now });
+        self.drain = Some(WriteDrain { number, to, leaving, since: now });
         // Writes are held before it is asked whether those before have ended.
         self.tell_data(effects);
-        effects.push(Effect::Drain(number));
+        effects.push(NodeEffect::Drain(number));
     }
 
     /// Hands over as soon as one that may lead has everything, if this node only stands in for it.
-    pub(super) fn hand_data_on(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    pub(super) fn hand_data_on(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let topology = &self.topology;
         let may_lead = |process: Process| {
             topology.members.get(&process.node).is_some_and(|member| member.announcement.priority != 0)
@@ -205,36 +213,38 @@ impl Node {
         }
     }
 
-    /// No write is running: the agent may begin, knowing the end of the log.
+    /// Starts the agent's handover once no write is running, so that the end of the log is final.
     pub(super) fn hand_over_if_drained(&mut self, drained: u64) {
         let Some(drain) = &mut self.drain else { return };
         if drain.number <= drained {
             // Not again. Writes are held until the agent says so itself.
             drain.number = u64::MAX;
             let (to, leaving) = (drain.to, drain.leaving);
-            self.agent_input(agent::Input::HandOver { to, leaving });
+            self.agent_input(agent::AgentInput::HandOver { to, leaving });
         }
     }
 
-    /// Some command runs for so long that writes cannot wait for it.
+    /// Cancels the drain if a command runs too long for held writes to wait.
     pub(super) fn give_up_drain(&mut self, now: Time) {
         let limit = self.timing.handover;
         self.drain.take_if(|drain| now.since(drain.since) > limit);
     }
 
-    fn stay(&mut self, effects: &mut Vec<Effect>) {
+    fn stay(&mut self, effects: &mut Vec<NodeEffect>) {
         let shard = self.topology.shard_of(self.me().node).map(|(id, _)| id);
         if let (Some((primary, epoch)), Some(shard)) = (self.agent.follows(), shard) {
-            self.order(Order::Follow { me: self.me(), shard, primary, epoch }, effects);
+            self.order(DataOrder::Follow { me: self.me(), shard, primary, epoch }, effects);
         }
     }
 
-    /// The controller does it; who is not the leader passes it on.
-    pub(super) fn forget(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
+    /// Asks the controller to remove a node. A node that is not the leader forwards the request.
+    pub(super) fn forget(&mut self, node: NodeId, effects: &mut Vec<NodeEffect>) {
         if self.standing.leads {
-            self.controller_input(controller::Input::Request(controller::Request::Forget(node)));
+            self.controller_input(controller::ControllerInput::Request(
+                controller::ControllerRequest::Forget(node),
+            ));
         } else if let Some(leader) = self.standing.leader {
-            effects.push(Node::tell(leader, Message::Forget(node)));
+            effects.push(HaNode::tell(leader, ControlMessage::Forget(node)));
         }
     }
 }

@@ -1,30 +1,31 @@
-//! What the data threads are told: whether they serve, until when, what is released, what becomes of writes.
+//! Instructions to the data threads: the lease deadline, the released offset and the admission of writes.
 
-use super::{Effect, Node, Order};
-use crate::agent::{self, Writes};
+use super::{DataOrder, HaNode, NodeEffect};
+use crate::agent::{self, WriteAdmission};
 use crate::ids::Epoch;
-use crate::message::Message;
-use crate::rules::Rule;
+use crate::message::ControlMessage;
+use crate::rules::SafetyRule;
 use crate::time::Time;
 
-/// Leading an epoch.
+/// The epoch in which this node is primary, with its lease and commit offset.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Leading {
+pub(super) struct PrimaryEpoch {
     /// The order to the data plane.
     order: u64,
     epoch: Epoch,
     /// The end of the lease, once there is one.
     lease: Option<Time>,
-    /// What is committed.
+    /// The commit offset.
     committed: u64,
 }
 
-/// What the data threads know. At first nothing is known of them: a node of the same process may have led before.
+/// The instructions last sent to the data threads. Unknown at first, because an earlier node in this process may have
+/// been primary.
 #[derive(Debug, Default)]
-pub(super) struct KnownToDataThreads {
-    /// What the agent wants to become of writes.
-    wanted: Option<Writes>,
-    writes: Option<Writes>,
+pub(super) struct ServingState {
+    /// The admission of writes that the agent asks for.
+    wanted: Option<WriteAdmission>,
+    writes: Option<WriteAdmission>,
     released: Option<u64>,
     /// Until when they serve; nothing: they do not.
     until: Option<Time>,
@@ -32,33 +33,33 @@ pub(super) struct KnownToDataThreads {
     watches: Option<bool>,
 }
 
-impl KnownToDataThreads {
-    /// The log has begun anew. What is released counts for a hold that began after that.
+impl ServingState {
+    /// Records that the log has restarted. Releases count only for a hold that began afterwards.
     pub(super) fn log_has_begun(&mut self) {
         self.holds = None;
     }
 }
 
-impl Node {
-    /// Whether the data threads serve clients, as far as they were told.
+impl HaNode {
+    /// True if the data threads were told to serve clients.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.told.until.is_some()
     }
 
-    /// Everything that is committed in the epoch this node leads in.
+    /// Returns the commit offset of the epoch in which this node is primary.
     #[must_use]
     pub fn committed(&self) -> Option<u64> {
         self.agent.committed()
     }
 
-    pub(super) fn step_agent(&mut self, now: Time, input: agent::Input, effects: &mut Vec<Effect>) {
-        let ends_drain = matches!(input, agent::Input::HandOver { .. });
+    pub(super) fn step_agent(&mut self, now: Time, input: agent::AgentInput, effects: &mut Vec<NodeEffect>) {
+        let ends_drain = matches!(input, agent::AgentInput::HandOver { .. });
         let mut wanted = Vec::new();
         self.agent.step(now, input, &mut wanted);
         // Before an offer leaves, replies wait for who is offered. They wait until a fence has fallen: what was executed
         // before it has no reply yet.
-        if self.is_to_hold() || !self.rules.hold(Rule::OnlyReleased) {
+        if self.is_to_hold() || !self.rules.hold(SafetyRule::OnlyReleased) {
             self.hold_as_needed(effects);
         }
         for effect in wanted {
@@ -72,8 +73,8 @@ impl Node {
         self.tell_data(effects);
     }
 
-    fn on_agent(&mut self, now: Time, effect: agent::Effect, effects: &mut Vec<Effect>) {
-        use agent::Effect as Wanted;
+    fn on_agent(&mut self, now: Time, effect: agent::AgentEffect, effects: &mut Vec<NodeEffect>) {
+        use agent::AgentEffect as Wanted;
         let me = self.me();
         let changes_role = matches!(effect, Wanted::Lead { .. } | Wanted::Follow { .. } | Wanted::Rest);
         let drops_data = matches!(effect, Wanted::NewLife(_) | Wanted::Discard | Wanted::Empty);
@@ -81,25 +82,25 @@ impl Node {
         match effect {
             Wanted::Heartbeat(heartbeat) => self.send_heartbeat(now, heartbeat, effects),
             Wanted::Lead { shard, epoch } => {
-                let order = self.order(Order::Lead { me, shard, epoch }, effects);
-                self.leading = Some(Leading { order, epoch, lease: None, committed: 0 });
+                let order = self.order(DataOrder::Lead { me, shard, epoch }, effects);
+                self.leading = Some(PrimaryEpoch { order, epoch, lease: None, committed: 0 });
                 self.told.released = None;
             }
             Wanted::Follow { shard, primary, epoch } => {
                 self.leading = None;
-                self.order(Order::Follow { me, shard, primary, epoch }, effects);
+                self.order(DataOrder::Follow { me, shard, primary, epoch }, effects);
             }
             Wanted::Rest => {
                 self.leading = None;
-                self.order(Order::Rest, effects);
+                self.order(DataOrder::Rest, effects);
             }
             Wanted::Serve { epoch, until } => {
                 if let Some(leading) = self.leading.as_mut().filter(|leading| leading.epoch == epoch) {
                     leading.lease = Some(until);
                 }
             }
-            Wanted::Lapse => self.stop_serving(Effect::Lapse, effects),
-            Wanted::Fence => self.stop_serving(Effect::Fence, effects),
+            Wanted::Lapse => self.stop_serving(NodeEffect::Lapse, effects),
+            Wanted::Fence => self.stop_serving(NodeEffect::Fence, effects),
             Wanted::Commit { epoch, offset } => {
                 if let Some(leading) = &mut self.leading {
                     assert_eq!(epoch, leading.epoch, "rule 5: offsets count in their own epoch only");
@@ -113,16 +114,16 @@ impl Node {
             }
             Wanted::Writes(writes) => self.told.wanted = Some(writes),
             Wanted::NewLife(incarnation) => {
-                effects.push(Effect::NewLife(incarnation));
-                self.order(Order::NewLife(me), effects);
+                effects.push(NodeEffect::NewLife(incarnation));
+                self.order(DataOrder::NewLife(me), effects);
             }
-            Wanted::Discard => self.discard = self.order(Order::Discard, effects),
+            Wanted::Discard => self.discard = self.order(DataOrder::Discard, effects),
             Wanted::Empty => self.empty(effects),
-            Wanted::Event(event) => effects.push(Effect::Event(event)),
+            Wanted::Event(event) => effects.push(NodeEffect::Event(event)),
         }
     }
 
-    fn stop_serving(&mut self, how: Effect, effects: &mut Vec<Effect>) {
+    fn stop_serving(&mut self, how: NodeEffect, effects: &mut Vec<NodeEffect>) {
         if let Some(leading) = &mut self.leading {
             leading.lease = None;
         }
@@ -134,31 +135,32 @@ impl Node {
         self.agent.leads().is_some() && !self.agent.acknowledges_at_once()
     }
 
-    /// Rule 3: replies wait for the commit offset while this node leads, unless they are not to wait for anybody. Where no
-    /// acknowledgement moves that offset, every write is looked at.
-    fn hold_as_needed(&mut self, effects: &mut Vec<Effect>) {
+    /// Rule 3: makes replies wait for the commit offset while this node is primary, unless acknowledgements are local.
+    /// If no replica advances that offset, every write is reported.
+    fn hold_as_needed(&mut self, effects: &mut Vec<NodeEffect>) {
         let holds = self.is_to_hold();
         if self.told.holds != Some(holds) {
             self.told.holds = Some(holds);
             // Whoever begins to hold has heard of no release.
             self.told.released = None;
-            effects.push(Effect::Hold(holds));
+            effects.push(NodeEffect::Hold(holds));
         }
         let watches = holds && self.agent.is_alone();
         if self.told.watches != Some(watches) {
             self.told.watches = Some(watches);
-            effects.push(Effect::WatchEnd(watches));
+            effects.push(NodeEffect::WatchEnd(watches));
         }
     }
 
-    /// A lease counts once the data plane leads in its epoch. What it means for clients comes last.
-    pub(super) fn tell_data(&mut self, effects: &mut Vec<Effect>) {
-        let writes = if self.drain.is_some() { Some(Writes::ReplyWait) } else { self.told.wanted };
+    /// Sends changed instructions to the data threads. A lease counts once the data plane leads in its epoch, and is
+    /// passed on last.
+    pub(super) fn tell_data(&mut self, effects: &mut Vec<NodeEffect>) {
+        let writes = if self.drain.is_some() { Some(WriteAdmission::ReplyWait) } else { self.told.wanted };
         if writes != self.told.writes {
             self.told.writes = writes;
-            effects.extend(writes.map(Effect::Writes));
+            effects.extend(writes.map(NodeEffect::Writes));
         }
-        let Some(Leading { order, lease: Some(until), committed, .. }) = self.leading else { return };
+        let Some(PrimaryEpoch { order, lease: Some(until), committed, .. }) = self.leading else { return };
         if self.done < order {
             return;
         }
@@ -166,19 +168,19 @@ impl Node {
         self.release(committed, effects);
         if self.told.until != Some(until) {
             self.told.until = Some(until);
-            effects.push(Effect::Serve(until));
+            effects.push(NodeEffect::Serve(until));
         }
     }
 
-    fn release(&mut self, committed: u64, effects: &mut Vec<Effect>) {
+    fn release(&mut self, committed: u64, effects: &mut Vec<NodeEffect>) {
         if self.told.released.is_none_or(|released| released < committed) {
             self.told.released = Some(committed);
-            effects.push(Effect::Release(committed));
+            effects.push(NodeEffect::Release(committed));
         }
     }
 
     /// Sends one message to one node.
-    pub(super) fn tell(node: crate::ids::NodeId, message: Message) -> Effect {
-        Effect::Tell(vec![node], message)
+    pub(super) fn tell(node: crate::ids::NodeId, message: ControlMessage) -> NodeEffect {
+        NodeEffect::Tell(vec![node], message)
     }
 }

@@ -1,11 +1,11 @@
-//! One node, told what happens around it.
+//! Tests of one node with scripted inputs.
 
 use super::*;
 use crate::entry::ShardChange;
-use crate::event::Cause;
+use crate::event::FailoverCause;
 use crate::ids::Mandate;
 use crate::message::{Heartbeat, Lease};
-use crate::topology::{Holder, ONLY_SHARD};
+use crate::topology::{MandateHolder, ONLY_SHARD};
 
 fn process(node: u64, incarnation: u64) -> Process {
     Process { node: NodeId(node), incarnation: Incarnation(incarnation) }
@@ -20,21 +20,21 @@ fn announcement(node: u64) -> Announcement {
     }
 }
 
-fn sender(node: u64, cluster: Option<u128>) -> Sender {
-    Sender { node: NodeId(node), address: format!("p{node}:1"), cluster }
+fn sender(node: u64, cluster: Option<u128>) -> MessageSender {
+    MessageSender { node: NodeId(node), address: format!("p{node}:1"), cluster }
 }
 
-/// Node 1, and the facts of a deployment of three that it leads.
-struct Bench {
-    node: Node,
+/// Node 1, and the topology of a deployment of three that it leads.
+struct NodeFixture {
+    node: HaNode,
     topology: Topology,
     now: Time,
-    around: Surroundings,
+    around: LocalStatus,
 }
 
-impl Bench {
-    fn new(initialised: bool) -> Bench {
-        let beginning = Beginning {
+impl NodeFixture {
+    fn new(initialised: bool) -> NodeFixture {
+        let beginning = NodeSetup {
             me: process(1, 1),
             announcement: announcement(1),
             timing: Timing::default(),
@@ -44,30 +44,33 @@ impl Bench {
             promised: (0, None),
             initialised,
             asked: 7,
-            rules: Rules::default(),
+            rules: SafetyRules::default(),
         };
         let now = Time(1_000_000);
-        let around = Surroundings {
+        let around = LocalStatus {
             writable: true,
             priority: 100,
             initialised,
             cluster: initialised.then_some(9),
-            leader_heard: initialised.then_some(Span(0)),
-            ..Surroundings::default()
+            leader_heard: initialised.then_some(TimeSpan(0)),
+            ..LocalStatus::default()
         };
-        let mut bench = Bench { node: Node::new(now, beginning), topology: Topology::default(), now, around };
-        bench.tell(Input::Addresses((1..=3).map(|node| format!("p{node}:1")).collect()));
+        let mut bench =
+            NodeFixture { node: HaNode::new(now, beginning), topology: Topology::default(), now, around };
+        bench.tell(NodeInput::Addresses((1..=3).map(|node| format!("p{node}:1")).collect()));
         bench
     }
 
     /// All in sync. The data plane has not done anything yet.
-    fn leading() -> Bench {
-        let mut bench = Bench::new(true);
+    fn leading() -> NodeFixture {
+        let mut bench = NodeFixture::new(true);
         bench.tick(0);
-        let mut entries = vec![Entry::Mandate { holder: Holder { process: process(2, 1), tenure: 1 } }];
-        let announce = |node| Entry::Announce { process: process(node, 1), announcement: announcement(node) };
+        let mut entries =
+            vec![TopologyEntry::Mandate { holder: MandateHolder { process: process(2, 1), tenure: 1 } }];
+        let announce =
+            |node| TopologyEntry::Announce { process: process(node, 1), announcement: announcement(node) };
         entries.extend((1..=3).map(announce));
-        entries.push(Entry::CreateShard {
+        entries.push(TopologyEntry::CreateShard {
             mandate: Mandate(1),
             shard: ONLY_SHARD,
             primary: process(1, 1),
@@ -75,7 +78,7 @@ impl Bench {
             slots: Vec::new(),
         });
         for entry in &entries {
-            bench.topology.apply(entry, Rules::default()).unwrap();
+            bench.topology.apply(entry, SafetyRules::default()).unwrap();
         }
         for node in 2..=3 {
             let version = bench.topology.shards[&ONLY_SHARD].version;
@@ -84,9 +87,9 @@ impl Bench {
         bench
     }
 
-    /// The same with a lease, and the data plane ready.
-    fn serving() -> Bench {
-        let mut bench = Bench::leading();
+    /// Like `leading`, with a lease and a ready data plane.
+    fn serving() -> NodeFixture {
+        let mut bench = NodeFixture::leading();
         let number = order(&bench.apply());
         bench.lease();
         bench.news(number, 0, 10, &[(2, 10), (3, 10)]);
@@ -96,36 +99,36 @@ impl Bench {
 
     fn change(&mut self, change: ShardChange) {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
-        let entry = Entry::Change { mandate: Mandate(1), shard: ONLY_SHARD, epoch, change };
-        self.topology.apply(&entry, Rules::default()).unwrap();
+        let entry = TopologyEntry::Change { mandate: Mandate(1), shard: ONLY_SHARD, epoch, change };
+        self.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
 
-    fn tell(&mut self, input: Input) -> Vec<Effect> {
+    fn tell(&mut self, input: NodeInput) -> Vec<NodeEffect> {
         let mut effects = Vec::new();
         self.node.step(self.now, input, &mut effects);
         effects
     }
 
-    fn tick(&mut self, millis: u64) -> Vec<Effect> {
-        self.now = self.now.plus(Span::millis(millis));
-        self.tell(Input::Tick(self.around.clone()))
+    fn tick(&mut self, millis: u64) -> Vec<NodeEffect> {
+        self.now = self.now.plus(TimeSpan::millis(millis));
+        self.tell(NodeInput::Tick(self.around.clone()))
     }
 
-    fn apply(&mut self) -> Vec<Effect> {
-        self.tell(Input::Applied(Arc::new(self.topology.clone())))
+    fn apply(&mut self) -> Vec<NodeEffect> {
+        self.tell(NodeInput::Applied(Arc::new(self.topology.clone())))
     }
 
-    fn lease(&mut self) -> Vec<Effect> {
+    fn lease(&mut self) -> Vec<NodeEffect> {
         let epoch = self.topology.shards[&ONLY_SHARD].epoch;
-        let (to, sent, left) = (self.node.me(), self.now, Span::millis(400));
+        let (to, sent, left) = (self.node.me(), self.now, TimeSpan::millis(400));
         let lease = Lease { to, shard: ONLY_SHARD, epoch, sent, left };
-        self.tell(Input::Message(sender(2, Some(9)), Message::Lease(lease)))
+        self.tell(NodeInput::Message(sender(2, Some(9)), ControlMessage::Lease(lease)))
     }
 
-    fn news(&mut self, done: u64, drained: u64, end: u64, acks: &[(u64, u64)]) -> Vec<Effect> {
+    fn news(&mut self, done: u64, drained: u64, end: u64, acks: &[(u64, u64)]) -> Vec<NodeEffect> {
         let acks = acks.iter().map(|(node, offset)| (process(*node, 1), Epoch(1), *offset)).collect();
-        let position = Some(Position { epoch: Epoch(1), offset: end });
-        self.tell(Input::News(News {
+        let position = Some(ShardPosition { epoch: Epoch(1), offset: end });
+        self.tell(NodeInput::News(DataReport {
             done,
             drained,
             resync: None,
@@ -137,119 +140,136 @@ impl Bench {
         }))
     }
 
-    fn request(&mut self, request: Request) -> (Result<(), &'static str>, Vec<Effect>) {
+    fn request(&mut self, request: OperatorRequest) -> (Result<(), &'static str>, Vec<NodeEffect>) {
         let mut effects = Vec::new();
         (self.node.request(self.now, request, &mut effects), effects)
     }
 }
 
 /// The number of the last order.
-fn order(effects: &[Effect]) -> u64 {
-    let number = |effect: &Effect| if let Effect::Order(number, _) = effect { Some(*number) } else { None };
+fn order(effects: &[NodeEffect]) -> u64 {
+    let number =
+        |effect: &NodeEffect| if let NodeEffect::Order(number, _) = effect { Some(*number) } else { None };
     effects.iter().rev().find_map(number).expect("an order")
 }
 
-fn place(effects: &[Effect], is_it: impl Fn(&Effect) -> bool) -> usize {
+fn place(effects: &[NodeEffect], is_it: impl Fn(&NodeEffect) -> bool) -> usize {
     effects.iter().position(is_it).unwrap_or_else(|| panic!("not among {effects:?}"))
 }
 
 #[test]
 fn it_serves_once_the_data_plane_leads() {
-    let mut bench = Bench::leading();
+    let mut bench = NodeFixture::leading();
     let effects = bench.apply();
     let number = order(&effects);
     assert!(number > 7, "numbers go on where the last node of the process stopped");
-    assert!(effects.contains(&Effect::Hold(true)));
-    assert_eq!(bench.lease(), [Effect::Writes(Writes::Allowed)], "not before the data plane is there");
+    assert!(effects.contains(&NodeEffect::Hold(true)));
+    assert_eq!(
+        bench.lease(),
+        [NodeEffect::Writes(WriteAdmission::Allowed)],
+        "not before the data plane is there"
+    );
     let effects = bench.news(number, 0, 10, &[(2, 10), (3, 8)]);
-    place(&effects, |effect| matches!(effect, Effect::Serve(_)));
-    assert!(bench.news(number, 0, 10, &[(3, 10)]).contains(&Effect::Release(10)));
+    place(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
+    assert!(bench.news(number, 0, 10, &[(3, 10)]).contains(&NodeEffect::Release(10)));
 }
 
 #[test]
 fn what_a_former_node_of_the_process_held_is_let_go() {
-    let effects = Bench::new(true).tick(0);
-    assert!(effects.contains(&Effect::Hold(false)) && effects.contains(&Effect::WatchEnd(false)));
+    let effects = NodeFixture::new(true).tick(0);
+    assert!(effects.contains(&NodeEffect::Hold(false)) && effects.contains(&NodeEffect::WatchEnd(false)));
 }
 
 #[test]
 fn nothing_is_released_once_the_lease_is_over() {
-    let mut bench = Bench::serving();
-    bench.now = bench.now.plus(Span::millis(400));
+    let mut bench = NodeFixture::serving();
+    bench.now = bench.now.plus(TimeSpan::millis(400));
     let effects = bench.news(0, 0, 20, &[(2, 20), (3, 20)]);
-    assert!(effects.contains(&Effect::Lapse), "noticed with whatever comes first: {effects:?}");
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Release(_))));
+    assert!(effects.contains(&NodeEffect::Lapse), "noticed with whatever comes first: {effects:?}");
+    assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_))));
     let effects = bench.lease();
-    let release = place(&effects, |effect| *effect == Effect::Release(20));
-    assert!(release < place(&effects, |effect| matches!(effect, Effect::Serve(_))), "{effects:?}");
+    let release = place(&effects, |effect| *effect == NodeEffect::Release(20));
+    assert!(release < place(&effects, |effect| matches!(effect, NodeEffect::Serve(_))), "{effects:?}");
 }
 
 #[test]
 fn a_successor_is_heard_of_before_the_lease_ends() {
-    let mut bench = Bench::serving();
+    let mut bench = NodeFixture::serving();
     bench.news(0, 0, 20, &[]);
-    let cause = Cause::Blocked(Span::millis(1));
+    let cause = FailoverCause::Blocked(TimeSpan::millis(1));
     bench.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: true, cause });
     let effects = bench.apply();
-    let fence = place(&effects, |effect| *effect == Effect::Fence);
-    assert!(fence < place(&effects, |effect| *effect == Effect::Hold(false)), "else a reply slips through");
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Release(_) | Effect::Serve(_))));
+    let fence = place(&effects, |effect| *effect == NodeEffect::Fence);
+    assert!(
+        fence < place(&effects, |effect| *effect == NodeEffect::Hold(false)),
+        "else a reply slips through"
+    );
+    assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_) | NodeEffect::Serve(_))));
 }
 
 #[test]
 fn a_handover_begins_when_no_write_is_running() {
-    let mut bench = Bench::serving();
-    let (outcome, effects) = bench.request(Request::FailOver { to: None, leaving: false });
+    let mut bench = NodeFixture::serving();
+    let (outcome, effects) = bench.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
-    let [Effect::Writes(Writes::ReplyWait), Effect::Drain(number)] = effects[..] else {
+    let [NodeEffect::Writes(WriteAdmission::ReplyWait), NodeEffect::Drain(number)] = effects[..] else {
         panic!("{effects:?}");
     };
     // A write that was running has ended meanwhile.
     let effects = bench.news(0, number, 11, &[(2, 10), (3, 10)]);
-    assert!(!effects.iter().any(|effect| matches!(effect, Effect::Writes(_) | Effect::Fence)), "{effects:?}");
+    assert!(
+        !effects.iter().any(|effect| matches!(effect, NodeEffect::Writes(_) | NodeEffect::Fence)),
+        "{effects:?}"
+    );
     let effects = bench.news(0, number, 11, &[(2, 11), (3, 11)]);
-    let heartbeat = |effect: &Effect| matches!(effect, Effect::Tell(_, Message::Heartbeat(_)));
-    let fence = place(&effects, |effect| *effect == Effect::Fence);
-    assert!(place(&effects, |effect| *effect == Effect::Release(11)) < fence, "the last writers are told");
+    let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)));
+    let fence = place(&effects, |effect| *effect == NodeEffect::Fence);
+    assert!(
+        place(&effects, |effect| *effect == NodeEffect::Release(11)) < fence,
+        "the last writers are told"
+    );
     assert!(fence < place(&effects, heartbeat));
 }
 
 #[test]
 fn a_drain_that_does_not_end_is_given_up() {
-    let mut bench = Bench::serving();
-    bench.request(Request::FailOver { to: None, leaving: false }).0.unwrap();
+    let mut bench = NodeFixture::serving();
+    bench.request(OperatorRequest::FailOver { to: None, leaving: false }).0.unwrap();
     for _ in 0..8 {
         bench.tick(300);
         bench.lease();
     }
-    let (outcome, effects) = bench.request(Request::FailOver { to: None, leaving: false });
+    let (outcome, effects) = bench.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
-    assert!(effects.iter().any(|effect| matches!(effect, Effect::Drain(_))), "it can be asked for again");
+    assert!(effects.iter().any(|effect| matches!(effect, NodeEffect::Drain(_))), "it can be asked for again");
 }
 
 /// A heartbeat of another node, with the offset that it holds.
-fn says(bench: &mut Bench, node: u64, incarnation: u64, offset: u64) {
+fn says(bench: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
     let heartbeat = Heartbeat {
         from: process(node, incarnation),
         seq: bench.now.0,
         sent: bench.now,
         announcement: announcement(node),
-        position: Some(Position { epoch: Epoch(1), offset }),
-        stalled_for: Span(0),
+        position: Some(ShardPosition { epoch: Epoch(1), offset }),
+        stalled_for: TimeSpan(0),
         writable: true,
         leading: None,
     };
-    bench.tell(Input::Message(sender(node, Some(9)), Message::Heartbeat(Box::new(heartbeat))));
+    bench.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
 
-fn kept(effects: &[Effect]) -> Option<Option<u64>> {
-    effects.iter().rev().find_map(|effect| if let Effect::Keep(from) = effect { Some(*from) } else { None })
+fn kept(effects: &[NodeEffect]) -> Option<Option<u64>> {
+    effects
+        .iter()
+        .rev()
+        .find_map(|effect| if let NodeEffect::Keep(from) = effect { Some(*from) } else { None })
 }
 
 #[test]
 fn a_node_keeps_what_others_may_lack_whoever_leads_next() {
     const MEGABYTE: u64 = 1 << 20;
-    let mut bench = Bench::serving();
+    let mut bench = NodeFixture::serving();
     bench.news(0, 0, 900 * MEGABYTE, &[]);
     says(&mut bench, 2, 1, 7);
     says(&mut bench, 3, 1, 800 * MEGABYTE);
@@ -267,14 +287,14 @@ fn a_node_keeps_what_others_may_lack_whoever_leads_next() {
 
 #[test]
 fn who_may_not_lead_takes_no_writes_and_hands_over() {
-    let mut bench = Bench::leading();
+    let mut bench = NodeFixture::leading();
     bench.around.priority = 0;
     bench.tick(12);
     let number = order(&bench.apply());
-    assert!(bench.lease().contains(&Effect::Writes(Writes::ReplyWait)));
+    assert!(bench.lease().contains(&NodeEffect::Writes(WriteAdmission::ReplyWait)));
     let effects = bench.news(number, 0, 10, &[(2, 10), (3, 10)]);
-    place(&effects, |effect| matches!(effect, Effect::Serve(_)));
-    place(&bench.tick(12), |effect| matches!(effect, Effect::Drain(_)));
+    place(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
+    place(&bench.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
     // Whose setting was changed since takes writes as ever.
     bench.around.priority = 100;
     for _ in 0..8 {
@@ -286,100 +306,102 @@ fn who_may_not_lead_takes_no_writes_and_hands_over() {
 
 #[test]
 fn what_makes_no_sense_is_refused() {
-    let mut bench = Bench::new(true);
-    let any = Request::FailOver { to: None, leaving: false };
+    let mut bench = NodeFixture::new(true);
+    let any = OperatorRequest::FailOver { to: None, leaving: false };
     assert_eq!(bench.request(any).0, Err("there is no primary yet"));
-    let mut bench = Bench::serving();
-    let to = |node| Request::FailOver { to: Some(NodeId(node)), leaving: false };
+    let mut bench = NodeFixture::serving();
+    let to = |node| OperatorRequest::FailOver { to: Some(NodeId(node)), leaving: false };
     assert_eq!(bench.request(to(1)).0, Err("this node is the primary already"));
     assert_eq!(bench.request(to(7)).0, Err("this node is not in sync"));
-    assert_eq!(bench.request(Request::Forget(NodeId(7))).0, Err("unknown node"));
+    assert_eq!(bench.request(OperatorRequest::Forget(NodeId(7))).0, Err("unknown node"));
 }
 
 #[test]
 fn strangers_are_heard_only_where_they_ask_to_be_let_in() {
-    let mut bench = Bench::serving();
-    bench.tell(Input::Standing(Standing { leader: Some(NodeId(2)), ..Standing::default() }));
-    let forget = || Message::Forget(NodeId(3));
-    assert_eq!(bench.tell(Input::Message(sender(4, None), forget())), []);
-    assert_eq!(bench.tell(Input::Message(sender(4, Some(8)), forget())), []);
-    let told = |message| vec![Effect::Tell(vec![NodeId(2)], message)];
-    assert_eq!(bench.tell(Input::Message(sender(3, Some(9)), forget())), told(forget()));
-    let join = || Message::Join(process(4, 1), "p4:1".into());
-    let learn = Effect::Learn(process(4, 1), "p4:1".into());
-    let effects = bench.tell(Input::Message(sender(4, None), join()));
+    let mut bench = NodeFixture::serving();
+    bench.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), ..Standing::default() }));
+    let forget = || ControlMessage::Forget(NodeId(3));
+    assert_eq!(bench.tell(NodeInput::Message(sender(4, None), forget())), []);
+    assert_eq!(bench.tell(NodeInput::Message(sender(4, Some(8)), forget())), []);
+    let told = |message| vec![NodeEffect::Tell(vec![NodeId(2)], message)];
+    assert_eq!(bench.tell(NodeInput::Message(sender(3, Some(9)), forget())), told(forget()));
+    let join = || ControlMessage::Join(process(4, 1), "p4:1".into());
+    let learn = NodeEffect::Learn(process(4, 1), "p4:1".into());
+    let effects = bench.tell(NodeInput::Message(sender(4, None), join()));
     assert_eq!(effects, [learn.clone(), told(join()).remove(0)]);
-    assert_eq!(bench.tell(Input::Message(sender(3, Some(9)), join())), [learn], "not in a circle");
+    assert_eq!(bench.tell(NodeInput::Message(sender(3, Some(9)), join())), [learn], "not in a circle");
     bench.topology.forgotten.insert(NodeId(4));
     bench.apply();
-    let forgotten = Effect::TellAt("p4:1".into(), Message::Forgotten(NodeId(4), 9));
-    assert_eq!(bench.tell(Input::Message(sender(4, None), join())), [forgotten]);
+    let forgotten = NodeEffect::TellAt("p4:1".into(), ControlMessage::Forgotten(NodeId(4), 9));
+    assert_eq!(bench.tell(NodeInput::Message(sender(4, None), join())), [forgotten]);
 }
 
-/// The other two voters are gone, and whoever runs the deployment says that they do not come back.
+/// The other two voters are gone, and the operator declares them permanently lost.
 #[test]
 fn who_is_left_goes_on_under_another_name() {
-    let mut bench = Bench::serving();
-    assert_eq!(bench.request(Request::Refound(5)).0, Err("a majority of the nodes can be reached"));
+    let mut bench = NodeFixture::serving();
+    assert_eq!(bench.request(OperatorRequest::Refound(5)).0, Err("a majority of the nodes can be reached"));
     bench.around.leader_heard = None;
-    let heard = |bench: &mut Bench, seq| {
+    let heard = |bench: &mut NodeFixture, seq| {
         let heartbeat = Heartbeat {
             from: process(3, 1),
             seq,
             sent: bench.now,
             announcement: announcement(3),
             position: None,
-            stalled_for: Span(0),
+            stalled_for: TimeSpan(0),
             writable: true,
             leading: None,
         };
-        bench.tell(Input::Message(sender(3, Some(9)), Message::Heartbeat(Box::new(heartbeat))));
+        bench.tell(NodeInput::Message(sender(3, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
     };
     bench.tick(1000);
     heard(&mut bench, 1);
-    let (outcome, _) = bench.request(Request::Refound(5));
+    let (outcome, _) = bench.request(OperatorRequest::Refound(5));
     assert_eq!(outcome, Ok(()));
-    let refounded = Message::Refounded(5, announcement(1).peers);
+    let refounded = ControlMessage::Refounded(5, announcement(1).peers);
     let effects = bench.tick(20);
-    assert!(effects.contains(&Effect::Tell(vec![NodeId(3)], refounded.clone())), "{effects:?}");
+    assert!(effects.contains(&NodeEffect::Tell(vec![NodeId(3)], refounded.clone())), "{effects:?}");
     // It has gone ahead.
     let effects = bench.tick(600);
     let left = [(NodeId(1), Incarnation(1)), (NodeId(3), Incarnation(1))].into();
-    assert!(effects.contains(&Effect::Refound(5, left)), "{effects:?}");
+    assert!(effects.contains(&NodeEffect::Refound(5, left)), "{effects:?}");
     // What the other one does with it.
-    let effects = bench.tell(Input::Message(sender(3, Some(9)), refounded));
-    assert_eq!(effects, [Effect::Rejoin(5, announcement(1).peers)]);
+    let effects = bench.tell(NodeInput::Message(sender(3, Some(9)), refounded));
+    assert_eq!(effects, [NodeEffect::Rejoin(5, announcement(1).peers)]);
 }
 
 #[test]
 fn hellos_are_counted_over_restarts_without_a_clock() {
-    let hellos = |bench: &mut Bench| {
-        let effects: Vec<Effect> = (0..40).flat_map(|_| bench.tick(12)).collect();
-        let seq =
-            |effect: &Effect| if let Effect::Hello(_, hello, _) = effect { Some(hello.seq) } else { None };
+    let hellos = |bench: &mut NodeFixture| {
+        let effects: Vec<NodeEffect> = (0..40).flat_map(|_| bench.tick(12)).collect();
+        let seq = |effect: &NodeEffect| {
+            if let NodeEffect::Hello(_, hello, _) = effect { Some(hello.seq) } else { None }
+        };
         effects.iter().filter_map(seq).collect::<Vec<u64>>()
     };
-    let mut bench = Bench::new(false);
+    let mut bench = NodeFixture::new(false);
     let first = hellos(&mut bench);
     assert!(first.len() > 1 && first.is_sorted());
     let year_2100 = 4_102_444_800_000_000;
     assert!(first[0] > year_2100, "former versions counted microseconds");
     // Another process, which began at the same moment.
-    let mut again = Bench::new(false);
-    again.node.agent = Agent::new(process(1, 2), announcement(1), Timing::default(), Rules::default());
+    let mut again = NodeFixture::new(false);
+    again.node.agent = Agent::new(process(1, 2), announcement(1), Timing::default(), SafetyRules::default());
     assert!(hellos(&mut again)[0] > first[first.len() - 1]);
 }
 
 #[test]
 fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
-    let mut bench = Bench::new(true);
-    let mut entries = vec![Entry::Mandate { holder: Holder { process: process(2, 1), tenure: 1 } }];
+    let mut bench = NodeFixture::new(true);
+    let mut entries =
+        vec![TopologyEntry::Mandate { holder: MandateHolder { process: process(2, 1), tenure: 1 } }];
     for node in 1..=1000 {
-        entries.push(Entry::Announce { process: process(node, 1), announcement: announcement(node) });
+        entries.push(TopologyEntry::Announce { process: process(node, 1), announcement: announcement(node) });
     }
     for shard in 0..500 {
         let first = 2 * shard + 1;
-        entries.push(Entry::CreateShard {
+        entries.push(TopologyEntry::CreateShard {
             mandate: Mandate(1),
             shard: ShardId(shard),
             primary: process(first, 1),
@@ -388,17 +410,17 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
         });
     }
     for entry in &entries {
-        bench.topology.apply(entry, Rules::default()).unwrap();
+        bench.topology.apply(entry, SafetyRules::default()).unwrap();
     }
     let voters: BTreeSet<NodeId> = [3, 5, 7, 9, 11].map(NodeId).into();
     let learners = (1..=1000).map(NodeId).filter(|node| !voters.contains(node)).collect();
-    bench.tell(Input::Standing(Standing { voters: voters.clone(), learners, ..Standing::default() }));
+    bench.tell(NodeInput::Standing(Standing { voters: voters.clone(), learners, ..Standing::default() }));
     bench.apply();
     let effects = bench.tick(100);
     let told: Vec<&Vec<NodeId>> = effects
         .iter()
         .filter_map(|effect| match effect {
-            Effect::Tell(nodes, Message::Heartbeat(_)) => Some(nodes),
+            NodeEffect::Tell(nodes, ControlMessage::Heartbeat(_)) => Some(nodes),
             _ => None,
         })
         .collect();
@@ -406,16 +428,16 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
     let (_, told) = bench.node.listeners();
     assert_eq!((told.len(), told[0]), (994, NodeId(2)), "its replica does not hear the others either");
     // Who is there it hears from the controller, in one message.
-    let silent = Message::Silent(vec![NodeId(2), NodeId(500)]);
-    bench.tell(Input::Message(sender(3, Some(9)), silent));
+    let silent = ControlMessage::Silent(vec![NodeId(2), NodeId(500)]);
+    bench.tell(NodeInput::Message(sender(3, Some(9)), silent));
     let heard = |node| bench.node.heard().contains_key(&NodeId(node));
     assert!(heard(499) && heard(1000) && !heard(500) && !heard(2));
 }
 
-impl Bench {
+impl NodeFixture {
     /// Lets 100 ms pass, in which these nodes send a heartbeat, each in its protocol version.
-    fn hear(&mut self, nodes: &[(u64, u64)]) -> Vec<Effect> {
-        self.now = self.now.plus(Span::millis(100));
+    fn hear(&mut self, nodes: &[(u64, u64)]) -> Vec<NodeEffect> {
+        self.now = self.now.plus(TimeSpan::millis(100));
         let mut effects = self.lease();
         for &(node, protocol) in nodes {
             let heartbeat = Heartbeat {
@@ -423,14 +445,15 @@ impl Bench {
                 seq: protocol << 56 | self.now.0,
                 sent: self.now,
                 announcement: announcement(node),
-                position: Some(Position { epoch: Epoch(1), offset: 10 }),
-                stalled_for: Span(0),
+                position: Some(ShardPosition { epoch: Epoch(1), offset: 10 }),
+                stalled_for: TimeSpan(0),
                 writable: true,
                 leading: None,
             };
-            effects.extend(
-                self.tell(Input::Message(sender(node, Some(9)), Message::Heartbeat(Box::new(heartbeat)))),
-            );
+            effects.extend(self.tell(NodeInput::Message(
+                sender(node, Some(9)),
+                ControlMessage::Heartbeat(Box::new(heartbeat)),
+            )));
         }
         [effects, self.tick(0)].concat()
     }
@@ -439,10 +462,10 @@ impl Bench {
 #[test]
 fn a_write_or_a_silent_member_ends_idleness() {
     let idle = || {
-        let mut bench = Bench::serving();
+        let mut bench = NodeFixture::serving();
         for _ in 0..5 {
             place(&bench.hear(&[(2, 1), (3, 1)]), |effect| {
-                matches!(effect, Effect::Tell(_, Message::Heartbeat(_)))
+                matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)))
             });
         }
         assert!(bench.node.is_idle());
@@ -458,7 +481,7 @@ fn a_write_or_a_silent_member_ends_idleness() {
 
 #[test]
 fn nodes_speak_the_version_of_the_oldest_member() {
-    let mut bench = Bench::serving();
+    let mut bench = NodeFixture::serving();
     for (nodes, version) in [(&[(2, 1), (3, 0)][..], 0), (&[(2, 1), (3, 2)], 1), (&[(2, 1)], 0)] {
         (0..3).for_each(|_| drop(bench.hear(nodes)));
         assert_eq!(bench.node.common_protocol(bench.now), version, "{nodes:?}");
@@ -467,12 +490,12 @@ fn nodes_speak_the_version_of_the_oldest_member() {
 
 #[test]
 fn the_majority_is_lost_when_neither_the_leader_nor_this_node_hears_it() {
-    let mut bench = Bench::serving();
+    let mut bench = NodeFixture::serving();
     let voters = (1..=5).map(NodeId).collect();
-    bench.tell(Input::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
+    bench.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
     (0..10).for_each(|_| drop(bench.hear(&[(2, 1)])));
     assert!(!bench.node.is_lonely(), "the leader may hear the others");
-    bench.tell(Input::Message(sender(2, Some(9)), Message::Silent((3..=5).map(NodeId).collect())));
+    bench.tell(NodeInput::Message(sender(2, Some(9)), ControlMessage::Silent((3..=5).map(NodeId).collect())));
     assert!(bench.node.is_lonely());
     bench.hear(&[(2, 1), (3, 1)]);
     assert!(!bench.node.is_lonely());

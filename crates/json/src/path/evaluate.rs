@@ -1,7 +1,7 @@
 //! The values of expressions.
 
-use super::expression::{Comparison, Expression, Operator};
-use super::walk::{Walk, follow};
+use super::expression::{ArithmeticOp, Comparison, Expression};
+use super::walk::{PathEvaluator, follow};
 use super::{Endless, Places, is_definite};
 use crate::equal::alike;
 use crate::node::{Node, View};
@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 
 /// Result of evaluating an expression.
 #[derive(Clone, Debug)]
-pub(super) enum Outcome<'e> {
+pub(super) enum ExpressionValue<'e> {
     /// The expression has no value, for example because a member is missing.
     Nothing,
     /// An answer to a question.
@@ -22,7 +22,7 @@ pub(super) enum Outcome<'e> {
     Many(Vec<Item<'e>>),
 }
 
-/// A value of a document, or one that was made.
+/// Operand of a JSONPath expression: a value in the document, or a computed one.
 #[derive(Clone, Debug)]
 pub(super) enum Item<'e> {
     Found(Node<'e>),
@@ -57,12 +57,12 @@ impl<'e> Item<'e> {
     }
 }
 
-impl<'e> Outcome<'e> {
+impl<'e> ExpressionValue<'e> {
     pub(super) fn items(&self) -> &[Item<'e>] {
         match self {
-            Outcome::Nothing | Outcome::Truth(_) => &[],
-            Outcome::One(item) => std::slice::from_ref(item),
-            Outcome::Many(items) => items,
+            ExpressionValue::Nothing | ExpressionValue::Truth(_) => &[],
+            ExpressionValue::One(item) => std::slice::from_ref(item),
+            ExpressionValue::Many(items) => items,
         }
     }
 
@@ -74,19 +74,19 @@ impl<'e> Outcome<'e> {
         }
     }
 
-    pub(super) fn of(number: Option<Number>) -> Outcome<'e> {
-        number.map_or(Outcome::Nothing, |number| Outcome::One(Item::number(number)))
+    pub(super) fn of(number: Option<Number>) -> ExpressionValue<'e> {
+        number.map_or(ExpressionValue::Nothing, |number| ExpressionValue::One(Item::number(number)))
     }
 }
 
 /// Evaluates a projection.
 pub(super) fn compute(expression: &Expression<'_>, root: Node<'_>) -> Result<Vec<Document>, Endless> {
-    let walk = Walk::new(root);
+    let walk = PathEvaluator::new(root);
     Ok(match walk.evaluate(expression, root)? {
-        Outcome::Nothing => Vec::new(),
-        Outcome::Truth(truth) => vec![Document { bytes: vec![truth_tag(truth)] }],
-        Outcome::One(item) => vec![item.into_document()],
-        Outcome::Many(items) => items.into_iter().map(Item::into_document).collect(),
+        ExpressionValue::Nothing => Vec::new(),
+        ExpressionValue::Truth(truth) => vec![Document { bytes: vec![truth_tag(truth)] }],
+        ExpressionValue::One(item) => vec![item.into_document()],
+        ExpressionValue::Many(items) => items.into_iter().map(Item::into_document).collect(),
     })
 }
 
@@ -94,11 +94,11 @@ fn truth_tag(truth: bool) -> u8 {
     if truth { crate::form::tag::TRUE } else { crate::form::tag::FALSE }
 }
 
-impl Walk<'_> {
+impl PathEvaluator<'_> {
     /// Returns true if the current value passes the filter.
     pub(super) fn holds(&self, filter: &Expression<'_>, current: Node<'_>) -> Result<bool, Endless> {
         Ok(match self.evaluate(filter, current)? {
-            Outcome::Truth(truth) => truth,
+            ExpressionValue::Truth(truth) => truth,
             // A value that is there, whatever it is.
             other => !other.items().is_empty(),
         })
@@ -108,55 +108,57 @@ impl Walk<'_> {
         &'e self,
         expression: &'e Expression<'_>,
         current: Node<'e>,
-    ) -> Result<Outcome<'e>, Endless> {
+    ) -> Result<ExpressionValue<'e>, Endless> {
         Ok(match expression {
-            Expression::Literal(value) => Outcome::One(Item::Found(value.root())),
+            Expression::Literal(value) => ExpressionValue::One(Item::Found(value.root())),
             Expression::Query { root, steps } => {
                 let from = if *root { self.root } else { current };
                 if is_definite(steps) {
                     self.visit(1)?;
                     let found = follow(from, steps);
-                    return Ok(
-                        found.map_or(Outcome::Many(Vec::new()), |node| Outcome::One(Item::Found(node)))
-                    );
+                    return Ok(found.map_or(ExpressionValue::Many(Vec::new()), |node| {
+                        ExpressionValue::One(Item::Found(node))
+                    }));
                 }
                 let mut places = Places::new();
                 self.select(from, steps, &mut places)?;
-                Outcome::Many(places.into_iter().map(|place| Item::Found(from.other(place))).collect())
+                ExpressionValue::Many(
+                    places.into_iter().map(|place| Item::Found(from.other(place))).collect(),
+                )
             }
             Expression::Call(function, arguments) => self.call(*function, arguments, current)?,
             Expression::Negative(value) => {
                 let value = self.evaluate(value, current)?;
-                Outcome::of(
+                ExpressionValue::of(
                     value.single().and_then(Node::number).and_then(|number| Number::Int(0).minus(number)),
                 )
             }
             Expression::Calculate(operator, sides) => {
                 let (left, right) = (self.evaluate(&sides.0, current)?, self.evaluate(&sides.1, current)?);
                 let numbers = left.single().and_then(Node::number).zip(right.single().and_then(Node::number));
-                Outcome::of(numbers.and_then(|(left, right)| calculate(*operator, left, right)))
+                ExpressionValue::of(numbers.and_then(|(left, right)| calculate(*operator, left, right)))
             }
             Expression::Compare(comparison, sides) => {
                 let (left, right) = (self.evaluate(&sides.0, current)?, self.evaluate(&sides.1, current)?);
                 self.visit(left.items().len().saturating_mul(right.items().len()))?;
-                Outcome::Truth(self.compare(*comparison, &left, &right)?)
+                ExpressionValue::Truth(self.compare(*comparison, &left, &right)?)
             }
-            Expression::Not(value) => Outcome::Truth(!self.holds(value, current)?),
+            Expression::Not(value) => ExpressionValue::Truth(!self.holds(value, current)?),
             Expression::All(values) => {
                 for value in values {
                     if !self.holds(value, current)? {
-                        return Ok(Outcome::Truth(false));
+                        return Ok(ExpressionValue::Truth(false));
                     }
                 }
-                Outcome::Truth(true)
+                ExpressionValue::Truth(true)
             }
             Expression::Any(values) => {
                 for value in values {
                     if self.holds(value, current)? {
-                        return Ok(Outcome::Truth(true));
+                        return Ok(ExpressionValue::Truth(true));
                     }
                 }
-                Outcome::Truth(false)
+                ExpressionValue::Truth(false)
             }
         })
     }
@@ -164,10 +166,10 @@ impl Walk<'_> {
     fn compare(
         &self,
         comparison: Comparison,
-        left: &Outcome<'_>,
-        right: &Outcome<'_>,
+        left: &ExpressionValue<'_>,
+        right: &ExpressionValue<'_>,
     ) -> Result<bool, Endless> {
-        if let (Outcome::Nothing, _) | (_, Outcome::Nothing) = (left, right) {
+        if let (ExpressionValue::Nothing, _) | (_, ExpressionValue::Nothing) = (left, right) {
             return Ok(false);
         }
         let any = |holds: &dyn Fn(Node<'_>, Node<'_>) -> bool| {
@@ -218,17 +220,17 @@ impl Walk<'_> {
     }
 }
 
-fn calculate(operator: Operator, left: Number, right: Number) -> Option<Number> {
+fn calculate(operator: ArithmeticOp, left: Number, right: Number) -> Option<Number> {
     match operator {
-        Operator::Plus => left.plus(right),
-        Operator::Minus => left.minus(right),
-        Operator::Times => left.times(right),
-        Operator::Over => left.over(right),
-        Operator::Modulo => left.modulo(right),
+        ArithmeticOp::Plus => left.plus(right),
+        ArithmeticOp::Minus => left.minus(right),
+        ArithmeticOp::Times => left.times(right),
+        ArithmeticOp::Over => left.over(right),
+        ArithmeticOp::Modulo => left.modulo(right),
     }
 }
 
-/// Which of two values comes first, if they can be compared so.
+/// Compares two values; `None` if they have no order.
 fn order(a: Node<'_>, b: Node<'_>) -> Option<Ordering> {
     match (a.view(), b.view()) {
         (View::Number(Number::Int(a)), View::Number(Number::Int(b))) => Some(a.cmp(&b)),

@@ -1,20 +1,20 @@
 //! Expressions: what filters ask, and what projections compute.
 
-use super::{Steps, is_definite};
+use super::{PathSteps, is_definite};
 use crate::Document;
 
-/// Something that has a value, or none.
+/// An expression in a JSON path's filter or projection.
 #[derive(Clone, Debug)]
 pub(crate) enum Expression<'p> {
     Literal(Document),
     /// Values below the outermost one, or below the one that a filter looks at.
     Query {
         root: bool,
-        steps: Steps<'p>,
+        steps: PathSteps<'p>,
     },
     Call(Function, Vec<Expression<'p>>),
     Negative(Box<Expression<'p>>),
-    Calculate(Operator, Box<(Expression<'p>, Expression<'p>)>),
+    Calculate(ArithmeticOp, Box<(Expression<'p>, Expression<'p>)>),
     Compare(Comparison, Box<(Expression<'p>, Expression<'p>)>),
     Not(Box<Expression<'p>>),
     All(Vec<Expression<'p>>),
@@ -28,9 +28,9 @@ impl Expression<'_> {
     }
 }
 
-/// Arithmetic.
+/// An arithmetic operator in a JSON path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operator {
+pub(crate) enum ArithmeticOp {
     Plus,
     Minus,
     Times,
@@ -38,7 +38,7 @@ pub(crate) enum Operator {
     Modulo,
 }
 
-/// Ways to compare two values.
+/// Comparison operator in a JSONPath filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
     Equal,
@@ -82,7 +82,7 @@ impl Comparison {
 
 macro_rules! functions {
     ($($name:ident = $text:literal,)*) => {
-        /// A function by name.
+        /// A function that JSONPath expressions can call.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Function { $($name),* }
 

@@ -1,40 +1,40 @@
 //! Functions of filters and projections.
 
 use super::Endless;
-use super::evaluate::{Item, Outcome, length};
+use super::evaluate::{ExpressionValue, Item, length};
 use super::expression::{Expression, Function};
-use super::walk::{Walk, position};
+use super::walk::{PathEvaluator, position};
 use crate::node::Node;
 use crate::number::Number;
 
-impl Walk<'_> {
+impl PathEvaluator<'_> {
     /// The outcome of a call; nothing if it has more or fewer arguments than the function takes.
     pub(super) fn call<'e>(
         &'e self,
         function: Function,
         arguments: &'e [Expression<'_>],
         current: Node<'e>,
-    ) -> Result<Outcome<'e>, Endless> {
+    ) -> Result<ExpressionValue<'e>, Endless> {
         let mut values = Vec::with_capacity(arguments.len());
         for argument in arguments {
             values.push(self.evaluate(argument, current)?);
         }
-        if values.iter().any(|value| matches!(value, Outcome::Nothing)) {
-            return Ok(Outcome::Nothing);
+        if values.iter().any(|value| matches!(value, ExpressionValue::Nothing)) {
+            return Ok(ExpressionValue::Nothing);
         }
         let is_many = arguments.first().is_some_and(|argument| argument.is_many());
         Ok(match (function, &values[..]) {
             (Function::Length, [value]) => {
-                Outcome::of(value.single().and_then(length).map(|len| Number::Int(len as i64)))
+                ExpressionValue::of(value.single().and_then(length).map(|len| Number::Int(len as i64)))
             }
-            (Function::Count, [value]) => Outcome::of(Some(Number::Int(value.items().len() as i64))),
+            (Function::Count, [value]) => ExpressionValue::of(Some(Number::Int(value.items().len() as i64))),
             (Function::Value, [value]) => match value.items() {
-                [item] => Outcome::One(item.clone()),
-                _ => Outcome::Nothing,
+                [item] => ExpressionValue::One(item.clone()),
+                _ => ExpressionValue::Nothing,
             },
             (Function::Keys, [value]) => {
                 let objects = value.items().iter().filter_map(|item| item.node().object());
-                Outcome::Many(
+                ExpressionValue::Many(
                     objects.flat_map(|object| object.iter().map(|(name, _)| Item::string(name))).collect(),
                 )
             }
@@ -44,54 +44,60 @@ impl Walk<'_> {
                     Function::Search => self.patterns.matches(text, pattern),
                     _ => self.patterns.matches(text, &[b"^(?:", pattern, b")$"].concat()),
                 });
-                Outcome::Truth(found)
+                ExpressionValue::Truth(found)
             }
             (Function::Concat, [_, ..]) => {
                 let texts = values.iter().map(|value| value.single().and_then(Node::string));
                 let text: Option<Vec<&[u8]>> = texts.collect();
-                text.map_or(Outcome::Nothing, |text| Outcome::One(Item::string(&text.concat())))
+                text.map_or(ExpressionValue::Nothing, |text| {
+                    ExpressionValue::One(Item::string(&text.concat()))
+                })
             }
-            (Function::Abs | Function::Ceiling | Function::Floor, [value]) => {
-                Outcome::of(value.single().and_then(Node::number).and_then(|number| round(function, number)))
-            }
+            (Function::Abs | Function::Ceiling | Function::Floor, [value]) => ExpressionValue::of(
+                value.single().and_then(Node::number).and_then(|number| round(function, number)),
+            ),
             (Function::Append, [list, added @ ..]) if !added.is_empty() => append(list, is_many, added),
             (Function::Index, [list, number]) => {
                 let number = number.single().and_then(Node::number);
-                list_of(list, is_many)
-                    .zip(number)
-                    .map_or(Outcome::Nothing, |(list, number)| element(&list, number.as_f64().trunc() as i64))
+                list_of(list, is_many).zip(number).map_or(ExpressionValue::Nothing, |(list, number)| {
+                    element(&list, number.as_f64().trunc() as i64)
+                })
             }
             (Function::First, [list]) => {
-                list_of(list, is_many).map_or(Outcome::Nothing, |list| element(&list, 0))
+                list_of(list, is_many).map_or(ExpressionValue::Nothing, |list| element(&list, 0))
             }
             (Function::Last, [list]) => {
-                list_of(list, is_many).map_or(Outcome::Nothing, |list| element(&list, -1))
+                list_of(list, is_many).map_or(ExpressionValue::Nothing, |list| element(&list, -1))
             }
             (Function::Min | Function::Max | Function::Avg | Function::Sum | Function::Stddev, [list]) => {
                 let numbers: Option<Vec<Number>> = list_of(list, is_many)
                     .and_then(|list| list.iter().map(|item| item.node().number()).collect());
-                Outcome::of(numbers.and_then(|numbers| aggregate(function, &numbers)))
+                ExpressionValue::of(numbers.and_then(|numbers| aggregate(function, &numbers)))
             }
-            _ => Outcome::Nothing,
+            _ => ExpressionValue::Nothing,
         })
     }
 }
 
 /// The elements of an array, or the values themselves where a path may find several.
-fn list_of<'e>(value: &Outcome<'e>, is_many: bool) -> Option<Vec<Item<'e>>> {
+fn list_of<'e>(value: &ExpressionValue<'e>, is_many: bool) -> Option<Vec<Item<'e>>> {
     match value {
-        Outcome::Many(items) if is_many => Some(items.clone()),
-        Outcome::Many(items) if !items.is_empty() => Some(items.clone()),
-        Outcome::One(Item::Found(node)) => Some(node.array()?.iter().map(Item::Found).collect()),
-        Outcome::One(Item::Made(document)) => {
+        ExpressionValue::Many(items) if is_many => Some(items.clone()),
+        ExpressionValue::Many(items) if !items.is_empty() => Some(items.clone()),
+        ExpressionValue::One(Item::Found(node)) => Some(node.array()?.iter().map(Item::Found).collect()),
+        ExpressionValue::One(Item::Made(document)) => {
             Some(document.root().array()?.iter().map(|node| Item::Made(node.to_document())).collect())
         }
         _ => None,
     }
 }
 
-fn append<'e>(list: &Outcome<'e>, is_many: bool, added: &[Outcome<'e>]) -> Outcome<'e> {
-    let Some(mut list) = list_of(list, is_many) else { return Outcome::Nothing };
+fn append<'e>(
+    list: &ExpressionValue<'e>,
+    is_many: bool,
+    added: &[ExpressionValue<'e>],
+) -> ExpressionValue<'e> {
+    let Some(mut list) = list_of(list, is_many) else { return ExpressionValue::Nothing };
     for value in added {
         match value.items() {
             [item] => list.push(item.clone()),
@@ -105,14 +111,15 @@ fn append<'e>(list: &Outcome<'e>, is_many: bool, added: &[Outcome<'e>]) -> Outco
             }
         }
     }
-    Outcome::Many(list)
+    ExpressionValue::Many(list)
 }
 
-fn element<'e>(list: &[Item<'e>], number: i64) -> Outcome<'e> {
+fn element<'e>(list: &[Item<'e>], number: i64) -> ExpressionValue<'e> {
     if number.unsigned_abs() > list.len() as u64 {
-        return Outcome::Nothing;
+        return ExpressionValue::Nothing;
     }
-    list.get(position(number, list.len())).map_or(Outcome::Nothing, |item| Outcome::One(item.clone()))
+    list.get(position(number, list.len()))
+        .map_or(ExpressionValue::Nothing, |item| ExpressionValue::One(item.clone()))
 }
 
 fn round(function: Function, number: Number) -> Option<Number> {

@@ -16,19 +16,19 @@ use std::borrow::Cow;
 
 pub use parse::PathError;
 
-/// Places that a path has found.
+/// Positions of the values that a JSONPath has matched.
 pub type Places = SmallVec<[Place; 4]>;
 
-/// Error of a path that goes over a document more often than anybody has use for.
+/// Error of a path whose evaluation exceeds the limit on visited or matched values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the path visits too many values")]
 pub struct Endless;
 
-type Steps<'p> = SmallVec<[Step<'p>; 4]>;
+type PathSteps<'p> = SmallVec<[PathStep<'p>; 4]>;
 
-/// A part of a path, which goes from a value to others.
+/// One selector of a JSONPath, such as a member name, index or slice.
 #[derive(Clone, Debug)]
-pub(crate) enum Step<'p> {
+pub(crate) enum PathStep<'p> {
     /// To the member of this name.
     Member(Cow<'p, [u8]>),
     /// To the members of these names.
@@ -47,7 +47,7 @@ pub(crate) enum Step<'p> {
     Below,
 }
 
-/// A path that was read.
+/// A parsed JSON path.
 #[derive(Clone, Debug)]
 pub struct Path<'p> {
     expression: Expression<'p>,
@@ -83,7 +83,7 @@ impl<'p> Path<'p> {
         !matches!(self.expression, Expression::Query { .. })
     }
 
-    fn steps(&self) -> &[Step<'p>] {
+    fn steps(&self) -> &[PathStep<'p>] {
         match &self.expression {
             Expression::Query { steps, .. } => steps,
             _ => &[],
@@ -105,7 +105,7 @@ impl<'p> Path<'p> {
         let mut places = Places::new();
         match self.is_definite() {
             true => places.extend(walk::follow(root, self.steps()).map(Node::place)),
-            false => walk::Walk::new(root).select(root, self.steps(), &mut places)?,
+            false => walk::PathEvaluator::new(root).select(root, self.steps(), &mut places)?,
         }
         Ok(places)
     }
@@ -121,7 +121,7 @@ impl<'p> Path<'p> {
             return Missing::Unclear;
         }
         match self.steps().split_last() {
-            Some((Step::Member(name), before)) => match walk::follow(root, before) {
+            Some((PathStep::Member(name), before)) => match walk::follow(root, before) {
                 Some(parent) if parent.object().is_some() => Missing::Member(parent.place(), name),
                 _ => Missing::Parent,
             },
@@ -130,6 +130,6 @@ impl<'p> Path<'p> {
     }
 }
 
-fn is_definite(steps: &[Step<'_>]) -> bool {
-    steps.iter().all(|step| matches!(step, Step::Member(_) | Step::Element(_)))
+fn is_definite(steps: &[PathStep<'_>]) -> bool {
+    steps.iter().all(|step| matches!(step, PathStep::Member(_) | PathStep::Element(_)))
 }

@@ -1,7 +1,7 @@
 //! Reads paths and expressions.
 
-use super::expression::{Comparison, Expression, Function, Operator};
-use super::{Path, Step, Steps};
+use super::expression::{ArithmeticOp, Comparison, Expression, Function};
+use super::{Path, PathStep, PathSteps};
 use crate::Document;
 use std::borrow::Cow;
 use std::fmt;
@@ -19,7 +19,7 @@ const VALUE: &str = "decimal, from_current, from_root, boolean_true, boolean_fal
 const END: &str = "EOI, '..'";
 const LESS_NESTING: &str = "less nesting";
 
-/// Place in a path that cannot be read.
+/// Syntax error in a JSONPath, with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathError {
     position: usize,
@@ -43,19 +43,19 @@ impl fmt::Display for PathError {
 impl std::error::Error for PathError {}
 
 /// Syntax error: the token that was expected here.
-struct Fault(&'static str);
+struct ExpectedToken(&'static str);
 
-type Result<T> = std::result::Result<T, Fault>;
+type PathResult<T> = std::result::Result<T, ExpectedToken>;
 
 pub(super) fn parse(text: &[u8]) -> std::result::Result<Path<'_>, PathError> {
-    let mut parser = Parser { text, at: 0, nesting: 0, filters: 0, operators: 0 };
+    let mut parser = PathParser { text, at: 0, nesting: 0, filters: 0, operators: 0 };
     let legacy = !is_json_path(text);
     let read = if legacy { parser.legacy() } else { parser.expression() };
     let read = read.and_then(|expression| match parser.token() {
         None => Ok(expression),
-        Some(_) => Err(Fault(END)),
+        Some(_) => Err(ExpectedToken(END)),
     });
-    read.map(|expression| Path { expression, legacy }).map_err(|Fault(expected)| {
+    read.map(|expression| Path { expression, legacy }).map_err(|ExpectedToken(expected)| {
         // Paths of the old kind are shown as what they mean.
         let root = match text {
             _ if !legacy => "",
@@ -100,7 +100,7 @@ fn is_name(byte: u8) -> bool {
     matches!(byte, b'#' | b'$' | b'%' | b'+' | b'-' | b'/' | b'0'..=b':' | b'A'..=b'Z' | b'^'..=b'z')
 }
 
-struct Parser<'p> {
+struct PathParser<'p> {
     text: &'p [u8],
     at: usize,
     nesting: usize,
@@ -108,7 +108,7 @@ struct Parser<'p> {
     operators: usize,
 }
 
-impl<'p> Parser<'p> {
+impl<'p> PathParser<'p> {
     fn peek(&self) -> Option<u8> {
         self.text.get(self.at).copied()
     }
@@ -129,8 +129,8 @@ impl<'p> Parser<'p> {
         found
     }
 
-    fn expect(&mut self, sign: &str, expected: &'static str) -> Result<()> {
-        if self.take(sign) { Ok(()) } else { Err(Fault(expected)) }
+    fn expect(&mut self, sign: &str, expected: &'static str) -> PathResult<()> {
+        if self.take(sign) { Ok(()) } else { Err(ExpectedToken(expected)) }
     }
 
     fn name(&mut self) -> &'p [u8] {
@@ -140,10 +140,10 @@ impl<'p> Parser<'p> {
         &rest[..len]
     }
 
-    /// Reads what stands in something else.
-    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    /// Runs `read` one nesting level deeper.
+    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> PathResult<T>) -> PathResult<T> {
         if self.nesting == NESTING_MAX {
-            return Err(Fault(LESS_NESTING));
+            return Err(ExpectedToken(LESS_NESTING));
         }
         self.nesting += 1;
         let read = read(self);
@@ -151,21 +151,21 @@ impl<'p> Parser<'p> {
         read
     }
 
-    fn legacy(&mut self) -> Result<Expression<'p>> {
-        let mut steps = Steps::new();
+    fn legacy(&mut self) -> PathResult<Expression<'p>> {
+        let mut steps = PathSteps::new();
         if self.text == b"." {
             self.at += 1;
             return Ok(Expression::Query { root: true, steps });
         }
         let call = if self.peek() == Some(b'.') { None } else { self.segment(&mut steps)? };
         if call.or(self.steps(&mut steps)?).is_some() {
-            return Err(Fault(END));
+            return Err(ExpectedToken(END));
         }
         Ok(Expression::Query { root: true, steps })
     }
 
     /// Reads steps as long as there are any. Returns the function if a call ends them: the parenthesis is next.
-    fn steps(&mut self, steps: &mut Steps<'p>) -> Result<Option<Function>> {
+    fn steps(&mut self, steps: &mut PathSteps<'p>) -> PathResult<Option<Function>> {
         loop {
             let end = self.at;
             match self.token() {
@@ -173,7 +173,7 @@ impl<'p> Parser<'p> {
                     self.at += 1;
                     if self.peek() == Some(b'.') {
                         self.at += 1;
-                        steps.push(Step::Below);
+                        steps.push(PathStep::Below);
                     }
                     if let Some(function) = self.segment(steps)? {
                         return Ok(Some(function));
@@ -188,46 +188,46 @@ impl<'p> Parser<'p> {
         }
     }
 
-    /// Reads what stands behind a point.
-    fn segment(&mut self, steps: &mut Steps<'p>) -> Result<Option<Function>> {
+    /// Parses the segment after a dot.
+    fn segment(&mut self, steps: &mut PathSteps<'p>) -> PathResult<Option<Function>> {
         match self.token() {
             Some(b'*') => {
                 self.at += 1;
-                steps.push(Step::All);
+                steps.push(PathStep::All);
             }
             Some(b'[') => self.bracket(steps)?,
             _ => {
                 let name = self.name();
                 if name.is_empty() {
-                    return Err(Fault(NAME));
+                    return Err(ExpectedToken(NAME));
                 }
                 if self.peek() == Some(b'(')
                     && let Some(function) = Function::named(name)
                 {
                     return Ok(Some(function));
                 }
-                steps.push(Step::Member(Cow::Borrowed(name)));
+                steps.push(PathStep::Member(Cow::Borrowed(name)));
             }
         }
         Ok(None)
     }
 
-    fn bracket(&mut self, steps: &mut Steps<'p>) -> Result<()> {
+    fn bracket(&mut self, steps: &mut PathSteps<'p>) -> PathResult<()> {
         self.at += 1;
         let step = match self.token() {
             Some(b'*') => {
                 self.at += 1;
-                Step::All
+                PathStep::All
             }
             Some(b'?') => {
                 self.at += 1;
                 if self.filters == FILTERS_MAX {
-                    return Err(Fault(LESS_NESTING));
+                    return Err(ExpectedToken(LESS_NESTING));
                 }
                 self.filters += 1;
                 let filter = self.expression()?;
                 self.filters -= 1;
-                Step::Filter(Box::new(filter))
+                PathStep::Filter(Box::new(filter))
             }
             Some(b'"' | b'\'') => {
                 let first = self.string()?;
@@ -237,20 +237,20 @@ impl<'p> Parser<'p> {
                         self.token();
                         names.push(self.string()?);
                     }
-                    Step::Members(names)
+                    PathStep::Members(names)
                 } else {
-                    Step::Member(first)
+                    PathStep::Member(first)
                 }
             }
             Some(b'-' | b':' | b'0'..=b'9') => self.elements()?,
-            _ => return Err(Fault(BRACKET)),
+            _ => return Err(ExpectedToken(BRACKET)),
         };
         steps.push(step);
         self.expect("]", "and, or, ']'")
     }
 
     /// Reads one number, several, or a range.
-    fn elements(&mut self) -> Result<Step<'p>> {
+    fn elements(&mut self) -> PathResult<PathStep<'p>> {
         let start = if self.token() == Some(b':') { 0 } else { self.integer()? };
         if self.take(":") {
             let end = match self.token() {
@@ -265,24 +265,24 @@ impl<'p> Parser<'p> {
                 step = usize::try_from(self.integer()?).unwrap_or(0);
                 if step == 0 {
                     self.at = at;
-                    return Err(Fault("pos_number"));
+                    return Err(ExpectedToken("pos_number"));
                 }
             }
-            return Ok(Step::Slice { start, end, step });
+            return Ok(PathStep::Slice { start, end, step });
         }
         if self.token() != Some(b',') {
-            return Ok(Step::Element(start));
+            return Ok(PathStep::Element(start));
         }
         let mut numbers = vec![start];
         while self.take(",") {
             self.token();
             numbers.push(self.integer()?);
         }
-        Ok(Step::Elements(numbers))
+        Ok(PathStep::Elements(numbers))
     }
 
-    /// Reads a whole number; those beyond 64 bits are as far away as it gets.
-    fn integer(&mut self) -> Result<i64> {
+    /// Parses an integer, saturating at 64 bits.
+    fn integer(&mut self) -> PathResult<i64> {
         let negative = self.peek() == Some(b'-');
         self.at += usize::from(negative);
         let from = self.at;
@@ -291,12 +291,16 @@ impl<'p> Parser<'p> {
             number = number.saturating_mul(10).saturating_add((digit - b'0').into());
             self.at += 1;
         }
-        if from == self.at { Err(Fault("<number>")) } else { Ok(if negative { -number } else { number }) }
+        if from == self.at {
+            Err(ExpectedToken("<number>"))
+        } else {
+            Ok(if negative { -number } else { number })
+        }
     }
 
     /// Reads a text in quotes of either kind.
-    fn string(&mut self) -> Result<Cow<'p, [u8]>> {
-        let Some(quote @ (b'"' | b'\'')) = self.peek() else { return Err(Fault("<string>")) };
+    fn string(&mut self) -> PathResult<Cow<'p, [u8]>> {
+        let Some(quote @ (b'"' | b'\'')) = self.peek() else { return Err(ExpectedToken("<string>")) };
         let begin = self.at;
         let rest = &self.text[begin + 1..];
         let plain = rest.iter().position(|byte| *byte == quote || *byte == b'\\').unwrap_or(rest.len());
@@ -315,7 +319,7 @@ impl<'p> Parser<'p> {
                     Some(b'r') => b'\r',
                     Some(b't') => b'\t',
                     Some(other) if !other.is_ascii_alphanumeric() => other,
-                    _ => return Err(Fault(BRACKET)),
+                    _ => return Err(ExpectedToken(BRACKET)),
                 }),
                 _ if byte == quote => {
                     self.at += 1 + plain + at + 1;
@@ -324,11 +328,11 @@ impl<'p> Parser<'p> {
                 _ => text.push(byte),
             }
         }
-        Err(Fault(BRACKET))
+        Err(ExpectedToken(BRACKET))
     }
 
     /// Reads an expression: alternatives, each of which is a list of conditions.
-    fn expression(&mut self) -> Result<Expression<'p>> {
+    fn expression(&mut self) -> PathResult<Expression<'p>> {
         let mut any = Vec::new();
         loop {
             let mut all = vec![self.condition()?];
@@ -342,9 +346,9 @@ impl<'p> Parser<'p> {
         }
     }
 
-    fn condition(&mut self) -> Result<Expression<'p>> {
+    fn condition(&mut self) -> PathResult<Expression<'p>> {
         if self.take("!") {
-            return Ok(Expression::Not(Box::new(self.nested(Parser::condition)?)));
+            return Ok(Expression::Not(Box::new(self.nested(PathParser::condition)?)));
         }
         let left = self.sum()?;
         let Some(comparison) = self.comparison() else { return Ok(left) };
@@ -364,58 +368,58 @@ impl<'p> Parser<'p> {
         found.map(|(_, comparison)| *comparison)
     }
 
-    fn sum(&mut self) -> Result<Expression<'p>> {
-        let signs = [("+", Operator::Plus), ("-", Operator::Minus)];
-        self.calculation(&signs, Parser::product)
+    fn sum(&mut self) -> PathResult<Expression<'p>> {
+        let signs = [("+", ArithmeticOp::Plus), ("-", ArithmeticOp::Minus)];
+        self.calculation(&signs, PathParser::product)
     }
 
-    fn product(&mut self) -> Result<Expression<'p>> {
-        let signs = [("*", Operator::Times), ("/", Operator::Over), ("%", Operator::Modulo)];
-        self.calculation(&signs, Parser::signed)
+    fn product(&mut self) -> PathResult<Expression<'p>> {
+        let signs = [("*", ArithmeticOp::Times), ("/", ArithmeticOp::Over), ("%", ArithmeticOp::Modulo)];
+        self.calculation(&signs, PathParser::signed)
     }
 
     fn calculation(
         &mut self,
-        signs: &[(&str, Operator)],
-        operand: fn(&mut Self) -> Result<Expression<'p>>,
-    ) -> Result<Expression<'p>> {
+        signs: &[(&str, ArithmeticOp)],
+        operand: fn(&mut Self) -> PathResult<Expression<'p>>,
+    ) -> PathResult<Expression<'p>> {
         let mut left = operand(self)?;
         while let Some((_, operator)) = signs.iter().find(|(sign, _)| self.take(sign)) {
             self.operators += 1;
             if self.operators > OPERATORS_MAX {
-                return Err(Fault("fewer operators"));
+                return Err(ExpectedToken("fewer operators"));
             }
             left = Expression::Calculate(*operator, Box::new((left, operand(self)?)));
         }
         Ok(left)
     }
 
-    fn signed(&mut self) -> Result<Expression<'p>> {
+    fn signed(&mut self) -> PathResult<Expression<'p>> {
         match (self.token(), self.text.get(self.at + 1)) {
             (Some(b'-'), Some(b'0'..=b'9')) => self.literal(),
             (Some(b'-'), _) => {
                 self.at += 1;
-                Ok(Expression::Negative(Box::new(self.nested(Parser::signed)?)))
+                Ok(Expression::Negative(Box::new(self.nested(PathParser::signed)?)))
             }
             (Some(b'+'), Some(b'$' | b'@' | b'(' | b' ')) => {
                 self.at += 1;
-                self.nested(Parser::signed)
+                self.nested(PathParser::signed)
             }
             _ => self.operand(),
         }
     }
 
-    fn operand(&mut self) -> Result<Expression<'p>> {
+    fn operand(&mut self) -> PathResult<Expression<'p>> {
         match self.token() {
             Some(b'(') => {
                 self.at += 1;
-                let inner = self.nested(Parser::expression)?;
+                let inner = self.nested(PathParser::expression)?;
                 self.expect(")", "and, or, ')'")?;
                 self.calls(inner)
             }
             Some(byte @ (b'$' | b'@')) => {
                 self.at += 1;
-                let mut steps = Steps::new();
+                let mut steps = PathSteps::new();
                 let function = self.steps(&mut steps)?;
                 let query = Expression::Query { root: byte == b'$', steps };
                 match function {
@@ -426,7 +430,7 @@ impl<'p> Parser<'p> {
                     None if self.peek() == Some(b'~') => {
                         self.at += 1;
                         match self.peek() {
-                            Some(b'.' | b'[' | b'~') => Err(Fault("EOI")),
+                            Some(b'.' | b'[' | b'~') => Err(ExpectedToken("EOI")),
                             _ => Ok(Expression::Call(Function::Keys, vec![query])),
                         }
                     }
@@ -452,18 +456,18 @@ impl<'p> Parser<'p> {
     }
 
     /// Reads calls that follow a value: `.length()`.
-    fn calls(&mut self, mut value: Expression<'p>) -> Result<Expression<'p>> {
+    fn calls(&mut self, mut value: Expression<'p>) -> PathResult<Expression<'p>> {
         while self.peek() == Some(b'.') {
             let at = self.at;
             self.at += 1;
             let function = Function::named(self.name()).filter(|_| self.peek() == Some(b'('));
             let Some(function) = function else {
                 self.at = at;
-                return Err(Fault("EOI"));
+                return Err(ExpectedToken("EOI"));
             };
             self.operators += 1;
             if self.operators > OPERATORS_MAX {
-                return Err(Fault("fewer operators"));
+                return Err(ExpectedToken("fewer operators"));
             }
             value = self.call(function, Some(value))?;
         }
@@ -471,12 +475,12 @@ impl<'p> Parser<'p> {
     }
 
     /// Reads the arguments of a call.
-    fn call(&mut self, function: Function, receiver: Option<Expression<'p>>) -> Result<Expression<'p>> {
+    fn call(&mut self, function: Function, receiver: Option<Expression<'p>>) -> PathResult<Expression<'p>> {
         self.at += 1;
         let mut arguments: Vec<_> = receiver.into_iter().collect();
         if !self.take(")") {
             loop {
-                arguments.push(self.nested(Parser::expression)?);
+                arguments.push(self.nested(PathParser::expression)?);
                 if !self.take(",") {
                     self.expect(")", "',', ')'")?;
                     break;
@@ -487,9 +491,9 @@ impl<'p> Parser<'p> {
     }
 
     /// Reads a JSON value, or a text in single quotes.
-    fn literal(&mut self) -> Result<Expression<'p>> {
+    fn literal(&mut self) -> PathResult<Expression<'p>> {
         if let Some(b'\'' | b'"') = self.token() {
-            let text = self.string().map_err(|_| Fault(VALUE))?;
+            let text = self.string().map_err(|_| ExpectedToken(VALUE))?;
             let mut bytes = Vec::with_capacity(text.len() + 5);
             crate::form::write_string(&mut bytes, &text);
             return Ok(Expression::Literal(Document { bytes }));
@@ -499,7 +503,7 @@ impl<'p> Parser<'p> {
                 self.at += len;
                 Ok(Expression::Literal(value))
             }
-            None => Err(Fault(VALUE)),
+            None => Err(ExpectedToken(VALUE)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Following the steps of a path.
 
 use super::pattern::Patterns;
-use super::{Endless, Places, Step};
+use super::{Endless, PathStep, Places};
 use crate::node::{Array, Node};
 use std::cell::Cell;
 
@@ -13,10 +13,10 @@ const FOUND: u64 = 1 << 20;
 const FOUND_PER_BYTE: u64 = 2;
 
 /// The only value that these steps can lead to: they are names and numbers.
-pub(super) fn follow<'d>(root: Node<'d>, steps: &[Step<'_>]) -> Option<Node<'d>> {
+pub(super) fn follow<'d>(root: Node<'d>, steps: &[PathStep<'_>]) -> Option<Node<'d>> {
     steps.iter().try_fold(root, |node, step| match step {
-        Step::Member(name) => node.object()?.get(name),
-        Step::Element(number) => element(node.array()?, *number),
+        PathStep::Member(name) => node.object()?.get(name),
+        PathStep::Element(number) => element(node.array()?, *number),
         _ => None,
     })
 }
@@ -35,7 +35,7 @@ pub(super) fn position(number: i64, len: usize) -> usize {
 }
 
 /// One evaluation of a path.
-pub(super) struct Walk<'d> {
+pub(super) struct PathEvaluator<'d> {
     pub(super) root: Node<'d>,
     /// Number of values that the evaluation may still visit.
     visits: Cell<u64>,
@@ -43,10 +43,10 @@ pub(super) struct Walk<'d> {
     pub(super) patterns: Patterns,
 }
 
-impl<'d> Walk<'d> {
-    pub(super) fn new(root: Node<'d>) -> Walk<'d> {
+impl<'d> PathEvaluator<'d> {
+    pub(super) fn new(root: Node<'d>) -> PathEvaluator<'d> {
         let bytes = root.size() as u64;
-        Walk {
+        PathEvaluator {
             root,
             visits: Cell::new(VISITS + VISITS_PER_BYTE * bytes),
             found: Cell::new(FOUND + FOUND_PER_BYTE * bytes),
@@ -54,7 +54,7 @@ impl<'d> Walk<'d> {
         }
     }
 
-    /// Counts something that takes time or memory.
+    /// Charges `count` to a budget of time or memory, and fails if that is exhausted.
     pub(super) fn spend(left: &Cell<u64>, count: u64) -> Result<(), Endless> {
         left.set(left.get().checked_sub(count).ok_or(Endless)?);
         Ok(())
@@ -62,27 +62,27 @@ impl<'d> Walk<'d> {
 
     /// Counts the values that a comparison looks at.
     pub(super) fn visit(&self, count: usize) -> Result<(), Endless> {
-        Walk::spend(&self.visits, count as u64)
+        PathEvaluator::spend(&self.visits, count as u64)
     }
 
     /// Adds the places that the steps lead to from a value.
     pub(super) fn select(
         &self,
         mut node: Node<'_>,
-        mut steps: &[Step<'_>],
+        mut steps: &[PathStep<'_>],
         places: &mut Places,
     ) -> Result<(), Endless> {
         loop {
             self.visit(1)?;
             let Some((step, rest)) = steps.split_first() else {
-                Walk::spend(&self.found, 1)?;
+                PathEvaluator::spend(&self.found, 1)?;
                 places.push(node.place());
                 return Ok(());
             };
             let next = match step {
-                Step::Member(name) => node.object().and_then(|object| object.get(name)),
-                Step::Element(number) => node.array().and_then(|array| element(array, *number)),
-                Step::Filter(filter) if node.array().is_none() && node.object().is_none() => {
+                PathStep::Member(name) => node.object().and_then(|object| object.get(name)),
+                PathStep::Element(number) => node.array().and_then(|array| element(array, *number)),
+                PathStep::Filter(filter) if node.array().is_none() && node.object().is_none() => {
                     self.holds(filter, node)?.then_some(node)
                 }
                 _ => return self.spread(node, steps, places),
@@ -95,35 +95,35 @@ impl<'d> Walk<'d> {
     }
 
     /// Takes a step that may lead to several values.
-    fn spread(&self, node: Node<'_>, steps: &[Step<'_>], places: &mut Places) -> Result<(), Endless> {
+    fn spread(&self, node: Node<'_>, steps: &[PathStep<'_>], places: &mut Places) -> Result<(), Endless> {
         let (step, rest) = steps.split_first().expect("the caller has seen it");
         match step {
-            Step::Members(names) => {
+            PathStep::Members(names) => {
                 let found = names.iter().filter_map(|name| node.object()?.get(name));
                 found.into_iter().try_for_each(|child| self.select(child, rest, places))
             }
-            Step::Elements(numbers) => {
+            PathStep::Elements(numbers) => {
                 let found = numbers.iter().filter_map(|number| element(node.array()?, *number));
                 found.into_iter().try_for_each(|child| self.select(child, rest, places))
             }
-            Step::Slice { start, end, step } => {
+            PathStep::Slice { start, end, step } => {
                 let Some(array) = node.array() else { return Ok(()) };
                 let start = position(*start, array.len());
                 let end = end.map_or(array.len(), |end| position(end, array.len())).min(array.len());
                 let mut elements = array.iter().take(end).skip(start).step_by(*step);
                 elements.try_for_each(|child| self.select(child, rest, places))
             }
-            Step::Filter(filter) => {
+            PathStep::Filter(filter) => {
                 node.children().try_for_each(|child| match self.holds(filter, child)? {
                     true => self.select(child, rest, places),
                     false => Ok(()),
                 })
             }
-            Step::Below => {
+            PathStep::Below => {
                 self.select(node, rest, places)?;
                 node.children().try_for_each(|child| self.select(child, steps, places))
             }
-            Step::All | Step::Member(_) | Step::Element(_) => {
+            PathStep::All | PathStep::Member(_) | PathStep::Element(_) => {
                 node.children().try_for_each(|child| self.select(child, rest, places))
             }
         }

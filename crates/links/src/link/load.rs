@@ -1,9 +1,9 @@
 //! Taking over the primary's snapshot: parsed as it comes, into the emptied keyspace.
 
-use super::wire::{SessionError, Wire};
-use super::{Phase, State, new_id};
+use super::wire::{PrimarySocket, SessionError};
+use super::{PrimaryLinkPhase, PrimaryLinkState, new_id};
 use crate::Replicated;
-use crate::outside_stream::OutsideStream;
+use crate::external_stream::OutsideStream;
 use redoubt_clock::unix_ms;
 use redoubt_engine::indexes;
 use redoubt_engine::loading::Loaded;
@@ -11,7 +11,7 @@ use redoubt_engine::log::frame;
 use redoubt_engine::situation::Situation;
 use redoubt_persistence::aof;
 use redoubt_persistence::rdb::{KeyRecord, Reader, Record, dump};
-use redoubt_replication::{Header, Outcome, Payload, ReplId, header};
+use redoubt_replication::{Header, Payload, ReplId, SyncOutcome, header};
 use redoubt_store::{Txn, ValueRef};
 use redoubt_system::tls::PeerSocket;
 use std::cell::Cell;
@@ -30,13 +30,13 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// Begins with the stream of a primary outside of the deployment, and with its snapshot where it wants to send one.
 pub(super) fn begin_outside(
     shared: &Arc<Replicated>,
-    state: &Arc<State>,
-    wire: &mut Wire,
-    outcome: Outcome,
+    state: &Arc<PrimaryLinkState>,
+    wire: &mut PrimarySocket,
+    outcome: SyncOutcome,
 ) -> Result<(), SessionError> {
     let replication = &shared.replication;
     let (place, db) = match outcome {
-        Outcome::Partial { id } => {
+        SyncOutcome::Partial { id } => {
             let place = replication.outside_stream().at(shared.log.end());
             let (known, offset) = place.ok_or_else(|| SessionError::Other("nothing was asked for".into()))?;
             if id.is_none_or(|id| id == known) {
@@ -44,8 +44,8 @@ pub(super) fn begin_outside(
             }
             ((id.unwrap_or(known), offset), state.db.load(Relaxed))
         }
-        Outcome::Full { id, offset } => ((id, offset), import(shared, state, wire)?),
-        Outcome::FullWithoutOffset => ((new_id(), 0), import(shared, state, wire)?),
+        SyncOutcome::Full { id, offset } => ((id, offset), import(shared, state, wire)?),
+        SyncOutcome::FullWithoutOffset => ((new_id(), 0), import(shared, state, wire)?),
     };
     let _busy = state.busy.lock();
     if !state.is_over() {
@@ -58,7 +58,11 @@ pub(super) fn begin_outside(
 
 /// Takes over the snapshot of a primary outside of the deployment: it goes into the log as commands, so the other nodes of the
 /// deployment get it as they get every write. Returns the database that the stream is at.
-fn import(shared: &Arc<Replicated>, state: &Arc<State>, wire: &mut Wire) -> Result<usize, SessionError> {
+fn import(
+    shared: &Arc<Replicated>,
+    state: &Arc<PrimaryLinkState>,
+    wire: &mut PrimarySocket,
+) -> Result<usize, SessionError> {
     let payload = begin(state, wire)?;
     let _busy = state.busy.lock();
     if state.is_over() {
@@ -67,8 +71,13 @@ fn import(shared: &Arc<Replicated>, state: &Arc<State>, wire: &mut Wire) -> Resu
     let replication = &shared.replication;
     replication.drop_strangers(shared);
     shared.while_all_held(|txn| replication.empty_for(shared, txn, OutsideStream::Partial));
-    let retelling =
-        Retelling { shared, state, signs: wire.stream.clone(), told: Cell::new(0), db: Cell::new(None) };
+    let retelling = SnapshotImporter {
+        shared,
+        state,
+        signs: wire.stream.clone(),
+        told: Cell::new(0),
+        db: Cell::new(None),
+    };
     let received = receive(shared, state, wire, payload, Some(&retelling));
     indexes::finish_loading(shared);
     let received = received?;
@@ -76,10 +85,10 @@ fn import(shared: &Arc<Replicated>, state: &Arc<State>, wire: &mut Wire) -> Resu
     Ok(received.db)
 }
 
-/// Puts what a snapshot has into the log.
-struct Retelling<'a> {
+/// Appends the keys of an external primary's snapshot to the log as commands.
+struct SnapshotImporter<'a> {
     shared: &'a Arc<Replicated>,
-    state: &'a State,
+    state: &'a PrimaryLinkState,
     /// To show the primary that somebody is there.
     signs: PeerSocket,
     /// Bytes since it was last looked at whether others keep up.
@@ -88,7 +97,7 @@ struct Retelling<'a> {
     db: Cell<Option<usize>>,
 }
 
-impl Retelling<'_> {
+impl SnapshotImporter<'_> {
     /// The command that makes a key. Most keys are strings: SET needs no payload with a checksum.
     fn command(record: &KeyRecord) -> Result<Vec<u8>, SessionError> {
         match record.value.as_ref() {
@@ -103,7 +112,7 @@ impl Retelling<'_> {
                 frame(&mut out, &words);
                 Ok(out)
             }
-            _ => Retelling::restore(record),
+            _ => SnapshotImporter::restore(record),
         }
     }
 
@@ -157,8 +166,8 @@ impl Retelling<'_> {
 /// Receives a snapshot of the stream of this id at this offset; of a primary that knows neither, of a history of ours.
 pub(super) fn take_over(
     shared: &Arc<Replicated>,
-    state: &Arc<State>,
-    wire: &mut Wire,
+    state: &Arc<PrimaryLinkState>,
+    wire: &mut PrimarySocket,
     place: Option<(ReplId, u64)>,
 ) -> Result<(), SessionError> {
     let payload = begin(state, wire)?;
@@ -177,7 +186,7 @@ pub(super) fn take_over(
     empty(shared, offset, 0);
     let loaded = receive(shared, state, wire, payload, None);
     match &loaded {
-        Ok(Received { db, epoch, outside }) => {
+        Ok(SnapshotStreamInfo { db, epoch, outside }) => {
             indexes::finish_loading(shared);
             replication.note_outside(*outside);
             state.db.store(*db, Relaxed);
@@ -198,10 +207,10 @@ pub(super) fn take_over(
 }
 
 /// Waits for the beginning of the snapshot.
-fn begin(state: &State, wire: &mut Wire) -> Result<Payload, SessionError> {
+fn begin(state: &PrimaryLinkState, wire: &mut PrimarySocket) -> Result<Payload, SessionError> {
     state.sync_total.store(-1, Relaxed);
     state.sync_read.store(0, Relaxed);
-    state.set_phase(Phase::Sync);
+    state.set_phase(PrimaryLinkPhase::Sync);
     let payload = await_header(state, wire)?;
     if let Payload::Sized(size) = payload {
         state.sync_total.store(size as i64, Relaxed);
@@ -209,7 +218,7 @@ fn begin(state: &State, wire: &mut Wire) -> Result<Payload, SessionError> {
     Ok(payload)
 }
 
-fn await_header(state: &State, wire: &mut Wire) -> Result<Payload, SessionError> {
+fn await_header(state: &PrimaryLinkState, wire: &mut PrimarySocket) -> Result<Payload, SessionError> {
     loop {
         match header(&wire.input) {
             Header::Begins { skip, payload } => {
@@ -262,32 +271,33 @@ fn empty(shared: &Replicated, offset: u64, epoch: u64) {
     txn.release();
 }
 
-/// What a snapshot says of the stream it was taken from.
+/// The selected database, epoch and external stream that a primary's snapshot records for its replica.
 #[derive(Default)]
-struct Received {
+struct SnapshotStreamInfo {
     /// The database it was at.
     db: usize,
     /// The epoch of its last record.
     epoch: u64,
-    /// What the stream is, if it is that of a deployment that follows a primary outside of it.
+    /// State of the external stream, if the deployment follows a primary outside of it.
     outside: OutsideStream,
 }
 
 /// Loads the snapshot.
 fn receive(
     shared: &Replicated,
-    state: &State,
-    wire: &mut Wire,
+    state: &PrimaryLinkState,
+    wire: &mut PrimarySocket,
     payload: Payload,
-    retelling: Option<&Retelling<'_>>,
-) -> Result<Received, SessionError> {
+    retelling: Option<&SnapshotImporter<'_>>,
+) -> Result<SnapshotStreamInfo, SessionError> {
     let values = shared.values();
-    let mut incoming = Incoming { state, wire, payload, free: 0, ended: false, signed: Instant::now() };
+    let mut incoming =
+        SyncPayloadReader { state, wire, payload, free: 0, ended: false, signed: Instant::now() };
     let mut reader = Reader::new(&mut incoming, values.commands.encoding)?;
     reader.skip_unknown(values.load.skip_unknown);
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.clock.lfu = values.commands.lfu;
-    let (mut received, mut functions) = (Received::default(), Vec::new());
+    let (mut received, mut functions) = (SnapshotStreamInfo::default(), Vec::new());
     let mut loaded = Loaded::default();
     for record in &mut reader {
         match record? {
@@ -314,7 +324,7 @@ fn receive(
     Ok(received)
 }
 
-impl Received {
+impl SnapshotStreamInfo {
     fn note(&mut self, name: &[u8], value: &[u8]) {
         let number = || -> u64 { String::from_utf8_lossy(value).parse().unwrap_or(0) };
         match name {
@@ -326,7 +336,7 @@ impl Received {
     }
 }
 
-fn tell_words(retelling: Option<&Retelling<'_>>, words: &[&[u8]]) {
+fn tell_words(retelling: Option<&SnapshotImporter<'_>>, words: &[&[u8]]) {
     if let Some(retelling) = retelling {
         let mut frames = Vec::new();
         frame(&mut frames, words);
@@ -338,13 +348,13 @@ fn insert(
     shared: &Replicated,
     txn: &mut Txn<'_>,
     record: KeyRecord,
-    retelling: Option<&Retelling<'_>>,
+    retelling: Option<&SnapshotImporter<'_>>,
 ) -> Result<(), SessionError> {
     let db = usize::try_from(record.db).unwrap_or(usize::MAX);
     if !shared.keyspace.take_database(db) {
         return Err(SessionError::Databases);
     }
-    let mut command = retelling.map(|_| Retelling::command(&record)).transpose()?;
+    let mut command = retelling.map(|_| SnapshotImporter::command(&record)).transpose()?;
     if let Some(command) = command.as_mut().filter(|_| record.is_blessed) {
         aof::write_blessing(command, &record.key);
     }
@@ -361,14 +371,14 @@ fn insert(
     redoubt_engine::post_rechecks(txn);
     txn.events.clear();
     txn.release();
-    retelling.map_or(Ok(()), Retelling::keep_pace)?;
+    retelling.map_or(Ok(()), SnapshotImporter::keep_pace)?;
     Ok(())
 }
 
-/// The bytes of the snapshot among those of the connection.
-struct Incoming<'a> {
-    state: &'a State,
-    wire: &'a mut Wire,
+/// Reads the bytes of the snapshot from the connection to the primary.
+struct SyncPayloadReader<'a> {
+    state: &'a PrimaryLinkState,
+    wire: &'a mut PrimarySocket,
     payload: Payload,
     /// Bytes at the front of the input that belong to it.
     free: usize,
@@ -377,7 +387,7 @@ struct Incoming<'a> {
     signed: Instant,
 }
 
-impl Incoming<'_> {
+impl SyncPayloadReader<'_> {
     /// Makes sure that `free` is not 0, unless this is the end.
     fn advance(&mut self) -> io::Result<()> {
         while self.free == 0 && !self.ended {
@@ -414,7 +424,7 @@ impl Incoming<'_> {
     }
 }
 
-impl Read for Incoming<'_> {
+impl Read for SyncPayloadReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.advance()?;
         let count = self.free.min(out.len());

@@ -1,11 +1,11 @@
 //! One connection to the primary, from the handshake to its end.
 
-use super::wire::{SessionError, Wire};
-use super::{Phase, State, load};
+use super::wire::{PrimarySocket, SessionError};
+use super::{PrimaryLinkPhase, PrimaryLinkState, load};
 use crate::Replicated;
 use crate::alike;
 use crate::apply::{Applier, Origin, Relay};
-use crate::outside_stream::without_records;
+use crate::external_stream::without_records;
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_engine::client::{Client, flag};
@@ -13,7 +13,9 @@ use redoubt_engine::log::frame;
 use redoubt_engine::output;
 use redoubt_engine::situation::Situation;
 use redoubt_files::aof::Policy;
-use redoubt_replication::{AUTH, Failure, Handshake, Identity, Member, Outcome, Resume};
+use redoubt_replication::{
+    AUTH, Handshake, MemberIdentity, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome,
+};
 use redoubt_system::remote::Remote;
 use std::io;
 use std::net::TcpStream;
@@ -33,19 +35,23 @@ const DEFERRED_ACK: Duration = Duration::from_millis(10);
 const BEHIND_BYTES_MAX: u64 = 64 << 20;
 /// Time between two looks whether a primary outside of the deployment may be followed again.
 const HALT: Duration = Duration::from_millis(1);
-/// How long a primary outside of the deployment must be silent before its link ends, if that is to end after the last byte.
+/// Silence after which the link to an external primary counts as drained, when it is to end after the last byte.
 const LAST_WORD: Duration = Duration::from_millis(20);
 /// Time between two looks at what waits for the append-only file then.
 const DISK_PAUSE: Duration = Duration::from_millis(10);
 
-/// The link in the list of clients, as long as it lives.
-struct Listed<'s> {
+/// Guard that keeps the link in the list of clients until dropped.
+struct LinkRegistration<'s> {
     shared: &'s Replicated,
     client: Arc<Client>,
 }
 
-impl<'s> Listed<'s> {
-    fn new(shared: &'s Replicated, state: &Arc<State>, stream: &TcpStream) -> io::Result<Listed<'s>> {
+impl<'s> LinkRegistration<'s> {
+    fn new(
+        shared: &'s Replicated,
+        state: &Arc<PrimaryLinkState>,
+        stream: &TcpStream,
+    ) -> io::Result<LinkRegistration<'s>> {
         let (peer, local) = (stream.peer_addr()?.to_string(), stream.local_addr()?.to_string());
         let client = Client::new(shared.next_client_id(), peer, local, stream.as_raw_fd(), unix_ms());
         client.set(flag::PRIMARY, true);
@@ -53,11 +59,11 @@ impl<'s> Listed<'s> {
         client.set_cutter(move || link.cut());
         let client = Arc::new(client);
         shared.clients.insert(client.id, Arc::clone(&client));
-        Ok(Listed { shared, client })
+        Ok(LinkRegistration { shared, client })
     }
 }
 
-impl Drop for Listed<'_> {
+impl Drop for LinkRegistration<'_> {
     fn drop(&mut self) {
         if self.shared.clients.remove(&self.client.id).is_some() {
             self.shared.stats.closed(&self.client);
@@ -66,7 +72,7 @@ impl Drop for Listed<'_> {
 }
 
 /// Runs a session until it ends, one way or another.
-pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionError> {
+pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let is_member = shared.replication.deployment.follower().is_some();
     run_once(shared, state).inspect_err(|error| {
         if is_member && error.is_refusal() {
@@ -79,9 +85,9 @@ pub(super) fn run(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), Se
     })
 }
 
-fn run_once(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionError> {
+fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(), SessionError> {
     let values = shared.values();
-    state.set_phase(Phase::Connecting);
+    state.set_phase(PrimaryLinkPhase::Connecting);
     let outside = state.outside().map(|source| Remote::of_server(source, &shared.tls)).transpose()?;
     if let Some(remote) = &outside {
         let (host, port) = remote.find(values.replication.repl_timeout)?;
@@ -101,11 +107,11 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionE
         None if shared.gate.is_some() => shared.tls.to_nodes(),
         None => shared.tls.to_primary(),
     };
-    let mut wire = Wire::connect(state, &values, tls.as_ref(), &shared.replication.read)?;
+    let mut wire = PrimarySocket::connect(state, &values, tls.as_ref(), &shared.replication.read)?;
     if !state.adopt(wire.stream.socket())? {
         return Ok(());
     }
-    state.set_phase(Phase::Handshake);
+    state.set_phase(PrimaryLinkPhase::Handshake);
     let replication = &shared.replication;
     let member = replication.deployment.follower();
     let unasked = |why: &str| {
@@ -117,12 +123,12 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionE
         SessionError::ResyncNeeded
     };
     let outcome = match wire.shake_hands(shared, state, &values, member) {
-        Err(SessionError::Handshake(Failure::ResyncNeeded(why))) => return Err(unasked(&why)),
+        Err(SessionError::Handshake(SyncError::ResyncNeeded(why))) => return Err(unasked(&why)),
         outcome => outcome?,
     };
     match outcome {
         outcome if state.outside().is_some() => load::begin_outside(shared, state, &mut wire, outcome)?,
-        Outcome::Partial { id } => {
+        SyncOutcome::Partial { id } => {
             shared.log.set_db(state.db.load(Relaxed));
             replication.go_on(shared, &values, id);
             replication.deployment.belong();
@@ -130,26 +136,26 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<State>) -> Result<(), SessionE
         _ if member.is_some() && !replication.deployment.is_void() => {
             return Err(unasked("the primary wants to send everything"));
         }
-        Outcome::Full { id, offset } => load::take_over(shared, state, &mut wire, Some((id, offset)))?,
-        Outcome::FullWithoutOffset => load::take_over(shared, state, &mut wire, None)?,
+        SyncOutcome::Full { id, offset } => load::take_over(shared, state, &mut wire, Some((id, offset)))?,
+        SyncOutcome::FullWithoutOffset => load::take_over(shared, state, &mut wire, None)?,
     }
     if state.is_over() {
         return Ok(());
     }
-    state.set_phase(Phase::Connected);
+    state.set_phase(PrimaryLinkPhase::Connected);
     replication.link_found(shared);
     replication.moved();
     wire.follow(shared, state, member.is_some())
 }
 
-impl Wire {
+impl PrimarySocket {
     fn shake_hands(
         &mut self,
         shared: &Replicated,
-        state: &State,
+        state: &PrimaryLinkState,
         values: &Values,
-        member: Option<Member>,
-    ) -> Result<Outcome, SessionError> {
+        member: Option<MemberIdentity>,
+    ) -> Result<SyncOutcome, SessionError> {
         let mut out = Vec::new();
         let resume = shared.replication.resume(shared, state);
         let takes_over = shared.replication.failover.takes_over();
@@ -166,7 +172,7 @@ impl Wire {
             out.clear();
             self.fill(state, ACK)?;
             let (read, outcome) = handshake.feed(&self.input, &mut out).inspect_err(|failure| {
-                if let Failure::Refused { step, .. } = failure {
+                if let SyncError::Refused { step, .. } = failure {
                     shared.replication.failover.refuse();
                     if *step == AUTH && state.outside().is_none() {
                         shared.replication.nodes().refused();
@@ -178,8 +184,8 @@ impl Wire {
                 self.stream.write_all(&out)?;
                 let (host, port) = state.place();
                 match outcome {
-                    Outcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
-                    Outcome::Full { .. } | Outcome::FullWithoutOffset => {
+                    SyncOutcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
+                    SyncOutcome::Full { .. } | SyncOutcome::FullWithoutOffset => {
                         tracing::info!("Full resync from {host}:{port}: it sends all its data");
                     }
                 }
@@ -192,17 +198,17 @@ impl Wire {
     fn follow(
         &mut self,
         shared: &Arc<Replicated>,
-        state: &Arc<State>,
+        state: &Arc<PrimaryLinkState>,
         is_member: bool,
     ) -> Result<(), SessionError> {
-        let listed = Listed::new(shared, state, self.stream.socket())?;
+        let listed = LinkRegistration::new(shared, state, self.stream.socket())?;
         let client = &listed.client;
         let mut applier = Applier::of_client(shared, Origin::Primary, Arc::clone(client));
         if !applier.select(state.db.load(Relaxed)) {
             return Err(SessionError::Databases);
         }
         judge_errors(&mut applier, shared, is_member);
-        applier.relay_to(Box::new(Handover { shared: Arc::clone(shared), state: Arc::clone(state) }));
+        applier.relay_to(Box::new(LogRelay { shared: Arc::clone(shared), state: Arc::clone(state) }));
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
             if state.outside().is_some() && shared.replication.halts_outside(shared) {
@@ -244,7 +250,7 @@ impl Wire {
     fn apply(
         &mut self,
         shared: &Replicated,
-        state: &State,
+        state: &PrimaryLinkState,
         applier: &mut Applier,
         is_member: bool,
     ) -> Result<bool, SessionError> {
@@ -305,8 +311,13 @@ impl Wire {
         }
     }
 
-    /// Says how far we are. A member whose disk has to have everything says how far that is.
-    fn acknowledge(&mut self, shared: &Replicated, state: &State, is_member: bool) -> io::Result<()> {
+    /// Acknowledges the replication offset. A member that must have everything on disk acknowledges the synced offset.
+    fn acknowledge(
+        &mut self,
+        shared: &Replicated,
+        state: &PrimaryLinkState,
+        is_member: bool,
+    ) -> io::Result<()> {
         let (replication, mut reached) = (&shared.replication, shared.log.end());
         let needs_disk =
             is_member && shared.aof.policy() == Policy::Always && !shared.aof.spares_sync(shared);
@@ -341,12 +352,12 @@ impl Wire {
 }
 
 /// Appends the primary's stream to our log, as it is.
-struct Handover {
+struct LogRelay {
     shared: Arc<Replicated>,
-    state: Arc<State>,
+    state: Arc<PrimaryLinkState>,
 }
 
-impl Relay for Handover {
+impl Relay for LogRelay {
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64 {
         self.state.db.store(db, Relaxed);
         let (log, replication) = (&self.shared.log, &self.shared.replication);
@@ -363,7 +374,12 @@ impl Relay for Handover {
     }
 }
 
-fn identity(shared: &Replicated, state: &State, values: &Values, member: Option<Member>) -> Identity {
+fn identity(
+    shared: &Replicated,
+    state: &PrimaryLinkState,
+    values: &Values,
+    member: Option<MemberIdentity>,
+) -> ReplicaIdentity {
     let some = |text: &str| Some(text.as_bytes().to_vec()).filter(|text| !text.is_empty());
     let node = shared.replication.nodes().present(&values.replication).filter(|_| member.is_some());
     let (user, password) = match (state.outside(), &node) {
@@ -376,7 +392,7 @@ fn identity(shared: &Replicated, state: &State, values: &Values, member: Option<
         0 => shared.port.load(Relaxed) as u16,
         port => port,
     };
-    Identity {
+    ReplicaIdentity {
         user: user.and_then(some),
         password: password.and_then(some),
         port,
@@ -386,19 +402,19 @@ fn identity(shared: &Replicated, state: &State, values: &Values, member: Option<
 }
 
 impl crate::Replication {
-    /// Where a session could go on.
-    fn resume(&self, shared: &Replicated, state: &State) -> Resume {
+    /// Returns the replication id and offset for a partial resync, if there are any.
+    fn resume(&self, shared: &Replicated, state: &PrimaryLinkState) -> ResumePoint {
         if state.outside().is_some() {
             let place = self.outside.stream().at(shared.log.end());
-            return place.map_or(Resume::Nothing, |(id, offset)| Resume::From { id, offset });
+            return place.map_or(ResumePoint::Nothing, |(id, offset)| ResumePoint::From { id, offset });
         }
         if self.deployment.is_void() {
-            return Resume::Nothing;
+            return ResumePoint::Nothing;
         }
-        Resume::From { id: *self.history.lock().id(), offset: shared.log.end() }
+        ResumePoint::From { id: *self.history.lock().id(), offset: shared.log.end() }
     }
 
-    /// The primary goes on where we were.
+    /// Continues after the primary has accepted a partial resync.
     fn go_on(&self, shared: &Replicated, values: &Values, id: Option<redoubt_replication::ReplId>) {
         self.open_backlog(shared, values);
         if let Some(id) = id {
@@ -418,7 +434,7 @@ impl crate::Replication {
         self.refresh_stale(&shared.values());
     }
 
-    /// What we have is not what the primary has: it has to be fetched anew.
+    /// Takes a new replication id to force a full sync, because the data has diverged from the primary's.
     pub(super) fn distrust(&self) {
         self.history.lock().restart(super::new_id());
     }

@@ -1,11 +1,11 @@
 //! The socket to the primary, and why a session on it ends.
 
-use super::State;
+use super::PrimaryLinkState;
 use crate::apply::{ApplyError, ApplyErrorKind};
 use redoubt_clock::steady_ms;
 use redoubt_config::Values;
 use redoubt_persistence::ErrorKind;
-use redoubt_replication::Failure;
+use redoubt_replication::SyncError;
 use redoubt_system::socket;
 use redoubt_system::tls::PeerSocket;
 use rustls::ClientConfig;
@@ -25,13 +25,13 @@ const TOLD_EVERY_BYTES: u64 = 1 << 20;
 /// A read may wait this much longer or shorter than asked, which saves a system call for most reads.
 const TIMEOUT_SLACK: Duration = Duration::from_millis(5);
 
-/// Why a session ended.
+/// Reason why a session with the primary ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("{0}")]
-    Handshake(#[from] Failure),
+    Handshake(#[from] SyncError),
     #[error("{0}")]
     Stream(#[from] ApplyError),
     #[error("a full sync is needed")]
@@ -50,13 +50,13 @@ pub(crate) enum SessionError {
 }
 
 impl SessionError {
-    /// Whether it would be the same next time, unless the data change.
+    /// True if a retry would fail the same way unless the data changes.
     pub(super) fn is_lasting(&self) -> bool {
         let passes = |kind: &ErrorKind| matches!(kind, ErrorKind::Io(_) | ErrorKind::Truncated);
         self.is_refusal() || matches!(self, SessionError::Snapshot(error) if !passes(&error.kind))
     }
 
-    /// Whether the primary has done what cannot be done here: it would be the same next time.
+    /// True if this server cannot apply the primary's data or commands, so that a retry would fail too.
     pub(super) fn is_refusal(&self) -> bool {
         let refused = |error: &ApplyError| matches!(error.kind, ApplyErrorKind::Refused(_));
         matches!(self, SessionError::Databases | SessionError::OwnData { .. })
@@ -64,8 +64,8 @@ impl SessionError {
     }
 }
 
-/// The socket and what was read from it.
-pub(super) struct Wire {
+/// The socket to the primary, with its read buffer.
+pub(super) struct PrimarySocket {
     pub(super) stream: PeerSocket,
     pub(super) input: Vec<u8>,
     pub(super) scratch: Box<[u8]>,
@@ -82,19 +82,21 @@ pub(super) struct Wire {
     pub(super) traffic: Arc<AtomicU64>,
 }
 
-impl Wire {
+impl PrimarySocket {
     pub(super) fn connect(
-        state: &State,
+        state: &PrimaryLinkState,
         values: &Values,
         tls: Option<&Arc<ClientConfig>>,
         traffic: &Arc<AtomicU64>,
-    ) -> io::Result<Wire> {
+    ) -> io::Result<PrimarySocket> {
         let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         let (host, port) = state.place();
         for address in (host.as_str(), port).to_socket_addrs()? {
             let source = &values.replication.bind_source_addr;
             match socket::connect_from(source, address, values.replication.repl_timeout) {
-                Ok(stream) => return Wire::new((stream, tls.cloned()), state, values, Arc::clone(traffic)),
+                Ok(stream) => {
+                    return PrimarySocket::new((stream, tls.cloned()), state, values, Arc::clone(traffic));
+                }
                 Err(error) => failed = error,
             }
         }
@@ -103,10 +105,10 @@ impl Wire {
 
     fn new(
         (stream, tls): (TcpStream, Option<Arc<ClientConfig>>),
-        state: &State,
+        state: &PrimaryLinkState,
         values: &Values,
         traffic: Arc<AtomicU64>,
-    ) -> io::Result<Wire> {
+    ) -> io::Result<PrimarySocket> {
         stream.set_nodelay(true)?;
         stream.set_write_timeout(Some(values.replication.repl_timeout))?;
         // A handshake reads before anybody asks for something.
@@ -119,7 +121,7 @@ impl Wire {
         state.heard_ms.store(steady_ms(), Relaxed);
         let (input, scratch) = (Vec::new(), vec![0; READ_BYTES].into_boxed_slice());
         let stream = PeerSocket::new(stream, tls)?;
-        Ok(Wire {
+        Ok(PrimarySocket {
             stream,
             input,
             scratch,
@@ -153,7 +155,7 @@ impl Wire {
     ///
     /// # Errors
     /// Also when the primary was silent for `repl-timeout`.
-    pub(super) fn fill(&mut self, state: &State, wait: Duration) -> io::Result<bool> {
+    pub(super) fn fill(&mut self, state: &PrimaryLinkState, wait: Duration) -> io::Result<bool> {
         if self.read_timeout.abs_diff(wait) > TIMEOUT_SLACK {
             self.read_timeout = wait.max(Duration::from_millis(1));
             self.stream.socket().set_read_timeout(Some(self.read_timeout))?;

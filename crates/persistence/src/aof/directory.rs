@@ -13,7 +13,7 @@ use std::time::SystemTime;
 /// Longest manifest that is read, bytes.
 const MANIFEST_MAX: u64 = 64 << 20;
 
-/// Why a folder cannot be used.
+/// The reason why an AOF directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
     /// The system did not read or write; the text says what.
@@ -29,7 +29,7 @@ pub enum DirectoryError {
     },
 }
 
-/// What a finished rewrite changed.
+/// Names of the files that a finished rewrite produced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewritten {
     /// The new base file.
@@ -125,22 +125,22 @@ impl Directory {
         &self.manifest
     }
 
-    /// Whether there is nothing to load.
+    /// True if there is nothing to load.
     pub fn is_empty(&self) -> bool {
         self.manifest.is_empty()
     }
 
-    /// Whether the settings name it so.
+    /// True if the directory uses these file and folder names.
     pub fn is_named(&self, file_name: &str, folder_name: &str) -> bool {
         self.file_name == file_name && self.folder_name == folder_name
     }
 
-    /// Its name in the server's folder.
+    /// Returns the directory's name within the server's folder.
     pub fn folder_name(&self) -> &str {
         &self.folder_name
     }
 
-    /// The manifest's name in it.
+    /// Returns the file name of the manifest.
     pub fn manifest_name(&self) -> String {
         format!("{}.manifest", self.file_name)
     }
@@ -153,7 +153,7 @@ impl Directory {
         self.folder()?.read(&entry.name)
     }
 
-    /// Bytes of one of its files.
+    /// Returns the size of one file, in bytes.
     ///
     /// # Errors
     /// The system's.
@@ -161,7 +161,7 @@ impl Directory {
         self.folder()?.len(&entry.name)
     }
 
-    /// Bytes of all files that count.
+    /// Returns the total size of the base and incremental files, in bytes.
     ///
     /// # Errors
     /// The system's; `NotFound` when the manifest names a file that is missing.
@@ -179,8 +179,8 @@ impl Directory {
         folder.append(&entry.name)?.sync()
     }
 
-    /// How far it has got, and when its last file was written, where the system tells; none if there is nothing to load.
-    /// A single file of versions before 7 counts, whether it was taken over or not.
+    /// Returns the AOF's end position and, if known, the modification time of its last file; `None` if there is nothing
+    /// to load. A single file from before Redis 7 counts, upgraded or not.
     ///
     /// # Errors
     /// The system's; `NotFound` when the manifest names a file that is missing.
@@ -198,7 +198,7 @@ impl Directory {
         Ok(Some((mark, self.folder()?.modified(&last.name)?)))
     }
 
-    /// Where it is in the server's folder, for people.
+    /// Returns the path relative to the server's folder, for messages.
     pub fn place(&self) -> String {
         match self.is_empty() {
             true => self.file_name.clone(),
@@ -283,7 +283,7 @@ impl Directory {
         self.make_folder()?.create(&name)
     }
 
-    /// Name a base file has until it is finished. It is written in the folder, and synced, by who rewrites.
+    /// Returns the temporary name of a base file, which the rewriter writes and syncs in this directory.
     pub fn temporary_base(&self) -> String {
         format!("temp-rewriteaof-bg-{}.aof", std::process::id())
     }
@@ -372,7 +372,7 @@ impl Directory {
         Ok(removed)
     }
 
-    /// Removes the file of `begin_apart`, which nobody will take in any more.
+    /// Removes the abandoned file of `begin_apart`.
     ///
     /// # Errors
     /// The system's.
@@ -383,8 +383,8 @@ impl Directory {
         }
     }
 
-    /// Whether this is a file with a number beyond those of the manifest: the step that began it was not completed.
-    /// Without a manifest nobody knows what the files are.
+    /// True if the file's number is beyond those in the manifest, so the step that created it did not complete. Always
+    /// false without a manifest.
     fn is_orphan(&self, name: &str) -> bool {
         let beyond = |ending: &str, last: u64| self.seq_of(name, ending).is_some_and(|seq| seq > last);
         let named = |entry: &Entry| entry.name == name;
@@ -408,8 +408,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Puts a manifest in force. An error means that the one before still is; after success `settle` says when the new
-    /// one is there to stay.
+    /// Installs a manifest. On error the previous one remains; on success `settle` makes the new one durable.
     fn put(&mut self, manifest: Manifest) -> io::Result<()> {
         let folder = Arc::clone(self.folder()?);
         let (name, text) = (self.manifest_name(), manifest.to_text());

@@ -9,7 +9,7 @@ const LINE_MAX: usize = 1024;
 #[deprecated(note = "it is called `FileKind` now")]
 pub type Kind = FileKind;
 
-/// What a file is to the data.
+/// The role of a file in the AOF: base, incremental or history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// Everything up to some moment.
@@ -30,18 +30,18 @@ impl FileKind {
     }
 }
 
-/// One file.
+/// One file listed in the AOF manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Its name in the folder.
     pub name: String,
     /// Its number, counted apart for base and incremental files.
     pub seq: u64,
-    /// What it is.
+    /// The file's role.
     pub kind: FileKind,
 }
 
-/// The files of a folder.
+/// The list of files that make up an append-only file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
     /// The base file; a folder begun by a version without may have none.
@@ -52,15 +52,15 @@ pub struct Manifest {
     pub history: Vec<Entry>,
 }
 
-/// What is wrong with a manifest; the reasons are Redis's.
+/// An error in a manifest, with Redis's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} of the manifest, '{text}': {reason}")]
 pub struct ManifestError {
     /// Its number, from 1; 0: the file as a whole.
     pub line: usize,
-    /// What stands there.
+    /// The text of the line.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason why the line is invalid.
     pub reason: &'static str,
 }
 
@@ -106,7 +106,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// As the file holds it.
+    /// Returns the text of the manifest file.
     pub fn to_text(&self) -> String {
         let entries = self.base.iter().chain(&self.history).chain(&self.incremental);
         let line = |entry: &Entry| {
@@ -120,7 +120,7 @@ impl Manifest {
         self.base.iter().chain(&self.incremental)
     }
 
-    /// Whether it names nothing to read.
+    /// True if the manifest lists no file to load.
     pub fn is_empty(&self) -> bool {
         self.base.is_none() && self.incremental.is_empty()
     }

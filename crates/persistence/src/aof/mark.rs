@@ -1,9 +1,8 @@
-//! How far an append-only file has got, in three numbers: a snapshot notes them, and shows by them later whether the file
-//! has gone on since.
+//! The end position of an append-only file. A snapshot records it, to show later whether the file has grown since.
 
 use std::fmt;
 
-/// How far an append-only file had got at one moment.
+/// The end position of an append-only file, stored in a snapshot to tell at the next start which of the two is newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// Number of the base file.
@@ -23,7 +22,7 @@ impl Mark {
         numbers.next().is_none().then_some(mark)
     }
 
-    /// Whether a file that was here may have got there since, or has stayed. Numbers never fall, and files only grow.
+    /// True if this position equals `earlier` or can follow from it. File numbers never fall, and files only grow.
     pub fn continues(self, earlier: Mark) -> bool {
         let numbers = (self.incremental, self.base);
         let before = (earlier.incremental, earlier.base);

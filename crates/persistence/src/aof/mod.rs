@@ -27,7 +27,7 @@ pub fn annotate_time(out: &mut Vec<u8>, unix_seconds: i64) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// How the line begins that says where in a stream the commands after it stand.
+/// Prefix of the annotation that gives the replication offset of the following commands.
 const PLACE: &str = "#redoubt-place:";
 
 /// Adds the line that says that the next command stands behind `offset` bytes of a replication stream. Everybody who

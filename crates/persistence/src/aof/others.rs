@@ -6,8 +6,8 @@ use crate::disk::Folder;
 use std::io;
 use std::sync::Arc;
 
-/// All that can be read and have something, in no order. A name that only adds to the configured one (`appendonlydir.bak`)
-/// is a copy that somebody has put aside.
+/// Returns all readable, non-empty append-only files under other names, in no order. A name that only extends the
+/// configured one (`appendonlydir.bak`) counts as a backup.
 ///
 /// # Errors
 /// When the folder cannot be read.
@@ -37,7 +37,7 @@ pub fn find_others(root: &Arc<dyn Folder>, file_name: &str, folder_name: &str) -
     Ok(found)
 }
 
-/// Whether a name is the configured one with something added to it, before or behind its ending.
+/// True if `name` is the configured name with an addition before or after its extension.
 fn is_aside(name: &str, configured: &str) -> bool {
     let stem = configured.rsplit_once('.').map_or(configured, |(stem, _)| stem);
     let rest = name.strip_prefix(stem).filter(|_| name != configured);

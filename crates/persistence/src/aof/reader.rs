@@ -11,24 +11,24 @@ const LINE_MAX: usize = 1024;
 /// A length beyond this is no length but damage.
 const WORD_MAX: u64 = 1 << 40;
 
-type Result<T> = std::result::Result<T, Error>;
+type AofResult<T> = std::result::Result<T, Error>;
 
-/// Commands that follow each other; none where a file ends with the annotation of a place.
+/// Consecutive commands read from an AOF. Empty if the file ends with a replication annotation.
 #[derive(Clone, Copy, Debug)]
 pub struct Chunk<'a> {
     /// Whole commands as RESP arrays, nothing else.
     pub bytes: &'a [u8],
-    /// How many.
+    /// Number of commands.
     pub commands: usize,
     /// Place of the first byte in the file; of the annotation, if one stands before it.
     pub offset: u64,
-    /// What the annotation before it says, Unix seconds. A chunk never reaches beyond the next one.
+    /// The preceding timestamp annotation, Unix seconds. A chunk never extends past the next one.
     pub timestamp: Option<i64>,
-    /// Where an annotation before it says that it stands in a replication stream.
+    /// The replication id and offset from a preceding annotation.
     pub place: Option<Place>,
 }
 
-/// A place in a replication stream.
+/// A replication id and offset, as annotated in an AOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Id of the stream.
@@ -44,7 +44,7 @@ impl Place {
     }
 }
 
-/// Hands out a file of commands in chunks.
+/// Reads the commands of an append-only file in chunks.
 ///
 /// A file whose end is missing yields `ErrorKind::Truncated` where it ends; `intact` then says where it may be cut. So
 /// does one that ends in zeros, as file systems leave it that note a file's new length before its contents.
@@ -64,21 +64,21 @@ pub struct CommandReader<R> {
     failed: Option<Error>,
 }
 
-/// What stands at the place looked at.
-enum Found {
+/// The kind of item at the scan position.
+enum ScannedItem {
     Command,
     Annotation,
     /// The end, or an annotation after commands.
     Border,
 }
 
-/// How far a scan came.
-enum Scan {
+/// The result of looking for the end of a command or annotation.
+enum ScanProgress {
     /// A command or an annotation ends here.
     End(usize),
     /// So many bytes are needed.
     More(usize),
-    /// It would end beyond the end of the file.
+    /// The item would extend past the end of the file.
     Beyond,
 }
 
@@ -114,7 +114,7 @@ impl<R: Read> CommandReader<R> {
     ///
     /// # Errors
     /// When the file cannot be read, is damaged or lacks its end. All commands before that place were handed out.
-    pub fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>> {
+    pub fn next_chunk(&mut self) -> AofResult<Option<Chunk<'_>>> {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
@@ -122,9 +122,9 @@ impl<R: Read> CommandReader<R> {
         let mut commands = 0;
         while end - self.at < CHUNK {
             match self.scan(&mut end) {
-                Ok(Found::Command) => commands += 1,
-                Ok(Found::Annotation) => {}
-                Ok(Found::Border) => break,
+                Ok(ScannedItem::Command) => commands += 1,
+                Ok(ScannedItem::Annotation) => {}
+                Ok(ScannedItem::Border) => break,
                 Err(error) if commands == 0 => return Err(error),
                 Err(error) => {
                     self.failed = Some(error);
@@ -145,43 +145,43 @@ impl<R: Read> CommandReader<R> {
 
     /// Moves `end` over one command; over an annotation only when nothing is gathered before it, and then `self.at` with
     /// it.
-    fn scan(&mut self, end: &mut usize) -> Result<Found> {
+    fn scan(&mut self, end: &mut usize) -> AofResult<ScannedItem> {
         loop {
             let rest = &self.buf[*end..];
             let annotation = rest.first() == Some(&b'#');
             if annotation && *end != self.at {
-                return Ok(Found::Border);
+                return Ok(ScannedItem::Border);
             }
             let left = self.size.saturating_sub(self.base + *end as u64);
             let scanned = match rest.first() {
-                None => Ok(Scan::More(1)),
+                None => Ok(ScanProgress::More(1)),
                 Some(b'#') => scan_annotation(rest),
                 Some(_) => scan_command(rest, left),
             };
             match scanned {
-                Ok(Scan::End(len)) if annotation => {
+                Ok(ScanProgress::End(len)) if annotation => {
                     self.note_annotation(*end, len);
                     *end += len;
                     self.at = *end;
                     self.settle(*end);
-                    return Ok(Found::Annotation);
+                    return Ok(ScannedItem::Annotation);
                 }
-                Ok(Scan::End(len)) => {
+                Ok(ScanProgress::End(len)) => {
                     self.note_command(*end, len);
                     *end += len;
                     self.settle(*end);
-                    return Ok(Found::Command);
+                    return Ok(ScannedItem::Command);
                 }
-                Ok(Scan::More(wanted)) => {
+                Ok(ScanProgress::More(wanted)) => {
                     if self.fill(end, wanted)? {
                         continue;
                     }
                     if self.buf.len() == *end && !self.in_multi {
-                        return Ok(Found::Border);
+                        return Ok(ScannedItem::Border);
                     }
                     return Err(self.truncated());
                 }
-                Ok(Scan::Beyond) => return Err(self.truncated()),
+                Ok(ScanProgress::Beyond) => return Err(self.truncated()),
                 Err((at, reason)) => return Err(self.damage(*end + at, reason)?),
             }
         }
@@ -192,7 +192,7 @@ impl<R: Read> CommandReader<R> {
         Error { offset, kind: ErrorKind::Truncated }
     }
 
-    /// Whether the commands seen so far may be the last ones.
+    /// Marks the file as intact up to `end`, unless a MULTI is open.
     fn settle(&mut self, end: usize) {
         if !self.in_multi {
             self.intact = self.base + end as u64;
@@ -220,7 +220,7 @@ impl<R: Read> CommandReader<R> {
     }
 
     /// Reads on until the buffer has `wanted` bytes from `end` on, dropping what was handed out. `false`: at the end.
-    fn fill(&mut self, end: &mut usize, wanted: usize) -> Result<bool> {
+    fn fill(&mut self, end: &mut usize, wanted: usize) -> AofResult<bool> {
         if self.at > 0 {
             self.buf.drain(..self.at);
             self.base += self.at as u64;
@@ -237,7 +237,7 @@ impl<R: Read> CommandReader<R> {
     }
 
     /// The error for something that is not a command: zeros up to the end are a missing end.
-    fn damage(&mut self, at: usize, reason: &'static str) -> Result<Error> {
+    fn damage(&mut self, at: usize, reason: &'static str) -> AofResult<Error> {
         let offset = self.base + at as u64;
         let mut zeros = self.buf[at..].iter().all(|byte| *byte == 0);
         let mut page = [0; 4096];
@@ -253,39 +253,39 @@ impl<R: Read> CommandReader<R> {
     }
 }
 
-/// Where and why a scan found damage.
+/// The offset and description of damage that a scan found.
 type Damage = (usize, &'static str);
 
-fn scan_annotation(buf: &[u8]) -> std::result::Result<Scan, Damage> {
+fn scan_annotation(buf: &[u8]) -> std::result::Result<ScanProgress, Damage> {
     match buf.iter().take(LINE_MAX).position(|byte| *byte == b'\n') {
-        Some(end) => Ok(Scan::End(end + 1)),
+        Some(end) => Ok(ScanProgress::End(end + 1)),
         None if buf.len() >= LINE_MAX => Err((0, "annotation without end")),
-        None => Ok(Scan::More(buf.len() + 1)),
+        None => Ok(ScanProgress::More(buf.len() + 1)),
     }
 }
 
 /// Looks for the end of the command at the beginning of `buf`, of which `left` bytes are left in the file.
-fn scan_command(buf: &[u8], left: u64) -> std::result::Result<Scan, Damage> {
+fn scan_command(buf: &[u8], left: u64) -> std::result::Result<ScanProgress, Damage> {
     let mut at = 0;
     let Some(words) = scan_count(buf, &mut at, b'*', "a command does not begin with *")? else {
-        return Ok(Scan::More(buf.len() + 1));
+        return Ok(ScanProgress::More(buf.len() + 1));
     };
     if words == 0 {
         return Err((0, "a command without words"));
     }
     for _ in 0..words {
         let Some(len) = scan_count(buf, &mut at, b'$', "a word does not begin with $")? else {
-            return Ok(Scan::More(buf.len() + 1));
+            return Ok(ScanProgress::More(buf.len() + 1));
         };
         if len > WORD_MAX {
             return Err((at, "a word's length is too great"));
         }
         if len + 2 > left.saturating_sub(at as u64) {
-            return Ok(Scan::Beyond);
+            return Ok(ScanProgress::Beyond);
         }
         let end = at + len as usize;
         if buf.len() < end + 2 {
-            return Ok(Scan::More(end + 2));
+            return Ok(ScanProgress::More(end + 2));
         }
         if &buf[end..end + 2] != b"\r\n" {
             let first = if buf[end] == b'\r' { end + 1 } else { end };
@@ -293,7 +293,7 @@ fn scan_command(buf: &[u8], left: u64) -> std::result::Result<Scan, Damage> {
         }
         at = end + 2;
     }
-    Ok(Scan::End(at))
+    Ok(ScanProgress::End(at))
 }
 
 /// Reads `*12\r\n` or `$12\r\n` at `at` and moves behind it. `None`: there are too few bytes.
@@ -343,7 +343,7 @@ mod tests {
         out
     }
 
-    /// What was handed out, the timestamps, where the file may be cut, and the error.
+    /// Reads a file. Returns its commands, the timestamps, the intact length and the error.
     fn read(bytes: &[u8]) -> (Vec<u8>, Vec<i64>, u64, Option<Error>) {
         let mut reader = CommandReader::new(bytes, 0, bytes.len() as u64);
         let (mut out, mut times) = (Vec::new(), Vec::new());

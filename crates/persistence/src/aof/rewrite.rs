@@ -1,6 +1,6 @@
 //! Keys as the commands that make them: the base of an append-only file that is no snapshot.
 
-use crate::place::{BYTES, ELEMENTS, JsonPlace, PartPlace, StreamPlace};
+use crate::place::{BYTES, ELEMENTS, JsonCursor, PartPlace, StreamCursor};
 use crate::rdb::{dump, score_text};
 use redoubt_store::json::{Format, Node, Printer};
 use redoubt_store::packed::PackedValue;
@@ -15,7 +15,7 @@ const TEXT_AT_ONCE: usize = 256 * 1024;
 
 /// Selects a database.
 pub fn write_select(out: &mut Vec<u8>, db: usize) {
-    Call::new(out, 2).word(b"SELECT").number(db as i64);
+    CommandWriter::new(out, 2).word(b"SELECT").number(db as i64);
 }
 
 /// Writes the commands that make this key.
@@ -50,23 +50,23 @@ pub fn write_key_part(
         ValueRef::Array(array) => write_array(out, key, array, place, end),
     };
     if let Some(at) = expire_ms.filter(|_| !more) {
-        Call::new(out, 3).word(b"PEXPIREAT").word(key).number(at);
+        CommandWriter::new(out, 3).word(b"PEXPIREAT").word(key).number(at);
     }
     more
 }
 
 /// Writes the command that protects this key from eviction.
 pub fn write_blessing(out: &mut Vec<u8>, key: &[u8]) {
-    Call::new(out, 4).word(b"BLESS").word(b"SET").word(key).word(b"NO-EVICT");
+    CommandWriter::new(out, 4).word(b"BLESS").word(b"SET").word(key).word(b"NO-EVICT");
 }
 
-/// A command being written.
-struct Call<'o>(&'o mut Vec<u8>);
+/// Encodes one command of an AOF rewrite in RESP.
+struct CommandWriter<'o>(&'o mut Vec<u8>);
 
-impl<'o> Call<'o> {
-    fn new(out: &'o mut Vec<u8>, words: usize) -> Call<'o> {
+impl<'o> CommandWriter<'o> {
+    fn new(out: &'o mut Vec<u8>, words: usize) -> CommandWriter<'o> {
         head(out, b'*', words);
-        Call(out)
+        CommandWriter(out)
     }
 
     fn word(&mut self, word: &[u8]) -> &mut Self {
@@ -99,8 +99,8 @@ fn head(out: &mut Vec<u8>, mark: u8, number: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Elements of a key, added by as few commands as may be.
-struct Batch<'k> {
+/// Groups the elements of a key into as few commands as possible for an AOF rewrite.
+struct ElementBatch<'k> {
     name: &'k [u8],
     key: &'k [u8],
     /// Words of an element.
@@ -109,14 +109,14 @@ struct Batch<'k> {
     gathered: Vec<u8>,
 }
 
-impl<'k> Batch<'k> {
-    fn new(name: &'k [u8], key: &'k [u8], words: usize) -> Batch<'k> {
-        Batch { name, key, words, count: 0, gathered: Vec::new() }
+impl<'k> ElementBatch<'k> {
+    fn new(name: &'k [u8], key: &'k [u8], words: usize) -> ElementBatch<'k> {
+        ElementBatch { name, key, words, count: 0, gathered: Vec::new() }
     }
 
     /// Adds an element, which `write` has the words of.
-    fn add(&mut self, out: &mut Vec<u8>, write: impl FnOnce(&mut Call<'_>)) {
-        write(&mut Call(&mut self.gathered));
+    fn add(&mut self, out: &mut Vec<u8>, write: impl FnOnce(&mut CommandWriter<'_>)) {
+        write(&mut CommandWriter(&mut self.gathered));
         self.count += 1;
         if self.count == ELEMENTS_MAX {
             self.end(out);
@@ -125,25 +125,25 @@ impl<'k> Batch<'k> {
 
     fn end(&mut self, out: &mut Vec<u8>) {
         if self.count > 0 {
-            Call::new(out, 2 + self.count * self.words).word(self.name).word(self.key);
+            CommandWriter::new(out, 2 + self.count * self.words).word(self.name).word(self.key);
             out.append(&mut self.gathered);
             self.count = 0;
         }
     }
 }
 
-/// One command: there is none that adds to a sketch what it has in it.
+/// Writes a value as a single command with its dump, since no command rebuilds a sketch incrementally.
 fn write_dump(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) -> bool {
     let payload = dump(value).expect("every sketch can be written");
-    Call::new(out, 4).word(b"RESTORE").word(key).number(0).word(&payload);
+    CommandWriter::new(out, 4).word(b"RESTORE").word(key).number(0).word(&payload);
     false
 }
 
-/// One command, however long: its end comes with the last part.
+/// Writes the next part of a string's single command. Returns true if more follows.
 fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], place: &mut PartPlace) -> bool {
     let from = place.at as usize;
     if !std::mem::replace(&mut place.begun, true) {
-        Call::new(out, 3).word(b"SET").word(key);
+        CommandWriter::new(out, 3).word(b"SET").word(key);
         head(out, b'$', text.len());
     }
     let upto = text.len().min(from + TEXT_AT_ONCE);
@@ -155,40 +155,40 @@ fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], place: &mut PartPlace)
     upto < text.len()
 }
 
-/// One command, as `write_text` has one: the length of the text stands before it.
+/// Writes the next part of a document's single command, like `write_text`. The text's length comes first.
 fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, place: &mut PartPlace) -> bool {
     let (plain, end) = (Format::default(), out.len() + TEXT_AT_ONCE);
     match &mut place.json {
-        JsonPlace::Measure { printer, len, .. } => {
+        JsonCursor::Measure { printer, len, .. } => {
             let mut piece = Vec::new();
             let more = printer.write(document, &plain, &mut piece, TEXT_AT_ONCE);
             *len += piece.len() as u64;
             if more {
                 return true;
             }
-            Call::new(out, 4).word(b"JSON.SET").word(key).word(b"$");
+            CommandWriter::new(out, 4).word(b"JSON.SET").word(key).word(b"$");
             head(out, b'$', *len as usize);
             if *len == piece.len() as u64 {
                 out.extend_from_slice(&piece);
                 out.extend_from_slice(b"\r\n");
                 return false;
             }
-            place.json = JsonPlace::Plain(Printer::default());
+            place.json = JsonCursor::Plain(Printer::default());
             true
         }
-        JsonPlace::Plain(printer) => {
+        JsonCursor::Plain(printer) => {
             let more = printer.write(document, &plain, out, end);
             if !more {
                 out.extend_from_slice(b"\r\n");
             }
             more
         }
-        JsonPlace::Compressed(..) => unreachable!("commands are not compressed"),
+        JsonCursor::Compressed(..) => unreachable!("commands are not compressed"),
     }
 }
 
 fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, place: &mut PartPlace, end: usize) -> bool {
-    let mut batch = Batch::new(b"RPUSH", key, 1);
+    let mut batch = ElementBatch::new(b"RPUSH", key, 1);
     let mut nodes = list.nodes().skip(place.at as usize);
     for node in nodes.by_ref() {
         node.iter().for_each(|value| {
@@ -206,7 +206,7 @@ fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, place: &mut PartPlace,
 }
 
 fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, place: &mut PartPlace, end: usize) -> bool {
-    let mut batch = Batch::new(b"ARMSET", key, 2);
+    let mut batch = ElementBatch::new(b"ARMSET", key, 2);
     let mut rest = array.range(place.at..=INDEX_MAX);
     for (index, value) in rest.by_ref() {
         batch.add(out, |call| {
@@ -220,13 +220,13 @@ fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, place: &mut PartPla
     batch.end(out);
     let more = rest.next().is_some();
     if let Some(last) = array.last_insertion().filter(|_| !more) {
-        Call::new(out, 3).word(b"ARSEEK").word(key).count(last + 1);
+        CommandWriter::new(out, 3).word(b"ARSEEK").word(key).count(last + 1);
     }
     more
 }
 
 fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, place: &mut PartPlace, end: usize) -> bool {
-    let mut batch = Batch::new(b"ZADD", key, 2);
+    let mut batch = ElementBatch::new(b"ZADD", key, 2);
     let from = place.at as usize;
     for (member, score) in zset.range(from..zset.len().min(from + ELEMENTS), false) {
         batch.add(out, |call| {
@@ -242,7 +242,7 @@ fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, place: &mut PartP
 }
 
 fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, place: &mut PartPlace, end: usize) -> bool {
-    let mut batch = Batch::new(b"SADD", key, 1);
+    let mut batch = ElementBatch::new(b"SADD", key, 1);
     // Members must be there before they can expire.
     let (mut expiries, mut cursor) = (Vec::new(), place.at);
     let (timed, mut buffer) = (set.next_expiry().is_some(), itoa::Buffer::new());
@@ -252,7 +252,7 @@ fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, place: &mut PartPlace, en
                 call.value(member);
             });
             if timed && let Some(at) = set.expiry_of(member.as_bytes(&mut buffer)).flatten() {
-                let mut call = Call::new(&mut expiries, 6);
+                let mut call = CommandWriter::new(&mut expiries, 6);
                 call.word(b"SPEXPIREAT").word(key).number(at).word(b"MEMBERS").number(1).value(member);
             }
         });
@@ -266,7 +266,7 @@ fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, place: &mut PartPlace, en
 }
 
 fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, place: &mut PartPlace, end: usize) -> bool {
-    let mut batch = Batch::new(b"HSET", key, 2);
+    let mut batch = ElementBatch::new(b"HSET", key, 2);
     // Fields must be there before they can expire.
     let (mut expiries, mut cursor) = (Vec::new(), place.at);
     loop {
@@ -275,7 +275,7 @@ fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, place: &mut PartPlace,
                 call.value(field).value(value);
             });
             if let Some(at) = expiry {
-                let mut call = Call::new(&mut expiries, 6);
+                let mut call = CommandWriter::new(&mut expiries, 6);
                 call.word(b"HPEXPIREAT").word(key).number(at).word(b"FIELDS").number(1).value(field);
             }
         });
@@ -292,61 +292,61 @@ fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &Stream, place: &mut Part
     let nth = |at: usize| stream.group_at(at).expect("the stream does not change meanwhile");
     while out.len() < end {
         place.stream = match place.stream {
-            StreamPlace::Entries(from) => write_entries(out, key, stream, from),
-            StreamPlace::Summary => {
+            StreamCursor::Entries(from) => write_entries(out, key, stream, from),
+            StreamCursor::Summary => {
                 write_summary(out, key, stream);
-                StreamPlace::Group(0)
+                StreamCursor::Group(0)
             }
-            StreamPlace::Group(at) if at == stream.groups().len() => StreamPlace::End,
-            StreamPlace::Group(at) => {
+            StreamCursor::Group(at) if at == stream.groups().len() => StreamCursor::End,
+            StreamCursor::Group(at) => {
                 write_group(out, key, nth(at));
-                StreamPlace::Consumer(at, 0)
+                StreamCursor::Consumer(at, 0)
             }
-            StreamPlace::Consumer(at, number) => {
+            StreamCursor::Consumer(at, number) => {
                 let mut consumers = (number..).map_while(|number| nth(at).consumer_at(number));
                 for consumer in consumers.by_ref().take(ELEMENTS) {
-                    let mut call = Call::new(out, 5);
+                    let mut call = CommandWriter::new(out, 5);
                     call.word(b"XGROUP").word(b"CREATECONSUMER").word(key);
                     call.word(nth(at).name()).word(consumer.name());
                 }
                 match consumers.next() {
-                    Some(_) => StreamPlace::Consumer(at, number + ELEMENTS),
-                    None => StreamPlace::Pending(at, StreamId::MIN),
+                    Some(_) => StreamCursor::Consumer(at, number + ELEMENTS),
+                    None => StreamCursor::Pending(at, StreamId::MIN),
                 }
             }
-            StreamPlace::Pending(at, from) => {
+            StreamCursor::Pending(at, from) => {
                 let mut pending = nth(at).pending_from(from);
                 pending.by_ref().take(ELEMENTS_MAX).for_each(|one| write_pending(out, key, nth(at), one));
                 match pending.next() {
-                    Some((next, _)) => StreamPlace::Pending(at, next),
-                    None => StreamPlace::Group(at + 1),
+                    Some((next, _)) => StreamCursor::Pending(at, next),
+                    None => StreamCursor::Group(at + 1),
                 }
             }
-            StreamPlace::Owned(..) | StreamPlace::End => return false,
+            StreamCursor::Owned(..) | StreamCursor::End => return false,
         };
     }
     true
 }
 
-fn write_entries(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamId) -> StreamPlace {
+fn write_entries(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamId) -> StreamCursor {
     let mut entries = stream.range(from, StreamId::MAX);
     for entry in entries.by_ref().take(ELEMENTS_MAX) {
-        let mut call = Call::new(out, 3 + 2 * entry.fields.len());
+        let mut call = CommandWriter::new(out, 3 + 2 * entry.fields.len());
         call.word(b"XADD").word(key).id(entry.id);
         entry.fields.for_each(|(name, value)| {
             call.value(name).value(value);
         });
     }
-    entries.next().map_or(StreamPlace::Summary, |entry| StreamPlace::Entries(entry.id))
+    entries.next().map_or(StreamCursor::Summary, |entry| StreamCursor::Entries(entry.id))
 }
 
 fn write_summary(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
     if stream.is_empty() {
         // An entry that is trimmed at once leaves an empty stream.
-        let mut call = Call::new(out, 7);
+        let mut call = CommandWriter::new(out, 7);
         call.word(b"XADD").word(key).word(b"MAXLEN").number(0).id(StreamId::new(0, 1)).word(b"x").word(b"y");
     }
-    Call::new(out, 7)
+    CommandWriter::new(out, 7)
         .word(b"XSETID")
         .word(key)
         .id(stream.last_id())
@@ -355,27 +355,27 @@ fn write_summary(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
         .word(b"MAXDELETEDID")
         .id(stream.max_deleted_id());
     let Some(known) = stream.producers() else { return };
-    let mut call = Call::new(out, 6);
+    let mut call = CommandWriter::new(out, 6);
     call.word(b"XCFGSET").word(key).word(b"IDMP-DURATION").count(known.duration_s);
     call.word(b"IDMP-MAXSIZE").count(known.max as u64);
     for (producer, messages) in known.iter() {
         // Entries that were deleted since cannot be named.
         for (message, id) in messages.filter(|(_, id)| stream.contains(*id)) {
-            Call::new(out, 5).word(b"XIDMPRECORD").word(key).word(producer).word(message).id(id);
+            CommandWriter::new(out, 5).word(b"XIDMPRECORD").word(key).word(producer).word(message).id(id);
         }
     }
 }
 
 fn write_pending(out: &mut Vec<u8>, key: &[u8], group: &Group, (id, pending): (StreamId, &Pending)) {
     let consumer = group.consumer(pending.consumer()).name();
-    let mut call = Call::new(out, 12);
+    let mut call = CommandWriter::new(out, 12);
     call.word(b"XCLAIM").word(key).word(group.name()).word(consumer).number(0).id(id);
     call.word(b"TIME").number(pending.delivered_ms).word(b"RETRYCOUNT").count(pending.deliveries);
     call.word(b"JUSTID").word(b"FORCE");
 }
 
 fn write_group(out: &mut Vec<u8>, key: &[u8], group: &Group) {
-    let mut call = Call::new(out, 7);
+    let mut call = CommandWriter::new(out, 7);
     call.word(b"XGROUP").word(b"CREATE").word(key).word(group.name()).id(group.last_id());
     call.word(b"ENTRIESREAD");
     match group.entries_read() {

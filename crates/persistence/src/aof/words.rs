@@ -22,7 +22,7 @@ pub(super) fn split(line: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// What stands before the closing quote, and what stands after it.
+/// Returns the unescaped text before the closing quote, and the rest after it.
 fn double_quoted(text: &str) -> Option<(String, &str)> {
     let bytes = text.as_bytes();
     let mut word = Vec::new();

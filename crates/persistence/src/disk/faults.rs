@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, Error, ErrorKind, Result, Write};
 use std::sync::Arc;
 
-/// What may be told to fail.
+/// A disk operation that a test can make fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Writing bytes.
@@ -30,7 +30,7 @@ pub enum Operation {
 #[derive(Clone, Debug, Default)]
 struct Inode {
     bytes: Vec<u8>,
-    /// What the last sync made safe.
+    /// The content made durable by the last sync.
     safe: Vec<u8>,
     /// A sync failed: what is not safe by now never will be.
     doomed_from: Option<usize>,
@@ -38,25 +38,27 @@ struct Inode {
 
 /// A change of names that no sync of its folder has made safe yet.
 #[derive(Clone, Debug)]
-enum Change {
-    Put { folder: usize, name: String, node: Node },
+enum DirectoryChange {
+    Put { folder: usize, name: String, node: FsNode },
     Remove { folder: usize, name: String },
-    Move { from: (usize, String), to: (usize, String), node: Node },
+    Move { from: (usize, String), to: (usize, String), node: FsNode },
 }
 
-impl Change {
+impl DirectoryChange {
     fn touches(&self, folder: usize) -> bool {
         match self {
-            Change::Put { folder: at, .. } | Change::Remove { folder: at, .. } => *at == folder,
-            Change::Move { from, to, .. } => from.0 == folder || to.0 == folder,
+            DirectoryChange::Put { folder: at, .. } | DirectoryChange::Remove { folder: at, .. } => {
+                *at == folder
+            }
+            DirectoryChange::Move { from, to, .. } => from.0 == folder || to.0 == folder,
         }
     }
 
-    fn apply(&self, folders: &mut [Names]) {
+    fn apply(&self, folders: &mut [FolderEntries]) {
         match self {
-            Change::Put { folder, name, node } => drop(folders[*folder].insert(name.clone(), *node)),
-            Change::Remove { folder, name } => drop(folders[*folder].remove(name)),
-            Change::Move { from, to, node } => {
+            DirectoryChange::Put { folder, name, node } => drop(folders[*folder].insert(name.clone(), *node)),
+            DirectoryChange::Remove { folder, name } => drop(folders[*folder].remove(name)),
+            DirectoryChange::Move { from, to, node } => {
                 folders[from.0].remove(&from.1);
                 folders[to.0].insert(to.1.clone(), *node);
             }
@@ -65,21 +67,21 @@ impl Change {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Node {
+enum FsNode {
     File(usize),
     Folder(usize),
 }
 
-type Names = BTreeMap<String, Node>;
+type FolderEntries = BTreeMap<String, FsNode>;
 
 #[derive(Debug, Default)]
-struct State {
+struct FaultyDiskState {
     inodes: Vec<Inode>,
     /// Names by folder, as programs see them; folder 0 is the root.
-    folders: Vec<Names>,
+    folders: Vec<FolderEntries>,
     /// As the last syncs left them.
-    safe: Vec<Names>,
-    unsafe_changes: Vec<Change>,
+    safe: Vec<FolderEntries>,
+    unsafe_changes: Vec<DirectoryChange>,
     rng: fastrand::Rng,
     steps: u64,
     crash_at: Option<u64>,
@@ -91,29 +93,29 @@ struct State {
 
 /// A disk in memory that can crash, run full and fail. Clones are the same disk.
 #[derive(Clone)]
-pub struct Disk(Arc<Mutex<State>>);
+pub struct Disk(Arc<Mutex<FaultyDiskState>>);
 
 impl Disk {
     /// An empty disk without faults.
     pub fn new(seed: u64) -> Disk {
-        Disk::with(State {
-            folders: vec![Names::new()],
-            safe: vec![Names::new()],
+        Disk::with(FaultyDiskState {
+            folders: vec![FolderEntries::new()],
+            safe: vec![FolderEntries::new()],
             rng: fastrand::Rng::with_seed(seed),
-            ..State::default()
+            ..FaultyDiskState::default()
         })
     }
 
-    fn with(state: State) -> Disk {
+    fn with(state: FaultyDiskState) -> Disk {
         Disk(Arc::new(Mutex::new(state)))
     }
 
-    /// Its uppermost folder.
+    /// Returns the root folder.
     pub fn root(&self) -> Arc<dyn Folder> {
-        Arc::new(At { disk: self.clone(), folder: 0 })
+        Arc::new(FaultyFolder { disk: self.clone(), folder: 0 })
     }
 
-    /// How many steps (writes, syncs, changes of names) were tried so far.
+    /// Number of steps (writes, syncs, directory changes) attempted so far.
     pub fn steps(&self) -> u64 {
         self.0.lock().steps
     }
@@ -124,7 +126,7 @@ impl Disk {
         self.0.lock().crash_at = Some(step);
     }
 
-    /// Whether it has.
+    /// True if the simulated machine has crashed.
     pub fn has_crashed(&self) -> bool {
         self.0.lock().crashed
     }
@@ -134,12 +136,12 @@ impl Disk {
         self.0.lock().failing.push((operation, kind, times));
     }
 
-    /// Room for all files together, bytes.
+    /// Sets the total capacity, in bytes.
     pub fn limit(&self, bytes: Option<u64>) {
         self.0.lock().capacity = bytes;
     }
 
-    /// Whether everything that changes something is refused.
+    /// Sets whether all modifying operations are refused.
     pub fn read_only(&self, on: bool) {
         self.0.lock().read_only = on;
     }
@@ -147,14 +149,14 @@ impl Disk {
     /// The disk as the next process finds it when only this process has died: with all that was written.
     pub fn after_kill(&self) -> Disk {
         let state = self.0.lock();
-        Disk::with(State {
+        Disk::with(FaultyDiskState {
             inodes: state.inodes.clone(),
             folders: state.folders.clone(),
             safe: state.safe.clone(),
             unsafe_changes: state.unsafe_changes.clone(),
             rng: state.rng.clone(),
             capacity: state.capacity,
-            ..State::default()
+            ..FaultyDiskState::default()
         })
     }
 
@@ -178,7 +180,14 @@ impl Disk {
             })
             .collect();
         let safe = folders.clone();
-        Disk::with(State { inodes, folders, safe, rng, capacity: state.capacity, ..State::default() })
+        Disk::with(FaultyDiskState {
+            inodes,
+            folders,
+            safe,
+            rng,
+            capacity: state.capacity,
+            ..FaultyDiskState::default()
+        })
     }
 }
 
@@ -209,7 +218,7 @@ impl Inode {
     }
 }
 
-impl State {
+impl FaultyDiskState {
     /// Counts a step; an error if it must fail. On a crash, tells by `true` in the error's place whether it happened
     /// nevertheless.
     fn step(&mut self, operation: Operation) -> std::result::Result<(), (Error, bool)> {
@@ -234,7 +243,7 @@ impl State {
     }
 
     /// A change of names: made visible, and noted as not safe.
-    fn change(&mut self, operation: Operation, change: Change) -> Result<()> {
+    fn change(&mut self, operation: Operation, change: DirectoryChange) -> Result<()> {
         let outcome = self.step(operation);
         if outcome.as_ref().map_or_else(|(_, happened)| *happened, |()| true) {
             change.apply(&mut self.folders);
@@ -244,25 +253,26 @@ impl State {
     }
 
     fn room(&self) -> usize {
-        let used: usize = self.folders.iter().flat_map(Names::values).map(|node| self.bytes_of(*node)).sum();
+        let used: usize =
+            self.folders.iter().flat_map(FolderEntries::values).map(|node| self.bytes_of(*node)).sum();
         self.capacity.map_or(usize::MAX, |capacity| (capacity as usize).saturating_sub(used))
     }
 
-    fn bytes_of(&self, node: Node) -> usize {
+    fn bytes_of(&self, node: FsNode) -> usize {
         match node {
-            Node::File(inode) => self.inodes[inode].bytes.len(),
-            Node::Folder(_) => 0,
+            FsNode::File(inode) => self.inodes[inode].bytes.len(),
+            FsNode::Folder(_) => 0,
         }
     }
 
-    fn node(&self, folder: usize, name: &str) -> Result<Node> {
+    fn node(&self, folder: usize, name: &str) -> Result<FsNode> {
         self.folders[folder].get(name).copied().ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     fn file(&self, folder: usize, name: &str) -> Result<usize> {
         match self.node(folder, name)? {
-            Node::File(inode) => Ok(inode),
-            Node::Folder(_) => Err(ErrorKind::IsADirectory.into()),
+            FsNode::File(inode) => Ok(inode),
+            FsNode::Folder(_) => Err(ErrorKind::IsADirectory.into()),
         }
     }
 
@@ -312,18 +322,18 @@ impl State {
     }
 }
 
-/// What every operation answers once the machine is gone.
+/// Returns the error with which every operation fails after the crash.
 fn crash() -> Error {
     Error::other("the machine has crashed")
 }
 
-/// A folder of the disk.
-struct At {
+/// A folder on the in-memory disk that injects faults.
+struct FaultyFolder {
     disk: Disk,
     folder: usize,
 }
 
-impl At {
+impl FaultyFolder {
     fn open(&self, name: &str, empty: bool) -> Result<Box<dyn File>> {
         let mut state = self.disk.0.lock();
         let inode = match state.file(self.folder, name) {
@@ -338,17 +348,21 @@ impl At {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let inode = state.inodes.len();
                 state.inodes.push(Inode::default());
-                let put = Change::Put { folder: self.folder, name: name.into(), node: Node::File(inode) };
+                let put = DirectoryChange::Put {
+                    folder: self.folder,
+                    name: name.into(),
+                    node: FsNode::File(inode),
+                };
                 state.change(Operation::Create, put)?;
                 inode
             }
             Err(error) => return Err(error),
         };
-        Ok(Box::new(Open { disk: self.disk.clone(), inode }))
+        Ok(Box::new(FaultyFile { disk: self.disk.clone(), inode }))
     }
 }
 
-impl Folder for At {
+impl Folder for FaultyFolder {
     fn create(&self, name: &str) -> Result<Box<dyn File>> {
         self.open(name, true)
     }
@@ -365,25 +379,25 @@ impl Folder for At {
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
         let mut state = self.disk.0.lock();
-        let node = Node::File(state.file(self.folder, from)?);
+        let node = FsNode::File(state.file(self.folder, from)?);
         let (from, to) = ((self.folder, from.into()), (self.folder, to.into()));
-        state.change(Operation::Rename, Change::Move { from, to, node })
+        state.change(Operation::Rename, DirectoryChange::Move { from, to, node })
     }
 
     fn move_into(&self, name: &str, subfolder: &str) -> Result<()> {
         let mut state = self.disk.0.lock();
-        let node = Node::File(state.file(self.folder, name)?);
-        let Node::Folder(folder) = state.node(self.folder, subfolder)? else {
+        let node = FsNode::File(state.file(self.folder, name)?);
+        let FsNode::Folder(folder) = state.node(self.folder, subfolder)? else {
             return Err(ErrorKind::NotADirectory.into());
         };
         let (from, to) = ((self.folder, name.into()), (folder, name.into()));
-        state.change(Operation::Rename, Change::Move { from, to, node })
+        state.change(Operation::Rename, DirectoryChange::Move { from, to, node })
     }
 
     fn remove(&self, name: &str) -> Result<()> {
         let mut state = self.disk.0.lock();
         state.file(self.folder, name)?;
-        state.change(Operation::Remove, Change::Remove { folder: self.folder, name: name.into() })
+        state.change(Operation::Remove, DirectoryChange::Remove { folder: self.folder, name: name.into() })
     }
 
     fn truncate(&self, name: &str, len: u64) -> Result<()> {
@@ -420,8 +434,8 @@ impl Folder for At {
 
     fn subfolder(&self, name: &str) -> Result<Arc<dyn Folder>> {
         match self.disk.0.lock().node(self.folder, name)? {
-            Node::Folder(folder) => Ok(Arc::new(At { disk: self.disk.clone(), folder })),
-            Node::File(_) => Err(ErrorKind::NotADirectory.into()),
+            FsNode::Folder(folder) => Ok(Arc::new(FaultyFolder { disk: self.disk.clone(), folder })),
+            FsNode::File(_) => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
@@ -430,24 +444,28 @@ impl Folder for At {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let mut state = self.disk.0.lock();
                 let folder = state.folders.len();
-                state.folders.push(Names::new());
-                state.safe.push(Names::new());
-                let put = Change::Put { folder: self.folder, name: name.into(), node: Node::Folder(folder) };
+                state.folders.push(FolderEntries::new());
+                state.safe.push(FolderEntries::new());
+                let put = DirectoryChange::Put {
+                    folder: self.folder,
+                    name: name.into(),
+                    node: FsNode::Folder(folder),
+                };
                 state.change(Operation::Create, put)?;
-                Ok(Arc::new(At { disk: self.disk.clone(), folder }))
+                Ok(Arc::new(FaultyFolder { disk: self.disk.clone(), folder }))
             }
             other => other,
         }
     }
 }
 
-/// An open file, or its second handle.
-struct Open {
+/// Handle of an open file on the in-memory disk that injects faults.
+struct FaultyFile {
     disk: Disk,
     inode: usize,
 }
 
-impl Write for Open {
+impl Write for FaultyFile {
     fn write(&mut self, buf: &[u8]) -> Result<usize> {
         self.disk.0.lock().write(self.inode, buf)
     }
@@ -457,7 +475,7 @@ impl Write for Open {
     }
 }
 
-impl File for Open {
+impl File for FaultyFile {
     fn sync(&mut self) -> Result<()> {
         self.disk.0.lock().sync(self.inode)
     }
@@ -467,11 +485,11 @@ impl File for Open {
     }
 
     fn syncer(&self) -> io::Result<Box<dyn Syncer>> {
-        Ok(Box::new(Open { disk: self.disk.clone(), inode: self.inode }))
+        Ok(Box::new(FaultyFile { disk: self.disk.clone(), inode: self.inode }))
     }
 }
 
-impl Syncer for Open {
+impl Syncer for FaultyFile {
     fn sync(&self) -> Result<()> {
         self.disk.0.lock().sync(self.inode)
     }

@@ -76,7 +76,7 @@ pub trait Folder: Send + Sync {
     /// Bytes of a file.
     fn len(&self, name: &str) -> Result<u64>;
 
-    /// When a file was last written, where that is known.
+    /// Returns a file's modification time, if known.
     fn modified(&self, _name: &str) -> Result<Option<SystemTime>> {
         Ok(None)
     }
@@ -84,7 +84,7 @@ pub trait Folder: Send + Sync {
     /// Names of all files and folders in it, in no order.
     fn names(&self) -> Result<Vec<String>>;
 
-    /// Whether there is a file or a folder of that name.
+    /// Returns true if a file or folder of that name exists.
     fn exists(&self, name: &str) -> Result<bool> {
         Ok(self.names()?.iter().any(|known| known == name))
     }

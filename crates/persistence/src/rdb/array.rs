@@ -1,7 +1,7 @@
 //! Arrays of redis 8.8.
 
-use super::input::Result;
-use super::output::Output;
+use super::input::RdbResult;
+use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use crate::place::{BYTES, ELEMENTS, PartPlace};
 use redoubt_store::Array;
@@ -18,18 +18,18 @@ pub(super) mod tag {
 }
 
 /// Writes an array, all at once.
-pub(super) fn write_array<W: Write>(out: &mut Output<W>, array: &Array) -> Result<()> {
+pub(super) fn write_array<W: Write>(out: &mut RdbOutput<W>, array: &Array) -> RdbResult<()> {
     write_head(out, array);
     array.iter().try_for_each(|element| write_element(out, element))
 }
 
 /// Writes the part of an array that begins at `place`, and moves that on. Returns whether there is more.
 pub(super) fn write_array_part(
-    out: &mut Output<Vec<u8>>,
+    out: &mut RdbOutput<Vec<u8>>,
     array: &Array,
     first: bool,
     place: &mut PartPlace,
-) -> Result<bool> {
+) -> RdbResult<bool> {
     if first {
         write_head(out, array);
     }
@@ -46,14 +46,14 @@ pub(super) fn write_array_part(
 }
 
 /// Writes the number of elements and, if there was an insertion, its index.
-fn write_head<W: Write>(out: &mut Output<W>, array: &Array) {
+fn write_head<W: Write>(out: &mut RdbOutput<W>, array: &Array) {
     out.length(array.count());
     let last = array.last_insertion();
     out.length(last.is_some().into());
     last.into_iter().for_each(|index| out.length(index));
 }
 
-fn write_element<W: Write>(out: &mut Output<W>, (index, value): (u64, PackedValue<'_>)) -> Result<()> {
+fn write_element<W: Write>(out: &mut RdbOutput<W>, (index, value): (u64, PackedValue<'_>)) -> RdbResult<()> {
     out.length(index);
     match value {
         PackedValue::Int(number) => {
@@ -79,7 +79,7 @@ fn double_text(number: f64) -> String {
 }
 
 impl<R: Read> ValueReader<'_, R> {
-    pub(super) fn array(&mut self) -> Result<Array> {
+    pub(super) fn array(&mut self) -> RdbResult<Array> {
         let mut array = Array::new();
         let count = self.input.length()?;
         let last = match self.input.length()? {

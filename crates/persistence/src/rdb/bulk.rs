@@ -15,7 +15,7 @@ fn packed(blob: &[u8], values: &[PackedValue<'_>]) -> Option<Packed> {
     Packed::from_encoded(blob.get(HEAD..blob.len() - END)?, values)
 }
 
-/// Whether no two are equal, as far as hashes tell: false may be wrong, true is not.
+/// True if the hashes of the values prove them distinct. May return false for distinct values.
 fn differ<'v, 'a: 'v>(values: impl Iterator<Item = &'v PackedValue<'a>>) -> bool {
     let mut seen = [0u64; ENTRIES_MAX * 2];
     for value in values {

@@ -2,8 +2,8 @@
 
 use redoubt_store::packed::PackedValue;
 
-/// Says what is wrong.
-type Flat<T> = Result<T, &'static str>;
+/// The result of decoding a compact encoding; the error describes the damage.
+type CompactResult<T> = Result<T, &'static str>;
 
 /// The last byte of all but the intset.
 const END: u8 = 0xFF;
@@ -39,7 +39,7 @@ fn take_text<'a>(data: &mut &'a [u8], len: usize) -> Option<PackedValue<'a>> {
 }
 
 /// The elements of a listpack.
-pub(super) fn listpack(blob: &[u8]) -> Flat<Vec<PackedValue<'_>>> {
+pub(super) fn listpack(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 2));
     let (total, count) = head.ok_or("a listpack without its head")?;
@@ -108,7 +108,7 @@ fn skip_back_length(data: &mut &[u8], size: usize) -> Option<()> {
 }
 
 /// The elements of a ziplist.
-pub(super) fn ziplist(blob: &[u8]) -> Flat<Vec<PackedValue<'_>>> {
+pub(super) fn ziplist(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let total = take_little(&mut data, 4);
     let tail = take_little(&mut data, 4);
@@ -163,7 +163,7 @@ fn ziplist_entry<'a>(data: &mut &'a [u8], previous: usize) -> Option<PackedValue
 }
 
 /// Names and values of a zipmap, in turn.
-pub(super) fn zipmap(blob: &[u8]) -> Flat<Vec<PackedValue<'_>>> {
+pub(super) fn zipmap(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let count = take_byte(&mut data).ok_or("a zipmap without its head")?;
     let mut values = Vec::new();
@@ -200,7 +200,7 @@ fn zipmap_length(data: &mut &[u8]) -> Option<usize> {
 }
 
 /// The members of an intset, ascending.
-pub(super) fn intset(blob: &[u8]) -> Flat<Vec<i64>> {
+pub(super) fn intset(blob: &[u8]) -> CompactResult<Vec<i64>> {
     let mut data = blob;
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 4));
     let (width, count) = head.ok_or("an intset without its head")?;

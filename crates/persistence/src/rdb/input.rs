@@ -14,32 +14,32 @@ const BLOCK: usize = 1024 * 1024;
 /// The longest string, compressed or not: beyond it are only mistakes.
 const STRING_MAX: u64 = u32::MAX as u64;
 
-/// A result with the place of the error.
-pub(super) type Result<T> = std::result::Result<T, Error>;
+/// Result of reading RDB data. An error has the byte offset.
+pub(super) type RdbResult<T> = std::result::Result<T, Error>;
 
-/// A length, or the way a string is written.
+/// An RDB length field: a plain length, or the marker of a special string encoding.
 enum Length {
     Plain(u64),
     Special(u8),
 }
 
 /// A string: its bytes, or the integer it was written as.
-pub(super) enum Text {
+pub(super) enum RdbString {
     Int(i64),
     Bytes(Vec<u8>),
 }
 
-impl Text {
+impl RdbString {
     pub(super) fn into_bytes(self) -> Vec<u8> {
         match self {
-            Text::Int(value) => itoa::Buffer::new().format(value).as_bytes().to_vec(),
-            Text::Bytes(bytes) => bytes,
+            RdbString::Int(value) => itoa::Buffer::new().format(value).as_bytes().to_vec(),
+            RdbString::Bytes(bytes) => bytes,
         }
     }
 }
 
 /// Buffered input that knows where it is and what the checksum is so far.
-pub(super) struct Input<R> {
+pub(super) struct RdbInput<R> {
     inner: R,
     buf: Vec<u8>,
     /// The next byte, in `buf`.
@@ -51,10 +51,10 @@ pub(super) struct Input<R> {
     digest: Digest,
 }
 
-impl Input<io::Empty> {
+impl RdbInput<io::Empty> {
     /// A part of an input that stands at `offset` of it.
-    pub(super) fn within(bytes: &[u8], offset: u64) -> Input<io::Empty> {
-        Input { buf: bytes.to_vec(), before: offset, ..Input::new(io::empty()) }
+    pub(super) fn within(bytes: &[u8], offset: u64) -> RdbInput<io::Empty> {
+        RdbInput { buf: bytes.to_vec(), before: offset, ..RdbInput::new(io::empty()) }
     }
 }
 
@@ -67,13 +67,13 @@ fn read_some(inner: &mut impl Read, buf: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-impl<R: Read> Input<R> {
-    pub(super) fn new(inner: R) -> Input<R> {
+impl<R: Read> RdbInput<R> {
+    pub(super) fn new(inner: R) -> RdbInput<R> {
         let digest = Digest::new(CrcAlgorithm::Crc64Redis);
-        Input { inner, buf: Vec::new(), at: 0, hashed: 0, before: 0, digest }
+        RdbInput { inner, buf: Vec::new(), at: 0, hashed: 0, before: 0, digest }
     }
 
-    /// What is in the buffer, taken or not.
+    /// Returns the whole buffer, including consumed bytes.
     pub(super) fn buffered(&self) -> &[u8] {
         &self.buf
     }
@@ -88,7 +88,7 @@ impl<R: Read> Input<R> {
         self.at = at;
     }
 
-    /// Gives the buffer away, what was not taken of it being in the next as well. Returns its place in the input too.
+    /// Returns the buffer and its offset in the input. Unconsumed bytes are copied to the next buffer.
     pub(super) fn hand_over(&mut self) -> (Vec<u8>, u64) {
         self.checksum();
         let mut next = Vec::with_capacity(BLOCK);
@@ -100,7 +100,7 @@ impl<R: Read> Input<R> {
     }
 
     /// Reads more behind what was not taken yet. False at the end of the input, or if the buffer is as large as it gets.
-    pub(super) fn refill(&mut self) -> Result<bool> {
+    pub(super) fn refill(&mut self) -> RdbResult<bool> {
         self.checksum();
         self.before += self.at as u64;
         self.buf.drain(..self.at);
@@ -118,7 +118,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    /// What was read and not taken, and what it was read from.
+    /// Returns the unconsumed buffered bytes and the underlying reader.
     pub(super) fn into_rest(mut self) -> (Vec<u8>, R) {
         self.buf.drain(..self.at);
         (self.buf, self.inner)
@@ -137,16 +137,16 @@ impl<R: Read> Input<R> {
     }
 
     /// An error at this place.
-    pub(super) fn fail<T>(&self, kind: ErrorKind) -> Result<T> {
+    pub(super) fn fail<T>(&self, kind: ErrorKind) -> RdbResult<T> {
         Err(Error { offset: self.position(), kind })
     }
 
-    pub(super) fn corrupt<T>(&self, what: &'static str) -> Result<T> {
+    pub(super) fn corrupt<T>(&self, what: &'static str) -> RdbResult<T> {
         self.fail(ErrorKind::Corrupt(what))
     }
 
-    /// What is in the buffer; at least one byte.
-    fn available(&mut self) -> Result<&[u8]> {
+    /// Returns the unconsumed buffered bytes, reading more if there are none.
+    fn available(&mut self) -> RdbResult<&[u8]> {
         if self.at == self.buf.len() {
             self.checksum();
             self.before += self.at as u64;
@@ -164,13 +164,13 @@ impl<R: Read> Input<R> {
     }
 
     #[inline]
-    pub(super) fn byte(&mut self) -> Result<u8> {
+    pub(super) fn byte(&mut self) -> RdbResult<u8> {
         let byte = self.available()?[0];
         self.at += 1;
         Ok(byte)
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
+    pub(super) fn array<const N: usize>(&mut self) -> RdbResult<[u8; N]> {
         let mut out = [0; N];
         if let Some(whole) = self.buf.get(self.at..self.at + N) {
             out.copy_from_slice(whole);
@@ -184,7 +184,7 @@ impl<R: Read> Input<R> {
     }
 
     /// `len` bytes. Memory is taken as they arrive.
-    pub(super) fn bytes(&mut self, len: u64) -> Result<Vec<u8>> {
+    pub(super) fn bytes(&mut self, len: u64) -> RdbResult<Vec<u8>> {
         if len > STRING_MAX {
             return self.fail(ErrorKind::TooLong(len));
         }
@@ -202,7 +202,7 @@ impl<R: Read> Input<R> {
 
     /// `len` bytes, from the buffer if they are all there, else by way of `scratch`.
     #[inline]
-    fn bytes_in<'b>(&'b mut self, len: u64, scratch: &'b mut Vec<u8>) -> Result<&'b [u8]> {
+    fn bytes_in<'b>(&'b mut self, len: u64, scratch: &'b mut Vec<u8>) -> RdbResult<&'b [u8]> {
         let at = self.at;
         if len <= (self.buf.len() - at) as u64 {
             self.at += len as usize;
@@ -212,9 +212,9 @@ impl<R: Read> Input<R> {
         Ok(scratch)
     }
 
-    /// A string, which is in `scratch` only if it must be: for those who look at many.
+    /// Reads a string, using `scratch` only if it cannot be borrowed from the buffer.
     #[inline]
-    pub(super) fn string_in<'b>(&'b mut self, scratch: &'b mut Vec<u8>) -> Result<&'b [u8]> {
+    pub(super) fn string_in<'b>(&'b mut self, scratch: &'b mut Vec<u8>) -> RdbResult<&'b [u8]> {
         if let Length::Plain(len) = self.raw_length()? {
             return self.bytes_in(len, scratch);
         }
@@ -224,13 +224,13 @@ impl<R: Read> Input<R> {
         Ok(scratch)
     }
 
-    /// Elements, of so many that a file says there are, for which there may be room now: each takes `least` bytes at
-    /// least, and what is not in memory yet is no reason to take more.
+    /// Returns the number of elements to reserve room for when a file announces `count`: only as many as the buffered
+    /// bytes can hold, at `least` bytes each.
     pub(super) fn expected(&self, count: u64, least: usize) -> usize {
         ((self.buf.len() - self.at) / least).min(usize::try_from(count).unwrap_or(usize::MAX))
     }
 
-    fn raw_length(&mut self) -> Result<Length> {
+    fn raw_length(&mut self) -> RdbResult<Length> {
         let first = self.byte()?;
         Ok(match (first >> 6, first) {
             (0, _) => Length::Plain(first.into()),
@@ -243,25 +243,25 @@ impl<R: Read> Input<R> {
     }
 
     /// A length or another number written as one.
-    pub(super) fn length(&mut self) -> Result<u64> {
+    pub(super) fn length(&mut self) -> RdbResult<u64> {
         match self.raw_length()? {
             Length::Plain(value) => Ok(value),
             Length::Special(_) => self.corrupt("a string where a length should be"),
         }
     }
 
-    pub(super) fn text(&mut self) -> Result<Text> {
+    pub(super) fn text(&mut self) -> RdbResult<RdbString> {
         Ok(match self.raw_length()? {
-            Length::Plain(len) => Text::Bytes(self.bytes(len)?),
-            Length::Special(0) => Text::Int(i8::from_le_bytes(self.array()?).into()),
-            Length::Special(1) => Text::Int(i16::from_le_bytes(self.array()?).into()),
-            Length::Special(2) => Text::Int(i32::from_le_bytes(self.array()?).into()),
-            Length::Special(3) => Text::Bytes(self.compressed()?),
+            Length::Plain(len) => RdbString::Bytes(self.bytes(len)?),
+            Length::Special(0) => RdbString::Int(i8::from_le_bytes(self.array()?).into()),
+            Length::Special(1) => RdbString::Int(i16::from_le_bytes(self.array()?).into()),
+            Length::Special(2) => RdbString::Int(i32::from_le_bytes(self.array()?).into()),
+            Length::Special(3) => RdbString::Bytes(self.compressed()?),
             Length::Special(_) => return self.corrupt("a string of unknown form"),
         })
     }
 
-    fn compressed(&mut self) -> Result<Vec<u8>> {
+    fn compressed(&mut self) -> RdbResult<Vec<u8>> {
         let offset = self.position();
         let (packed, len) = (self.length()?, self.length()?);
         if len > STRING_MAX {
@@ -273,12 +273,12 @@ impl<R: Read> Input<R> {
     }
 
     /// A string.
-    pub(super) fn string(&mut self) -> Result<Vec<u8>> {
+    pub(super) fn string(&mut self) -> RdbResult<Vec<u8>> {
         Ok(self.text()?.into_bytes())
     }
 
     /// A score as text, as old sorted sets have it.
-    pub(super) fn text_double(&mut self) -> Result<f64> {
+    pub(super) fn text_double(&mut self) -> RdbResult<f64> {
         let text = match self.byte()? {
             253 => return self.corrupt("a score that is no number"),
             254 => return Ok(f64::INFINITY),
@@ -291,23 +291,23 @@ impl<R: Read> Input<R> {
         }
     }
 
-    pub(super) fn double(&mut self) -> Result<f64> {
+    pub(super) fn double(&mut self) -> RdbResult<f64> {
         let score = f64::from_le_bytes(self.array()?);
         if score.is_nan() { self.corrupt("a score that is no number") } else { Ok(score) }
     }
 
     /// A time in milliseconds.
-    pub(super) fn millis(&mut self) -> Result<i64> {
+    pub(super) fn millis(&mut self) -> RdbResult<i64> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 
     /// A stream id written as two numbers.
-    pub(super) fn id(&mut self) -> Result<StreamId> {
+    pub(super) fn id(&mut self) -> RdbResult<StreamId> {
         Ok(StreamId::new(self.length()?, self.length()?))
     }
 
     /// A stream id of sixteen bytes.
-    pub(super) fn fixed_id(&mut self) -> Result<StreamId> {
+    pub(super) fn fixed_id(&mut self) -> RdbResult<StreamId> {
         let ms = u64::from_be_bytes(self.array()?);
         Ok(StreamId::new(ms, u64::from_be_bytes(self.array()?)))
     }

@@ -1,11 +1,11 @@
 //! JSON documents, which files have as the values of a module.
 
 use super::KEPT_COMPRESSED_MAX;
-use super::input::Result;
+use super::input::RdbResult;
 use super::module::{JSON, JSON_VERSION, id_of, mark};
-use super::output::Output;
+use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
-use crate::place::{JsonPlace, PartPlace};
+use crate::place::{JsonCursor, PartPlace};
 use redoubt_store::Value;
 use redoubt_store::json::{Document, Format, Node, Printer};
 use std::io::{Read, Write};
@@ -14,7 +14,7 @@ use std::io::{Read, Write};
 const LONG: usize = 64 * 1024;
 
 /// Writes a document, all at once.
-pub(super) fn write_json<W: Write>(out: &mut Output<W>, document: Node<'_>) -> Result<()> {
+pub(super) fn write_json<W: Write>(out: &mut RdbOutput<W>, document: Node<'_>) -> RdbResult<()> {
     out.length(id_of(JSON));
     out.length(mark::STRING);
     out.string(&document.to_text())?;
@@ -24,16 +24,16 @@ pub(super) fn write_json<W: Write>(out: &mut Output<W>, document: Node<'_>) -> R
 
 /// Writes the part of a document that begins at `place`, and moves that on. Returns whether there is more.
 pub(super) fn write_json_part(
-    out: &mut Output<Vec<u8>>,
+    out: &mut RdbOutput<Vec<u8>>,
     document: Node<'_>,
     place: &mut PartPlace,
-) -> Result<bool> {
+) -> RdbResult<bool> {
     if document.document_bytes().len() < LONG {
         return write_json(out, document).map(|()| false);
     }
     let (plain, mut piece) = (Format::default(), Vec::new());
     let more = match &mut place.json {
-        JsonPlace::Measure { printer, len, pieces } => {
+        JsonCursor::Measure { printer, len, pieces } => {
             let more = printer.write(document, &plain, &mut piece, LONG);
             *len += piece.len() as u64;
             // As for long strings: nothing is kept that is not worth it.
@@ -50,23 +50,23 @@ pub(super) fn write_json_part(
                 place.json = match pieces {
                     Some(pieces) => {
                         out.compressed_head(pieces.len(), len as usize);
-                        JsonPlace::Compressed(pieces, 0)
+                        JsonCursor::Compressed(pieces, 0)
                     }
                     None => {
                         out.length(len);
-                        JsonPlace::Plain(Printer::default())
+                        JsonCursor::Plain(Printer::default())
                     }
                 };
             }
             return Ok(true);
         }
-        JsonPlace::Compressed(pieces, at) => {
+        JsonCursor::Compressed(pieces, at) => {
             let upto = pieces.len().min(*at + 4 * LONG);
             out.raw(&pieces[*at..upto])?;
             *at = upto;
             upto < pieces.len()
         }
-        JsonPlace::Plain(printer) => {
+        JsonCursor::Plain(printer) => {
             let more = printer.write(document, &plain, &mut piece, 4 * LONG);
             out.raw(&piece)?;
             more
@@ -80,7 +80,7 @@ pub(super) fn write_json_part(
 
 impl<R: Read> ValueReader<'_, R> {
     /// A document of this version, behind the name of its type.
-    pub(super) fn json(&mut self, version: u64) -> Result<Value> {
+    pub(super) fn json(&mut self, version: u64) -> RdbResult<Value> {
         let offset = self.input.position();
         let text = self.text()?;
         let document = match version {

@@ -1,7 +1,6 @@
 //! RDB, the snapshot format: <https://rdb.fnordig.de/file_format.html> and what newer versions added.
 
 mod array;
-mod beside;
 mod bulk;
 mod compact;
 mod indexes;
@@ -18,6 +17,7 @@ mod skip;
 mod split;
 mod templates;
 mod text_part;
+mod value_aux;
 mod vectors;
 mod write_file;
 mod write_part;
@@ -45,24 +45,24 @@ pub const VERSION_VALKEY: u32 = 80;
 /// The newest version of Valkey that can be read: that of valkey 9.2.
 pub const VERSION_VALKEY_MAX_READ: u32 = 81;
 
-/// Whether a file that begins so is an RDB file, of Redis or of Valkey. Six bytes tell.
+/// True if the bytes begin an RDB file of Redis or Valkey. Six bytes are enough.
 pub fn begins(bytes: &[u8]) -> bool {
     bytes.starts_with(b"REDIS") || bytes.starts_with(b"VALKEY")
 }
 
-/// Whose numbers for types a file has: the two gave the same ones to different things.
+/// The type numbering of an RDB file. Redis and Valkey gave the same numbers to different types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Dialect {
+enum RdbDialect {
     Redis,
     Valkey,
 }
 
-impl Dialect {
-    /// Of a version that can be read.
-    fn of(version: u32) -> Option<Dialect> {
+impl RdbDialect {
+    /// Returns the dialect of a version; `None` if it cannot be read.
+    fn of(version: u32) -> Option<RdbDialect> {
         match version {
-            1..=VERSION_MAX_READ => Some(Dialect::Redis),
-            VERSION_VALKEY..=VERSION_VALKEY_MAX_READ => Some(Dialect::Valkey),
+            1..=VERSION_MAX_READ => Some(RdbDialect::Redis),
+            VERSION_VALKEY..=VERSION_VALKEY_MAX_READ => Some(RdbDialect::Valkey),
             _ => None,
         }
     }
@@ -70,10 +70,10 @@ impl Dialect {
     /// The type that a byte of the file stands for, by the numbers of `kind`.
     fn kind(self, byte: u8) -> u8 {
         match (self, byte) {
-            (Dialect::Valkey, kind::VALKEY_HASH_TIMED_BYTE) => kind::VALKEY_HASH_TIMED,
+            (RdbDialect::Valkey, kind::VALKEY_HASH_TIMED_BYTE) => kind::VALKEY_HASH_TIMED,
             // Only Redoubt writes arrays into files of Valkey, which has none.
-            (Dialect::Valkey, kind::ARRAY) => kind::ARRAY,
-            (Dialect::Valkey, 23..mark::NOT_EVICTED) | (_, kind::VALKEY_HASH_TIMED) => kind::UNKNOWN,
+            (RdbDialect::Valkey, kind::ARRAY) => kind::ARRAY,
+            (RdbDialect::Valkey, 23..mark::NOT_EVICTED) | (_, kind::VALKEY_HASH_TIMED) => kind::UNKNOWN,
             (_, byte) => byte,
         }
     }
@@ -135,7 +135,7 @@ mod mark {
     pub(super) const NOT_EVICTED: u8 = 241;
     /// Of redis 8.10: names of fields that hashes share.
     pub(super) const HASH_TEMPLATE: u8 = 242;
-    /// What modules say of the key that follows.
+    /// Module metadata for the following key.
     pub(super) const KEY_META: u8 = 243;
     /// In a file of Valkey the same byte says which slots were on their way to the server that wrote the file.
     pub(super) const SLOT_IMPORT: u8 = KEY_META;

@@ -1,13 +1,13 @@
 //! Values that modules of Redis and Valkey write. They begin with the name of a type; then each number, double and string
 //! has a mark before it.
 
-use super::input::Result;
+use super::input::RdbResult;
 use super::kind;
-use super::output::Output;
+use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use super::text_part::text_part;
 use crate::error::ErrorKind;
-use crate::place::{BYTES, PartPlace, TextPlace};
+use crate::place::{BYTES, PartPlace, TextCursor};
 use redoubt_store::Value;
 use redoubt_store::sketches::{
     Bloom, CountMin, Cuckoo, Sketch, TDigest, TopK, bloom, cuckoo, t_digest, top_k,
@@ -62,7 +62,7 @@ pub(super) fn id_of(name: &str) -> u64 {
     name.bytes().fold(0, |id, letter| id << 6 | digit(letter)) << 10 | version_of(name).unwrap_or(0)
 }
 
-/// A part of a value.
+/// One field of a module type's value in an RDB file.
 pub(super) enum Field<'a> {
     Number(u64),
     Double(f64),
@@ -197,7 +197,7 @@ fn digest_fields(digest: &TDigest) -> Vec<Field<'static>> {
     fields
 }
 
-pub(super) fn write_field<W: Write>(out: &mut Output<W>, field: &Field<'_>) -> Result<()> {
+pub(super) fn write_field<W: Write>(out: &mut RdbOutput<W>, field: &Field<'_>) -> RdbResult<()> {
     match field {
         Field::Number(number) => {
             out.length(mark::UNSIGNED);
@@ -216,7 +216,7 @@ pub(super) fn write_field<W: Write>(out: &mut Output<W>, field: &Field<'_>) -> R
 }
 
 /// Writes a sketch, all at once.
-pub(super) fn write_sketch<W: Write>(out: &mut Output<W>, sketch: &Sketch) -> Result<()> {
+pub(super) fn write_sketch<W: Write>(out: &mut RdbOutput<W>, sketch: &Sketch) -> RdbResult<()> {
     out.length(id_of(sketch.type_name()));
     if let Sketch::TDigest(digest) = sketch {
         digest_fields(digest).iter().try_for_each(|field| write_field(out, field))?;
@@ -228,10 +228,10 @@ pub(super) fn write_sketch<W: Write>(out: &mut Output<W>, sketch: &Sketch) -> Re
 
 /// Writes the part of a sketch that begins at `place`, and moves that on. Returns whether there is more.
 pub(super) fn write_sketch_part(
-    out: &mut Output<Vec<u8>>,
+    out: &mut RdbOutput<Vec<u8>>,
     sketch: &Sketch,
     place: &mut PartPlace,
-) -> Result<bool> {
+) -> RdbResult<bool> {
     if let Sketch::TDigest(_) = sketch {
         return write_sketch(out, sketch).map(|()| false);
     }
@@ -246,13 +246,13 @@ pub(super) fn write_sketch_part(
                 return Ok(false);
             }
             Some(Field::Text(Cow::Borrowed(text))) if text.len() > LONG => {
-                if place.at == 0 && matches!(&place.text, TextPlace::Compress(done) if done.is_empty()) {
+                if place.at == 0 && matches!(&place.text, TextCursor::Compress(done) if done.is_empty()) {
                     out.length(mark::STRING);
                 }
                 if text_part(out, text, place)? {
                     return Ok(true);
                 }
-                (place.text, place.at) = (TextPlace::default(), 0);
+                (place.text, place.at) = (TextCursor::default(), 0);
             }
             Some(field) => write_field(out, &field)?,
         }
@@ -263,7 +263,7 @@ pub(super) fn write_sketch_part(
 
 impl<R: Read> ValueReader<'_, R> {
     /// The value of a module.
-    pub(super) fn module(&mut self, kind: u8) -> Result<Value> {
+    pub(super) fn module(&mut self, kind: u8) -> RdbResult<Value> {
         let id = self.input.length()?;
         let name = name_of(id);
         let version = id & 0x3FF;
@@ -289,42 +289,42 @@ impl<R: Read> ValueReader<'_, R> {
     }
 
     /// The mark behind the last field.
-    pub(super) fn end(&mut self) -> Result<()> {
+    pub(super) fn end(&mut self) -> RdbResult<()> {
         match self.input.length()? {
             mark::END => Ok(()),
             _ => self.input.corrupt("a module's value that does not end"),
         }
     }
 
-    fn expect(&mut self, marks: &[u64]) -> Result<()> {
+    fn expect(&mut self, marks: &[u64]) -> RdbResult<()> {
         let mark = self.input.length()?;
         if marks.contains(&mark) { Ok(()) } else { self.input.corrupt("another kind of data than expected") }
     }
 
-    pub(super) fn number(&mut self) -> Result<u64> {
+    pub(super) fn number(&mut self) -> RdbResult<u64> {
         self.expect(&[mark::UNSIGNED, mark::SIGNED])?;
         self.input.length()
     }
 
     /// A number that must fit into a smaller type.
-    pub(super) fn narrow<T: TryFrom<u64>>(&mut self) -> Result<T> {
+    pub(super) fn narrow<T: TryFrom<u64>>(&mut self) -> RdbResult<T> {
         match T::try_from(self.number()?) {
             Ok(number) => Ok(number),
             Err(_) => self.input.corrupt("a number out of range"),
         }
     }
 
-    fn float(&mut self) -> Result<f64> {
+    fn float(&mut self) -> RdbResult<f64> {
         self.expect(&[mark::DOUBLE])?;
         Ok(f64::from_le_bytes(self.input.array()?))
     }
 
-    pub(super) fn text(&mut self) -> Result<Vec<u8>> {
+    pub(super) fn text(&mut self) -> RdbResult<Vec<u8>> {
         self.expect(&[mark::STRING])?;
         self.input.string()
     }
 
-    fn bloom(&mut self) -> Result<Bloom> {
+    fn bloom(&mut self) -> RdbResult<Bloom> {
         let offset = self.input.position();
         let (_items, count, options, expansion) =
             (self.number()?, self.number()?, self.narrow()?, self.narrow()?);
@@ -344,7 +344,7 @@ impl<R: Read> ValueReader<'_, R> {
         located(offset, Bloom::from_layers(layers, expansion, options))
     }
 
-    fn valkey_bloom(&mut self) -> Result<Bloom> {
+    fn valkey_bloom(&mut self) -> RdbResult<Bloom> {
         let offset = self.input.position();
         let (count, expansion) = (self.number()?, self.narrow()?);
         let (error, tightening, random) = (self.float()?, self.float()?, self.number()? != 0);
@@ -363,7 +363,7 @@ impl<R: Read> ValueReader<'_, R> {
         located(offset, Bloom::from_valkey(layers, expansion, hashing))
     }
 
-    fn cuckoo(&mut self) -> Result<Cuckoo> {
+    fn cuckoo(&mut self) -> RdbResult<Cuckoo> {
         let offset = self.input.position();
         let (count, buckets, items, deleted) =
             (self.number()?, self.number()?, self.number()?, self.number()?);
@@ -376,14 +376,14 @@ impl<R: Read> ValueReader<'_, R> {
         located(offset, Cuckoo::from_layers(shape, items, deleted, layers))
     }
 
-    fn count_min(&mut self) -> Result<CountMin> {
+    fn count_min(&mut self) -> RdbResult<CountMin> {
         let offset = self.input.position();
         let (width, depth, count) = (self.number()?, self.number()?, self.number()?);
         let sketch = CountMin::from_bytes(width, depth, count, &self.text()?);
         located(offset, sketch.ok_or("a count-min sketch whose sizes differ"))
     }
 
-    fn top_k(&mut self) -> Result<TopK> {
+    fn top_k(&mut self) -> RdbResult<TopK> {
         let offset = self.input.position();
         let (k, width, depth, decay) = (self.narrow()?, self.narrow()?, self.narrow()?, self.float()?);
         let (buckets, places) = (self.text()?, self.text()?);
@@ -405,7 +405,7 @@ impl<R: Read> ValueReader<'_, R> {
         located(offset, top.ok_or("a top-k list whose sizes differ"))
     }
 
-    fn t_digest(&mut self) -> Result<TDigest> {
+    fn t_digest(&mut self) -> RdbResult<TDigest> {
         let offset = self.input.position();
         let (compression, min, max) = (self.float()?, self.float()?, self.float()?);
         let (_capacity, count, _, joins) = (self.number()?, self.number()?, self.number()?, self.number()?);

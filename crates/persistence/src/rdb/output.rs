@@ -27,7 +27,7 @@ pub(crate) fn score_text(score: f64) -> String {
 }
 
 /// Output that gathers bytes and knows their checksum.
-pub(super) struct Output<W> {
+pub(super) struct RdbOutput<W> {
     inner: W,
     buf: Vec<u8>,
     /// Bytes handed on.
@@ -37,9 +37,9 @@ pub(super) struct Output<W> {
     scratch: Vec<u8>,
 }
 
-impl<W: Write> Output<W> {
-    pub(super) fn new(inner: W, checksum: bool, compress: bool) -> Output<W> {
-        Output {
+impl<W: Write> RdbOutput<W> {
+    pub(super) fn new(inner: W, checksum: bool, compress: bool) -> RdbOutput<W> {
+        RdbOutput {
             inner,
             buf: Vec::new(),
             before: 0,
@@ -53,7 +53,7 @@ impl<W: Write> Output<W> {
         self.before + self.buf.len() as u64
     }
 
-    /// Hands on what was gathered.
+    /// Writes the buffered bytes to the underlying writer.
     pub(super) fn flush(&mut self) -> Result<(), Error> {
         if let Some(digest) = &mut self.digest {
             digest.update(&self.buf);
@@ -65,7 +65,7 @@ impl<W: Write> Output<W> {
         Ok(())
     }
 
-    /// Writes the checksum of everything so far (0 without one) and gives back where it went.
+    /// Writes the checksum of everything so far (0 if disabled) and returns the underlying writer.
     pub(super) fn finish(mut self) -> Result<W, Error> {
         self.flush()?;
         let sum = self.digest.take().map_or(0, |digest| digest.finalize());
@@ -76,13 +76,13 @@ impl<W: Write> Output<W> {
         Ok(self.inner)
     }
 
-    /// Gives back where it went, without a checksum.
+    /// Returns the underlying writer without writing a checksum.
     pub(super) fn into_inner(mut self) -> Result<W, Error> {
         self.flush()?;
         Ok(self.inner)
     }
 
-    /// Where it goes, and what has not gone there yet.
+    /// Returns the underlying writer and the buffer of unwritten bytes.
     pub(super) fn parts(&mut self) -> (&mut W, &mut Vec<u8>) {
         (&mut self.inner, &mut self.buf)
     }
@@ -162,7 +162,7 @@ impl<W: Write> Output<W> {
         compressed
     }
 
-    /// What stands before a compressed string.
+    /// Writes the header of a compressed string.
     pub(super) fn compressed_head(&mut self, compressed: usize, len: usize) {
         self.buf.push(0xC3);
         self.length(compressed as u64);

@@ -1,15 +1,15 @@
 //! A file in parts for several threads: keys whose values are still as in the file, in blocks, and the other records.
 
-use super::input::Input;
+use super::input::RdbInput;
 use super::read_file::{Reader, Record};
 use super::read_value::ValueReader;
-use super::split::{Stop, plain, split};
+use super::split::{SplitError, plain, split};
 use crate::error::Error;
 use redoubt_store::{EncodingLimits, Value};
 use std::io::Read;
 use std::ops::Range;
 
-/// A part of a file.
+/// A piece of an RDB file for parallel loading: a record, an undecoded key or a block of bytes.
 #[derive(Debug)]
 pub enum Part {
     /// Anything but a key; or a key that was read on the way, because it is long.
@@ -20,26 +20,26 @@ pub enum Part {
     Block(Block),
 }
 
-/// Bytes of a file.
+/// A block of an RDB file that holds undecoded keys.
 #[derive(Debug)]
 pub struct Block {
     bytes: Vec<u8>,
-    /// Where they stand in the file.
+    /// Offset of the bytes in the file.
     offset: u64,
     /// Keys that are written otherwise than they are.
     written: Vec<u8>,
 }
 
-/// A key, and its value as it stands in a block.
+/// A key in a block of an RDB file, with its value still encoded.
 #[derive(Clone, Debug)]
 pub struct RawKey {
     /// Its database.
     pub db: u64,
-    /// When it expires, Unix milliseconds.
+    /// Expiry time, Unix milliseconds.
     pub expire_ms: Option<i64>,
     /// Seconds since it was used.
     pub idle_s: Option<u64>,
-    /// How often it is used, as OBJECT FREQ has it.
+    /// The LFU counter, as OBJECT FREQ shows it.
     pub frequency: Option<u8>,
     kind: u8,
     /// In `Block::bytes`, or in `Block::written`.
@@ -48,7 +48,7 @@ pub struct RawKey {
     value: Range<u32>,
 }
 
-/// A value as it was found.
+/// The value of a `RawKey`: a string borrowed from the block, or a decoded value.
 #[derive(Debug)]
 pub enum RawValue<'b> {
     /// A string, with digits where it is a number.
@@ -67,13 +67,13 @@ fn narrow(span: Range<usize>) -> Range<u32> {
 }
 
 impl RawKey {
-    /// Its name.
+    /// Returns the key's name.
     pub fn name<'b>(&self, block: &'b Block) -> &'b [u8] {
         let bytes = if self.decoded { &block.written } else { &block.bytes };
         &bytes[range(&self.key)]
     }
 
-    /// Where the value begins in the file.
+    /// Returns the offset of the value in the file.
     pub fn offset(&self, block: &Block) -> u64 {
         block.offset + u64::from(self.value.start)
     }
@@ -89,7 +89,7 @@ impl RawKey {
         {
             return Ok(RawValue::Text(text));
         }
-        let mut input = Input::within(bytes, self.offset(block));
+        let mut input = RdbInput::within(bytes, self.offset(block));
         ValueReader { input: &mut input, limits }.value(self.kind).map(RawValue::Value)
     }
 }
@@ -146,21 +146,21 @@ impl<R: Read> Reader<R> {
                 }
                 // What keys refer to goes before anything moves.
                 Err(_) if self.unsent => return Ok(Part::Block(self.block())),
-                Err(Stop::Short) if self.input.refill()? => {}
+                Err(SplitError::Short) if self.input.refill()? => {}
                 // At the end of the file, or of what a block can be; or no key.
                 Err(_) => return self.record().map(Part::Record),
             }
         }
     }
 
-    /// Where a key's name stands, and whether it is among those decoded.
+    /// Returns the range of a key's name, and true if the range is in the buffer of decoded names.
     fn key_span(&mut self, span: Range<usize>) -> Result<(Range<u32>, bool), Error> {
         let string = &self.input.buffered()[span.clone()];
         match plain(string) {
             Some(name) => Ok((narrow(span.end - name.len()..span.end), false)),
             None => {
                 let offset = self.input.position() + (span.start - self.input.at()) as u64;
-                let name = Input::within(string, offset).string()?;
+                let name = RdbInput::within(string, offset).string()?;
                 let start = self.written.len();
                 self.written.extend_from_slice(&name);
                 Ok((narrow(start..self.written.len()), true))
@@ -174,7 +174,7 @@ impl<R: Read> Reader<R> {
         Block { bytes, offset, written: std::mem::take(&mut self.written) }
     }
 
-    /// What was read beyond the end of the file's last record, and the input it came from.
+    /// Returns the bytes read past the file's last record, and the underlying reader.
     pub fn into_rest(self) -> (Vec<u8>, R) {
         self.input.into_rest()
     }

@@ -1,12 +1,12 @@
 //! Single values as DUMP hands them out: type, value, version, checksum.
 
-use super::beside::Beside;
-use super::input::Input;
-use super::output::Output;
+use super::input::RdbInput;
+use super::output::RdbOutput;
 use super::read_value::ValueReader;
 use super::templates::named_hash;
+use super::value_aux::ValueAuxField;
 use super::write_value::{kind_of, write_value};
-use super::{Dialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
+use super::{RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
 use crate::error::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, checksum};
 use redoubt_store::{EncodingLimits, Sketch, Value, ValueRef};
@@ -14,7 +14,8 @@ use redoubt_store::{EncodingLimits, Sketch, Value, ValueRef};
 const VERSION_LEN: usize = 2;
 const CHECKSUM_LEN: usize = 8;
 
-/// A value as it is kept, in the default version: whoever restores it gets the same bits, and so do both after equal changes.
+/// Serializes a value exactly, in the default version. A restored copy has the same bits, also after equal changes to
+/// both.
 ///
 /// # Errors
 /// As `dump_as`.
@@ -44,9 +45,9 @@ fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
         ValueRef::Stream(stream) if stream.producers().is_some() => VERSION_PRODUCERS,
         _ => version,
     };
-    let mut output = Output::new(Vec::new(), false, true);
+    let mut output = RdbOutput::new(Vec::new(), false, true);
     if matches!(value, ValueRef::Set(_))
-        && let Some(beside) = Beside::of(value)?
+        && let Some(beside) = ValueAuxField::of(value)?
     {
         let (name, text) = beside.parts();
         output.byte(mark::AUX);
@@ -64,7 +65,7 @@ fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// As `dump_as`.
 pub fn dump_functions(libraries: &[Vec<u8>]) -> Result<Vec<u8>, Error> {
-    let mut output = Output::new(Vec::new(), false, true);
+    let mut output = RdbOutput::new(Vec::new(), false, true);
     for library in libraries {
         output.byte(mark::FUNCTION);
         output.string(library)?;
@@ -72,7 +73,7 @@ pub fn dump_functions(libraries: &[Vec<u8>]) -> Result<Vec<u8>, Error> {
     Ok(framed(output.into_inner()?, VERSION_MIN_WRITTEN))
 }
 
-/// Version and checksum behind it.
+/// Appends version and checksum to a payload.
 fn framed(mut payload: Vec<u8>, version: u32) -> Vec<u8> {
     payload.extend_from_slice(&(version as u16).to_le_bytes());
     let sum = checksum(CrcAlgorithm::Crc64Redis, &payload);
@@ -86,7 +87,7 @@ fn framed(mut payload: Vec<u8>, version: u32) -> Vec<u8> {
 /// As `restore`.
 pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let (body, _) = unframed(payload)?;
-    let (mut input, mut libraries) = (Input::within(body, 0), Vec::new());
+    let (mut input, mut libraries) = (RdbInput::within(body, 0), Vec::new());
     while input.position() < body.len() as u64 {
         match input.byte()? {
             mark::FUNCTION => libraries.push(input.string()?),
@@ -102,10 +103,10 @@ pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
 /// `Frame`, `Version` or `Checksum` where the frame is not right, others where the value is not.
 pub fn restore(payload: &[u8], limits: &EncodingLimits) -> Result<Value, Error> {
     let (value, dialect) = unframed(payload)?;
-    let mut input = Input::within(value, 0);
+    let mut input = RdbInput::within(value, 0);
     let (mut byte, mut beside) = (input.byte()?, None);
     if byte == mark::AUX {
-        match Beside::read(input.string()?, input.string()?) {
+        match ValueAuxField::read(input.string()?, input.string()?) {
             Ok(known) => beside = Some(known),
             Err(_) => return input.fail(ErrorKind::UnknownType(byte)),
         }
@@ -125,8 +126,8 @@ pub fn restore(payload: &[u8], limits: &EncodingLimits) -> Result<Value, Error> 
     Ok(restored)
 }
 
-/// What is between the frame's ends, once version and checksum are found right.
-fn unframed(payload: &[u8]) -> Result<(&[u8], Dialect), Error> {
+/// Verifies version and checksum, and returns the payload's body and dialect.
+fn unframed(payload: &[u8]) -> Result<(&[u8], RdbDialect), Error> {
     let error = |offset: usize, kind| Err(Error { offset: offset as u64, kind });
     let Some((body, stored)) = payload.split_last_chunk::<CHECKSUM_LEN>() else {
         return error(payload.len(), ErrorKind::Frame);
@@ -135,7 +136,7 @@ fn unframed(payload: &[u8]) -> Result<(&[u8], Dialect), Error> {
         return error(body.len(), ErrorKind::Frame);
     };
     let version = u32::from(u16::from_le_bytes(*version));
-    let Some(dialect) = Dialect::of(version) else {
+    let Some(dialect) = RdbDialect::of(version) else {
         return error(value.len(), ErrorKind::Version(version));
     };
     let (stored, computed) = (u64::from_le_bytes(*stored), checksum(CrcAlgorithm::Crc64Redis, body));

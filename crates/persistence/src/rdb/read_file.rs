@@ -1,11 +1,11 @@
 //! Reading a whole file, record by record.
 
-use super::beside::Beside;
 use super::indexes::{ModuleItem, REDIS_SEARCH, VALKEY_SEARCH, as_field};
-use super::input::{Input, Result};
+use super::input::{RdbInput, RdbResult};
 use super::read_value::ValueReader;
 use super::templates::Templates;
-use super::{BLESSED, Dialect, kind, mark};
+use super::value_aux::ValueAuxField;
+use super::{BLESSED, RdbDialect, kind, mark};
 use crate::error::{Error, ErrorKind};
 use redoubt_store::{EncodingLimits, Value};
 use std::io::Read;
@@ -15,7 +15,7 @@ const CHECKSUM_FROM: u32 = 5;
 /// The longest key.
 const KEY_MAX: u64 = 512 << 20;
 
-/// A part of a file.
+/// One decoded record of an RDB file.
 #[derive(Debug)]
 pub enum Record {
     /// Something about the file: a name and a value.
@@ -36,7 +36,7 @@ pub enum Record {
     End,
 }
 
-/// A key and what is known of it.
+/// A key read from an RDB file, with its value and metadata.
 #[derive(Debug)]
 pub struct KeyRecord {
     /// Its database.
@@ -45,18 +45,18 @@ pub struct KeyRecord {
     pub key: Vec<u8>,
     /// Its value.
     pub value: Value,
-    /// When it expires, Unix milliseconds.
+    /// Expiry time, Unix milliseconds.
     pub expire_ms: Option<i64>,
     /// Seconds since it was used.
     pub idle_s: Option<u64>,
-    /// How often it is used, as OBJECT FREQ has it.
+    /// The LFU counter, as OBJECT FREQ shows it.
     pub frequency: Option<u8>,
     /// True if it is never evicted.
     pub is_blessed: bool,
 }
 
 /// Result of reading the record of a key.
-enum Found {
+enum ParsedKey {
     Value(Vec<u8>, Value),
     /// A key whose value was passed over, and what that is.
     Unknown(Vec<u8>, String),
@@ -66,17 +66,17 @@ enum Found {
 
 /// Reads a file as a sequence of records: the last one is `End` or an error.
 pub struct Reader<R> {
-    pub(super) input: Input<R>,
+    pub(super) input: RdbInput<R>,
     limits: EncodingLimits,
     version: u32,
-    pub(super) dialect: Dialect,
+    pub(super) dialect: RdbDialect,
     pub(super) db: u64,
     verify: bool,
     pub(super) done: bool,
     empty: u64,
     templates: Templates,
     /// Auxiliary field that belongs to the next value.
-    beside: Option<Beside>,
+    beside: Option<ValueAuxField>,
     pub(super) skips_unknown: bool,
     /// Ranges of slots that were on their way to the server that wrote the file.
     pub(super) arriving: Vec<(u64, u64)>,
@@ -93,12 +93,12 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// When it is not an RDB file of a known version.
-    pub fn new(inner: R, limits: EncodingLimits) -> Result<Reader<R>> {
-        let mut input = Input::new(inner);
+    pub fn new(inner: R, limits: EncodingLimits) -> RdbResult<Reader<R>> {
+        let mut input = RdbInput::new(inner);
         let magic: [u8; 9] = input.array()?;
         let (digits, theirs) = match &magic {
-            [b'R', b'E', b'D', b'I', b'S', digits @ ..] => (&digits[..], Dialect::Redis),
-            [b'V', b'A', b'L', b'K', b'E', b'Y', digits @ ..] => (&digits[..], Dialect::Valkey),
+            [b'R', b'E', b'D', b'I', b'S', digits @ ..] => (&digits[..], RdbDialect::Redis),
+            [b'V', b'A', b'L', b'K', b'E', b'Y', digits @ ..] => (&digits[..], RdbDialect::Valkey),
             _ => return Err(Error { offset: 0, kind: ErrorKind::Magic }),
         };
         let offset = (magic.len() - digits.len()) as u64;
@@ -106,7 +106,7 @@ impl<R: Read> Reader<R> {
             return Err(Error { offset, kind: ErrorKind::Magic });
         }
         let version = digits.iter().fold(0, |version, digit| version * 10 + u32::from(digit - b'0'));
-        let Some(dialect) = Dialect::of(version).filter(|dialect| *dialect == theirs) else {
+        let Some(dialect) = RdbDialect::of(version).filter(|dialect| *dialect == theirs) else {
             return Err(Error { offset, kind: ErrorKind::Version(version) });
         };
         Ok(Reader {
@@ -128,7 +128,7 @@ impl<R: Read> Reader<R> {
         })
     }
 
-    /// Whether the checksum at the end must be right (`rdbchecksum`).
+    /// Sets whether the checksum at the end is verified (`rdbchecksum`).
     pub fn verify_checksum(&mut self, verify: bool) {
         self.verify = verify;
     }
@@ -148,7 +148,7 @@ impl<R: Read> Reader<R> {
         self.empty
     }
 
-    pub(super) fn record(&mut self) -> Result<Record> {
+    pub(super) fn record(&mut self) -> RdbResult<Record> {
         let (mut expire_ms, mut idle_s, mut frequency, mut is_blessed) = (None, None, None, false);
         loop {
             match self.input.byte()? {
@@ -160,7 +160,7 @@ impl<R: Read> Reader<R> {
                 mark::FREQUENCY => frequency = Some(self.input.byte()?),
                 mark::AUX => {
                     let (name, value) = (self.input.string()?, self.input.string()?);
-                    match Beside::read(name, value) {
+                    match ValueAuxField::read(name, value) {
                         Err((name, _)) if name == BLESSED => is_blessed = true,
                         Ok(beside) => self.beside = Some(beside),
                         Err((name, value)) => return Ok(Record::Aux(name, value)),
@@ -180,12 +180,12 @@ impl<R: Read> Reader<R> {
                         self.input.length()?;
                     }
                 }
-                mark::KEY_META if self.dialect == Dialect::Redis => self.skip_key_meta()?,
+                mark::KEY_META if self.dialect == RdbDialect::Redis => self.skip_key_meta()?,
                 mark::SLOT_IMPORT => self.slot_import()?,
-                mark::HASH_TEMPLATE if self.dialect == Dialect::Redis => {
+                mark::HASH_TEMPLATE if self.dialect == RdbDialect::Redis => {
                     self.templates.read(&mut self.input)?
                 }
-                mark::NOT_EVICTED if self.dialect == Dialect::Redis => is_blessed = true,
+                mark::NOT_EVICTED if self.dialect == RdbDialect::Redis => is_blessed = true,
                 mark::FUNCTION => return Ok(Record::Function(self.input.string()?)),
                 mark::MODULE_AUX => {
                     if let Some(record) = self.module_aux()? {
@@ -196,13 +196,13 @@ impl<R: Read> Reader<R> {
                 byte => {
                     let db = self.db;
                     match self.key(byte)? {
-                        Found::Value(key, value) => {
+                        ParsedKey::Value(key, value) => {
                             let record =
                                 KeyRecord { db, key, value, expire_ms, idle_s, frequency, is_blessed };
                             return Ok(Record::Key(Box::new(record)));
                         }
-                        Found::Unknown(key, what) => return Ok(Record::Unknown { db, key, what }),
-                        Found::Nothing => {
+                        ParsedKey::Unknown(key, what) => return Ok(Record::Unknown { db, key, what }),
+                        ParsedKey::Nothing => {
                             (expire_ms, idle_s, frequency, is_blessed) = (None, None, None, false);
                         }
                     }
@@ -211,7 +211,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    fn key(&mut self, byte: u8) -> Result<Found> {
+    fn key(&mut self, byte: u8) -> RdbResult<ParsedKey> {
         if byte >= mark::NOT_EVICTED {
             return self.input.fail(ErrorKind::UnknownType(byte));
         }
@@ -229,17 +229,17 @@ impl<R: Read> Reader<R> {
         match value {
             Ok(_) if self.is_unfinished(&key) => {
                 self.unfinished += 1;
-                Ok(Found::Nothing)
+                Ok(ParsedKey::Nothing)
             }
             Ok(mut value) => {
                 if let Some(beside) = beside {
                     beside.apply(&mut value, &self.limits, self.input.position())?;
                 }
-                Ok(Found::Value(key, value))
+                Ok(ParsedKey::Value(key, value))
             }
             Err(Error { kind: ErrorKind::Empty, .. }) => {
                 self.empty += 1;
-                Ok(Found::Nothing)
+                Ok(ParsedKey::Nothing)
             }
             Err(Error { offset, kind: kind @ (ErrorKind::UnknownType(_) | ErrorKind::Module(_)) }) => {
                 let mut what = match &kind {
@@ -248,7 +248,7 @@ impl<R: Read> Reader<R> {
                 };
                 if self.skips_unknown {
                     if self.skip_value(&kind)? {
-                        return Ok(Found::Unknown(key, what));
+                        return Ok(ParsedKey::Unknown(key, what));
                     }
                     what += " and of unknown length";
                 }
@@ -260,7 +260,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Passes over what modules say of the key that follows.
-    fn skip_key_meta(&mut self) -> Result<()> {
+    fn skip_key_meta(&mut self) -> RdbResult<()> {
         for _ in 0..self.input.length()? {
             self.input.array::<4>()?;
             self.skip_module_data()?;
@@ -269,7 +269,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Reads the data that a module keeps beside keys. Those of search indexes become an auxiliary field; all others are skipped.
-    fn module_aux(&mut self) -> Result<Option<Record>> {
+    fn module_aux(&mut self) -> RdbResult<Option<Record>> {
         /// Most bytes of such data that are looked at. Valkey saves whole indexes there.
         const BYTES_MAX: u64 = 16 << 20;
         let (id, end) = (self.input.length()?, self.input.position() + BYTES_MAX);
@@ -284,13 +284,13 @@ impl<R: Read> Reader<R> {
             .map(|(name, value)| Record::Aux(name, value)))
     }
 
-    pub(super) fn skip_module_data(&mut self) -> Result<()> {
+    pub(super) fn skip_module_data(&mut self) -> RdbResult<()> {
         while self.module_item()?.is_some() {}
         Ok(())
     }
 
     /// Reads the next value of a module's data; `None` at their end.
-    fn module_item(&mut self) -> Result<Option<ModuleItem>> {
+    fn module_item(&mut self) -> RdbResult<Option<ModuleItem>> {
         Ok(Some(match self.input.length()? {
             0 => return Ok(None),
             1 | 2 => ModuleItem::Number(self.input.length()?),
@@ -301,7 +301,7 @@ impl<R: Read> Reader<R> {
         }))
     }
 
-    fn end(&mut self) -> Result<Record> {
+    fn end(&mut self) -> RdbResult<Record> {
         if self.version >= CHECKSUM_FROM {
             let computed = self.input.checksum();
             let stored = u64::from_le_bytes(self.input.array()?);
@@ -314,9 +314,9 @@ impl<R: Read> Reader<R> {
 }
 
 impl<R: Read> Iterator for Reader<R> {
-    type Item = Result<Record>;
+    type Item = RdbResult<Record>;
 
-    fn next(&mut self) -> Option<Result<Record>> {
+    fn next(&mut self) -> Option<RdbResult<Record>> {
         if self.done {
             return None;
         }

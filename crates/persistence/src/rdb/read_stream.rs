@@ -1,7 +1,7 @@
 //! Reading streams.
 
 use super::compact::listpack;
-use super::input::Result;
+use super::input::RdbResult;
 use super::kind;
 use super::read_value::{ValueReader, located};
 use redoubt_store::packed::PackedValue;
@@ -13,13 +13,13 @@ use std::io::Read;
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 
-/// What is wrong, or nothing.
-type Flat<T> = std::result::Result<T, &'static str>;
+/// The result of decoding a stream block; the error describes the damage.
+type BlockResult<T> = std::result::Result<T, &'static str>;
 
 const DAMAGED: &str = "a block of a stream is damaged";
 
 impl<R: Read> ValueReader<'_, R> {
-    pub(super) fn stream(&mut self, kind: u8) -> Result<Stream> {
+    pub(super) fn stream(&mut self, kind: u8) -> RdbResult<Stream> {
         let mut stream = Stream::new();
         for _ in 0..self.input.length()? {
             let (offset, base) = self.blob()?;
@@ -57,7 +57,7 @@ impl<R: Read> ValueReader<'_, R> {
     }
 
     /// Reads what idempotent producers have sent.
-    pub(super) fn producers(&mut self, stream: &mut Stream) -> Result<()> {
+    pub(super) fn producers(&mut self, stream: &mut Stream) -> RdbResult<()> {
         let (duration_s, max) = (self.input.length()?, self.input.length()?);
         let mut known = Producers::new(duration_s, usize::try_from(max).unwrap_or(usize::MAX));
         for _ in 0..self.input.length()? {
@@ -78,7 +78,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(())
     }
 
-    fn group(&mut self, stream: &mut Stream, kind: u8) -> Result<()> {
+    fn group(&mut self, stream: &mut Stream, kind: u8) -> RdbResult<()> {
         let (offset, name) = self.blob()?;
         let last_id = self.input.id()?;
         let read = match kind {
@@ -115,7 +115,7 @@ impl<R: Read> ValueReader<'_, R> {
         stream: &mut Stream,
         group: &[u8],
         pending: &mut HashMap<StreamId, Pending>,
-    ) -> Result<()> {
+    ) -> RdbResult<()> {
         for _ in 0..self.input.length()? {
             let entry = self.input.fixed_id()?;
             match (pending.remove(&entry), stream.group_mut(group)) {
@@ -132,7 +132,7 @@ impl<R: Read> ValueReader<'_, R> {
         group: &[u8],
         kind: u8,
         pending: &mut HashMap<StreamId, Pending>,
-    ) -> Result<()> {
+    ) -> RdbResult<()> {
         let (offset, name) = self.blob()?;
         let seen = self.input.millis()?;
         let active = if kind >= kind::STREAM_3 { self.input.millis()? } else { seen };
@@ -153,24 +153,24 @@ impl<R: Read> ValueReader<'_, R> {
     }
 }
 
-/// Numbers and texts of a block, one after the other.
-struct Elements<'a, 'b> {
+/// Reads the integers and strings of one listpack of a stream in an RDB file.
+struct BlockElements<'a, 'b> {
     values: std::slice::Iter<'b, PackedValue<'a>>,
 }
 
-impl<'a> Elements<'a, '_> {
-    fn next(&mut self) -> Flat<PackedValue<'a>> {
+impl<'a> BlockElements<'a, '_> {
+    fn next(&mut self) -> BlockResult<PackedValue<'a>> {
         self.values.next().copied().ok_or(DAMAGED)
     }
 
-    fn number(&mut self) -> Flat<i64> {
+    fn number(&mut self) -> BlockResult<i64> {
         match self.next()? {
             PackedValue::Int(value) => Ok(value),
             PackedValue::Bytes(_) => Err(DAMAGED),
         }
     }
 
-    fn count(&mut self) -> Flat<usize> {
+    fn count(&mut self) -> BlockResult<usize> {
         let count = usize::try_from(self.number()?).map_err(|_| DAMAGED)?;
         // Nobody can have more than there is.
         if count <= self.values.len() { Ok(count) } else { Err(DAMAGED) }
@@ -178,13 +178,14 @@ impl<'a> Elements<'a, '_> {
 }
 
 /// Adds the entries of a block. It stays a block.
-fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> Flat<()> {
+fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> BlockResult<()> {
     let mut limits =
         EncodingLimits { stream_node_bytes: 0, stream_node_entries: 1, ..EncodingLimits::default() };
-    let mut elements = Elements { values: block.iter() };
+    let mut elements = BlockElements { values: block.iter() };
     let (live, deleted) = (elements.number()?, elements.number()?);
     let names = elements.count()?;
-    let names: Vec<Vec<u8>> = (0..names).map(|_| Ok(elements.next()?.to_vec())).collect::<Flat<_>>()?;
+    let names: Vec<Vec<u8>> =
+        (0..names).map(|_| Ok(elements.next()?.to_vec())).collect::<BlockResult<_>>()?;
     if elements.number()? != 0 {
         return Err(DAMAGED);
     }

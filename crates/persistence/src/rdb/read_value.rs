@@ -2,7 +2,7 @@
 
 use super::bulk;
 use super::compact::{intset, listpack, ziplist, zipmap};
-use super::input::{Input, Result, Text, as_number};
+use super::input::{RdbInput, RdbResult, RdbString, as_number};
 use super::{FIELD_EXPIRY_MAX, NODE_PACKED, NODE_PLAIN, kind};
 use crate::error::{Error, ErrorKind};
 use redoubt_store::number::parse_f64;
@@ -10,14 +10,14 @@ use redoubt_store::packed::PackedValue;
 use redoubt_store::{EncodingLimits, Hash, List, Set, SortedSet, Value};
 use std::io::Read;
 
-/// Reads the value of a type.
+/// Decodes one RDB value according to its type byte.
 pub(super) struct ValueReader<'a, R> {
-    pub(super) input: &'a mut Input<R>,
+    pub(super) input: &'a mut RdbInput<R>,
     pub(super) limits: &'a EncodingLimits,
 }
 
 /// Names the place where a flat encoding begins if it is damaged.
-pub(super) fn located<T>(offset: u64, result: std::result::Result<T, &'static str>) -> Result<T> {
+pub(super) fn located<T>(offset: u64, result: std::result::Result<T, &'static str>) -> RdbResult<T> {
     result.map_err(|what| Error { offset, kind: ErrorKind::Corrupt(what) })
 }
 
@@ -29,7 +29,7 @@ fn check(new: bool) -> std::result::Result<(), &'static str> {
 
 impl<R: Read> ValueReader<'_, R> {
     /// The value of this type; `ErrorKind::Empty`, with all of it read, where a collection has no elements.
-    pub(super) fn value(&mut self, kind: u8) -> Result<Value> {
+    pub(super) fn value(&mut self, kind: u8) -> RdbResult<Value> {
         let value = match kind {
             kind::STRING => self.string()?,
             kind::LIST | kind::LIST_ZIPLIST | kind::LIST_OF_ZIPLISTS | kind::LIST_OF_LISTPACKS => {
@@ -71,20 +71,20 @@ impl<R: Read> ValueReader<'_, R> {
         if empty { self.input.fail(ErrorKind::Empty) } else { Ok(value) }
     }
 
-    fn string(&mut self) -> Result<Value> {
+    fn string(&mut self) -> RdbResult<Value> {
         Ok(match self.input.text()? {
-            Text::Int(value) => Value::Int(value),
-            Text::Bytes(bytes) => as_number(&bytes).map_or(Value::Bytes(bytes), Value::Int),
+            RdbString::Int(value) => Value::Int(value),
+            RdbString::Bytes(bytes) => as_number(&bytes).map_or(Value::Bytes(bytes), Value::Int),
         })
     }
 
     /// A string, with the place where it begins.
-    pub(super) fn blob(&mut self) -> Result<(u64, Vec<u8>)> {
+    pub(super) fn blob(&mut self) -> RdbResult<(u64, Vec<u8>)> {
         let offset = self.input.position();
         Ok((offset, self.input.string()?))
     }
 
-    fn list(&mut self, kind: u8) -> Result<List> {
+    fn list(&mut self, kind: u8) -> RdbResult<List> {
         let mut list = List::new();
         let count = if kind == kind::LIST_ZIPLIST { 1 } else { self.input.length()? };
         for _ in 0..count {
@@ -114,7 +114,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(list)
     }
 
-    fn set(&mut self, kind: u8) -> Result<Set> {
+    fn set(&mut self, kind: u8) -> RdbResult<Set> {
         let mut set = Set::new();
         let limits = self.limits;
         if kind == kind::SET {
@@ -149,7 +149,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(set)
     }
 
-    fn plain_zset(&mut self, kind: u8) -> Result<SortedSet> {
+    fn plain_zset(&mut self, kind: u8) -> RdbResult<SortedSet> {
         let mut zset = SortedSet::new();
         let count = self.input.length()?;
         zset.prepare(usize::try_from(count).unwrap_or(usize::MAX), 0, self.limits);
@@ -164,7 +164,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(zset)
     }
 
-    fn flat_zset(&mut self, kind: u8) -> Result<SortedSet> {
+    fn flat_zset(&mut self, kind: u8) -> RdbResult<SortedSet> {
         let (offset, blob) = self.blob()?;
         let flat = if kind == kind::ZSET_LISTPACK { listpack(&blob) } else { ziplist(&blob) };
         let flat = located(offset, flat)?;
@@ -192,8 +192,8 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(zset)
     }
 
-    /// Room for so many fields, as far as the encoding goes and the bytes of them are there: what a file says is no reason
-    /// to take memory.
+    /// Reserves room for `count` fields, limited by the encoding and the buffered bytes, so that a count in a file
+    /// cannot force an allocation.
     fn reserve(&self, hash: &mut Hash, count: u64) {
         let most = self.limits.hash_listpack_entries as u64 + 1;
         if count >= most {
@@ -202,7 +202,7 @@ impl<R: Read> ValueReader<'_, R> {
         }
     }
 
-    fn plain_hash(&mut self) -> Result<Hash> {
+    fn plain_hash(&mut self) -> RdbResult<Hash> {
         let mut hash = Hash::new();
         let count = self.input.length()?;
         self.reserve(&mut hash, count);
@@ -217,7 +217,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(hash)
     }
 
-    fn flat_hash(&mut self, kind: u8) -> Result<Hash> {
+    fn flat_hash(&mut self, kind: u8) -> RdbResult<Hash> {
         let (offset, blob) = self.blob()?;
         let flat = match kind {
             kind::HASH_LISTPACK => listpack(&blob),
@@ -243,7 +243,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(hash)
     }
 
-    fn timed_hash(&mut self, kind: u8) -> Result<Hash> {
+    fn timed_hash(&mut self, kind: u8) -> RdbResult<Hash> {
         let mut hash = Hash::new();
         hash.make_timed();
         let least = if kind == kind::HASH_TIMED { self.input.millis()? as u64 } else { 1 };
@@ -266,7 +266,7 @@ impl<R: Read> ValueReader<'_, R> {
     }
 
     /// Fields and values with an expiry behind each; -1 is none.
-    fn valkey_timed_hash(&mut self) -> Result<Hash> {
+    fn valkey_timed_hash(&mut self) -> RdbResult<Hash> {
         let mut hash = Hash::new();
         hash.make_timed();
         let count = self.input.length()?;
@@ -283,7 +283,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(hash)
     }
 
-    fn flat_timed_hash(&mut self, kind: u8) -> Result<Hash> {
+    fn flat_timed_hash(&mut self, kind: u8) -> RdbResult<Hash> {
         if kind == kind::HASH_TIMED_LISTPACK {
             // The least expiry, which the listpack has again.
             self.input.millis()?;

@@ -1,7 +1,7 @@
 //! Leaving out what this server has no place for: values of types that it does not know, where their ends can be told, and keys
 //! of slots that another server still has.
 
-use super::input::Result;
+use super::input::RdbResult;
 use super::read_file::Reader;
 use crate::error::ErrorKind;
 use redoubt_store::slot_of;
@@ -21,7 +21,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Passes over the value whose type was refused so. False if its end cannot be told.
-    pub(super) fn skip_value(&mut self, refused: &ErrorKind) -> Result<bool> {
+    pub(super) fn skip_value(&mut self, refused: &ErrorKind) -> RdbResult<bool> {
         match refused {
             // The type's name was read, and nothing behind it.
             ErrorKind::Module(_) => self.skip_module_data()?,
@@ -31,7 +31,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Reads which slots were on their way to the server that wrote the file: the name of the move, and ranges.
-    pub(super) fn slot_import(&mut self) -> Result<()> {
+    pub(super) fn slot_import(&mut self) -> RdbResult<()> {
         self.input.string()?;
         for _ in 0..self.input.length()? {
             let range = (self.input.length()?, self.input.length()?);

@@ -1,19 +1,19 @@
-//! Where a key and its value end, without decoding them: so that one thread reads a file and others decode it.
+//! Finds the end of a key and its value without decoding them, so that one thread reads a file and others decode it.
 
 use super::array::tag;
-use super::{Dialect, kind, mark};
+use super::{RdbDialect, kind, mark};
 use std::ops::Range;
 
-/// Why a record was not split off.
+/// The reason why a record was not split off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stop {
-    /// It goes on beyond the bytes there are.
+pub(super) enum SplitError {
+    /// The record extends past the available bytes.
     Short,
-    /// It is no key, or damaged: whoever decodes it knows.
+    /// The record is not a key, or is damaged; the decoder will tell which.
     Other,
 }
 
-type Split<T> = Result<T, Stop>;
+type SplitResult<T> = Result<T, SplitError>;
 
 /// A key and its value as they stand in bytes; positions in these.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub(super) struct Spans {
 }
 
 /// Splits off the first key of `bytes`, which is at `at`.
-pub(super) fn split(bytes: &[u8], at: usize, dialect: Dialect) -> Split<Spans> {
-    let mut cursor = Cursor { bytes, at };
+pub(super) fn split(bytes: &[u8], at: usize, dialect: RdbDialect) -> SplitResult<Spans> {
+    let mut cursor = SplitCursor { bytes, at };
     let mut spans = Spans::default();
     loop {
         match cursor.byte()? {
@@ -40,7 +40,7 @@ pub(super) fn split(bytes: &[u8], at: usize, dialect: Dialect) -> Split<Spans> {
             mark::FREQUENCY => spans.frequency = Some(cursor.byte()?),
             // A slot and how many keys it has: of use for nothing here.
             mark::SLOT_INFO => cursor.lengths(3)?,
-            byte if byte >= mark::NOT_EVICTED => return Err(Stop::Other),
+            byte if byte >= mark::NOT_EVICTED => return Err(SplitError::Other),
             byte => {
                 spans.kind = dialect.kind(byte);
                 break;
@@ -57,7 +57,7 @@ pub(super) fn split(bytes: &[u8], at: usize, dialect: Dialect) -> Split<Spans> {
 
 /// The bytes of a string that is written as they are; `None` where it is written otherwise.
 pub(super) fn plain(string: &[u8]) -> Option<&[u8]> {
-    let mut cursor = Cursor { bytes: string, at: 0 };
+    let mut cursor = SplitCursor { bytes: string, at: 0 };
     if string.first()? >> 6 == 3 {
         return None;
     }
@@ -65,58 +65,58 @@ pub(super) fn plain(string: &[u8]) -> Option<&[u8]> {
     string.get(cursor.at..)
 }
 
-struct Cursor<'a> {
+struct SplitCursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl Cursor<'_> {
+impl SplitCursor<'_> {
     #[inline]
-    fn byte(&mut self) -> Split<u8> {
-        let byte = self.bytes.get(self.at).copied().ok_or(Stop::Short)?;
+    fn byte(&mut self) -> SplitResult<u8> {
+        let byte = self.bytes.get(self.at).copied().ok_or(SplitError::Short)?;
         self.at += 1;
         Ok(byte)
     }
 
     #[inline]
-    fn skip(&mut self, len: u64) -> Split<()> {
+    fn skip(&mut self, len: u64) -> SplitResult<()> {
         let left = self.bytes.len() - self.at;
         if len > left as u64 {
-            return Err(Stop::Short);
+            return Err(SplitError::Short);
         }
         self.at += len as usize;
         Ok(())
     }
 
-    fn array<const N: usize>(&mut self) -> Split<[u8; N]> {
-        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(Stop::Short)?;
+    fn array<const N: usize>(&mut self) -> SplitResult<[u8; N]> {
+        let bytes = self.bytes[self.at..].first_chunk::<N>().ok_or(SplitError::Short)?;
         self.at += N;
         Ok(*bytes)
     }
 
     #[inline]
-    fn length_after(&mut self, first: u8) -> Split<u64> {
+    fn length_after(&mut self, first: u8) -> SplitResult<u64> {
         Ok(match (first >> 6, first) {
             (0, _) => first.into(),
             (1, _) => u64::from(first & 0x3F) << 8 | u64::from(self.byte()?),
             (_, 0x80) => u32::from_be_bytes(self.array()?).into(),
             (_, 0x81) => u64::from_be_bytes(self.array()?),
-            _ => return Err(Stop::Other),
+            _ => return Err(SplitError::Other),
         })
     }
 
     #[inline]
-    fn length(&mut self) -> Split<u64> {
+    fn length(&mut self) -> SplitResult<u64> {
         let first = self.byte()?;
         self.length_after(first)
     }
 
-    fn lengths(&mut self, count: u64) -> Split<()> {
+    fn lengths(&mut self, count: u64) -> SplitResult<()> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
     #[inline]
-    fn string(&mut self) -> Split<()> {
+    fn string(&mut self) -> SplitResult<()> {
         let first = self.byte()?;
         match first {
             0xC0 => self.skip(1),
@@ -134,17 +134,17 @@ impl Cursor<'_> {
         }
     }
 
-    fn strings(&mut self, count: u64) -> Split<()> {
+    fn strings(&mut self, count: u64) -> SplitResult<()> {
         (0..count).try_for_each(|_| self.string())
     }
 
     /// Calls `skip` as often as the length here says.
-    fn each(&mut self, skip: impl Fn(&mut Self) -> Split<()>) -> Split<()> {
+    fn each(&mut self, skip: impl Fn(&mut Self) -> SplitResult<()>) -> SplitResult<()> {
         let count = self.length()?;
         (0..count).try_for_each(|_| skip(self))
     }
 
-    fn value(&mut self, kind: u8) -> Split<()> {
+    fn value(&mut self, kind: u8) -> SplitResult<()> {
         match kind {
             kind::STRING
             | kind::HASH_ZIPMAP
@@ -156,7 +156,7 @@ impl Cursor<'_> {
             | kind::ZSET_LISTPACK
             | kind::SET_LISTPACK
             | kind::HASH_TIMED_LISTPACK_OLD => self.string(),
-            kind::LIST | kind::SET | kind::LIST_OF_ZIPLISTS => self.each(Cursor::string),
+            kind::LIST | kind::SET | kind::LIST_OF_ZIPLISTS => self.each(SplitCursor::string),
             kind::HASH => self.each(|cursor| cursor.strings(2)),
             kind::ZSET => self.each(|cursor| {
                 cursor.string()?;
@@ -192,11 +192,11 @@ impl Cursor<'_> {
                 self.string()
             }
             kind::ARRAY => self.array_elements(),
-            _ => Err(Stop::Other),
+            _ => Err(SplitError::Other),
         }
     }
 
-    fn array_elements(&mut self) -> Split<()> {
+    fn array_elements(&mut self) -> SplitResult<()> {
         let count = self.length()?;
         // Where there was an insertion, its index.
         let inserted = self.length()?;
@@ -210,7 +210,7 @@ impl Cursor<'_> {
         })
     }
 
-    fn stream(&mut self, kind: u8) -> Split<()> {
+    fn stream(&mut self, kind: u8) -> SplitResult<()> {
         self.each(|cursor| cursor.strings(2))?;
         // Length and last id; then the first id, the greatest deleted one, and how many entries there ever were.
         self.lengths(if kind == kind::STREAM_1 { 3 } else { 8 })?;
@@ -235,7 +235,7 @@ impl Cursor<'_> {
     }
 
     /// Splits off the remembered messages of idempotent producers: two limits, ids by producer, two counters.
-    fn producers(&mut self) -> Split<()> {
+    fn producers(&mut self) -> SplitResult<()> {
         self.lengths(2)?;
         self.each(|cursor| {
             cursor.string()?;

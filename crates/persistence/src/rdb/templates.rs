@@ -1,7 +1,7 @@
 //! Hashes of redis 8.10 whose field names do not stand beside the values: many hashes may share them.
 
 use super::compact::listpack;
-use super::input::{Input, Result};
+use super::input::{RdbInput, RdbResult};
 use super::kind;
 use super::read_value::{ValueReader, located};
 use redoubt_store::packed::PackedValue;
@@ -15,7 +15,7 @@ pub(super) struct Templates(HashMap<u64, Vec<Vec<u8>>>);
 
 impl Templates {
     /// Reads a template: its number, and the names.
-    pub(super) fn read<R: Read>(&mut self, input: &mut Input<R>) -> Result<()> {
+    pub(super) fn read<R: Read>(&mut self, input: &mut RdbInput<R>) -> RdbResult<()> {
         let (number, count) = (input.length()?, input.length()?);
         if count == 0 {
             return input.corrupt("a template of hashes without names");
@@ -31,13 +31,13 @@ impl Templates {
     }
 
     /// Reads a hash that names a template, of one of the two types that do.
-    pub(super) fn hash<R: Read>(&self, reader: &mut ValueReader<'_, R>, kind: u8) -> Result<Value> {
+    pub(super) fn hash<R: Read>(&self, reader: &mut ValueReader<'_, R>, kind: u8) -> RdbResult<Value> {
         let missing = "a hash without its template";
         if kind == kind::HASH_TEMPLATE {
             let offset = reader.input.position();
             let number = reader.input.length()?;
             let names = located(offset, self.0.get(&number).ok_or(missing))?;
-            let mut pairs = Pairs::new(reader.limits);
+            let mut pairs = HashBuilder::new(reader.limits);
             for name in names {
                 let (offset, value) = reader.blob()?;
                 located(offset, pairs.add(name, &value))?;
@@ -57,8 +57,8 @@ impl Templates {
 
 /// The hash of a payload that has the names before the values, which are a listpack. The names are one, too, or strings behind
 /// their number.
-pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -> Result<Value> {
-    let mut input = Input::within(payload, offset);
+pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -> RdbResult<Value> {
+    let mut input = RdbInput::within(payload, offset);
     if let (Ok(names), Ok(values)) = (input.string(), input.string())
         && input.position() == offset + payload.len() as u64
         && let (Ok(names), Ok(values)) = (listpack(&names), listpack(&values))
@@ -66,7 +66,7 @@ pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -
         let names: Vec<Vec<u8>> = names.iter().map(|name| name.to_vec()).collect();
         return located(offset, zip(&names, &values, limits));
     }
-    let mut input = Input::within(payload, offset);
+    let mut input = RdbInput::within(payload, offset);
     let mut names = Vec::new();
     for _ in 0..input.length()? {
         names.push(input.string()?);
@@ -87,22 +87,22 @@ fn zip(
     if names.len() != values.len() || names.is_empty() {
         return Err("a hash with more names than values, or fewer, or none");
     }
-    let mut pairs = Pairs::new(limits);
+    let mut pairs = HashBuilder::new(limits);
     for (name, value) in names.iter().zip(values) {
         pairs.add(name, value.as_bytes(&mut itoa::Buffer::new()))?;
     }
     Ok(pairs.finish())
 }
 
-/// A hash that grows.
-struct Pairs<'l> {
+/// Builds a hash field by field.
+struct HashBuilder<'l> {
     hash: Hash,
     limits: &'l EncodingLimits,
 }
 
-impl<'l> Pairs<'l> {
-    fn new(limits: &'l EncodingLimits) -> Pairs<'l> {
-        Pairs { hash: Hash::new(), limits }
+impl<'l> HashBuilder<'l> {
+    fn new(limits: &'l EncodingLimits) -> HashBuilder<'l> {
+        HashBuilder { hash: Hash::new(), limits }
     }
 
     fn add(&mut self, name: &[u8], value: &[u8]) -> std::result::Result<(), &'static str> {

@@ -1,9 +1,9 @@
 //! Writing a long string a part at a time.
 
 use super::KEPT_COMPRESSED_MAX;
-use super::output::Output;
+use super::output::RdbOutput;
 use crate::error::Error;
-use crate::place::{PartPlace, TextPlace};
+use crate::place::{PartPlace, TextCursor};
 
 /// Bytes of a long string that are compressed in a part, and that are copied in one.
 const COMPRESSED_AT_ONCE: usize = 64 * 1024;
@@ -11,13 +11,13 @@ const COPIED_AT_ONCE: usize = 256 * 1024;
 
 /// A string is compressed piece by piece, and nothing of it is written before all of it is: it may not be worth it.
 pub(super) fn text_part(
-    out: &mut Output<Vec<u8>>,
+    out: &mut RdbOutput<Vec<u8>>,
     text: &[u8],
     place: &mut PartPlace,
 ) -> Result<bool, Error> {
     let from = place.at as usize;
     match &mut place.text {
-        TextPlace::Compress(done) => {
+        TextCursor::Compress(done) => {
             let piece = &text[from..text.len().min(from + COMPRESSED_AT_ONCE)];
             let upto = from + piece.len();
             let worth = out.compress_piece(piece, done)
@@ -26,21 +26,21 @@ pub(super) fn text_part(
             place.at = upto as u64;
             if !worth {
                 out.length(text.len() as u64);
-                (place.text, place.at) = (TextPlace::Plain, 0);
+                (place.text, place.at) = (TextCursor::Plain, 0);
             } else if upto == text.len() {
                 out.compressed_head(done.len(), text.len());
                 let done = std::mem::take(done);
-                place.text = TextPlace::Compressed(done, 0);
+                place.text = TextCursor::Compressed(done, 0);
             }
             Ok(true)
         }
-        TextPlace::Compressed(done, at) => {
+        TextCursor::Compressed(done, at) => {
             let upto = done.len().min(*at + COPIED_AT_ONCE);
             out.raw(&done[*at..upto])?;
             *at = upto;
             Ok(upto < done.len())
         }
-        TextPlace::Plain => {
+        TextCursor::Plain => {
             let upto = text.len().min(from + COPIED_AT_ONCE);
             out.raw(&text[from..upto])?;
             place.at = upto as u64;

@@ -1,8 +1,8 @@
 //! Vector sets as Redis writes them: the properties of the set, then each element with its links.
 
-use super::input::Result;
+use super::input::RdbResult;
 use super::module::{Field, VECTORS, id_of, write_field};
-use super::output::Output;
+use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use crate::error::ErrorKind;
 use crate::place::{BYTES, PartPlace};
@@ -74,12 +74,12 @@ fn element(set: &VectorSet, at: u32) -> Vec<Field<'static>> {
     fields
 }
 
-fn write<W: Write>(out: &mut Output<W>, fields: &[Field<'_>]) -> Result<()> {
+fn write<W: Write>(out: &mut RdbOutput<W>, fields: &[Field<'_>]) -> RdbResult<()> {
     fields.iter().try_for_each(|field| write_field(out, field))
 }
 
 /// Writes a set all at once.
-pub(super) fn write_vectors<W: Write>(out: &mut Output<W>, set: &VectorSet) -> Result<()> {
+pub(super) fn write_vectors<W: Write>(out: &mut RdbOutput<W>, set: &VectorSet) -> RdbResult<()> {
     out.length(id_of(VECTORS));
     write(out, &head(set))?;
     (0..set.len() as u32).try_for_each(|at| write(out, &element(set, at)))?;
@@ -89,10 +89,10 @@ pub(super) fn write_vectors<W: Write>(out: &mut Output<W>, set: &VectorSet) -> R
 
 /// Writes the part of a set that begins at `place`, and moves that on. Returns whether there is more.
 pub(super) fn write_vectors_part(
-    out: &mut Output<Vec<u8>>,
+    out: &mut RdbOutput<Vec<u8>>,
     set: &VectorSet,
     place: &mut PartPlace,
-) -> Result<bool> {
+) -> RdbResult<bool> {
     if place.at == 0 {
         out.length(id_of(VECTORS));
         write(out, &head(set))?;
@@ -111,7 +111,7 @@ pub(super) fn write_vectors_part(
 
 impl<R: Read> ValueReader<'_, R> {
     /// A vector set, behind the name of its type.
-    pub(super) fn vectors(&mut self) -> Result<Value> {
+    pub(super) fn vectors(&mut self) -> RdbResult<Value> {
         let offset = self.input.position();
         let dimensions: usize = self.narrow()?;
         let (count, kind, flags) = (self.number()?, self.number()?, self.number()?);
@@ -144,7 +144,11 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(Value::Vectors(Box::new(located(offset, set)?)))
     }
 
-    fn element(&mut self, flags: u64, (dimensions, quantization): (usize, Quantization)) -> Result<Element> {
+    fn element(
+        &mut self,
+        flags: u64,
+        (dimensions, quantization): (usize, Quantization),
+    ) -> RdbResult<Element> {
         let offset = self.input.position();
         let name = self.text()?;
         let attributes = if flags & HAS_ATTRIBUTES == 0 { Vec::new() } else { self.text()? };
@@ -158,7 +162,7 @@ impl<R: Read> ValueReader<'_, R> {
         let mut levels = Vec::new();
         for _ in 0..=(kind & 0xFF_FFFF).min(0xFF) {
             let (links, _most) = (next()?, next()?);
-            levels.push((0..links).map(|_| next()).collect::<Result<Vec<u64>>>()?);
+            levels.push((0..links).map(|_| next()).collect::<RdbResult<Vec<u64>>>()?);
             next()?;
         }
         let scales = next()?;

@@ -1,7 +1,7 @@
 //! Writing a whole file, record by record.
 
-use super::beside::Beside;
-use super::output::Output;
+use super::output::RdbOutput;
+use super::value_aux::ValueAuxField;
 use super::write_value::{kind_of, write_value};
 use super::{BLESSED, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_VALKEY, kind, mark};
 use crate::error::{Error, ErrorKind};
@@ -9,14 +9,14 @@ use crc_fast::{CrcAlgorithm, Digest};
 use redoubt_store::ValueRef;
 use std::io::Write;
 
-/// How a file is written.
+/// Options for writing an RDB file.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// Version of the format: 10 to 12, or `VERSION_VALKEY`. Expiries of hash fields are in it from 12 on.
     pub version: u32,
-    /// Whether strings above 20 bytes are compressed where that makes them shorter.
+    /// True to compress strings above 20 bytes where that makes them shorter.
     pub compress: bool,
-    /// Whether there is a checksum at the end.
+    /// True to write a checksum at the end.
     pub checksum: bool,
 }
 
@@ -26,22 +26,22 @@ impl Default for Options {
     }
 }
 
-/// What is known of a key beside its value.
+/// A key's expiry and eviction metadata.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyInfo {
-    /// When it expires, Unix milliseconds.
+    /// Expiry time, Unix milliseconds.
     pub expire_ms: Option<i64>,
     /// Seconds since it was used, where eviction goes by that.
     pub idle_s: Option<u64>,
-    /// How often it is used, where eviction goes by that.
+    /// The LFU counter, under an LFU eviction policy.
     pub frequency: Option<u8>,
     /// True if it is never evicted.
     pub is_blessed: bool,
 }
 
-/// Writes a file. Without `finish` it is not complete.
+/// Writes an RDB file, which is complete only after `finish`.
 pub struct Writer<W> {
-    output: Output<W>,
+    output: RdbOutput<W>,
     version: u32,
 }
 
@@ -57,7 +57,7 @@ impl<W: Write> Writer<W> {
             VERSION_VALKEY => format!("VALKEY{version:03}"),
             _ => return Err(Error { offset: 0, kind: ErrorKind::Version(version) }),
         };
-        let mut output = Output::new(inner, checksum, compress);
+        let mut output = RdbOutput::new(inner, checksum, compress);
         output.raw(magic.as_bytes())?;
         Ok(Writer { output, version })
     }
@@ -67,7 +67,7 @@ impl<W: Write> Writer<W> {
         self.output.position()
     }
 
-    /// Something about the file.
+    /// Writes an auxiliary field.
     ///
     /// # Errors
     /// When it cannot be written; so for all that follow.
@@ -77,7 +77,7 @@ impl<W: Write> Writer<W> {
         self.output.string(value)
     }
 
-    /// A library of functions.
+    /// Writes a function library.
     ///
     /// # Errors
     /// As `aux`.
@@ -86,7 +86,7 @@ impl<W: Write> Writer<W> {
         self.output.string(library)
     }
 
-    /// The keys that follow are of this database.
+    /// Writes the record that selects the database of the following keys.
     ///
     /// # Errors
     /// As `aux`.
@@ -96,7 +96,7 @@ impl<W: Write> Writer<W> {
         self.output.raw(&[])
     }
 
-    /// How many keys the database has, and how many with an expiry.
+    /// Writes the number of keys in the database, and of keys with an expiry.
     ///
     /// # Errors
     /// As `aux`.
@@ -107,7 +107,7 @@ impl<W: Write> Writer<W> {
         self.output.raw(&[])
     }
 
-    /// A key and its value.
+    /// Writes a key and its value.
     ///
     /// # Errors
     /// As `aux`.
@@ -122,18 +122,18 @@ impl<W: Write> Writer<W> {
         self.version
     }
 
-    pub(super) fn output(&mut self) -> &mut Output<W> {
+    pub(super) fn output(&mut self) -> &mut RdbOutput<W> {
         &mut self.output
     }
 
     /// Writes the auxiliary field of the next value, if it needs one.
     pub(super) fn beside(&mut self, value: ValueRef<'_>) -> Result<(), Error> {
-        let Some(beside) = Beside::of(value)? else { return Ok(()) };
+        let Some(beside) = ValueAuxField::of(value)? else { return Ok(()) };
         let (name, text) = beside.parts();
         self.aux(name, text)
     }
 
-    /// What stands before a value.
+    /// Writes the metadata, type and key that precede a value.
     pub(super) fn head(&mut self, key: &[u8], kind: u8, info: KeyInfo) -> Result<(), Error> {
         if info.is_blessed {
             // The mark of redis 8.12 would keep every other server from reading the file.
@@ -157,7 +157,7 @@ impl<W: Write> Writer<W> {
         self.output.string(key)
     }
 
-    /// Ends the file and gives back where it went.
+    /// Ends the file and returns the underlying writer.
     ///
     /// # Errors
     /// As `aux`.
@@ -205,7 +205,7 @@ impl Writer<Vec<u8>> {
 
 /// Says, between records written in parts, which database the keys that follow are of.
 pub fn write_select(out: &mut Vec<u8>, db: u64) {
-    let mut output = Output::new(Vec::new(), false, false);
+    let mut output = RdbOutput::new(Vec::new(), false, false);
     output.byte(mark::SELECT);
     output.length(db);
     out.append(output.parts().1);
@@ -215,19 +215,19 @@ pub fn write_select(out: &mut Vec<u8>, db: u64) {
 pub struct Trailer(Option<Digest>);
 
 impl Trailer {
-    /// Of a file with a checksum or without.
+    /// Creates the trailer for a file with or without a checksum.
     pub fn new(checksum: bool) -> Trailer {
         Trailer(checksum.then(|| Digest::new(CrcAlgorithm::Crc64Redis)))
     }
 
-    /// The next part.
+    /// Adds the next part to the checksum.
     pub fn part(&mut self, bytes: &[u8]) {
         if let Some(digest) = &mut self.0 {
             digest.update(bytes);
         }
     }
 
-    /// The last part.
+    /// Returns the closing bytes of the file.
     pub fn end(mut self) -> Vec<u8> {
         let mut out = vec![mark::END];
         self.part(&out);

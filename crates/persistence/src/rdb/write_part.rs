@@ -4,7 +4,7 @@ use super::array::write_array_part;
 use super::json::write_json_part;
 use super::kind;
 use super::module::write_sketch_part;
-use super::output::Output;
+use super::output::RdbOutput;
 use super::text_part::text_part;
 use super::vectors::write_vectors_part;
 use super::write_file::{KeyInfo, Writer};
@@ -17,7 +17,7 @@ use redoubt_store::{Hash, List, SortedSet, Str, ValueRef};
 /// Members of a set between two looks at how much was written.
 const MEMBERS: usize = 16;
 
-type Out = Output<Vec<u8>>;
+type PartOutput = RdbOutput<Vec<u8>>;
 
 impl Writer<Vec<u8>> {
     /// Writes the part of a key that begins at `place`, and moves that on. Returns whether there is more. The value must
@@ -86,7 +86,7 @@ impl Writer<Vec<u8>> {
 }
 
 fn sorted_set_part(
-    out: &mut Out,
+    out: &mut PartOutput,
     zset: &SortedSet,
     first: bool,
     place: &mut PartPlace,
@@ -116,9 +116,9 @@ fn note(failed: &mut Option<Error>, result: Result<(), Error>) {
 
 /// Calls `scan` with one cursor after the other until enough is written.
 fn scanned(
-    out: &mut Out,
+    out: &mut PartOutput,
     place: &mut PartPlace,
-    mut scan: impl FnMut(&mut Out, u64, &mut Option<Error>) -> u64,
+    mut scan: impl FnMut(&mut PartOutput, u64, &mut Option<Error>) -> u64,
 ) -> Result<bool, Error> {
     let (mut failed, end) = (None, out.position() + BYTES);
     let (mut cursor, mut steps) = (place.at, 0);
@@ -135,7 +135,7 @@ fn scanned(
     }
 }
 
-fn list_part(out: &mut Out, list: &List, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
+fn list_part(out: &mut PartOutput, list: &List, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
     let nodes = list.nodes().count() as u64;
     if first {
         out.length(nodes);
@@ -151,7 +151,7 @@ fn list_part(out: &mut Out, list: &List, first: bool, place: &mut PartPlace) -> 
     Ok(place.at < nodes)
 }
 
-fn timed_part(out: &mut Out, hash: &Hash, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
+fn timed_part(out: &mut PartOutput, hash: &Hash, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
     let least = hash.next_expiry().unwrap_or(0);
     if first {
         out.millis(least);

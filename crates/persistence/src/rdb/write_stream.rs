@@ -1,9 +1,9 @@
 //! Writing streams.
 
 use super::kind;
-use super::output::Output;
+use super::output::RdbOutput;
 use crate::error::Error;
-use crate::place::{BYTES, ELEMENTS, PartPlace, StreamPlace};
+use crate::place::{BYTES, ELEMENTS, PartPlace, StreamCursor};
 use redoubt_store::packed::{Packed, PackedValue};
 use redoubt_store::types::stream::{Entry, Group, Producers};
 use redoubt_store::{Stream, StreamId};
@@ -11,7 +11,7 @@ use std::io::Write;
 
 const SAME_FIELDS: i64 = 2;
 
-pub(super) fn write_stream<W: Write>(out: &mut Output<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
+pub(super) fn write_stream<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
     let mut place = PartPlace { begun: true, ..PartPlace::default() };
     while write_stream_part(out, kind, stream, &mut place)? {}
     match stream.producers() {
@@ -22,39 +22,39 @@ pub(super) fn write_stream<W: Write>(out: &mut Output<W>, kind: u8, stream: &Str
 
 /// Writes some of a stream. Whether there is more.
 pub(super) fn write_stream_part<W: Write>(
-    out: &mut Output<W>,
+    out: &mut RdbOutput<W>,
     kind: u8,
     stream: &Stream,
     place: &mut PartPlace,
 ) -> Result<bool, Error> {
-    if let StreamPlace::Entries(StreamId::MIN) = place.stream {
+    if let StreamCursor::Entries(StreamId::MIN) = place.stream {
         out.length(stream.blocks() as u64);
     }
     let end = out.position() + BYTES;
     while out.position() < end {
         place.stream = match place.stream {
-            StreamPlace::Entries(from) => write_entries(out, stream, from)?,
-            StreamPlace::Summary => {
+            StreamCursor::Entries(from) => write_entries(out, stream, from)?,
+            StreamCursor::Summary => {
                 out.length(stream.len());
                 out.id(stream.last_id());
                 out.id(stream.first_id());
                 out.id(stream.max_deleted_id());
                 out.length(stream.entries_added());
                 out.length(stream.groups().len() as u64);
-                StreamPlace::Group(0)
+                StreamCursor::Group(0)
             }
-            StreamPlace::Group(at) => match stream.group_at(at) {
+            StreamCursor::Group(at) => match stream.group_at(at) {
                 Some(group) => {
                     out.string(group.name())?;
                     out.id(group.last_id());
                     out.length(group.entries_read().unwrap_or(u64::MAX));
                     out.length(group.pending_len() as u64);
-                    StreamPlace::Pending(at, StreamId::MIN)
+                    StreamCursor::Pending(at, StreamId::MIN)
                 }
-                None => StreamPlace::End,
+                None => StreamCursor::End,
             },
-            StreamPlace::Pending(at, from) => write_pending(out, nth(stream, at), at, from)?,
-            StreamPlace::Consumer(at, number) => match nth(stream, at).consumer_at(number) {
+            StreamCursor::Pending(at, from) => write_pending(out, nth(stream, at), at, from)?,
+            StreamCursor::Consumer(at, number) => match nth(stream, at).consumer_at(number) {
                 Some(consumer) => {
                     out.string(consumer.name())?;
                     out.millis(consumer.seen_ms);
@@ -62,11 +62,11 @@ pub(super) fn write_stream_part<W: Write>(
                         out.millis(consumer.active_ms.unwrap_or(-1));
                     }
                     out.length(consumer.pending_len() as u64);
-                    StreamPlace::Owned(at, number, StreamId::MIN)
+                    StreamCursor::Owned(at, number, StreamId::MIN)
                 }
-                None => StreamPlace::Group(at + 1),
+                None => StreamCursor::Group(at + 1),
             },
-            StreamPlace::Owned(at, number, from) => {
+            StreamCursor::Owned(at, number, from) => {
                 let group = nth(stream, at);
                 let consumer = group.consumer_at(number).expect("it was there");
                 let mut ids = consumer.pending_from(from);
@@ -75,18 +75,18 @@ pub(super) fn write_stream_part<W: Write>(
                     out.raw(&[])?;
                 }
                 match ids.next() {
-                    Some(next) => StreamPlace::Owned(at, number, next),
-                    None => StreamPlace::Consumer(at, number + 1),
+                    Some(next) => StreamCursor::Owned(at, number, next),
+                    None => StreamCursor::Consumer(at, number + 1),
                 }
             }
-            StreamPlace::End => return Ok(false),
+            StreamCursor::End => return Ok(false),
         };
     }
     Ok(true)
 }
 
 /// Writes the remembered messages of idempotent producers, as `ValueReader::producers` reads them.
-pub(super) fn write_producers<W: Write>(out: &mut Output<W>, known: &Producers) -> Result<(), Error> {
+pub(super) fn write_producers<W: Write>(out: &mut RdbOutput<W>, known: &Producers) -> Result<(), Error> {
     out.length(known.duration_s);
     out.length(known.max as u64);
     out.length(known.len() as u64);
@@ -109,11 +109,11 @@ fn nth(stream: &Stream, at: usize) -> &Group {
 
 /// The block that begins at `from` or after it.
 fn write_entries<W: Write>(
-    out: &mut Output<W>,
+    out: &mut RdbOutput<W>,
     stream: &Stream,
     from: StreamId,
-) -> Result<StreamPlace, Error> {
-    let Some(start) = stream.block_start_from(from) else { return Ok(StreamPlace::Summary) };
+) -> Result<StreamCursor, Error> {
+    let Some(start) = stream.block_start_from(from) else { return Ok(StreamCursor::Summary) };
     let next = start.next().and_then(|after| stream.block_start_from(after));
     let end = next.and_then(|next| next.previous()).unwrap_or(StreamId::MAX);
     let entries: Vec<Entry<'_>> = stream.range(start, end).collect();
@@ -124,16 +124,16 @@ fn write_entries<W: Write>(
         out.string(&key)?;
         out.listpack(&block(first, &entries))?;
     }
-    Ok(next.map_or(StreamPlace::Summary, StreamPlace::Entries))
+    Ok(next.map_or(StreamCursor::Summary, StreamCursor::Entries))
 }
 
 /// Pending entries from an id on; after the last, what stands before the consumers.
 fn write_pending<W: Write>(
-    out: &mut Output<W>,
+    out: &mut RdbOutput<W>,
     group: &Group,
     at: usize,
     from: StreamId,
-) -> Result<StreamPlace, Error> {
+) -> Result<StreamCursor, Error> {
     let mut pending = group.pending_from(from);
     for (id, pending) in pending.by_ref().take(ELEMENTS) {
         out.fixed_id(id);
@@ -142,10 +142,10 @@ fn write_pending<W: Write>(
         out.raw(&[])?;
     }
     if let Some((next, _)) = pending.next() {
-        return Ok(StreamPlace::Pending(at, next));
+        return Ok(StreamCursor::Pending(at, next));
     }
     out.length(group.consumers().len() as u64);
-    Ok(StreamPlace::Consumer(at, 0))
+    Ok(StreamCursor::Consumer(at, 0))
 }
 
 fn push_number(packed: &mut Packed, value: i64) {

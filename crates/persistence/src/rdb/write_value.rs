@@ -1,6 +1,6 @@
 //! Writing values of every type but streams, in the encodings that Redis chooses.
 
-use super::output::{Output, score_text};
+use super::output::{RdbOutput, score_text};
 use super::{DISPUTED_BYTES, NODE_PACKED, NODE_PLAIN, PLAIN_FROM, VERSION_PRODUCERS, VERSION_VALKEY, kind};
 use crate::error::Error;
 use redoubt_store::packed::Packed;
@@ -46,7 +46,11 @@ pub(super) fn kind_of(value: ValueRef<'_>, version: u32) -> u8 {
 }
 
 /// Writes a value as a type that `kind_of` chose.
-pub(super) fn write_value<W: Write>(out: &mut Output<W>, kind: u8, value: ValueRef<'_>) -> Result<(), Error> {
+pub(super) fn write_value<W: Write>(
+    out: &mut RdbOutput<W>,
+    kind: u8,
+    value: ValueRef<'_>,
+) -> Result<(), Error> {
     match value {
         ValueRef::Str(Str::Int(value)) => out.int_string(value),
         ValueRef::Str(Str::Bytes(text)) => out.string(text),
@@ -62,12 +66,12 @@ pub(super) fn write_value<W: Write>(out: &mut Output<W>, kind: u8, value: ValueR
     }
 }
 
-fn write_list<W: Write>(out: &mut Output<W>, list: &List) -> Result<(), Error> {
+fn write_list<W: Write>(out: &mut RdbOutput<W>, list: &List) -> Result<(), Error> {
     out.length(list.nodes().count() as u64);
     list.nodes().try_for_each(|node| write_node(out, node))
 }
 
-pub(super) fn write_node<W: Write>(out: &mut Output<W>, node: &Packed) -> Result<(), Error> {
+pub(super) fn write_node<W: Write>(out: &mut RdbOutput<W>, node: &Packed) -> Result<(), Error> {
     match node.get(0) {
         Some(value)
             if node.len() == 1
@@ -83,7 +87,7 @@ pub(super) fn write_node<W: Write>(out: &mut Output<W>, node: &Packed) -> Result
     }
 }
 
-fn write_set<W: Write>(out: &mut Output<W>, kind: u8, set: &Set) -> Result<(), Error> {
+fn write_set<W: Write>(out: &mut RdbOutput<W>, kind: u8, set: &Set) -> Result<(), Error> {
     let mut buffer = itoa::Buffer::new();
     match kind {
         kind::SET_INTSET => out.string(&intset(set)),
@@ -110,7 +114,7 @@ fn intset(set: &Set) -> Vec<u8> {
     out
 }
 
-fn write_zset<W: Write>(out: &mut Output<W>, kind: u8, zset: &SortedSet) -> Result<(), Error> {
+fn write_zset<W: Write>(out: &mut RdbOutput<W>, kind: u8, zset: &SortedSet) -> Result<(), Error> {
     if kind == kind::ZSET_LISTPACK {
         let (mut packed, mut buffer) = (Packed::new(), itoa::Buffer::new());
         for (member, score) in zset.iter() {
@@ -132,7 +136,7 @@ fn write_zset<W: Write>(out: &mut Output<W>, kind: u8, zset: &SortedSet) -> Resu
     Ok(())
 }
 
-fn write_hash<W: Write>(out: &mut Output<W>, kind: u8, hash: &Hash) -> Result<(), Error> {
+fn write_hash<W: Write>(out: &mut RdbOutput<W>, kind: u8, hash: &Hash) -> Result<(), Error> {
     match (kind, hash.as_packed()) {
         (kind::HASH_LISTPACK, Some(packed)) => out.listpack(packed),
         (kind::HASH_LISTPACK, None) => out.listpack(&flat_hash(hash, false)),

@@ -15,7 +15,7 @@ pub(crate) fn limits() -> EncodingLimits {
     EncodingLimits::default()
 }
 
-/// What a value holds and how, as text.
+/// Returns a value's content and encoding as text.
 pub(crate) fn describe(value: ValueRef<'_>) -> String {
     let text = |bytes: Vec<u8>| bytes.escape_ascii().to_string();
     match value {
@@ -194,7 +194,7 @@ pub(crate) fn json(text: &str) -> Value {
     Value::Json(Document::parse(text.as_bytes()).expect("a document"))
 }
 
-/// So many objects.
+/// Returns a JSON document of `count` objects.
 pub(crate) fn people(count: usize) -> Value {
     let person = |at: usize| format!("{{\"id\":{at},\"name\":\"person {at}\",\"tags\":[\"a\",null,{at}.5]}}");
     json(&format!("[{}]", (0..count).map(person).collect::<Vec<_>>().join(",")))

@@ -9,7 +9,7 @@ use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
 use redoubt_server::config::Source;
 use redoubt_server::remote::{Client, Encryption, fields};
-use sender::Existing;
+use sender::ExistingKeyPolicy;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -17,43 +17,43 @@ use std::time::{Duration, Instant};
 /// For connecting, and for each reply.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Which way.
+/// Direction of the transfer: backup or restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Direction {
+pub(crate) enum BackupDirection {
     /// From the server to the file.
     Save,
     /// From the file to the server.
     Restore,
 }
 
-/// What the command line asks for.
+/// Command-line options of `backup` and `restore`.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Options {
-    direction: Direction,
+pub(crate) struct BackupOptions {
+    direction: BackupDirection,
     server: Source,
     /// The file; none: standard output or input.
     file: Option<String>,
     /// Keys of types that are not known are left out.
     skips_unknown: bool,
     /// Treatment of keys that the server has.
-    existing: Existing,
+    existing: ExistingKeyPolicy,
     /// For servers with TLS.
     files: Encryption,
 }
 
 /// Understands what follows `backup` or `restore`. The error is for the operator.
-pub(crate) fn parse(direction: Direction, args: &[String]) -> Result<Options, String> {
+pub(crate) fn parse(direction: BackupDirection, args: &[String]) -> Result<BackupOptions, String> {
     let (name, option) = match direction {
-        Direction::Save => ("backup", "--from"),
-        Direction::Restore => ("restore", "--to"),
+        BackupDirection::Save => ("backup", "--from"),
+        BackupDirection::Restore => ("restore", "--to"),
     };
     let more = match direction {
-        Direction::Restore => format!(" [--merge|--replace] [{SKIP_UNKNOWN}]"),
-        Direction::Save => String::new(),
+        BackupDirection::Restore => format!(" [--merge|--replace] [{SKIP_UNKNOWN}]"),
+        BackupDirection::Save => String::new(),
     };
     let form =
         || format!("{name}{more} {option} redis://[[user]:password@]host[:port] <file, or - for a pipe>");
-    let (mut skips_unknown, mut existing) = (false, Existing::default());
+    let (mut skips_unknown, mut existing) = (false, ExistingKeyPolicy::default());
     let (args, files) = encryption::split(args)?;
     let mut words = Vec::new();
     for word in &args {
@@ -62,35 +62,35 @@ pub(crate) fn parse(direction: Direction, args: &[String]) -> Result<Options, St
                 skips_unknown = true;
                 continue;
             }
-            "--merge" => Existing::Kept,
-            "--replace" => Existing::Replaced,
+            "--merge" => ExistingKeyPolicy::Kept,
+            "--replace" => ExistingKeyPolicy::Replaced,
             _ => {
                 words.push(word);
                 continue;
             }
         };
-        if std::mem::replace(&mut existing, chosen) != Existing::Refused {
+        if std::mem::replace(&mut existing, chosen) != ExistingKeyPolicy::Refused {
             return Err(form());
         }
     }
     let [given, server, file] = words[..] else { return Err(form()) };
-    if (skips_unknown || existing != Existing::Refused) && direction == Direction::Save {
+    if (skips_unknown || existing != ExistingKeyPolicy::Refused) && direction == BackupDirection::Save {
         return Err(form());
     }
     if given != option || file.is_empty() {
         return Err(form());
     }
     let file = Some(file.clone()).filter(|file| file != "-");
-    Ok(Options { direction, server: server.parse()?, file, skips_unknown, existing, files })
+    Ok(BackupOptions { direction, server: server.parse()?, file, skips_unknown, existing, files })
 }
 
-/// Does it. The error says what failed.
-pub(crate) fn run(options: &Options) -> Result<(), String> {
+/// Runs the backup or restore. The error says what failed.
+pub(crate) fn run(options: &BackupOptions) -> Result<(), String> {
     encryption::use_files(&options.files);
     match options.direction {
-        Direction::Save => save::run(&options.server, options.file.as_deref()),
-        Direction::Restore => {
-            let Options { server, file, skips_unknown, existing, .. } = options;
+        BackupDirection::Save => save::run(&options.server, options.file.as_deref()),
+        BackupDirection::Restore => {
+            let BackupOptions { server, file, skips_unknown, existing, .. } = options;
             restore::run(server, file.as_deref(), *skips_unknown, *existing)
         }
     }
@@ -105,7 +105,7 @@ fn of_shard(path: &str, number: usize) -> String {
     }
 }
 
-/// Connects to whom the address means, and logs in.
+/// Connects to the server at this address, and logs in.
 fn connect(server: &Source) -> Result<Client, String> {
     let found = encryption::remote(server).and_then(|remote| remote.find(PATIENCE));
     let (host, port) = found.map_err(|error| error.to_string())?;
@@ -122,14 +122,14 @@ fn info(client: &mut Client, section: &str) -> Result<BTreeMap<String, String>, 
 }
 
 /// A line on standard error that says how far it is: again and again on a terminal, now and then in a log.
-struct Progress {
+struct ProgressLine {
     told: Instant,
     is_terminal: bool,
 }
 
-impl Progress {
-    fn new() -> Progress {
-        Progress { told: Instant::now(), is_terminal: std::io::stderr().is_terminal() }
+impl ProgressLine {
+    fn new() -> ProgressLine {
+        ProgressLine { told: Instant::now(), is_terminal: std::io::stderr().is_terminal() }
     }
 
     fn tell(&mut self, text: impl FnOnce() -> String) {
@@ -159,7 +159,7 @@ mod tests {
     fn what_is_asked_for_is_understood() {
         let parse = |line: &str| {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            parse(Direction::Save, &args)
+            parse(BackupDirection::Save, &args)
         };
         let options = parse("--from redis://:pw@a:7 x.rdb").unwrap();
         assert_eq!((options.file.as_deref(), options.server.shown()), (Some("x.rdb"), "a:7".into()));
@@ -170,13 +170,13 @@ mod tests {
             assert!(parse(&format!("--from redis://a {no} x")).is_err());
         }
         let args = ["--skip-unknown", "--to", "redis://a", "x"].map(str::to_owned);
-        assert!(super::parse(Direction::Restore, &args).unwrap().skips_unknown);
+        assert!(super::parse(BackupDirection::Restore, &args).unwrap().skips_unknown);
         let restore = |options: &[&str]| {
             let words = options.iter().chain(&["--to", "redis://a", "x"]).map(|word| (*word).to_owned());
-            super::parse(Direction::Restore, &words.collect::<Vec<_>>()).map(|options| options.existing)
+            super::parse(BackupDirection::Restore, &words.collect::<Vec<_>>()).map(|options| options.existing)
         };
-        assert_eq!(restore(&["--merge"]), Ok(Existing::Kept));
-        assert_eq!(restore(&["--replace"]), Ok(Existing::Replaced));
+        assert_eq!(restore(&["--merge"]), Ok(ExistingKeyPolicy::Kept));
+        assert_eq!(restore(&["--replace"]), Ok(ExistingKeyPolicy::Replaced));
         assert!(restore(&["--replace", "--merge"]).is_err());
         for bad in ["--from redis://a", "--to redis://a x", "--from nonsense:x x", ""] {
             assert!(parse(bad).is_err(), "{bad}");

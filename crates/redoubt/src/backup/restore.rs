@@ -1,9 +1,9 @@
 //! From a file to a server, key by key: any node of a deployment will do, and clients see it grow.
 
-use super::sender::{Existing, Sender, Sent};
-use super::{Progress, connect, info, of_shard};
+use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
+use super::{ProgressLine, connect, info, of_shard};
 use crate::migrate::nodes::shards;
-use crate::migrate::server::Server;
+use crate::migrate::server::RemoteServer;
 use redoubt_server::config::Source;
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::slot_of;
@@ -21,9 +21,9 @@ pub(super) fn run(
     server: &Source,
     file: Option<&str>,
     skips_unknown: bool,
-    existing: Existing,
+    existing: ExistingKeyPolicy,
 ) -> Result<(), String> {
-    let mut target = Target::open(server, existing)?;
+    let mut target = RestoreTarget::open(server, existing)?;
     let Some(path) = file else { return restore(&mut target, Box::new(io::stdin().lock()), skips_unknown) };
     let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
     let whole = open(path);
@@ -38,11 +38,11 @@ pub(super) fn run(
     })
 }
 
-fn restore(target: &mut Target, source: Box<dyn Read>, skips_unknown: bool) -> Result<(), String> {
+fn restore(target: &mut RestoreTarget, source: Box<dyn Read>, skips_unknown: bool) -> Result<(), String> {
     let reader = Reader::new(BufReader::new(source), EncodingLimits::default());
     let mut reader = reader.map_err(|error| format!("this is no RDB file: {error}"))?;
     reader.skip_unknown(skips_unknown);
-    let (mut count, mut expired, mut unknown, mut progress) = (0u64, 0u64, 0u64, Progress::new());
+    let (mut count, mut expired, mut unknown, mut progress) = (0u64, 0u64, 0u64, ProgressLine::new());
     let so_far = |count: u64| format!("{count} keys restored");
     for record in reader {
         let record = match record {
@@ -55,12 +55,12 @@ fn restore(target: &mut Target, source: Box<dyn Read>, skips_unknown: bool) -> R
         };
         match record {
             Record::Function(library) => {
-                let load = |shard: &mut Sender| shard.call(&[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
+                let load = |shard: &mut KeySender| shard.call(&[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
                 target.shards.iter_mut().try_for_each(load)?;
             }
             Record::Key(record) => match target.shard_of(&record.key).restore(&record)? {
-                Sent::Restored => count += 1,
-                Sent::Expired => expired += 1,
+                RestoreOutcome::Restored => count += 1,
+                RestoreOutcome::Expired => expired += 1,
             },
             Record::Unknown { db, key, what } => {
                 unknown += 1;
@@ -89,36 +89,36 @@ fn restore(target: &mut Target, source: Box<dyn Read>, skips_unknown: bool) -> R
     Ok(())
 }
 
-/// The server, or the primaries of a cluster.
-struct Target {
-    shards: Vec<Sender>,
+/// Connections to the server being restored, or to the primaries of a cluster.
+struct RestoreTarget {
+    shards: Vec<KeySender>,
     /// Ranges of slots, and which shard has them.
     slots: Vec<((u16, u16), usize)>,
 }
 
-impl Target {
+impl RestoreTarget {
     /// Connects to all, which must have no data unless it is said what becomes of them.
-    fn open(server: &Source, existing: Existing) -> Result<Target, String> {
+    fn open(server: &Source, existing: ExistingKeyPolicy) -> Result<RestoreTarget, String> {
         // Whoever is not there is not waited for.
         connect(server)?;
-        let mut target = Target { shards: Vec::new(), slots: Vec::new() };
-        for (number, (shard, slots)) in shards(&mut Server::new(server))?.into_iter().enumerate() {
+        let mut target = RestoreTarget { shards: Vec::new(), slots: Vec::new() };
+        for (number, (shard, slots)) in shards(&mut RemoteServer::new(server))?.into_iter().enumerate() {
             let mut client = connect(&shard.address)?;
             let keys = info(&mut client, "keyspace")?;
-            if let Some((db, found)) = keys.iter().next().filter(|_| existing == Existing::Refused) {
+            if let Some((db, found)) = keys.iter().next().filter(|_| existing == ExistingKeyPolicy::Refused) {
                 return Err(format!(
                     "{} has data already ({db}: {found}). Nothing was changed. --merge adds the keys that it lacks, --replace also \
                      gives the others the values of the file",
                     shard.address.shown()
                 ));
             }
-            target.shards.push(Sender::new(client, existing));
+            target.shards.push(KeySender::new(client, existing));
             target.slots.extend(slots.into_iter().map(|slots| (slots, number)));
         }
         Ok(target)
     }
 
-    fn shard_of(&mut self, key: &[u8]) -> &mut Sender {
+    fn shard_of(&mut self, key: &[u8]) -> &mut KeySender {
         let slot = slot_of(key);
         let has = |((first, last), _): &&((u16, u16), usize)| (*first..=*last).contains(&slot);
         let number = self.slots.iter().find(has).map_or(0, |(_, number)| *number);

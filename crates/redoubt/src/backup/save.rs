@@ -1,8 +1,8 @@
 //! From a server to a file, or from each shard of a cluster to one: it sends what it sends to a new replica.
 
-use super::{Progress, connect, connect_to, info, mebibytes, of_shard};
+use super::{ProgressLine, connect, connect_to, info, mebibytes, of_shard};
 use crate::migrate::nodes::primaries;
-use crate::migrate::server::Server;
+use crate::migrate::server::RemoteServer;
 use redoubt_server::config::{Source, host_and_port};
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::{Client, Header, Payload, header};
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 pub(super) fn run(server: &Source, file: Option<&str>) -> Result<(), String> {
     // Whoever is not there is not waited for.
     connect(server)?;
-    let mut start = Server::new(server);
+    let mut start = RemoteServer::new(server);
     if !start.is_cluster()? {
         return save(replica_of(server)?, file);
     }
@@ -48,7 +48,7 @@ fn save(mut client: Client, file: Option<&str>) -> Result<(), String> {
     });
     match done {
         Ok(bytes) => {
-            Progress::new().end(&format!("{} saved to {}", mebibytes(bytes), path.display()));
+            ProgressLine::new().end(&format!("{} saved to {}", mebibytes(bytes), path.display()));
             Ok(())
         }
         Err(why) => {
@@ -94,7 +94,7 @@ fn receive(client: &mut Client, out: &mut dyn Write) -> Result<u64, String> {
         }
         client.receive_bytes(&mut input).map_err(failed)?;
     };
-    let (mut bytes, mut progress) = (0, Progress::new());
+    let (mut bytes, mut progress) = (0, ProgressLine::new());
     let whole =
         if let Payload::Sized(all) = payload { format!(" of {}", mebibytes(all)) } else { String::new() };
     loop {

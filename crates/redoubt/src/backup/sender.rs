@@ -17,9 +17,9 @@ const SEND_BYTES: usize = 64 << 10;
 /// Bytes of a value that is sent in one call. A longer one would hold up other clients, and replicas.
 const VALUE_BYTES: usize = 4 << 20;
 
-/// Treatment of keys that the server has.
+/// Treatment of a restored key that already exists on the target server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Existing {
+pub(super) enum ExistingKeyPolicy {
     /// There must be none.
     #[default]
     Refused,
@@ -29,45 +29,45 @@ pub(super) enum Existing {
     Replaced,
 }
 
-/// Meaning of an answer that has yet to come.
-enum Awaited {
+/// Kind of reply that a restore expects to a pipelined command.
+enum ExpectedReply {
     /// Anything but an error is good.
     Done,
     /// A key was sent: it is there now, or was there before.
     Key,
 }
 
-/// Outcome for a key.
+/// Result of restoring one key.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Sent {
+pub(super) enum RestoreOutcome {
     Restored,
     /// The key has expired since it was saved.
     Expired,
 }
 
-pub(super) struct Sender {
+pub(super) struct KeySender {
     client: Client,
-    existing: Existing,
+    existing: ExistingKeyPolicy,
     db: u64,
     out: Vec<u8>,
-    awaited: std::collections::VecDeque<Awaited>,
+    awaited: std::collections::VecDeque<ExpectedReply>,
     /// Bytes that were sent for those.
     bytes: usize,
     /// Keys that the server had, and that stayed.
     pub(super) kept: u64,
 }
 
-impl Sender {
-    pub(super) fn new(client: Client, existing: Existing) -> Sender {
+impl KeySender {
+    pub(super) fn new(client: Client, existing: ExistingKeyPolicy) -> KeySender {
         let (out, awaited) = (Vec::new(), std::collections::VecDeque::new());
-        Sender { client, existing, db: 0, out, awaited, bytes: 0, kept: 0 }
+        KeySender { client, existing, db: 0, out, awaited, bytes: 0, kept: 0 }
     }
 
     /// Sends a key.
-    pub(super) fn restore(&mut self, record: &KeyRecord) -> Result<Sent, String> {
+    pub(super) fn restore(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         if record.expire_ms.is_some_and(|at| at <= now) {
-            return Ok(Sent::Expired);
+            return Ok(RestoreOutcome::Expired);
         }
         if self.db != record.db {
             self.db = record.db;
@@ -77,7 +77,7 @@ impl Sender {
         if record.is_blessed {
             self.call(&[b"BLESS", b"SET", &record.key, b"NO-EVICT"])?;
         }
-        Ok(Sent::Restored)
+        Ok(RestoreOutcome::Restored)
     }
 
     /// Creates search indexes and their aliases.
@@ -96,7 +96,7 @@ impl Sender {
             && record.frequency.is_none()
         {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
-            return self.sent(Awaited::Key);
+            return self.sent(ExpectedReply::Key);
         }
         let value = dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN).map_err(|error| error.to_string())?;
         // No commands make a sketch or the graph of a vector set as they are.
@@ -115,11 +115,11 @@ impl Sender {
         } else if let Some(frequency) = &frequency {
             words.extend([&b"FREQ"[..], frequency.as_bytes()]);
         }
-        if self.existing == Existing::Replaced {
+        if self.existing == ExistingKeyPolicy::Replaced {
             words.push(b"REPLACE");
         }
         frame(&mut self.out, &words);
-        self.sent(Awaited::Key)
+        self.sent(ExpectedReply::Key)
     }
 
     /// Most keys are strings: SET needs no payload with a checksum.
@@ -129,7 +129,7 @@ impl Sender {
         if let Some(expiry) = &expiry {
             words.extend([b"PXAT", expiry.as_bytes()]);
         }
-        if self.existing != Existing::Replaced {
+        if self.existing != ExistingKeyPolicy::Replaced {
             words.push(b"NX");
         }
         frame(&mut self.out, &words);
@@ -141,10 +141,11 @@ impl Sender {
         let name = (0u64..).map(|number| format!("restore:{process}:{number}"));
         let name = name.into_iter().find(|name| slot_of(name.as_bytes()) == slot).unwrap_or_default();
         let made = self.send_parts(record, name.as_bytes()).and_then(|()| self.settle(0));
-        let rename: &[u8] = if self.existing == Existing::Replaced { b"RENAME" } else { b"RENAMENX" };
+        let rename: &[u8] =
+            if self.existing == ExistingKeyPolicy::Replaced { b"RENAME" } else { b"RENAMENX" };
         let renamed = made.and_then(|()| {
             frame(&mut self.out, &[rename, name.as_bytes(), &record.key]);
-            self.sent(Awaited::Key)?;
+            self.sent(ExpectedReply::Key)?;
             self.settle(0)
         });
         // Gone already, unless something went wrong or the key was there.
@@ -169,7 +170,7 @@ impl Sender {
             let more =
                 write_key_part(&mut self.out, name, record.value.as_ref(), record.expire_ms, &mut place);
             for _ in 0..calls(&self.out[from..]) {
-                self.awaited.push_back(Awaited::Done);
+                self.awaited.push_back(ExpectedReply::Done);
             }
             self.pace()?;
             if !more {
@@ -181,10 +182,10 @@ impl Sender {
     /// Makes a call whose answer only matters if it is an error.
     pub(super) fn call(&mut self, words: &[&[u8]]) -> Result<(), String> {
         frame(&mut self.out, words);
-        self.sent(Awaited::Done)
+        self.sent(ExpectedReply::Done)
     }
 
-    fn sent(&mut self, awaited: Awaited) -> Result<(), String> {
+    fn sent(&mut self, awaited: ExpectedReply) -> Result<(), String> {
         self.awaited.push_back(awaited);
         self.pace()
     }
@@ -218,16 +219,18 @@ impl Sender {
         let mut refusal = None;
         while self.awaited.len() > if refusal.is_none() { most } else { 0 } {
             let reply = self.client.receive().map_err(|error| error.to_string())?;
-            let is_key = matches!(self.awaited.pop_front(), Some(Awaited::Key));
+            let is_key = matches!(self.awaited.pop_front(), Some(ExpectedReply::Key));
             match &reply {
                 // So RENAMENX and SET say that there is such a key.
-                Frame::Integer(0) | Frame::Null if is_key && self.existing == Existing::Kept => {
+                Frame::Integer(0) | Frame::Null if is_key && self.existing == ExistingKeyPolicy::Kept => {
                     self.kept += 1;
                 }
                 Frame::Integer(0) | Frame::Null if is_key => {
                     refusal.get_or_insert_with(|| "BUSYKEY Target key name already exists.".to_owned());
                 }
-                Frame::Error(error) if self.existing == Existing::Kept && error.starts_with("BUSYKEY") => {
+                Frame::Error(error)
+                    if self.existing == ExistingKeyPolicy::Kept && error.starts_with("BUSYKEY") =>
+                {
                     self.kept += 1;
                 }
                 Frame::Error(_) => {

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 /// Bytes of a manifest that are read.
 const MANIFEST_MAX: u64 = 64 << 20;
 
-/// What is to be done beside looking.
+/// Mode of the check: only inspect, repair, or truncate to a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Action {
+enum AofCheckMode {
     Look,
     /// Cut off what is damaged; without asking if so.
     Fix {
@@ -29,11 +29,13 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
         return true;
     }
     let asked = match args {
-        [file] => Some((Action::Look, file)),
-        [fix, file] if fix == "--fix" => Some((Action::Fix { unasked: false }, file)),
-        [fix, yes, file] if fix == "--fix" && yes == "--yes" => Some((Action::Fix { unasked: true }, file)),
+        [file] => Some((AofCheckMode::Look, file)),
+        [fix, file] if fix == "--fix" => Some((AofCheckMode::Fix { unasked: false }, file)),
+        [fix, yes, file] if fix == "--fix" && yes == "--yes" => {
+            Some((AofCheckMode::Fix { unasked: true }, file))
+        }
         [truncate, at, file] if truncate == "--truncate-to-timestamp" => {
-            at.parse().ok().map(|at| (Action::TruncateTo(at), file))
+            at.parse().ok().map(|at| (AofCheckMode::TruncateTo(at), file))
         }
         _ => None,
     };
@@ -52,8 +54,8 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
     checked.inspect_err(|error| eprintln!("{error}")).is_ok()
 }
 
-/// What says that the files are not good; it is for the operator.
-type Checked = Result<(), String>;
+/// Result of a check. The error tells the operator why the files are invalid.
+type AofCheckResult = Result<(), String>;
 
 fn cannot_open(path: &Path) -> impl Fn(io::Error) -> String {
     let path = path.display().to_string();
@@ -76,21 +78,27 @@ fn manifest_of(path: &Path) -> Result<Option<Manifest>, String> {
     }
 }
 
-fn check_alone(path: &Path, action: Action, console: &mut Console<'_>) -> Checked {
+fn check_alone(path: &Path, action: AofCheckMode, console: &mut Console<'_>) -> AofCheckResult {
     console.say("Start checking Old-Style AOF");
-    let empty = One { path, shown: path.display().to_string(), last: true }.check(action, console)?;
+    let empty =
+        AofFileCheck { path, shown: path.display().to_string(), last: true }.check(action, console)?;
     let state = if empty { "empty" } else { "valid" };
     console.say(format_args!("AOF {} is {state}", path.display()));
     Ok(())
 }
 
-fn check_all(path: &Path, manifest: &Manifest, action: Action, console: &mut Console<'_>) -> Checked {
+fn check_all(
+    path: &Path,
+    manifest: &Manifest,
+    action: AofCheckMode,
+    console: &mut Console<'_>,
+) -> AofCheckResult {
     console.say("Start checking Multi Part AOF");
     let folder = path.parent().unwrap_or(Path::new(""));
     let last = manifest.files().last().map(|entry| entry.name.clone());
     let check = |name: &str, what: &str, console: &mut Console<'_>| {
         let file = folder.join(name);
-        let one = One { path: &file, shown: name.to_owned(), last: last.as_deref() == Some(name) };
+        let one = AofFileCheck { path: &file, shown: name.to_owned(), last: last.as_deref() == Some(name) };
         let empty = one.check(action, console)?;
         console.say(format_args!("{what} AOF {name} is {}", if empty { "empty" } else { "valid" }));
         Ok::<(), String>(())
@@ -116,17 +124,17 @@ fn begins_as_rdb(file: File) -> bool {
     file.take(6).read_to_end(&mut magic).is_ok() && format::begins(&magic)
 }
 
-/// One of the files.
-struct One<'o> {
+/// One base or incremental file to check.
+struct AofFileCheck<'o> {
     path: &'o Path,
-    /// How messages call it.
+    /// Name of the file in messages.
     shown: String,
     /// No file follows: only this one may be cut.
     last: bool,
 }
 
-/// What a look at a file found.
-struct Look {
+/// Result of scanning one file.
+struct AofScan {
     size: u64,
     /// Place after the last whole command outside of MULTI.
     intact: u64,
@@ -137,9 +145,9 @@ struct Look {
     later: Option<u64>,
 }
 
-impl One<'_> {
-    /// Checks it, and cuts it where that is asked for. Whether it is empty.
-    fn check(&self, action: Action, console: &mut Console<'_>) -> Result<bool, String> {
+impl AofFileCheck<'_> {
+    /// Checks the file, and truncates it if asked to. Returns true if it is empty.
+    fn check(&self, action: AofCheckMode, console: &mut Console<'_>) -> Result<bool, String> {
         let opened = cannot_open(self.path);
         let file = File::open(self.path).map_err(&opened)?;
         let size = file.metadata().map_err(&opened)?.len();
@@ -148,7 +156,7 @@ impl One<'_> {
         }
         let look = self.look(file, size, action, console)?;
         match action {
-            Action::TruncateTo(at) if look.damage.is_none() || look.later.is_some() => {
+            AofCheckMode::TruncateTo(at) if look.damage.is_none() || look.later.is_some() => {
                 return self.truncate_to(&look, at, console).map(|()| false);
             }
             _ => {}
@@ -167,19 +175,19 @@ impl One<'_> {
             return Ok(false);
         }
         match action {
-            Action::Fix { unasked } => self.fix(&look, unasked, console).map(|()| false),
+            AofCheckMode::Fix { unasked } => self.fix(&look, unasked, console).map(|()| false),
             _ => Err(format!("AOF {} is not valid. Use the --fix option to try fixing it.", self.shown)),
         }
     }
 
-    /// Reads all of it.
+    /// Scans the whole file.
     fn look(
         &self,
         mut file: File,
         size: u64,
-        action: Action,
+        action: AofCheckMode,
         console: &mut Console<'_>,
-    ) -> Result<Look, String> {
+    ) -> Result<AofScan, String> {
         let again = file.try_clone().map_err(cannot_open(self.path))?;
         let snapshot = begins_as_rdb(again);
         file.rewind().map_err(cannot_open(self.path))?;
@@ -197,7 +205,7 @@ impl One<'_> {
         Ok(look_at_commands(Cursor::new(rest).chain(file), bytes, size, action))
     }
 
-    fn truncate_to(&self, look: &Look, at: i64, console: &mut Console<'_>) -> Checked {
+    fn truncate_to(&self, look: &AofScan, at: i64, console: &mut Console<'_>) -> AofCheckResult {
         let Some(place) = look.later else {
             console.say(format_args!("Truncate nothing in AOF {} to timestamp {at}", self.shown));
             return Ok(());
@@ -217,7 +225,7 @@ impl One<'_> {
         Ok(())
     }
 
-    fn fix(&self, look: &Look, unasked: bool, console: &mut Console<'_>) -> Checked {
+    fn fix(&self, look: &AofScan, unasked: bool, console: &mut Console<'_>) -> AofCheckResult {
         if !self.last {
             return Err(format!("Failed to truncate AOF {} because it is not the last file", self.shown));
         }
@@ -241,7 +249,7 @@ impl One<'_> {
         Ok(())
     }
 
-    /// Whether the file is one of commands: those who wrote something else know more of it.
+    /// True if the file begins like a file of commands. Other files are left to the programs that wrote them.
     fn begins_as_commands(&self) -> bool {
         let mut first = [0];
         let read = File::open(self.path).and_then(|mut file| file.read_exact(&mut first));
@@ -249,7 +257,7 @@ impl One<'_> {
     }
 
     /// Cuts the file, once what goes is safe in another one.
-    fn cut(&self, len: u64, console: &mut Console<'_>) -> Checked {
+    fn cut(&self, len: u64, console: &mut Console<'_>) -> AofCheckResult {
         let kept = self.path.with_file_name(format!(
             "{}.cut-from-{len}",
             self.path.file_name().unwrap_or_default().to_string_lossy()
@@ -265,7 +273,7 @@ impl One<'_> {
     }
 }
 
-impl One<'_> {
+impl AofFileCheck<'_> {
     fn keep_tail(&self, from: u64, kept: &Path) -> io::Result<()> {
         let mut file = File::open(self.path)?;
         file.seek(io::SeekFrom::Start(from))?;
@@ -275,9 +283,9 @@ impl One<'_> {
     }
 }
 
-fn look_at_commands(source: impl Read, offset: u64, size: u64, action: Action) -> Look {
+fn look_at_commands(source: impl Read, offset: u64, size: u64, action: AofCheckMode) -> AofScan {
     let mut reader = CommandReader::new(source, offset, size);
-    let mut look = Look { size, intact: offset, line: 1, damage: None, later: None };
+    let mut look = AofScan { size, intact: offset, line: 1, damage: None, later: None };
     // Lines up to `intact`; those of a MULTI that is open do not count yet.
     let (mut lines, mut counted) = (1, offset);
     loop {
@@ -292,7 +300,7 @@ fn look_at_commands(source: impl Read, offset: u64, size: u64, action: Action) -
                 break;
             }
         };
-        if let Action::TruncateTo(at) = action
+        if let AofCheckMode::TruncateTo(at) = action
             && timestamp.is_some_and(|found| found > at)
         {
             look.later = Some(place);

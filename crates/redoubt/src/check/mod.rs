@@ -28,14 +28,14 @@ pub(crate) fn asked(program: &str, args: &[String]) -> Option<ExitCode> {
     Some(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Where a check writes to, and where it reads what it is answered.
+/// Output of a check, and input for the operator's answers.
 pub(crate) struct Console<'c> {
     pub(crate) out: &'c mut dyn Write,
     pub(crate) answers: &'c mut dyn BufRead,
 }
 
 impl Console<'_> {
-    /// A line. Nobody may be reading: that is no reason not to go on.
+    /// Prints a line. Write errors are ignored, so that the check goes on without a reader.
     fn say(&mut self, line: impl std::fmt::Display) {
         let _ = writeln!(self.out, "{line}");
     }

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Has keys of types that are not known left out.
 pub(crate) const SKIP_UNKNOWN: &str = "--skip-unknown";
 
-/// What a file has.
+/// Key counts of an RDB file.
 #[derive(Debug, Default)]
 pub(super) struct Statistics {
     keys: u64,

@@ -5,7 +5,7 @@ mod node;
 mod watch;
 mod writer;
 
-use node::{Node, Plan};
+use node::{DemoNode, DemoNodeConfig};
 use redoubt_server::process::{Signal, Signals};
 use std::fs;
 use std::net::TcpListener;
@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use watch::Picture;
-use writer::Writer;
+use watch::DemoSnapshot;
+use writer::DemoWriter;
 
-/// What the demo is asked for.
+/// Command-line options of `demo`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct DemoOptions {
     /// Port of the first node; the others follow.
     port: u16,
     nodes: u16,
@@ -31,14 +31,14 @@ const RAFT: u16 = 10_000;
 const SENTINEL: u16 = 20_000;
 /// The status page is that much above: at 9121 for port 7000, where pages and metrics are by default.
 const HTTP: u16 = 2121;
-/// How often the nodes are asked how they are.
+/// Interval of polling the nodes' status.
 const LOOK: Duration = Duration::from_millis(50);
-/// How long a node that was killed stays down.
+/// Time for which a killed node stays down.
 const REST: Duration = Duration::from_secs(5);
 
 /// Understands the arguments after `demo`. The error is for the operator.
-pub(crate) fn parse(args: &[String]) -> Result<Options, String> {
-    let mut options = Options { port: 7000, nodes: 3, settings: Vec::new() };
+pub(crate) fn parse(args: &[String]) -> Result<DemoOptions, String> {
+    let mut options = DemoOptions { port: 7000, nodes: 3, settings: Vec::new() };
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let mut number =
@@ -62,41 +62,41 @@ pub(crate) fn parse(args: &[String]) -> Result<Options, String> {
     }
 }
 
-/// A folder that goes with the demo.
-struct Folder(PathBuf);
+/// Temporary folder, removed when the demo ends.
+struct DemoDir(PathBuf);
 
-impl Folder {
-    fn new() -> Result<Folder, String> {
+impl DemoDir {
+    fn new() -> Result<DemoDir, String> {
         let path = std::env::temp_dir().join(format!("redoubt-demo-{}", std::process::id()));
         fs::create_dir_all(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Folder(path))
+        Ok(DemoDir(path))
     }
 }
 
-impl Drop for Folder {
+impl Drop for DemoDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 /// Runs until Ctrl-C.
-pub(crate) fn run(options: &Options) -> Result<(), String> {
+pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
     let signals = Signals::hold();
-    let folder = Folder::new()?;
+    let folder = DemoDir::new()?;
     let began = Instant::now();
     let say = |line: &str| println!("{:>8.2}s  {line}", began.elapsed().as_secs_f64());
     let mut nodes = start(options, &folder.0)?;
     introduce(&nodes, &folder.0);
     let ended = end_by_signal(signals)?;
-    let writer = Writer::start(nodes.iter().map(Node::port).collect())?;
-    let mut before = Picture::default();
+    let writer = DemoWriter::start(nodes.iter().map(DemoNode::port).collect())?;
+    let mut before = DemoSnapshot::default();
     while !ended.load(Relaxed) {
         for node in &mut nodes {
             if let Some(line) = node.look_after(REST)? {
                 say(&line);
             }
         }
-        let now = Picture::of(&mut nodes);
+        let now = DemoSnapshot::of(&mut nodes);
         now.changes(&before).iter().for_each(|line| say(line));
         writer.news().for_each(|news| say(&news.tell(writer.acknowledged())));
         before = now;
@@ -106,12 +106,12 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     say(&format!("{} writes were acknowledged. Ending all nodes", writer.acknowledged()));
     drop(writer);
     // One after the other would hand over from each to the next.
-    nodes.iter_mut().for_each(Node::ask_to_end);
+    nodes.iter_mut().for_each(DemoNode::ask_to_end);
     drop(nodes);
     Ok(())
 }
 
-fn start(options: &Options, folder: &Path) -> Result<Vec<Node>, String> {
+fn start(options: &DemoOptions, folder: &Path) -> Result<Vec<DemoNode>, String> {
     let ports: Vec<u16> = (0..options.nodes).map(|index| options.port + index).collect();
     for port in ports.iter().flat_map(|port| [*port, port + RAFT, port + SENTINEL, port + HTTP]) {
         TcpListener::bind(("127.0.0.1", port))
@@ -119,7 +119,7 @@ fn start(options: &Options, folder: &Path) -> Result<Vec<Node>, String> {
     }
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let start_one = |(index, port): (usize, &u16)| {
-        Node::start(Plan {
+        DemoNode::start(DemoNodeConfig {
             name: format!("node {}", index + 1),
             port: *port,
             folder: folder.join(format!("node-{}", index + 1)),
@@ -140,7 +140,7 @@ fn start(options: &Options, folder: &Path) -> Result<Vec<Node>, String> {
     ports.iter().enumerate().map(start_one).collect()
 }
 
-fn introduce(nodes: &[Node], folder: &Path) {
+fn introduce(nodes: &[DemoNode], folder: &Path) {
     println!(
         "{} nodes of one deployment, on this machine. Data and logs: {}\n",
         nodes.len(),
@@ -149,7 +149,7 @@ fn introduce(nodes: &[Node], folder: &Path) {
     for node in nodes {
         println!("  {}   redis-cli -p {}   (pid {})", node.name(), node.port(), node.pid());
     }
-    let first = nodes.first().map_or(0, Node::port);
+    let first = nodes.first().map_or(0, DemoNode::port);
     println!(
         "\nStatus page: http://127.0.0.1:{}\n\
          Every node answers: those that are not the primary carry clients to it. Sentinel clients ask port {}.\n\
@@ -189,14 +189,14 @@ mod tests {
 
     #[test]
     fn arguments() {
-        let plain = Options { port: 7000, nodes: 3, settings: Vec::new() };
+        let plain = DemoOptions { port: 7000, nodes: 3, settings: Vec::new() };
         assert_eq!(parse(&[]), Ok(plain.clone()));
         assert_eq!(
             parse(&words("--port 8000 --nodes 5")),
-            Ok(Options { port: 8000, nodes: 5, ..plain.clone() })
+            Ok(DemoOptions { port: 8000, nodes: 5, ..plain.clone() })
         );
         let settings = words("--appendonly yes");
-        assert_eq!(parse(&settings), Ok(Options { settings, ..plain }));
+        assert_eq!(parse(&settings), Ok(DemoOptions { settings, ..plain }));
         for wrong in ["--port", "--port x", "--nodes 0", "--nodes 10", "--port 50000"] {
             assert!(parse(&words(wrong)).is_err(), "{wrong}");
         }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How a node is started.
+/// Name, port, folder and settings with which a node is started.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct DemoNodeConfig {
     pub(super) name: String,
     pub(super) port: u16,
     pub(super) folder: PathBuf,
@@ -16,19 +16,19 @@ pub(super) struct Plan {
 
 /// One node of the demo, running as a process of its own. Dropping it ends the process.
 #[derive(Debug)]
-pub(super) struct Node {
-    plan: Plan,
+pub(super) struct DemoNode {
+    plan: DemoNodeConfig,
     process: Child,
     /// True once the process has answered.
     has_answered: bool,
     down_since: Option<Instant>,
 }
 
-impl Node {
-    pub(super) fn start(plan: Plan) -> Result<Node, String> {
+impl DemoNode {
+    pub(super) fn start(plan: DemoNodeConfig) -> Result<DemoNode, String> {
         fs::create_dir_all(&plan.folder).map_err(|error| format!("{}: {error}", plan.folder.display()))?;
         let process = spawn(&plan)?;
-        Ok(Node { plan, process, has_answered: false, down_since: None })
+        Ok(DemoNode { plan, process, has_answered: false, down_since: None })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -86,14 +86,14 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for DemoNode {
     fn drop(&mut self) {
         self.ask_to_end();
         let _ = self.process.wait();
     }
 }
 
-fn spawn(plan: &Plan) -> Result<Child, String> {
+fn spawn(plan: &DemoNodeConfig) -> Result<Child, String> {
     let named = |error: std::io::Error| format!("{} could not be started: {error}", plan.name);
     let program = std::env::current_exe().map_err(named)?;
     let log = File::options().create(true).append(true).open(plan.folder.join("log")).map_err(named)?;

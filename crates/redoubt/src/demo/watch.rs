@@ -1,6 +1,6 @@
-//! What can be seen of the nodes from outside, and what has changed between two looks.
+//! Polls the nodes' status, and describes the changes between two polls.
 
-use super::node::Node;
+use super::node::DemoNode;
 use redoubt_server::remote::{Client, fields};
 use std::collections::BTreeMap;
 use std::io;
@@ -9,9 +9,9 @@ use std::time::Duration;
 /// A node that does not answer within this time does not answer.
 const PATIENCE: Duration = Duration::from_millis(200);
 
-/// One node, as it says.
+/// The status that one node reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Seen {
+struct DemoNodeStatus {
     serving: bool,
     epoch: u64,
     in_sync: u64,
@@ -19,34 +19,34 @@ struct Seen {
     took_ms: Option<u64>,
 }
 
-/// All nodes that answer, by name.
+/// The status of all nodes that answer, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Picture {
-    nodes: BTreeMap<String, Seen>,
+pub(super) struct DemoSnapshot {
+    nodes: BTreeMap<String, DemoNodeStatus>,
     /// Port and process.
     places: BTreeMap<String, (u16, u32)>,
 }
 
-impl Picture {
-    pub(super) fn of(nodes: &mut [Node]) -> Picture {
-        let mut picture = Picture::default();
+impl DemoSnapshot {
+    pub(super) fn of(nodes: &mut [DemoNode]) -> DemoSnapshot {
+        let mut picture = DemoSnapshot::default();
         for node in nodes {
             picture.places.insert(node.name().to_owned(), (node.port(), node.pid()));
             if let Ok(facts) = facts(node.port()) {
                 node.answered();
-                picture.nodes.insert(node.name().to_owned(), Seen::from(&facts));
+                picture.nodes.insert(node.name().to_owned(), DemoNodeStatus::from(&facts));
             }
         }
         picture
     }
 
     /// The node that serves in the newest epoch.
-    fn primary(&self) -> Option<(&String, &Seen)> {
+    fn primary(&self) -> Option<(&String, &DemoNodeStatus)> {
         self.nodes.iter().filter(|(_, seen)| seen.serving).max_by_key(|(_, seen)| seen.epoch)
     }
 
-    /// A line for everything that was otherwise before.
-    pub(super) fn changes(&self, before: &Picture) -> Vec<String> {
+    /// Returns a line for each change since `before`.
+    pub(super) fn changes(&self, before: &DemoSnapshot) -> Vec<String> {
         let mut lines = Vec::new();
         for name in self.places.keys() {
             match (before.nodes.contains_key(name), self.nodes.contains_key(name)) {
@@ -73,7 +73,7 @@ impl Picture {
             }
             _ => {}
         }
-        let in_sync = |primary: Option<(&String, &Seen)>| primary.map(|(_, seen)| seen.in_sync);
+        let in_sync = |primary: Option<(&String, &DemoNodeStatus)>| primary.map(|(_, seen)| seen.in_sync);
         if let Some(count) = in_sync(new)
             && in_sync(old) != Some(count)
         {
@@ -83,10 +83,10 @@ impl Picture {
     }
 }
 
-impl Seen {
-    fn from(facts: &BTreeMap<String, String>) -> Seen {
+impl DemoNodeStatus {
+    fn from(facts: &BTreeMap<String, String>) -> DemoNodeStatus {
         let number = |name: &str| facts.get(name).and_then(|text| text.parse().ok());
-        Seen {
+        DemoNodeStatus {
             serving: number("ha_serving") == Some(1),
             epoch: number("ha_epoch").unwrap_or(0),
             in_sync: number("ha_in_sync").unwrap_or(0),
@@ -107,14 +107,16 @@ mod tests {
     use super::*;
     use redis_protocol::resp2::types::OwnedFrame;
 
-    fn picture(nodes: &[(&str, bool, u64, u64)]) -> Picture {
-        let mut picture = Picture::default();
+    fn picture(nodes: &[(&str, bool, u64, u64)]) -> DemoSnapshot {
+        let mut picture = DemoSnapshot::default();
         for name in ["a", "b"] {
             picture.places.insert(name.into(), (7000, 42));
         }
         for &(name, serving, epoch, in_sync) in nodes {
             let cause = "first primary".into();
-            picture.nodes.insert(name.into(), Seen { serving, epoch, in_sync, cause, took_ms: None });
+            picture
+                .nodes
+                .insert(name.into(), DemoNodeStatus { serving, epoch, in_sync, cause, took_ms: None });
         }
         picture
     }
@@ -143,7 +145,7 @@ mod tests {
     #[test]
     fn fields_of_info() {
         let frame = OwnedFrame::BulkString(b"# Ha\r\nha_serving:1\r\nha_epoch:7\r\n".to_vec());
-        let seen = Seen::from(&fields(&frame));
+        let seen = DemoNodeStatus::from(&fields(&frame));
         assert_eq!((seen.serving, seen.epoch), (true, 7));
         assert!(fields(&OwnedFrame::Null).is_empty());
     }

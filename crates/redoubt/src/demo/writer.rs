@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How long a node may take to answer. Longer than a failover: the node holds the write until there is a primary.
+/// Timeout for a reply. Longer than a failover, since the node holds the write until there is a primary.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two writes: the demo is to leave the processor to others.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -37,24 +37,24 @@ impl Interruption {
     }
 }
 
-/// The writer. Dropping it ends its thread.
-pub(super) struct Writer {
+/// Handle of the thread that writes continuously. Dropping it ends the thread.
+pub(super) struct DemoWriter {
     acknowledged: Arc<AtomicU64>,
     stops: Arc<AtomicBool>,
     news: mpsc::Receiver<Interruption>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Writer {
+impl DemoWriter {
     /// Writes through whichever of these nodes answers.
-    pub(super) fn start(ports: Vec<u16>) -> Result<Writer, String> {
+    pub(super) fn start(ports: Vec<u16>) -> Result<DemoWriter, String> {
         let (acknowledged, stops) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
         let (tell, news) = mpsc::channel();
         let (count, ends) = (Arc::clone(&acknowledged), Arc::clone(&stops));
-        let write = move || Count { ports, count, tell, last: 0, at: None }.run(&ends);
+        let write = move || IncrementLoop { ports, count, tell, last: 0, at: None }.run(&ends);
         let thread = std::thread::Builder::new().name("writer".into()).spawn(write);
         let thread = thread.map_err(|error| format!("could not start a thread: {error}"))?;
-        Ok(Writer { acknowledged, stops, news, thread: Some(thread) })
+        Ok(DemoWriter { acknowledged, stops, news, thread: Some(thread) })
     }
 
     /// Returns the number of acknowledged writes.
@@ -68,7 +68,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for DemoWriter {
     fn drop(&mut self) {
         self.stops.store(true, Relaxed);
         // It panics nowhere; if it did, that has been printed.
@@ -77,7 +77,7 @@ impl Drop for Writer {
 }
 
 /// Counts a number in the deployment up by one with each write: what was acknowledged is in the next reply.
-struct Count {
+struct IncrementLoop {
     ports: Vec<u16>,
     count: Arc<AtomicU64>,
     tell: mpsc::Sender<Interruption>,
@@ -86,7 +86,7 @@ struct Count {
     at: Option<Instant>,
 }
 
-impl Count {
+impl IncrementLoop {
     fn run(mut self, stops: &AtomicBool) {
         for port in self.ports.clone().into_iter().cycle() {
             let client = Client::connect("127.0.0.1", port, PATIENCE);
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn lost_writes_are_told() {
         let (tell, news) = mpsc::channel();
-        let mut count = Count { ports: Vec::new(), count: Arc::default(), tell, last: 0, at: None };
+        let mut count = IncrementLoop { ports: Vec::new(), count: Arc::default(), tell, last: 0, at: None };
         // The third reply was lost with its connection, and its write was not.
         for value in [1, 2, 4] {
             count.note(value);

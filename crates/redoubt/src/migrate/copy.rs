@@ -2,8 +2,8 @@
 //! those that keyspace events name. It cannot promise what a replica can: see `LIMITS`.
 
 use super::indexes;
-use super::nodes::{TRIES_MAX, Writer, primaries};
-use super::server::{Server, databases};
+use super::nodes::{ClusterWriter, TRIES_MAX, primaries};
+use super::server::{RemoteServer, databases};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::remote::{Client, text};
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// What to know before relying on it.
+/// Warning about the limits of copying key by key.
 pub(super) const LIMITS: &str = "\
 Keys are copied one by one, so the new server never has them as they were at one moment. A change arrives when its event does, and \
 events are lost if that connection breaks. Stop writing to the old server before the new one takes over. Scripts that clients call by \
@@ -20,7 +20,7 @@ their digest (EVALSHA) are not copied: libraries send them again when they are m
     shows them, without aliases and EF_RUNTIME.";
 /// Keys read in one go.
 const BATCH: usize = 200;
-/// How long to wait for an event before looking whether to end.
+/// Timeout of waiting for an event, after which the stop flag is checked.
 const LISTEN: Duration = Duration::from_millis(200);
 /// Time between two lines.
 const LINE: Duration = Duration::from_secs(5);
@@ -34,25 +34,25 @@ const UNKNOWN: &str = "Bad data format";
 /// Keys that are named of those left out.
 const UNKNOWN_NAMED: usize = 100;
 
-/// A key of a database.
-type Key = (u32, Vec<u8>);
+/// Database number and name of a key on the server that is migrated from.
+type SourceKey = (u32, Vec<u8>);
 
 /// Keys that have changed since they were copied.
 #[derive(Default)]
-struct Changes {
-    keys: Mutex<BTreeSet<Key>>,
+struct ChangedKeys {
+    keys: Mutex<BTreeSet<SourceKey>>,
     ends: AtomicBool,
     /// The connection broke: some are missing.
     is_broken: AtomicBool,
 }
 
-impl Changes {
-    fn take(&self) -> Vec<Key> {
+impl ChangedKeys {
+    fn take(&self) -> Vec<SourceKey> {
         let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *keys).into_iter().collect()
     }
 
-    fn note(&self, key: Key) {
+    fn note(&self, key: SourceKey) {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
     }
 
@@ -69,7 +69,7 @@ impl Changes {
 }
 
 /// The key that an event is about: `pmessage`, pattern, `__keyspace@<db>__:<key>`, event.
-fn changed(message: &OwnedFrame) -> Option<Key> {
+fn changed(message: &OwnedFrame) -> Option<SourceKey> {
     let OwnedFrame::Array(parts) = message else { return None };
     let OwnedFrame::BulkString(channel) = parts.get(2)? else { return None };
     let rest = channel.strip_prefix(b"__keyspace@")?;
@@ -77,15 +77,15 @@ fn changed(message: &OwnedFrame) -> Option<Key> {
     Some((std::str::from_utf8(&rest[..end]).ok()?.parse().ok()?, rest[end + 3..].to_vec()))
 }
 
-/// The connections that the keys of one server go over.
+/// Copies keys from one source server to the target of a migration.
 struct Copier<'s> {
     from: Client,
-    to: Writer<'s>,
+    to: ClusterWriter<'s>,
     db: Option<u32>,
-    /// What has changed there since.
-    changes: Arc<Changes>,
+    /// Keys that have changed on the old server since they were copied.
+    changes: Arc<ChangedKeys>,
     /// Keys of types that the new server does not know; none where they are an error.
-    left_out: Option<BTreeSet<Key>>,
+    left_out: Option<BTreeSet<SourceKey>>,
 }
 
 impl Copier<'_> {
@@ -218,30 +218,37 @@ fn in_words(error: io::Error) -> String {
     error.to_string()
 }
 
+/// Defines the search indexes of the source on each primary of the target.
+fn copy_indexes(from: &RemoteServer, to: &mut RemoteServer) -> Result<(), String> {
+    let definitions = indexes::definitions(&mut from.open()?).map_err(in_words)?;
+    for primary in primaries(to)? {
+        indexes::define(&mut primary.open()?, &definitions).map_err(in_words)?;
+    }
+    Ok(())
+}
+
 /// Copies everything, then changes, until `wait` has returned.
 pub(super) fn run(
-    from: &mut Server,
-    to: &mut Server,
+    from: &mut RemoteServer,
+    to: &mut RemoteServer,
     skips_unknown: bool,
     wait: impl FnOnce() + Send + 'static,
 ) -> Result<(), String> {
     println!("{LIMITS}\n");
     let mut sources = primaries(from)?;
     copy_functions(from, to)?;
-    let definitions = indexes::definitions(&mut from.open()?).map_err(in_words)?;
-    for primary in primaries(to)? {
-        indexes::define(&mut primary.open()?, &definitions).map_err(in_words)?;
-    }
+    copy_indexes(from, to)?;
     let (mut copiers, mut listens, mut total) = (Vec::new(), true, 0);
     let (mut events, mut flushed) = (Vec::new(), Vec::new());
     for source in &mut sources {
         flushed.push(flushes(source)?);
-        let changes = Arc::new(Changes::default());
+        let changes = Arc::new(ChangedKeys::default());
         let (tells, before) = listen(source, &changes)?;
         listens &= tells;
         events.push(before);
         let left_out = skips_unknown.then(BTreeSet::new);
-        copiers.push(Copier { from: source.open()?, to: Writer::new(to)?, db: None, changes, left_out });
+        let (from, to) = (source.open()?, ClusterWriter::new(to)?);
+        copiers.push(Copier { from, to, db: None, changes, left_out });
         total += source.keys()?;
     }
     let (mut copied, mut line) = (0, Instant::now());
@@ -291,7 +298,7 @@ pub(super) fn run(
 }
 
 /// Has changes noted from now on. False if the server does not tell of them. Also the setting that was changed for that, as it was.
-fn listen(from: &mut Server, changes: &Arc<Changes>) -> Result<(bool, Option<String>), String> {
+fn listen(from: &mut RemoteServer, changes: &Arc<ChangedKeys>) -> Result<(bool, Option<String>), String> {
     let tells = |setting: &str| EVENTS.chars().all(|class| setting.contains(class));
     // Nothing is told where CONFIG is forbidden.
     let before = from.setting(EVENTS_SETTING).unwrap_or_default();
@@ -311,7 +318,7 @@ fn listen(from: &mut Server, changes: &Arc<Changes>) -> Result<(bool, Option<Str
 }
 
 /// Loads the functions of the old server into all primaries of the new one. Versions before 7 have none.
-fn copy_functions(from: &mut Server, to: &mut Server) -> Result<(), String> {
+fn copy_functions(from: &mut RemoteServer, to: &mut RemoteServer) -> Result<(), String> {
     let mut client = from.open()?;
     let OwnedFrame::BulkString(all) = client.call(&["FUNCTION", "DUMP"]).map_err(in_words)? else {
         return Ok(());
@@ -326,7 +333,7 @@ fn copy_functions(from: &mut Server, to: &mut Server) -> Result<(), String> {
 }
 
 /// Number of FLUSHALL and FLUSHDB calls so far. No event tells of them.
-fn flushes(from: &mut Server) -> Result<u64, String> {
+fn flushes(from: &mut RemoteServer) -> Result<u64, String> {
     let calls = from.info("commandstats")?;
     let count = |name: &str| {
         let calls = calls.get(name)?.split(',').find_map(|part| part.strip_prefix("calls="))?;

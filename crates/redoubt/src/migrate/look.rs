@@ -1,6 +1,6 @@
 //! Asks a running server about itself. Only commands that read, and none that takes long there.
 
-use super::server::Server;
+use super::server::RemoteServer;
 use crate::encryption::remote;
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::{Config, Source};
@@ -28,7 +28,7 @@ pub(super) const CARRIED: [&str; 9] = [
     "save",
 ];
 
-/// How long a reply may take.
+/// Timeout for a reply.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Keys whose types are looked at, in calls of so many, and for how long at most.
 const KEYS_MAX: usize = 20_000;
@@ -38,9 +38,9 @@ const KEYS_WITHIN: Duration = Duration::from_secs(5);
 const VALUES_PER_CALL: usize = 100;
 const VALUE_BYTES_MAX: i64 = 8192;
 
-/// What is known of a server. What it does not tell is missing.
+/// Results of inspecting a server. Anything that it does not report is absent.
 #[derive(Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct ServerProfile {
     /// All fields of INFO.
     pub(super) info: BTreeMap<String, String>,
     /// Settings; none where CONFIG is forbidden.
@@ -55,12 +55,12 @@ pub(super) struct Facts {
     pub(super) users: Vec<String>,
     /// Sentinels that watch it.
     pub(super) sentinels: u64,
-    /// Whether replicas can be attached.
+    /// True if replicas can be attached.
     pub(super) feeds_replicas: bool,
 }
 
 /// Settings of the new server that are compared with those of the old one. Those that it does not tell are missing.
-pub(super) fn settings(to: &mut Server) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn settings(to: &mut RemoteServer) -> Result<BTreeMap<String, String>, String> {
     let mut all = BTreeMap::new();
     for name in CARRIED {
         // `save` may be empty, and then it is told all the same.
@@ -73,13 +73,13 @@ pub(super) fn settings(to: &mut Server) -> Result<BTreeMap<String, String>, Stri
     Ok(all)
 }
 
-/// The same of a server that nobody has configured.
+/// Returns the default values of the compared settings.
 pub(super) fn defaults() -> BTreeMap<String, String> {
     Config::new().get(&CARRIED).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Looks at a server. The error is for the operator.
-pub(super) fn look(from: &Source) -> Result<Facts, String> {
+pub(super) fn look(from: &Source) -> Result<ServerProfile, String> {
     let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
     let remote = remote(from).map_err(failed)?;
     let (host, port) = remote.find(PATIENCE).map_err(failed)?;
@@ -88,12 +88,12 @@ pub(super) fn look(from: &Source) -> Result<Facts, String> {
     if let OwnedFrame::Error(error) = &info {
         return Err(format!("{} does not tell about itself: {error}", from.shown()));
     }
-    let mut facts = Facts { info: fields(&info), ..Facts::default() };
+    let mut facts = ServerProfile { info: fields(&info), ..ServerProfile::default() };
     ask(&mut client, &mut facts).map_err(failed)?;
     Ok(facts)
 }
 
-fn ask(client: &mut Client, facts: &mut Facts) -> io::Result<()> {
+fn ask(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
     if let OwnedFrame::Array(pairs) = client.call(&["CONFIG", "GET", "*"])? {
         let pairs = pairs.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1])));
         facts.settings = Some(pairs.collect());
@@ -136,7 +136,7 @@ fn look_at_values(
     client: &mut Client,
     keys: &[Vec<u8>],
     kinds: &[String],
-    facts: &mut Facts,
+    facts: &mut ServerProfile,
 ) -> io::Result<()> {
     let some = || keys.iter().zip(kinds).take(VALUES_PER_CALL);
     for (key, _) in some() {
@@ -167,7 +167,7 @@ fn look_at_values(
 }
 
 /// Looks at the types of some keys of the first database.
-fn look_at_types(client: &mut Client, facts: &mut Facts) -> io::Result<()> {
+fn look_at_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     let end = Instant::now() + KEYS_WITHIN;
     while seen < KEYS_MAX && Instant::now() < end {

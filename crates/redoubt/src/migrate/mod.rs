@@ -14,13 +14,13 @@ use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
 use redoubt_server::config::Source;
 use redoubt_server::remote::Encryption;
-use server::Server;
-use steps::{Move, Stage};
+use server::RemoteServer;
+use steps::{CutoverStage, ServerMigration};
 
-/// When the new server takes over.
+/// Policy for switching over to the new server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Cutover {
-    /// When somebody says so.
+    /// After the operator confirms.
     #[default]
     Ask,
     /// As soon as it has everything.
@@ -29,16 +29,16 @@ enum Cutover {
     Never,
 }
 
-/// What the command line asks for.
+/// Command-line options of `migrate`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct MigrateOptions {
     from: Source,
     /// Nothing: `from` is only looked at.
     to: Option<Source>,
     cutover: Cutover,
     /// Data that the new server has may go.
     replaces: bool,
-    /// What stands in the way is known.
+    /// True to proceed despite blocking findings.
     forced: bool,
     /// Keys are read one by one, where no replica can be attached.
     copies: bool,
@@ -49,7 +49,7 @@ pub(crate) struct Options {
 }
 
 /// Understands what follows `migrate`. The error is for the operator.
-pub(crate) fn parse(args: &[String]) -> Result<Options, String> {
+pub(crate) fn parse(args: &[String]) -> Result<MigrateOptions, String> {
     let (mut from, mut to, mut checks) = (None, None, false);
     let (mut cutover, mut replaces, mut forced, mut copies) = (Cutover::default(), false, false, false);
     let mut skips_unknown = false;
@@ -82,22 +82,31 @@ pub(crate) fn parse(args: &[String]) -> Result<Options, String> {
             "migrate needs --to redis://[[user]:password@]host[:port], or --check to look only".into()
         );
     }
-    Ok(Options { from, to: to.filter(|_| !checks), cutover, replaces, forced, copies, skips_unknown, files })
+    Ok(MigrateOptions {
+        from,
+        to: to.filter(|_| !checks),
+        cutover,
+        replaces,
+        forced,
+        copies,
+        skips_unknown,
+        files,
+    })
 }
 
 /// Looks, and moves if that is asked for. The error says what failed, and how to go on.
-pub(crate) fn run(options: &Options) -> Result<(), String> {
+pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
     encryption::use_files(&options.files);
     let from = match options.from.sentinel {
         Some(_) => options.from.clone(),
         None => {
-            let from = Server::new(&options.from);
+            let from = RemoteServer::new(&options.from);
             // Whoever is not there is not waited for.
             from.open()?;
             from.leading()?.address
         }
     };
-    let options = &Options { from, ..options.clone() };
+    let options = &MigrateOptions { from, ..options.clone() };
     let facts = look::look(&options.from)?;
     if let Some(to) = &options.to
         && steps::has_moved(&options.from, to, &facts)?
@@ -106,7 +115,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         return Ok(());
     }
     let own = match &options.to {
-        Some(to) => look::settings(&mut Server::new(to))?,
+        Some(to) => look::settings(&mut RemoteServer::new(to))?,
         None => look::defaults(),
     };
     let findings = report::findings(&facts, options, &own);
@@ -132,7 +141,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if obstacles > 0 && !options.forced {
         return Err(format!("\n{way} With --force the data are moved all the same."));
     }
-    let limit: u64 = Server::new(to).setting("maxmemory")?.parse().unwrap_or(0);
+    let limit: u64 = RemoteServer::new(to).setting("maxmemory")?.parse().unwrap_or(0);
     let used: u64 = facts.info.get("used_memory").and_then(|used| used.parse().ok()).unwrap_or(0);
     if limit != 0 && used > limit && !options.forced {
         return Err(format!(
@@ -147,9 +156,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     })
 }
 
-fn move_to(options: &Options, to: &Source) -> Result<(), String> {
+fn move_to(options: &MigrateOptions, to: &Source) -> Result<(), String> {
     if options.copies {
-        let (mut from, mut to) = (Server::new(&options.from), Server::new(to));
+        let (mut from, mut to) = (RemoteServer::new(&options.from), RemoteServer::new(to));
         let mut primaries = nodes::primaries(&mut to)?;
         for primary in &mut primaries {
             refuse_data(primary, options.replaces)?;
@@ -164,19 +173,19 @@ fn move_to(options: &Options, to: &Source) -> Result<(), String> {
         let cutover = options.cutover;
         copy::run(&mut from, &mut to, options.skips_unknown, move || {
             // Whatever the answer is, what was written until then is copied.
-            Move::await_word(cutover);
+            ServerMigration::await_word(cutover);
         })?;
         println!("{} has everything that {} told of.", to.address.shown(), from.address.shown());
         return Ok(());
     }
-    if Server::new(to).is_cluster()? {
+    if RemoteServer::new(to).is_cluster()? {
         return Err(format!(
             "{} is a node of a cluster, which cannot follow another server. With --copy its keys are written into the cluster, one \
              by one",
             to.shown()
         ));
     }
-    let mut target = Server::new(to);
+    let mut target = RemoteServer::new(to);
     if options.skips_unknown {
         target.order(&["CONFIG", "SET", "load-skip-unknown", "yes"])?;
         println!(
@@ -185,18 +194,18 @@ fn move_to(options: &Options, to: &Source) -> Result<(), String> {
             to.shown()
         );
     }
-    let mut all = Move::begin(Server::new(&options.from), target, options.replaces)?;
+    let mut all = ServerMigration::begin(RemoteServer::new(&options.from), target, options.replaces)?;
     match all.stage {
-        Stage::TakenOver => return all.demote(None),
-        Stage::LastStep => {
+        CutoverStage::TakenOver => return all.demote(None),
+        CutoverStage::LastStep => {
             all.catch_up()?;
             return all.switch();
         }
-        Stage::Follows => {}
+        CutoverStage::Follows => {}
     }
     println!("{} follows {}.", to.shown(), options.from.shown());
     all.catch_up()?;
-    if options.cutover == Cutover::Never || !Move::await_word(options.cutover) {
+    if options.cutover == Cutover::Never || !ServerMigration::await_word(options.cutover) {
         println!("{} goes on following. The same command with --cutover auto lets it take over.", to.shown());
         return Ok(());
     }
@@ -204,8 +213,8 @@ fn move_to(options: &Options, to: &Source) -> Result<(), String> {
     all.switch()
 }
 
-/// Data that the new server has would be lost.
-fn refuse_data(to: &mut Server, replaces: bool) -> Result<(), String> {
+/// Fails if the new server has keys, which would be lost, unless `replaces` is set.
+fn refuse_data(to: &mut RemoteServer, replaces: bool) -> Result<(), String> {
     let keys = to.keys()?;
     if keys > 0 && !replaces {
         return Err(format!(

@@ -1,7 +1,7 @@
 //! The primaries of a cluster: keys are read from all of them, and each is written to the one that has its slot. A server that is no cluster
 //! is its only primary.
 
-use super::server::Server;
+use super::server::RemoteServer;
 use redoubt_server::config::host_and_port;
 use redoubt_server::remote::{Client, slot_of, text};
 use std::collections::BTreeMap;
@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 pub(super) const TRIES_MAX: u32 = 20;
 
 /// All primaries that have slots, or the server itself.
-pub(crate) fn primaries(server: &mut Server) -> Result<Vec<Server>, String> {
+pub(crate) fn primaries(server: &mut RemoteServer) -> Result<Vec<RemoteServer>, String> {
     Ok(shards(server)?.into_iter().map(|(primary, _)| primary).collect())
 }
 
 /// A primary, and the ranges of its slots.
-type Shard = (Server, Vec<(u16, u16)>);
+type RemoteShard = (RemoteServer, Vec<(u16, u16)>);
 
 /// Returns the shards of a cluster with their ranges of slots.
-pub(crate) fn shards(server: &mut Server) -> Result<Vec<Shard>, String> {
+pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, String> {
     if !server.is_cluster()? {
-        return Ok(vec![(Server::new(&server.address), vec![(0, u16::MAX)])]);
+        return Ok(vec![(RemoteServer::new(&server.address), vec![(0, u16::MAX)])]);
     }
     let (host, _) = server.place()?;
     let nodes = text(&server.call(&["CLUSTER", "NODES"])?);
@@ -38,7 +38,8 @@ fn slots(line: &str) -> Vec<(u16, u16)> {
     line.split(' ').skip(8).filter_map(range).collect()
 }
 
-/// Where a primary with slots is, by its line in CLUSTER NODES: `id host:port@bus[,name] flags primary ping pong epoch state slots...`
+/// Returns the address of a primary with slots from its line in CLUSTER NODES: `id host:port@bus[,name] flags primary
+/// ping pong epoch state slots...`
 fn primary(line: &str, asked: &str) -> Option<(String, u16)> {
     let words: Vec<&str> = line.split(' ').collect();
     let is_primary = words.get(2)?.split(',').any(|flag| flag == "master");
@@ -48,19 +49,19 @@ fn primary(line: &str, asked: &str) -> Option<(String, u16)> {
     (is_primary && words.get(8).is_some_and(|slots| !slots.starts_with('['))).then_some((host, port))
 }
 
-/// Connections that keys are written on.
-pub(super) struct Writer<'s> {
-    start: &'s Server,
+/// Connections to the target of a migration; each key goes to the node that owns its slot.
+pub(super) struct ClusterWriter<'s> {
+    start: &'s RemoteServer,
     places: Vec<(String, u16)>,
     clients: Vec<Client>,
-    /// Which of them has a slot, as far as that was said.
+    /// Index of the connection for each slot, as far as learned from MOVED errors.
     owners: BTreeMap<u16, usize>,
 }
 
-impl Writer<'_> {
-    pub(super) fn new(start: &Server) -> Result<Writer<'_>, String> {
+impl ClusterWriter<'_> {
+    pub(super) fn new(start: &RemoteServer) -> Result<ClusterWriter<'_>, String> {
         let (places, clients) = (vec![start.place()?], vec![start.open()?]);
-        Ok(Writer { start, places, clients, owners: BTreeMap::new() })
+        Ok(ClusterWriter { start, places, clients, owners: BTreeMap::new() })
     }
 
     /// The number of the connection that a key goes to.

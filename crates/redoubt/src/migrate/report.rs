@@ -1,7 +1,7 @@
-//! What the facts mean for somebody who wants to move: pure.
+//! Turns the inspection of a server into findings about migrating it. No I/O.
 
-use super::Options;
-use super::look::{CARRIED, Facts, TYPES};
+use super::MigrateOptions;
+use super::look::{CARRIED, ServerProfile, TYPES};
 use super::server::{can_follow, databases, keys, major};
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
@@ -16,22 +16,22 @@ const NO_ONES: [&str; 4] = ["acl|users", "module|list", "lua", "vectorset"];
 /// The version of Redis whose snapshots and commands are ours.
 const OURS: u32 = 7;
 
-/// Something to know before moving.
+/// A problem or note that the operator should know of before migrating.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Finding {
+pub(super) struct MigrationFinding {
     /// Moving is not possible, or loses something, until this is dealt with.
     pub(super) blocks: bool,
     text: String,
 }
 
-impl Display for Finding {
+impl Display for MigrationFinding {
     fn fmt(&self, f: &mut Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} {}", if self.blocks { "[stop]" } else { "[note]" }, self.text)
     }
 }
 
-/// Who the server is and what it has, in a few lines.
-pub(super) fn summary(address: &str, facts: &Facts) -> String {
+/// Summarizes the server's identity and data in a few lines.
+pub(super) fn summary(address: &str, facts: &ServerProfile) -> String {
     let field = |name: &str| facts.info.get(name).map_or("?", String::as_str);
     let name = facts.info.get("server_name").map_or("redis", String::as_str);
     let version = facts.info.get("valkey_version").map_or_else(|| field("redis_version"), String::as_str);
@@ -48,10 +48,14 @@ pub(super) fn summary(address: &str, facts: &Facts) -> String {
 }
 
 /// Everything worth knowing, what stands in the way first. `own`: settings of the new server.
-pub(super) fn findings(facts: &Facts, options: &Options, own: &BTreeMap<String, String>) -> Vec<Finding> {
+pub(super) fn findings(
+    facts: &ServerProfile,
+    options: &MigrateOptions,
+    own: &BTreeMap<String, String>,
+) -> Vec<MigrationFinding> {
     let (from, copies) = (&options.from, options.copies);
     let mut findings = Vec::new();
-    let mut add = |blocks, text: String| findings.push(Finding { blocks, text });
+    let mut add = |blocks, text: String| findings.push(MigrationFinding { blocks, text });
     about_following(facts, from, copies, &mut add);
     let is_foreign = |kind: &str| !TYPES.contains(&kind) && !TYPE_NAMES.contains(&kind);
     let foreign = facts.types.iter().filter(|(kind, _)| is_foreign(kind));
@@ -100,8 +104,8 @@ pub(super) fn findings(facts: &Facts, options: &Options, own: &BTreeMap<String, 
     findings
 }
 
-/// What keeps the new server from following this one, or this one from following it later.
-fn about_following(facts: &Facts, from: &Source, copies: bool, add: &mut dyn FnMut(bool, String)) {
+/// Adds findings that keep the new server from replicating this one, or this one from replicating it later.
+fn about_following(facts: &ServerProfile, from: &Source, copies: bool, add: &mut dyn FnMut(bool, String)) {
     let field = |name: &str| facts.info.get(name).map_or("", String::as_str);
     let is_cluster = field("redis_mode") == "cluster";
     if field("role") == "slave" && !(is_cluster && copies) {
@@ -142,7 +146,7 @@ fn is_of_somebody(name: &&str) -> bool {
 }
 
 /// Commands that were called there with success, and are not here.
-fn missing_commands(facts: &Facts) -> Vec<String> {
+fn missing_commands(facts: &ServerProfile) -> Vec<String> {
     let called = facts.info.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;
         let figure = |what: &str| {
@@ -164,17 +168,17 @@ mod tests {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
-    fn findings(facts: &Facts) -> Vec<Finding> {
+    fn findings(facts: &ServerProfile) -> Vec<MigrationFinding> {
         super::findings(facts, &options("--check"), &defaults())
     }
 
-    fn options(more: &str) -> Options {
+    fn options(more: &str) -> MigrateOptions {
         let line = format!("{more} --from redis://old");
         crate::migrate::parse(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).unwrap()
     }
 
-    fn facts() -> Facts {
-        Facts {
+    fn facts() -> ServerProfile {
+        ServerProfile {
             info: map(&[
                 ("redis_version", "7.2.4"),
                 ("role", "master"),
@@ -186,7 +190,7 @@ mod tests {
             settings: Some(map(&[("maxmemory", "0"), ("databases", "16")])),
             types: [("string".to_owned(), (15, "a".to_owned()))].into(),
             feeds_replicas: true,
-            ..Facts::default()
+            ..ServerProfile::default()
         }
     }
 
@@ -199,7 +203,7 @@ mod tests {
 
     #[test]
     fn each_obstacle_is_found() {
-        let found = |change: fn(&mut Facts)| {
+        let found = |change: fn(&mut ServerProfile)| {
             let mut facts = facts();
             change(&mut facts);
             let findings = findings(&facts);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-/// How long each may take.
+/// Timeout for each Sentinel.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<OwnedFrame> {
@@ -36,7 +36,7 @@ pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     ))
 }
 
-/// Those of the address, and those that these know.
+/// Returns the Sentinels in the address, and the Sentinels that they know.
 fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
     let mut all: BTreeSet<_> = source.hosts.iter().cloned().collect();
     for (host, port) in &source.hosts {
@@ -48,7 +48,7 @@ fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
     all
 }
 
-/// Where a Sentinel is, by what another one tells of it: names and values in turn.
+/// Returns a Sentinel's address from another's description of it, a list of alternating names and values.
 fn place(told: &OwnedFrame) -> Option<(String, u16)> {
     let OwnedFrame::Array(fields) = told else { return None };
     let field =

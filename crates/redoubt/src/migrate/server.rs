@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// How long a connection, and a reply, may take.
+/// Timeout for connecting, and for each reply.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a server may be away: a failover takes less.
+/// Longest time that a server may be unreachable. A failover takes less.
 const ABSENCE: Duration = Duration::from_secs(60);
 /// Time between two tries.
 const RETRY: Duration = Duration::from_millis(100);
@@ -18,22 +18,22 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The setting by which a replica encrypts the connection to its primary.
 pub(super) const ENCRYPTS: &str = "tls-replication";
 
-/// A server, by its address.
-pub(crate) struct Server {
+/// The old or the new server of a migration, reconnected to as needed.
+pub(crate) struct RemoteServer {
     pub(crate) address: Source,
     client: Option<Client>,
-    /// Where it is, when that is not asked for any more.
+    /// Fixed host and port, once they are no longer looked up.
     pinned: Option<(String, u16)>,
 }
 
-impl Server {
-    pub(crate) fn new(address: &Source) -> Server {
-        Server { address: address.clone(), client: None, pinned: None }
+impl RemoteServer {
+    pub(crate) fn new(address: &Source) -> RemoteServer {
+        RemoteServer { address: address.clone(), client: None, pinned: None }
     }
 
     /// Another server of the same login.
-    pub(super) fn at(&self, place: (String, u16)) -> Server {
-        Server::new(&Source { hosts: vec![place], sentinel: None, ..self.address.clone() })
+    pub(super) fn at(&self, place: (String, u16)) -> RemoteServer {
+        RemoteServer::new(&Source { hosts: vec![place], sentinel: None, ..self.address.clone() })
     }
 
     /// Host and port, as they are now.
@@ -55,12 +55,12 @@ impl Server {
         format!("{} does not answer: {error}", self.address.shown())
     }
 
-    /// A connection of its own.
+    /// Opens a separate connection.
     pub(super) fn open(&self) -> Result<Client, String> {
         self.open_with(PATIENCE)
     }
 
-    /// The same, whose replies may take so long.
+    /// Like `open`, with this timeout for replies.
     pub(super) fn open_with(&self, patience: Duration) -> Result<Client, String> {
         self.connect(patience).map_err(|error| self.failed(&error))
     }
@@ -125,13 +125,13 @@ impl Server {
         }
     }
 
-    /// Whether it is a node of a deployment with failover, which agrees on its roles.
+    /// True if the server is a node of a deployment, whose roles are decided by consensus.
     pub(super) fn is_deployment(&mut self) -> Result<bool, String> {
         Ok(self.info("ha")?.get("ha_enabled").is_some_and(|on| on == "1"))
     }
 
-    /// The same server, or the primary of the deployment that it is a replica in.
-    pub(super) fn leading(mut self) -> Result<Server, String> {
+    /// Returns this server, or its primary if it is a replica in a deployment.
+    pub(super) fn leading(mut self) -> Result<RemoteServer, String> {
         let ha = self.info("ha")?;
         if ha.get("ha_role").is_none_or(|role| role == "primary") || self.is_cluster()? {
             return Ok(self);
@@ -145,9 +145,10 @@ impl Server {
         })
     }
 
-    /// Why the last connection to the server that it follows has ended; empty if it has not, or if it does not say.
+    /// Returns the reason why the server's link to its primary last ended; empty if it has not, or no reason is
+    /// reported.
     pub(super) fn link_trouble(&mut self) -> Result<String, String> {
-        let mut leading = Server::new(&self.address).leading()?;
+        let mut leading = RemoteServer::new(&self.address).leading()?;
         Ok(leading.info("replication")?.remove("master_link_down_reason").unwrap_or_default())
     }
 
@@ -181,8 +182,8 @@ pub(super) fn major(info: &BTreeMap<String, String>) -> u32 {
     version.unwrap_or(u32::MAX)
 }
 
-/// Whether a server can be the replica of another one, by their versions. Before 7 none reads the snapshots of later versions, nor knows
-/// `SET` with the moment of expiry, which it would refuse in silence.
+/// True if a server can replicate another, by their major versions. Before 7, a server neither reads later snapshots
+/// nor knows `SET` with an absolute expiry, which it would silently reject.
 pub(super) fn can_follow(replica: u32, primary: u32) -> bool {
     replica >= 7 || replica >= primary
 }

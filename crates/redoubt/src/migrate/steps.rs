@@ -1,9 +1,9 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
 use super::Cutover;
-use super::look::Facts;
+use super::look::ServerProfile;
 use super::sentinels;
-use super::server::{ENCRYPTS, Server, can_follow};
+use super::server::{ENCRYPTS, RemoteServer, can_follow};
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -13,9 +13,9 @@ const LOOK: Duration = Duration::from_millis(200);
 const LINE: Duration = Duration::from_secs(5);
 /// Bytes that the new server may lack when the writes at the old one are held up.
 const LAG_BYTES_MAX: u64 = 1 << 20;
-/// How long writes at the old server are held up at most. It serves on by itself after that.
+/// Longest pause of writes on the old server, which resumes by itself afterwards.
 const PAUSE_MS: &str = "5000";
-/// How long the last bytes may take to arrive; well within the pause.
+/// Timeout for the last bytes to arrive; well within the pause.
 const LAST_BYTES: Duration = Duration::from_millis(2500);
 
 /// The settings by which a server refuses writes, by the names that all versions know.
@@ -34,17 +34,17 @@ fn is_fence(setting: &str) -> bool {
 }
 
 /// Has the old server take writes again. `before`: the setting, if it is known.
-fn lift_fence(from: &mut Server, before: Option<&str>) -> Result<(), String> {
+fn lift_fence(from: &mut RemoteServer, before: Option<&str>) -> Result<(), String> {
     let usual = if from.is_deployment()? { "auto" } else { "0" };
     from.order(&["CONFIG", "SET", MIN_REPLICAS, before.unwrap_or(usual)])
 }
 
-/// Whether the old server follows the new one: an earlier call has ended the move, or nearly so.
-pub(super) fn has_moved(from: &Source, to: &Source, facts: &Facts) -> Result<bool, String> {
-    let (host, port) = Server::new(to).place()?;
+/// True if the old server follows the new one: an earlier run has finished the migration, or nearly so.
+pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Result<bool, String> {
+    let (host, port) = RemoteServer::new(to).place()?;
     let is = |name: &str, value: &str| facts.info.get(name).is_some_and(|found| found == value);
     let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
-    let mut from = Server::new(from);
+    let mut from = RemoteServer::new(from);
     if follows && is_fence(&from.setting(MIN_REPLICAS)?) {
         lift_fence(&mut from, None)?;
         from.keep_settings()?;
@@ -56,17 +56,17 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &Facts) -> Result<boo
     Ok(follows)
 }
 
-/// How far the new server is.
-struct Progress {
+/// Replication progress of the new server.
+struct CatchUpProgress {
     keys: u64,
     of: u64,
     /// Bytes of the stream that it lacks; nothing while a snapshot comes.
     lacks: Option<u64>,
 }
 
-/// How far a move is.
+/// Stage of a migration between two servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum CutoverStage {
     /// The new server follows the old one, which takes writes.
     Follows,
     /// An earlier call was interrupted when the old server took no more writes. There is no way back from here: what that call had sent last
@@ -76,22 +76,27 @@ pub(super) enum Stage {
     TakenOver,
 }
 
-/// Both servers.
-pub(super) struct Move {
-    pub(super) from: Server,
-    pub(super) to: Server,
+/// A migration from the old server to the new one.
+pub(super) struct ServerMigration {
+    pub(super) from: RemoteServer,
+    pub(super) to: RemoteServer,
     /// The new server is a deployment of Redoubt's.
     is_deployment: bool,
-    pub(super) stage: Stage,
+    pub(super) stage: CutoverStage,
     /// Settings of the new server that are others while it follows, as they were; none if an earlier call changed them.
     login: Vec<(&'static str, String)>,
 }
 
-impl Move {
+impl ServerMigration {
     /// Looks at the new server. Data that it has would be lost.
-    pub(super) fn begin(from: Server, mut to: Server, replaces: bool) -> Result<Move, String> {
+    pub(super) fn begin(
+        from: RemoteServer,
+        mut to: RemoteServer,
+        replaces: bool,
+    ) -> Result<ServerMigration, String> {
         let is_deployment = to.is_deployment()?;
-        let mut all = Move { from, to, is_deployment, stage: Stage::Follows, login: Vec::new() };
+        let mut all =
+            ServerMigration { from, to, is_deployment, stage: CutoverStage::Follows, login: Vec::new() };
         let setting = all.from.setting(MIN_REPLICAS)?;
         let is_fenced = is_fence(&setting);
         if is_fenced && setting != fence_of(&all.to.address) {
@@ -111,9 +116,9 @@ impl Move {
                 ));
             }
             all.confirm()?;
-            all.stage = Stage::TakenOver;
+            all.stage = CutoverStage::TakenOver;
         } else if is_fenced {
-            all.stage = Stage::LastStep;
+            all.stage = CutoverStage::LastStep;
         } else if !follows {
             if !can_follow(all.to.major()?, all.from.major()?) {
                 return Err(format!(
@@ -128,7 +133,7 @@ impl Move {
         Ok(all)
     }
 
-    /// Whether an earlier call has begun, and was interrupted.
+    /// True if the new server already follows the old one, after an interrupted earlier run.
     fn follows_already(&mut self) -> Result<bool, String> {
         let (host, port) = self.from.place()?;
         if self.is_deployment {
@@ -168,7 +173,7 @@ impl Move {
         self.to.order(&["REPLICAOF", &host, &port.to_string()])
     }
 
-    /// Where the new server is in the old one's stream; nothing while a snapshot comes.
+    /// Returns the new server's offset in the old one's replication stream; `None` during a full sync.
     fn reached(&mut self) -> Result<Option<u64>, String> {
         let number = |text: Option<&String>| text.and_then(|text| text.parse().ok());
         if self.is_deployment {
@@ -186,22 +191,22 @@ impl Move {
         Ok(number(info.get("master_repl_offset")).filter(|_| is_up))
     }
 
-    /// It was restarted, or somebody told it to end.
+    /// Returns the error for a new server that has stopped following, after a restart or a command.
     fn follows_no_more(&self) -> String {
         format!("{} does not follow {} any more", self.to.address.shown(), self.from.address.shown())
     }
 
-    fn progress(&mut self) -> Result<Progress, String> {
+    fn progress(&mut self) -> Result<CatchUpProgress, String> {
         let reached = self.reached()?;
         let end = self.end()?;
-        Ok(Progress {
+        Ok(CatchUpProgress {
             keys: self.to.keys()?,
             of: self.from.keys()?,
             lacks: reached.map(|reached| end.saturating_sub(reached)),
         })
     }
 
-    /// Where the old server's stream ends.
+    /// Returns the old server's replication offset.
     fn end(&mut self) -> Result<u64, String> {
         let info = self.from.info("replication")?;
         info.get("master_repl_offset")
@@ -264,7 +269,7 @@ impl Move {
     /// The new server takes over, and the old one follows it.
     pub(super) fn switch(&mut self) -> Result<(), String> {
         let began = Instant::now();
-        let is_fenced = self.stage == Stage::LastStep;
+        let is_fenced = self.stage == CutoverStage::LastStep;
         // Versions before 6.2 cannot hold writes up: they refuse them from the beginning.
         let waits = !is_fenced && self.from.order(&["CLIENT", "PAUSE", PAUSE_MS, "WRITE"]).is_ok();
         let mut arrived = if waits { self.arrived() } else { Ok(true) };
@@ -351,7 +356,7 @@ impl Move {
         Ok(())
     }
 
-    /// Whether everything has come that was written before now.
+    /// Waits until the new server has all earlier writes. False on timeout.
     fn arrived(&mut self) -> Result<bool, String> {
         let (end, until) = (self.end()?, Instant::now() + LAST_BYTES);
         while self.reached()?.is_none_or(|reached| reached < end) {
@@ -364,8 +369,8 @@ impl Move {
     }
 }
 
-fn describe(progress: &Progress, since: Duration) -> String {
-    let Progress { keys, of, lacks } = progress;
+fn describe(progress: &CatchUpProgress, since: Duration) -> String {
+    let CatchUpProgress { keys, of, lacks } = progress;
     let share = if *of == 0 { 100 } else { (keys * 100 / of).min(100) };
     match lacks {
         Some(lacks) => format!("{keys} of {of} keys, {lacks} bytes of changes to come"),
@@ -383,7 +388,7 @@ mod tests {
 
     #[test]
     fn progress_is_told_in_words() {
-        let told = |keys, of, lacks| describe(&Progress { keys, of, lacks }, Duration::from_secs(10));
+        let told = |keys, of, lacks| describe(&CatchUpProgress { keys, of, lacks }, Duration::from_secs(10));
         assert_eq!(told(0, 100, None), "0 of 100 keys (0%)");
         assert_eq!(told(25, 100, None), "25 of 100 keys (25%), about 30 seconds left");
         assert_eq!(told(100, 100, Some(7)), "100 of 100 keys, 7 bytes of changes to come");

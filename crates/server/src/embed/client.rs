@@ -2,18 +2,18 @@
 
 use super::value::Value;
 use super::wait::block_on;
-use crate::net::entrance::{Entrance, Origin};
+use crate::net::workers::{ConnectionOrigin, Workers};
 use redis_protocol::resp2::decode::decode;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
 use redoubt_resp::{Reply, ReplyScanner};
-use redoubt_system::socket::Accepted;
+use redoubt_system::socket::UnregisteredSocket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 /// Bytes that may be on their way in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// Why a command has no reply.
+/// Error of a command run through an embedded client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The server answered with this error, which begins with its code ("WRONGTYPE ...").
@@ -46,20 +46,20 @@ pub struct LocalClient {
 }
 
 impl LocalClient {
-    pub(crate) fn connect(entrance: &Entrance) -> Result<LocalClient, CallError> {
+    pub(crate) fn connect(entrance: &Workers) -> Result<LocalClient, CallError> {
         LocalClient::connect_as(entrance, flag::EMBEDDING)
     }
 
-    /// A client of the server itself.
-    pub(crate) fn observe(entrance: &Entrance) -> Result<LocalClient, CallError> {
+    /// Connects an internal client for the server's own use.
+    pub(crate) fn observe(entrance: &Workers) -> Result<LocalClient, CallError> {
         LocalClient::connect_as(entrance, flag::EMBEDDING | flag::INTERNAL)
     }
 
-    fn connect_as(entrance: &Entrance, flags: u32) -> Result<LocalClient, CallError> {
+    fn connect_as(entrance: &Workers, flags: u32) -> Result<LocalClient, CallError> {
         let (stream, theirs) = tokio::io::duplex(PIPE_BYTES);
         let addr = "embedded:0".to_owned();
-        let origin = Origin { laddr: addr.clone(), addr, fd: -1, flags };
-        let admitted = entrance.admit(Accepted::Memory(theirs), origin);
+        let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd: -1, flags };
+        let admitted = entrance.admit(UnregisteredSocket::Memory(theirs), origin);
         admitted.map_err(|_| CallError::Refused(TOO_MANY.to_string()))?;
         Ok(LocalClient { stream, input: Vec::new(), scanner: ReplyScanner::default(), is_behind: false })
     }
@@ -124,7 +124,7 @@ impl LocalClient {
     }
 }
 
-/// Refuses what is not answered with one reply: whoever waited for that would wait for ever.
+/// Rejects commands that do not have exactly one reply, since the caller would wait forever.
 fn check<W: AsRef<[u8]>>(words: &[W]) -> Result<(), CallError> {
     let is = |at: usize, name: &str| {
         words.get(at).is_some_and(|word| word.as_ref().eq_ignore_ascii_case(name.as_bytes()))

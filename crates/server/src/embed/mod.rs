@@ -1,4 +1,4 @@
-//! What a program has of the server inside it beside its ports: commands without a socket, messages, news of the role.
+//! API for programs that embed the server: commands without a socket, pub/sub messages, and role changes.
 //!
 //! Everything here can be waited for in two ways: by blocking the thread, or with `.await` in any async runtime.
 

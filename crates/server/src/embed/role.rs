@@ -1,4 +1,4 @@
-//! What the server is at present, and news of that.
+//! The server's current role, and notifications of its changes.
 
 use super::wait::{block_on, within};
 use redoubt_deployment::ha::View;
@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What a server is.
+/// Role of an embedded server, as reported to its program: primary, replica, or undecided during an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRole {
-    /// It takes writes.
+    /// The server accepts writes.
     Primary,
-    /// It follows a primary.
+    /// The server follows a primary.
     Replica,
     /// Its deployment has no primary that it could be or follow, or is about to get one.
     Undecided,

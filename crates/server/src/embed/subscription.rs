@@ -10,7 +10,7 @@ use std::time::Duration;
 pub struct Message {
     /// The channel it was published on.
     pub channel: Vec<u8>,
-    /// What was published.
+    /// The published bytes.
     pub payload: Vec<u8>,
 }
 
@@ -18,7 +18,7 @@ pub struct Message {
 pub struct Subscription(LocalClient);
 
 impl Subscription {
-    /// `command`: SUBSCRIBE or PSUBSCRIBE.
+    /// Subscribes to `names` with `command`: SUBSCRIBE or PSUBSCRIBE.
     pub(crate) fn begin(
         mut client: LocalClient,
         command: &str,

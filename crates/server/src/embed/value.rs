@@ -3,7 +3,7 @@
 use redis_protocol::resp2::types::OwnedFrame;
 use std::fmt;
 
-/// A reply.
+/// The reply to a command.
 ///
 /// Texts can be compared with `&str`, numbers with `i64`:
 ///

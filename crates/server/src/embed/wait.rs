@@ -6,17 +6,17 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-struct Sleeper(Thread);
+struct ThreadWaker(Thread);
 
-impl Wake for Sleeper {
-    fn wake(self: Arc<Sleeper>) {
+impl Wake for ThreadWaker {
+    fn wake(self: Arc<ThreadWaker>) {
         self.0.unpark();
     }
 }
 
-/// What the future brings; nothing if that takes longer than `limit`.
+/// Blocks until the future is ready and returns its output; `None` if that takes longer than `limit`.
 pub(super) fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
-    let waker = Waker::from(Arc::new(Sleeper(std::thread::current())));
+    let waker = Waker::from(Arc::new(ThreadWaker(std::thread::current())));
     let mut cx = Context::from_waker(&waker);
     let mut future = pin!(future);
     let end = limit.map(|limit| Instant::now() + limit);
@@ -32,7 +32,7 @@ pub(super) fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>
     }
 }
 
-/// What the future brings.
+/// Blocks until the future is ready and returns its output.
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
     within(None, future).expect("there is no limit")
 }

@@ -1,4 +1,4 @@
-//! Who may see metrics and the status page: the users of the server, by HTTP's basic authentication.
+//! Access control for metrics and the status page: HTTP basic authentication against the server's users.
 
 use base64ct::{Base64, Encoding};
 use hyper::HeaderMap;
@@ -9,27 +9,27 @@ use redoubt_commands::table::find;
 use redoubt_deployment::Shared;
 use std::net::IpAddr;
 
-/// Why somebody may not.
-pub(super) enum Refusal {
-    /// He has to say who he is, or is nobody who may.
+/// Reason why an HTTP request is denied.
+pub(super) enum HttpDenial {
+    /// Credentials are missing, or not those of a permitted user.
     Unknown,
-    /// Nobody has to say who he is, and then other machines see nothing.
+    /// Protected mode: there is no password, so other machines are denied.
     Protected,
 }
 
 /// Longest header that is looked at, bytes.
 const LOGIN_MAX: usize = 1024;
 
-pub(super) fn check(shared: &Shared, headers: &HeaderMap, from: IpAddr) -> Result<(), Refusal> {
+pub(super) fn check(shared: &Shared, headers: &HeaderMap, from: IpAddr) -> Result<(), HttpDenial> {
     let users = shared.acl.users();
     let login = headers.get(AUTHORIZATION).and_then(|value| decode(value.as_bytes()));
     let (name, password) = login.unwrap_or_else(|| (DEFAULT.to_vec(), Vec::new()));
     let name = if name.is_empty() { DEFAULT.to_vec() } else { name };
     if shared.acl.is_open() && shared.values().protected_mode && !from.to_canonical().is_loopback() {
-        return Err(Refusal::Protected);
+        return Err(HttpDenial::Protected);
     }
     let user = users.get(&name).filter(|user| user.accepts(&password));
-    if user.is_some_and(|user| may_look(user)) { Ok(()) } else { Err(Refusal::Unknown) }
+    if user.is_some_and(|user| may_look(user)) { Ok(()) } else { Err(HttpDenial::Unknown) }
 }
 
 fn may_look(user: &User) -> bool {

@@ -1,4 +1,4 @@
-//! What probes are told. No lock that a command may hold is taken.
+//! Liveness and readiness probes. They take no lock that a command may hold.
 
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::Ha;
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 /// one before is ready, has to go on.
 const FOUNDING: Duration = Duration::from_secs(10);
 
-/// Whether the process does what it should, whatever its data are.
+/// Liveness: checks that the server has had no fatal error, regardless of its data.
 pub(super) fn is_alive(shared: &Shared) -> Result<(), &str> {
     shared.failure().map_or(Ok(()), Err)
 }
 
-/// Whether clients may be sent here, and the next node may be restarted: this one has all data.
+/// Readiness: checks that this node has all data, so that clients may be sent here and the next node may be restarted.
 pub(super) fn is_ready(shared: &Shared, started: Instant) -> Result<(), &'static str> {
     if shared.loading.is_on() {
         return Err("loading the data");
@@ -28,8 +28,8 @@ pub(super) fn is_ready(shared: &Shared, started: Instant) -> Result<(), &'static
     }
 }
 
-/// Whether a server that is no node of a deployment follows nobody, and is not about to: a replica has just loaded its data when it
-/// begins to follow.
+/// True if a standalone server is no replica and is not configured to become one. A replica starts following only after
+/// loading its data.
 fn leads_alone(shared: &Shared) -> bool {
     !shared.follows() && shared.values().replication.replicaof.is_empty()
 }

@@ -1,4 +1,4 @@
-//! What was, for the curves of the status page: a few minutes of samples, and the last changes of the primary.
+//! History for the charts of the status page: a few minutes of samples, and the last failovers.
 
 use parking_lot::Mutex;
 use redoubt_deployment::Shared;
@@ -13,26 +13,26 @@ const EVERY: Duration = Duration::from_secs(2);
 const SAMPLES: usize = 300;
 /// Changes of the primary that are kept.
 const FAILOVERS: usize = 20;
-/// How long a write may take to be on the other nodes and still be measured.
+/// Longest commit latency that is still measured.
 const COMMIT_MAX: Duration = Duration::from_secs(1);
 
-/// One moment.
+/// Memory use and command rate at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sample {
+pub(super) struct ChartSample {
     pub(super) memory: u64,
     pub(super) commands: f64,
 }
 
 #[derive(Default)]
-pub(super) struct History {
-    samples: Mutex<VecDeque<Sample>>,
+pub(super) struct StatusHistory {
+    samples: Mutex<VecDeque<ChartSample>>,
     failovers: Mutex<VecDeque<Failover>>,
-    /// How long the last write that was looked at took to be safe, microseconds; 0: none was.
+    /// Commit latency of the last sampled write, microseconds; 0: none was sampled.
     commit_micros: AtomicU64,
     scrapes: AtomicU64,
 }
 
-impl History {
+impl StatusHistory {
     /// Takes samples for ever.
     pub(super) async fn watch(&self, shared: &Shared) {
         let mut end = shared.log.end();
@@ -52,7 +52,7 @@ impl History {
             samples.pop_front();
         }
         let commands = shared.rates.per_second().commands;
-        samples.push_back(Sample { memory: shared.memory.measured(), commands });
+        samples.push_back(ChartSample { memory: shared.memory.measured(), commands });
         drop(samples);
         let last = shared.ha.as_ref().and_then(|ha| ha.view().failover);
         let mut failovers = self.failovers.lock();
@@ -79,22 +79,22 @@ impl History {
         self.commit_micros.store(begun.elapsed().as_micros() as u64, Relaxed);
     }
 
-    pub(super) fn samples(&self) -> Vec<Sample> {
+    pub(super) fn samples(&self) -> Vec<ChartSample> {
         self.samples.lock().iter().copied().collect()
     }
 
-    /// The newest first.
+    /// Returns the recent failovers, newest first.
     pub(super) fn failovers(&self) -> Vec<Failover> {
         self.failovers.lock().iter().rev().copied().collect()
     }
 
-    /// Seconds, if a write was looked at.
+    /// Returns the commit latency of the last sampled write, seconds.
     pub(super) fn commit_latency(&self) -> Option<f64> {
         let micros = self.commit_micros.load(Relaxed);
         (micros > 0).then_some(micros as f64 / 1e6)
     }
 
-    /// One more scrape; how many there were.
+    /// Counts a scrape and returns the new total.
     pub(super) fn scraped(&self) -> u64 {
         self.scrapes.fetch_add(1, Relaxed) + 1
     }

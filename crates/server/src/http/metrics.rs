@@ -1,8 +1,8 @@
 //! Metrics in the text format of Prometheus. <https://prometheus.io/docs/instrumenting/exposition_formats/>
 
-use super::facts::{Facts, parts};
-use super::history::History;
+use super::history::StatusHistory;
 use super::names::{ABOUT, COUNTERS, GAUGES, OWN_GAUGES};
+use super::status_data::{StatusData, parts};
 use redoubt_clock::unix_ms;
 use redoubt_config::{Values, host_and_port};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum MetricType {
     Gauge,
     Counter,
     Summary,
@@ -20,15 +20,15 @@ type Labels<'l> = &'l [(&'l str, &'l str)];
 
 /// Metrics by name, each with its lines.
 #[derive(Default)]
-struct Metrics(BTreeMap<String, (Kind, Vec<String>)>);
+struct Metrics(BTreeMap<String, (MetricType, Vec<String>)>);
 
 impl Metrics {
-    fn add(&mut self, kind: Kind, name: &str, labels: Labels<'_>, value: f64) {
+    fn add(&mut self, kind: MetricType, name: &str, labels: Labels<'_>, value: f64) {
         self.add_part(kind, name, "", labels, value);
     }
 
     /// A line of a metric whose lines have names that end differently.
-    fn add_part(&mut self, kind: Kind, name: &str, end: &str, labels: Labels<'_>, value: f64) {
+    fn add_part(&mut self, kind: MetricType, name: &str, end: &str, labels: Labels<'_>, value: f64) {
         let mut line = format!("{name}{end}");
         for (at, (label, text)) in labels.iter().enumerate() {
             let _ = write!(line, "{}{label}=\"{}\"", if at == 0 { "{" } else { "," }, escape(text));
@@ -40,9 +40,9 @@ impl Metrics {
     fn write(self) -> String {
         self.0.into_iter().fold(String::new(), |mut text, (name, (kind, lines))| {
             let kind = match kind {
-                Kind::Gauge => "gauge",
-                Kind::Counter => "counter",
-                Kind::Summary => "summary",
+                MetricType::Gauge => "gauge",
+                MetricType::Counter => "counter",
+                MetricType::Summary => "summary",
             };
             let about = ABOUT.iter().find(|(known, _)| *known == name).map(|(_, about)| (*about).to_owned());
             let help = about.unwrap_or_else(|| name.trim_start_matches("redis_").replace('_', " "));
@@ -68,10 +68,10 @@ fn number(value: &str) -> Option<f64> {
     }
 }
 
-pub(super) fn write(facts: &Facts, values: &Values, history: &History, took: Duration) -> String {
+pub(super) fn write(facts: &StatusData, values: &Values, history: &StatusHistory, took: Duration) -> String {
     let mut metrics = Metrics::default();
-    let gauge = Kind::Gauge;
-    for (kind, table) in [(Kind::Gauge, GAUGES), (Kind::Counter, COUNTERS)] {
+    let gauge = MetricType::Gauge;
+    for (kind, table) in [(MetricType::Gauge, GAUGES), (MetricType::Counter, COUNTERS)] {
         for (field, name) in table {
             if let Some(value) = number(facts.get(field)) {
                 metrics.add(kind, name, &[], value);
@@ -102,7 +102,7 @@ pub(super) fn write(facts: &Facts, values: &Values, history: &History, took: Dur
         metrics.add(gauge, name, &[], value);
     }
     metrics.add(gauge, "redis_exporter_last_scrape_error", &[("err", "")], 0.0);
-    metrics.add(Kind::Counter, "redis_exporter_scrapes_total", &[], history.scraped() as f64);
+    metrics.add(MetricType::Counter, "redis_exporter_scrapes_total", &[], history.scraped() as f64);
     if let Some(seconds) = history.commit_latency() {
         metrics.add(gauge, "redoubt_ha_commit_latency_seconds", &[], seconds);
     }
@@ -125,7 +125,7 @@ pub(super) fn write(facts: &Facts, values: &Values, history: &History, took: Dur
     metrics.write()
 }
 
-fn instance(facts: &Facts, metrics: &mut Metrics) {
+fn instance(facts: &StatusData, metrics: &mut Metrics) {
     let names = [
         "role",
         "redis_version",
@@ -140,31 +140,31 @@ fn instance(facts: &Facts, metrics: &mut Metrics) {
         "redoubt_version",
     ];
     let labels = names.map(|name| (name, facts.get(name)));
-    metrics.add(Kind::Gauge, "redis_instance_info", &labels, 1.0);
+    metrics.add(MetricType::Gauge, "redis_instance_info", &labels, 1.0);
 }
 
-fn databases(facts: &Facts, count: usize, metrics: &mut Metrics) {
+fn databases(facts: &StatusData, count: usize, metrics: &mut Metrics) {
     for db in 0..count {
         let name = format!("db{db}");
         let line = facts.section("Keyspace").iter().find(|(known, _)| *known == name);
         let fields = line.map(|(_, value)| parts(value)).unwrap_or_default();
         let value = |field: &str| fields.get(field).copied().and_then(number).unwrap_or_default();
         let labels = [("db", name.as_str())];
-        metrics.add(Kind::Gauge, "redis_db_keys", &labels, value("keys"));
-        metrics.add(Kind::Gauge, "redis_db_keys_expiring", &labels, value("expires"));
+        metrics.add(MetricType::Gauge, "redis_db_keys", &labels, value("keys"));
+        metrics.add(MetricType::Gauge, "redis_db_keys_expiring", &labels, value("expires"));
         if !fields.is_empty() {
-            metrics.add(Kind::Gauge, "redis_db_avg_ttl_seconds", &labels, value("avg_ttl") / 1000.0);
-            metrics.add(Kind::Gauge, "redis_db_keys_with_expiring_items", &labels, value("subexpiry"));
+            metrics.add(MetricType::Gauge, "redis_db_avg_ttl_seconds", &labels, value("avg_ttl") / 1000.0);
+            metrics.add(MetricType::Gauge, "redis_db_keys_with_expiring_items", &labels, value("subexpiry"));
         }
     }
 }
 
-fn indexes(facts: &Facts, metrics: &mut Metrics) {
+fn indexes(facts: &StatusData, metrics: &mut Metrics) {
     for fields in facts.section("Search").iter().map(|(_, line)| parts(line)) {
         for (kind, metric, field) in [
-            (Kind::Gauge, "redoubt_search_documents", "documents"),
-            (Kind::Gauge, "redoubt_search_memory_bytes", "bytes"),
-            (Kind::Counter, "redoubt_search_failures_total", "failures"),
+            (MetricType::Gauge, "redoubt_search_documents", "documents"),
+            (MetricType::Gauge, "redoubt_search_memory_bytes", "bytes"),
+            (MetricType::Counter, "redoubt_search_failures_total", "failures"),
         ] {
             if let Some((name, value)) = fields.get("name").zip(fields.get(field).copied().and_then(number)) {
                 metrics.add(kind, metric, &[("index", name)], value);
@@ -173,7 +173,7 @@ fn indexes(facts: &Facts, metrics: &mut Metrics) {
     }
 }
 
-fn commands(facts: &Facts, metrics: &mut Metrics) {
+fn commands(facts: &StatusData, metrics: &mut Metrics) {
     for (name, value) in facts.section("Commandstats") {
         let Some(command) = name.strip_prefix("cmdstat_") else { continue };
         let fields = parts(value);
@@ -185,7 +185,7 @@ fn commands(facts: &Facts, metrics: &mut Metrics) {
             ("redis_commands_rejected_calls_total", value("rejected_calls")),
             ("redis_commands_failed_calls_total", value("failed_calls")),
         ] {
-            metrics.add(Kind::Counter, metric, &labels, value);
+            metrics.add(MetricType::Counter, metric, &labels, value);
         }
         let latency = format!("latency_percentiles_usec_{command}");
         let latencies = facts.section("Latencystats").iter().find(|(known, _)| *known == latency);
@@ -194,21 +194,21 @@ fn commands(facts: &Facts, metrics: &mut Metrics) {
             for (percentile, micros) in parts(latencies) {
                 let quantile = number(&percentile[1..]).unwrap_or_default().to_string();
                 let labels = [("cmd", command), ("quantile", &*quantile)];
-                metrics.add(Kind::Summary, metric, &labels, number(micros).unwrap_or_default());
+                metrics.add(MetricType::Summary, metric, &labels, number(micros).unwrap_or_default());
             }
-            metrics.add_part(Kind::Summary, metric, "_sum", &labels, value("usec"));
-            metrics.add_part(Kind::Summary, metric, "_count", &labels, value("calls"));
+            metrics.add_part(MetricType::Summary, metric, "_sum", &labels, value("usec"));
+            metrics.add_part(MetricType::Summary, metric, "_count", &labels, value("calls"));
         }
     }
     for (name, value) in facts.section("Errorstats") {
         if let Some(error) = name.strip_prefix("errorstat_") {
             let count = parts(value).get("count").copied().and_then(number).unwrap_or_default();
-            metrics.add(Kind::Counter, "redis_errors_total", &[("err", error)], count);
+            metrics.add(MetricType::Counter, "redis_errors_total", &[("err", error)], count);
         }
     }
 }
 
-fn replication(facts: &Facts, metrics: &mut Metrics) {
+fn replication(facts: &StatusData, metrics: &mut Metrics) {
     let fields = facts.section("Replication");
     let primary = [("master_host", facts.get("master_host")), ("master_port", facts.get("master_port"))];
     for (name, value) in fields {
@@ -218,8 +218,8 @@ fn replication(facts: &Facts, metrics: &mut Metrics) {
             let labels =
                 [("slave_ip", text("ip")), ("slave_port", text("port")), ("slave_state", text("state"))];
             let value = |field: &str| number(text(field)).unwrap_or_default();
-            metrics.add(Kind::Gauge, "redis_connected_slave_offset_bytes", &labels, value("offset"));
-            metrics.add(Kind::Gauge, "redis_connected_slave_lag_seconds", &labels, value("lag"));
+            metrics.add(MetricType::Gauge, "redis_connected_slave_offset_bytes", &labels, value("offset"));
+            metrics.add(MetricType::Gauge, "redis_connected_slave_lag_seconds", &labels, value("lag"));
         }
         let metric = match name.as_str() {
             "master_link_status" => "redis_master_link_up",
@@ -229,17 +229,17 @@ fn replication(facts: &Facts, metrics: &mut Metrics) {
             _ => continue,
         };
         if let Some(value) = number(value) {
-            metrics.add(Kind::Gauge, metric, &primary, value);
+            metrics.add(MetricType::Gauge, metric, &primary, value);
         }
     }
     if facts.get("role") == "slave" {
         let read_only = [("read_only", facts.get("slave_read_only"))];
-        metrics.add(Kind::Gauge, "redis_slave_info", &[&primary[..], &read_only].concat(), 1.0);
+        metrics.add(MetricType::Gauge, "redis_slave_info", &[&primary[..], &read_only].concat(), 1.0);
     }
 }
 
 /// The nodes of the deployment, as this one sees them.
-fn nodes(facts: &Facts, metrics: &mut Metrics) {
+fn nodes(facts: &StatusData, metrics: &mut Metrics) {
     for (name, value) in facts.section("Ha") {
         let Some(rest) = name.strip_prefix("ha_node") else { continue };
         if !rest.starts_with(|digit: char| digit.is_ascii_digit()) {
@@ -251,8 +251,13 @@ fn nodes(facts: &Facts, metrics: &mut Metrics) {
         let port = port.to_string();
         let labels = [("host", &*host), ("port", &*port), ("zone", text("zone"))];
         let value = |field: &str| number(text(field)).unwrap_or_default();
-        metrics.add(Kind::Gauge, "redoubt_ha_node_in_sync", &labels, value("shard_in_sync"));
-        metrics.add(Kind::Gauge, "redoubt_ha_node_silent_seconds", &labels, value("silent_ms") / 1000.0);
+        metrics.add(MetricType::Gauge, "redoubt_ha_node_in_sync", &labels, value("shard_in_sync"));
+        metrics.add(
+            MetricType::Gauge,
+            "redoubt_ha_node_silent_seconds",
+            &labels,
+            value("silent_ms") / 1000.0,
+        );
     }
 }
 
@@ -263,7 +268,7 @@ mod tests {
     #[test]
     fn what_users_write_stays_within_its_quotes() {
         let mut metrics = Metrics::default();
-        metrics.add(Kind::Gauge, "redis_x", &[("name", "a\"b\\c\nd")], 1.5);
+        metrics.add(MetricType::Gauge, "redis_x", &[("name", "a\"b\\c\nd")], 1.5);
         let text = metrics.write();
         assert_eq!(text, "# HELP redis_x x.\n# TYPE redis_x gauge\nredis_x{name=\"a\\\"b\\\\c\\nd\"} 1.5\n");
     }

@@ -3,22 +3,21 @@
 //!
 //! - `health`: what probes are told.
 //! - `access`: who may see more than that.
-//! - `facts`: what the server says of itself, asked as a client asks.
+//! - `status_data`: what the server says of itself, asked as a client asks.
 //! - `metrics`, `names`: the same for Prometheus, by the names of redis_exporter.
 //! - `history`, `status`, `verdict`: the page.
 
 mod access;
-mod facts;
 mod health;
 mod history;
 mod metrics;
 mod names;
 mod status;
+mod status_data;
 mod verdict;
 
-use crate::net::entrance::Entrance;
-use facts::Facts;
-use history::History;
+use crate::net::workers::Workers;
+use history::StatusHistory;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{
@@ -29,6 +28,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use redoubt_deployment::Shared;
+use status_data::StatusData;
 use std::convert::Infallible;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
@@ -38,9 +38,9 @@ use tokio::sync::Semaphore;
 
 /// Connections at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 128;
-/// How long a client may take to say what it wants.
+/// Timeout for a client to send its request.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long the server may take to tell of itself: a script may hold it up.
+/// Timeout for collecting the server's status, which a script may delay.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -48,19 +48,23 @@ const PAGE: &str = "text/html; charset=utf-8";
 /// The page loads nothing and runs nothing.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'";
 
-/// What all connections have in common.
-struct Site {
+/// State shared by all HTTP connections.
+struct HttpState {
     shared: Arc<Shared>,
-    entrance: Entrance,
+    entrance: Workers,
     started: Instant,
-    history: History,
+    history: StatusHistory,
 }
 
 /// Starts the thread, which ends with the server.
-pub(crate) fn start(entrance: &Entrance, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
+pub(crate) fn start(entrance: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
     let shared = Arc::clone(entrance.shared());
-    let site =
-        Site { shared, entrance: entrance.clone(), started: Instant::now(), history: History::default() };
+    let site = HttpState {
+        shared,
+        entrance: entrance.clone(),
+        started: Instant::now(),
+        history: StatusHistory::default(),
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new().name("http".into()).spawn(move || {
         let site = Arc::new(site);
@@ -78,7 +82,7 @@ pub(crate) fn start(entrance: &Entrance, listeners: Vec<TcpListener>) -> std::io
     })
 }
 
-async fn accept(site: Arc<Site>, listener: TcpListener) {
+async fn accept(site: Arc<HttpState>, listener: TcpListener) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!("The HTTP port cannot be used: {error}"),
@@ -106,7 +110,7 @@ async fn accept(site: Arc<Site>, listener: TcpListener) {
     }
 }
 
-impl Site {
+impl HttpState {
     async fn answer(
         &self,
         request: Request<Incoming>,
@@ -135,10 +139,10 @@ impl Site {
         })
     }
 
-    /// The metrics, or the page.
+    /// Responds with the metrics or the status page.
     async fn tell(&self, metrics: bool) -> Response<Full<Bytes>> {
         let begun = Instant::now();
-        match tokio::time::timeout(ANSWER_WITHIN, Facts::ask(&self.entrance)).await {
+        match tokio::time::timeout(ANSWER_WITHIN, StatusData::ask(&self.entrance)).await {
             Ok(Ok(facts)) if metrics => {
                 let text = metrics::write(&facts, &self.shared.values(), &self.history, begun.elapsed());
                 reply(StatusCode::OK, METRICS, text)
@@ -171,9 +175,9 @@ fn probe(outcome: Result<(), &str>) -> Response<Full<Bytes>> {
     }
 }
 
-fn refuse(refusal: &access::Refusal) -> Response<Full<Bytes>> {
+fn refuse(refusal: &access::HttpDenial) -> Response<Full<Bytes>> {
     match refusal {
-        access::Refusal::Unknown => {
+        access::HttpDenial::Unknown => {
             let mut response = reply(
                 StatusCode::UNAUTHORIZED,
                 TEXT,
@@ -183,7 +187,7 @@ fn refuse(refusal: &access::Refusal) -> Response<Full<Bytes>> {
             response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
             response
         }
-        access::Refusal::Protected => {
+        access::HttpDenial::Protected => {
             let text = "protected mode: this server has no password, so only its own machine may look. Set \
                 requirepass, or 'protected-mode no'\n";
             reply(StatusCode::FORBIDDEN, TEXT, text.into())

@@ -1,8 +1,8 @@
 //! The status page: made here as a whole, so that a browser runs and loads nothing. What users write is text.
 
-use super::facts::{Facts, parts};
-use super::history::{History, Sample};
-use super::verdict::{Level, Member, findings, members};
+use super::history::{ChartSample, StatusHistory};
+use super::status_data::{StatusData, parts};
+use super::verdict::{HealthLevel, NodeStatus, findings, members};
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
 use std::fmt::{Display, Write};
@@ -13,7 +13,7 @@ const AGAIN: u32 = 5;
 /// Characters of a slow command that are shown.
 const COMMAND_MAX: usize = 200;
 
-/// HTML whose texts are escaped.
+/// Builds the HTML of the status page, escaping text.
 struct Html(String);
 
 impl Html {
@@ -61,7 +61,7 @@ impl Html {
     }
 }
 
-/// A text and the class that it is shown in.
+/// A table cell of the status page: its text and CSS class.
 struct Cell(String, &'static str);
 
 impl From<String> for Cell {
@@ -76,7 +76,7 @@ impl From<&str> for Cell {
     }
 }
 
-pub(super) fn write(facts: &Facts, history: &History) -> String {
+pub(super) fn write(facts: &StatusData, history: &StatusHistory) -> String {
     let mut html = Html(String::with_capacity(16 * 1024));
     let (role, name) = (role(facts), name(facts));
     html.raw("<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">");
@@ -101,7 +101,7 @@ pub(super) fn write(facts: &Facts, history: &History) -> String {
 }
 
 /// Returns the role of this node in words.
-fn role(facts: &Facts) -> &'static str {
+fn role(facts: &StatusData) -> &'static str {
     match (facts.get("ha_role"), facts.get("ha_serving"), facts.get("role")) {
         ("primary", "1", _) | ("", _, "master") => "primary",
         ("replica", ..) | ("", _, "slave") => "replica",
@@ -110,7 +110,7 @@ fn role(facts: &Facts) -> &'static str {
 }
 
 /// Returns the address of this node, or the name of its machine.
-fn name(facts: &Facts) -> String {
+fn name(facts: &StatusData) -> String {
     let (members, own) = (members(facts), facts.get("ha_node_id"));
     match members.into_iter().find(|member| member.id == own) {
         Some(member) => member.address,
@@ -119,14 +119,14 @@ fn name(facts: &Facts) -> String {
 }
 
 /// Writes the findings about the deployment, in words and in colour.
-fn verdict(facts: &Facts, html: &mut Html) {
+fn verdict(facts: &StatusData, html: &mut Html) {
     let findings = findings(facts);
-    let class = |level: Level| match level {
-        Level::Good => "good",
-        Level::Warning => "warning",
-        Level::Bad => "bad",
+    let class = |level: HealthLevel| match level {
+        HealthLevel::Good => "good",
+        HealthLevel::Warning => "warning",
+        HealthLevel::Bad => "bad",
     };
-    let worst = findings.first().map_or(Level::Good, |(level, _)| *level);
+    let worst = findings.first().map_or(HealthLevel::Good, |(level, _)| *level);
     html.raw(&format!("<section class=\"verdict {}\" role=\"status\">", class(worst)));
     for (level, text) in findings {
         html.element(&format!("p class=\"{}\"", class(level)), text);
@@ -134,7 +134,7 @@ fn verdict(facts: &Facts, html: &mut Html) {
     html.raw("</section>");
 }
 
-fn tiles(facts: &Facts, history: &History, html: &mut Html) {
+fn tiles(facts: &StatusData, history: &StatusHistory, html: &mut Html) {
     let number = |name: &str| facts.get(name).parse::<f64>().unwrap_or_default();
     let (hits, misses) = (number("keyspace_hits"), number("keyspace_misses"));
     let rate =
@@ -160,7 +160,7 @@ fn tiles(facts: &Facts, history: &History, html: &mut Html) {
     html.raw("</dl></section>");
 }
 
-fn curves(samples: &[Sample], html: &mut Html) {
+fn curves(samples: &[ChartSample], html: &mut Html) {
     html.raw("<section class=\"curves\">");
     let commands: Vec<f64> = samples.iter().map(|sample| sample.commands).collect();
     let memory: Vec<f64> = samples.iter().map(|sample| sample.memory as f64).collect();
@@ -188,7 +188,7 @@ fn curve(name: &str, values: &[f64], show: impl Fn(f64) -> String, html: &mut Ht
     html.raw("</figure>");
 }
 
-fn nodes(facts: &Facts, html: &mut Html) {
+fn nodes(facts: &StatusData, html: &mut Html) {
     let members = members(facts);
     if members.is_empty() {
         return replicas(facts, html);
@@ -231,21 +231,23 @@ fn nodes(facts: &Facts, html: &mut Html) {
 }
 
 /// Returns the role of a node and whether it works.
-fn state(member: &Member) -> Cell {
+fn state(member: &NodeStatus) -> Cell {
     let role = match member {
-        Member { shard, .. } if shard.is_empty() => "spare",
-        Member { leads: true, .. } => "primary",
+        NodeStatus { shard, .. } if shard.is_empty() => "spare",
+        NodeStatus { leads: true, .. } => "primary",
         _ => "replica",
     };
     match member {
-        Member { down: true, .. } => Cell(format!("{role}, does not answer"), "bad"),
-        Member { in_sync: false, .. } if role != "spare" => Cell(format!("{role}, not in sync"), "warning"),
+        NodeStatus { down: true, .. } => Cell(format!("{role}, does not answer"), "bad"),
+        NodeStatus { in_sync: false, .. } if role != "spare" => {
+            Cell(format!("{role}, not in sync"), "warning")
+        }
         _ => Cell(role.into(), "good"),
     }
 }
 
 /// Without a deployment: who follows this server.
-fn replicas(facts: &Facts, html: &mut Html) {
+fn replicas(facts: &StatusData, html: &mut Html) {
     let numbered = |name: &str| name.strip_prefix("slave").is_some_and(|rest| rest.parse::<u32>().is_ok());
     let rows: Vec<Vec<Cell>> = facts
         .section("Replication")
@@ -266,7 +268,7 @@ fn replicas(facts: &Facts, html: &mut Html) {
     }
 }
 
-fn databases(facts: &Facts, html: &mut Html) {
+fn databases(facts: &StatusData, html: &mut Html) {
     let rows: Vec<Vec<Cell>> = facts
         .section("Keyspace")
         .iter()
@@ -281,7 +283,7 @@ fn databases(facts: &Facts, html: &mut Html) {
     }
 }
 
-fn failovers(facts: &Facts, history: &History, html: &mut Html) {
+fn failovers(facts: &StatusData, history: &StatusHistory, html: &mut Html) {
     let members = members(facts);
     let name = |node: NodeId| {
         let id = format!("{:016x}", node.0);
@@ -306,7 +308,7 @@ fn failovers(facts: &Facts, history: &History, html: &mut Html) {
     }
 }
 
-fn slow_calls(facts: &Facts, html: &mut Html) {
+fn slow_calls(facts: &StatusData, html: &mut Html) {
     let rows: Vec<Vec<Cell>> = facts
         .slow
         .iter()
@@ -346,15 +348,15 @@ fn ago(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::SlowCall;
+    use super::super::status_data::SlowCall;
     use super::*;
 
     #[test]
     fn what_users_write_is_text() {
         let words = vec!["SET".to_owned(), "<script>alert('1')</script>".to_owned(), "&".to_owned()];
         let call = SlowCall { micros: 12_345, words, client: "\"x\":1".into(), ..SlowCall::default() };
-        let facts = Facts { slow: vec![call], ..Facts::default() };
-        let page = write(&facts, &History::default());
+        let facts = StatusData { slow: vec![call], ..StatusData::default() };
+        let page = write(&facts, &StatusHistory::default());
         assert!(
             page.contains("SET &lt;script&gt;alert(&#39;1&#39;)&lt;/script&gt; &amp;")
                 && !page.contains("<script")

@@ -1,11 +1,11 @@
 //! Findings of the status page: faults of the deployment in words, with their severity.
 
-use super::facts::{Facts, parts};
+use super::status_data::{StatusData, parts};
 use std::collections::BTreeMap;
 
 /// Severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub(super) enum HealthLevel {
     Good,
     /// Clients notice nothing, and the next failure may be another matter.
     Warning,
@@ -13,12 +13,12 @@ pub(super) enum Level {
     Bad,
 }
 
-/// A sentence, and how bad it is.
-pub(super) type Finding = (Level, String);
+/// A message of the status page, with its severity.
+pub(super) type HealthFinding = (HealthLevel, String);
 
 /// A node of the deployment, as the one that is asked sees it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Member {
+pub(super) struct NodeStatus {
     pub(super) id: String,
     pub(super) address: String,
     /// Empty: it holds no copy of any shard.
@@ -34,22 +34,22 @@ pub(super) struct Member {
 }
 
 /// The nodes of the deployment, shard by shard; none without one.
-pub(super) fn members(facts: &Facts) -> Vec<Member> {
+pub(super) fn members(facts: &StatusData) -> Vec<NodeStatus> {
     let numbered = |name: &str| {
         let rest = name.strip_prefix("ha_node").unwrap_or_default();
         rest.starts_with(|digit: char| digit.is_ascii_digit())
     };
     let nodes = facts.section("Ha").iter().filter(|(name, _)| numbered(name));
-    let mut nodes: Vec<Member> = nodes.map(|(_, line)| member(&parts(line))).collect();
+    let mut nodes: Vec<NodeStatus> = nodes.map(|(_, line)| member(&parts(line))).collect();
     // Each shard with its primary first, and nodes without one at the end.
     nodes.sort_by_cached_key(|it| (it.shard.parse().unwrap_or(u64::MAX), !it.leads, it.address.clone()));
     nodes
 }
 
-fn member(fields: &BTreeMap<&str, &str>) -> Member {
+fn member(fields: &BTreeMap<&str, &str>) -> NodeStatus {
     let text = |name: &str| fields.get(name).copied().unwrap_or_default().to_owned();
     let number = |name: &str| text(name).parse().ok().filter(|number: &i64| *number >= 0);
-    Member {
+    NodeStatus {
         id: text("id"),
         address: text("address"),
         shard: text("shard"),
@@ -63,41 +63,41 @@ fn member(fields: &BTreeMap<&str, &str>) -> Member {
 }
 
 /// Returns the findings, the worst first. There is always one.
-pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
+pub(super) fn findings(facts: &StatusData) -> Vec<HealthFinding> {
     let members = members(facts);
     let mut found = of_this_node(facts);
     if facts.get("ha_majority") == "0" {
-        found.push((Level::Bad, no_majority(&members)));
+        found.push((HealthLevel::Bad, no_majority(&members)));
     } else {
         found.extend(of_shards(&members, facts));
     }
     if found.is_empty() {
-        found.push((Level::Good, all_is_well(&members)));
+        found.push((HealthLevel::Good, all_is_well(&members)));
     }
     found.sort_by_key(|(level, _)| std::cmp::Reverse(*level));
     found
 }
 
-fn of_this_node(facts: &Facts) -> Vec<Finding> {
+fn of_this_node(facts: &StatusData) -> Vec<HealthFinding> {
     let is = |name: &str, value: &str| facts.get(name) == value;
     let mut found = Vec::new();
     if is("loading", "1") {
-        found.push((Level::Warning, "This node is loading its data.".to_owned()));
+        found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
     }
     if is("master_link_status", "down") && !is("ha_enabled", "1") {
-        found.push((Level::Warning, "This replica has no connection to its primary.".into()));
+        found.push((HealthLevel::Warning, "This replica has no connection to its primary.".into()));
     }
     if is("rdb_last_bgsave_status", "err") || is("aof_last_write_status", "err") {
-        found.push((Level::Bad, "The disk does not take what is written: see the log.".into()));
+        found.push((HealthLevel::Bad, "The disk does not take what is written: see the log.".into()));
     }
     if !facts.get("ha_refuses").is_empty() {
-        found.push((Level::Bad, format!("This node holds no copy: {}", facts.get("ha_refuses"))));
+        found.push((HealthLevel::Bad, format!("This node holds no copy: {}", facts.get("ha_refuses"))));
     }
     found
 }
 
-fn no_majority(members: &[Member]) -> String {
-    let down: Vec<&Member> = members.iter().filter(|member| member.down).collect();
+fn no_majority(members: &[NodeStatus]) -> String {
+    let down: Vec<&NodeStatus> = members.iter().filter(|member| member.down).collect();
     match down.len() {
         0 => "No majority: this node waits for the others. Writes are refused.".into(),
         count => format!(
@@ -108,27 +108,27 @@ fn no_majority(members: &[Member]) -> String {
     }
 }
 
-fn of_shards(members: &[Member], facts: &Facts) -> Vec<Finding> {
-    let mut shards: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
+fn of_shards(members: &[NodeStatus], facts: &StatusData) -> Vec<HealthFinding> {
+    let mut shards: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
     members.iter().for_each(|member| shards.entry(&member.shard).or_default().push(member));
-    let mut found: Vec<Finding> = Vec::new();
+    let mut found: Vec<HealthFinding> = Vec::new();
     for (shard, copies) in &shards {
-        let down: Vec<&Member> = copies.iter().copied().filter(|member| member.down).collect();
+        let down: Vec<&NodeStatus> = copies.iter().copied().filter(|member| member.down).collect();
         let slots =
             copies.iter().find_map(|member| facts.slots.get(&member.address).filter(|it| !it.is_empty()));
         let lacks =
             slots.map_or_else(String::new, |slots| format!(" Keys in the slots {slots} have no server."));
         if !down.is_empty() {
             let (who, verb) = (addresses(&down), if down.len() == 1 { "does" } else { "do" });
-            let leads = |member: &&Member| member.leads;
+            let leads = |member: &&NodeStatus| member.leads;
             found.push(match copies.len() - down.len() {
-                _ if shard.is_empty() => (Level::Warning, format!("{who} {verb} not answer.")),
-                0 => (Level::Bad, format!("A shard is lost: {who} {verb} not answer.{lacks}")),
+                _ if shard.is_empty() => (HealthLevel::Warning, format!("{who} {verb} not answer.")),
+                0 => (HealthLevel::Bad, format!("A shard is lost: {who} {verb} not answer.{lacks}")),
                 _ if down.iter().any(leads) => {
-                    (Level::Bad, format!("A shard has no primary: {who} {verb} not answer.{lacks}"))
+                    (HealthLevel::Bad, format!("A shard has no primary: {who} {verb} not answer.{lacks}"))
                 }
                 left => (
-                    Level::Warning,
+                    HealthLevel::Warning,
                     format!(
                         "{who} {verb} not answer. Its shard goes on with {left} of {} copies.",
                         copies.len()
@@ -136,23 +136,23 @@ fn of_shards(members: &[Member], facts: &Facts) -> Vec<Finding> {
                 ),
             });
         }
-        let late: Vec<&Member> =
+        let late: Vec<&NodeStatus> =
             copies.iter().copied().filter(|it| !it.down && !it.in_sync && !it.shard.is_empty()).collect();
         if !late.is_empty() {
             let verb = if late.len() == 1 { "does" } else { "do" };
-            found.push((Level::Warning, format!("{} {verb} not have all data yet.", addresses(&late))));
+            found.push((HealthLevel::Warning, format!("{} {verb} not have all data yet.", addresses(&late))));
         }
     }
     if let Ok(assigned) = facts.get("cluster_slots_assigned").parse::<usize>()
         && assigned < redoubt_store::SLOTS
     {
         let missing = redoubt_store::SLOTS - assigned;
-        found.push((Level::Bad, format!("{missing} slots have no shard.")));
+        found.push((HealthLevel::Bad, format!("{missing} slots have no shard.")));
     }
     found
 }
 
-fn all_is_well(members: &[Member]) -> String {
+fn all_is_well(members: &[NodeStatus]) -> String {
     let mut shards: Vec<&str> = members.iter().map(|member| &*member.shard).collect();
     shards.sort_unstable();
     shards.dedup();
@@ -167,7 +167,7 @@ fn all_is_well(members: &[Member]) -> String {
     }
 }
 
-fn addresses(members: &[&Member]) -> String {
+fn addresses(members: &[&NodeStatus]) -> String {
     members.iter().map(|member| &*member.address).collect::<Vec<_>>().join(", ")
 }
 
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     /// Nodes as INFO tells of them: address, shard, whether it leads, is in sync, and is down.
-    fn facts(majority: &str, nodes: &[(&str, &str, bool, bool, bool)]) -> Facts {
+    fn facts(majority: &str, nodes: &[(&str, &str, bool, bool, bool)]) -> StatusData {
         let mut fields = vec![("ha_majority".to_owned(), majority.to_owned())];
         for (at, (address, shard, leads, in_sync, down)) in nodes.iter().enumerate() {
             let role = if *leads { "primary" } else { "replica" };
@@ -189,10 +189,10 @@ mod tests {
             ));
         }
         let slots = [("a".to_owned(), "0-5460".to_owned())].into();
-        Facts { sections: vec![("Ha".into(), fields)], slots, ..Facts::default() }
+        StatusData { sections: vec![("Ha".into(), fields)], slots, ..StatusData::default() }
     }
 
-    fn worst(facts: &Facts) -> (Level, String) {
+    fn worst(facts: &StatusData) -> (HealthLevel, String) {
         findings(facts).swap_remove(0)
     }
 
@@ -205,17 +205,20 @@ mod tests {
             node
         };
         let all = worst(&facts("1", &[a, b, c, d]));
-        assert_eq!(all.0, Level::Good);
+        assert_eq!(all.0, HealthLevel::Good);
         assert!(all.1.contains("4 nodes") && all.1.contains("2 shards"), "{}", all.1);
         let one = worst(&facts("1", &[a, gone(b), c, d]));
-        assert_eq!(one, (Level::Warning, "b does not answer. Its shard goes on with 1 of 2 copies.".into()));
+        assert_eq!(
+            one,
+            (HealthLevel::Warning, "b does not answer. Its shard goes on with 1 of 2 copies.".into())
+        );
         let lost = worst(&facts("1", &[gone(a), gone(b), c, d]));
         let text = "A shard is lost: a, b do not answer. Keys in the slots 0-5460 have no server.";
-        assert_eq!(lost, (Level::Bad, text.into()));
+        assert_eq!(lost, (HealthLevel::Bad, text.into()));
         let (level, text) = worst(&facts("0", &[a, gone(b), gone(c), gone(d)]));
-        assert!(level == Level::Bad && text.starts_with("No majority: 3 of 4 nodes"), "{text}");
+        assert!(level == HealthLevel::Bad && text.starts_with("No majority: 3 of 4 nodes"), "{text}");
         let late = ("b", "0", false, false, false);
         assert_eq!(worst(&facts("1", &[a, late])).1, "b does not have all data yet.");
-        assert_eq!(worst(&Facts::default()), (Level::Good, "All is well.".into()));
+        assert_eq!(worst(&StatusData::default()), (HealthLevel::Good, "All is well.".into()));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! What Redis counts in its event loop is counted here in all workers, and what its I/O threads do, in all but the first.
 
-use super::{Facts, Page, PerSecond};
+use super::{InfoContext, InfoPage, PerSecond};
 use redoubt_commands::table::{self, Command};
 use redoubt_engine::client::flag;
 use redoubt_engine::pubsub::ChannelKind;
@@ -14,7 +14,7 @@ fn all_commands() -> impl Iterator<Item = &'static Command> {
     (0..table::table().len()).map(|id| table::table().by_id(id))
 }
 
-pub(super) fn clients(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn clients(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let (mut input, mut output, mut watching, mut watched, mut timeouts) = (0, 0, 0, 0, 0);
     let (mut blocking, mut on_no_key) = (HashSet::new(), HashSet::new());
     let mut connected = 0;
@@ -51,7 +51,7 @@ pub(super) fn clients(facts: &Facts<'_>, page: &mut Page) {
     page.field("total_blocking_keys_on_nokey", on_no_key.len());
 }
 
-pub(super) fn stats(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let stats = &facts.shared.stats;
     let totals = facts.shared.totals();
     let rates = facts.shared.rates.per_second();
@@ -116,7 +116,7 @@ pub(super) fn stats(facts: &Facts<'_>, page: &mut Page) {
     page.field("redoubt_caught_panics", stats.panics.load(Relaxed));
 }
 
-fn activity(facts: &Facts<'_>, rates: &PerSecond, page: &mut Page) {
+fn activity(facts: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {
     let (all, threaded) = (facts.shared.activities.totals(false), facts.shared.activities.totals(true));
     page.field("total_reads_processed", all.reads);
     page.field("total_writes_processed", all.writes);
@@ -134,7 +134,7 @@ fn activity(facts: &Facts<'_>, rates: &PerSecond, page: &mut Page) {
 }
 
 /// `calls`, time and errors of every command that was called or refused.
-pub(super) fn command_stats(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn command_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     for command in all_commands() {
         let (calls, ticks, rejected, failed) = facts.shared.stats.command(command.id);
         if calls == 0 && rejected == 0 {
@@ -151,7 +151,7 @@ pub(super) fn command_stats(facts: &Facts<'_>, page: &mut Page) {
     }
 }
 
-pub(super) fn error_stats(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn error_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let mut errors: Vec<(String, u64)> =
         facts.shared.stats.errors.iter().map(|error| (error.key().clone(), *error.value())).collect();
     errors.sort();
@@ -161,7 +161,7 @@ pub(super) fn error_stats(facts: &Facts<'_>, page: &mut Page) {
 }
 
 /// Percentiles of the time each command took, those that `latency-tracking-info-percentiles` names.
-pub(super) fn latency_stats(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn latency_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     if !facts.values.latency_tracking {
         return;
     }

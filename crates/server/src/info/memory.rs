@@ -2,14 +2,14 @@
 //!
 //! `used_memory_overhead` is what was used at the start and the clients' buffers; tables of the keyspace count as data.
 
-use super::{Facts, Page};
+use super::{InfoContext, InfoPage};
 use redoubt_config::available_memory;
 use redoubt_engine::interpreter::with_functions;
 use redoubt_engine::memory::muzzy_bytes;
 use std::sync::atomic::Ordering::Relaxed;
 use tikv_jemalloc_ctl::{epoch, stats};
 
-pub(super) fn memory(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn memory(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let (used, peak) = (facts.shared.memory.measured(), facts.shared.memory.peak());
     let rss = resident_bytes();
     let clients: usize = facts.shared.clients.iter().map(|client| client.memory_bytes()).sum();
@@ -24,7 +24,7 @@ pub(super) fn memory(facts: &Facts<'_>, page: &mut Page) {
     page.field("used_memory_dataset", used - overhead);
     let data = ratio(used - overhead, used - startup) * 100.0;
     page.field("used_memory_dataset_perc", format_args!("{data:.2}%"));
-    let allocator = Allocator::read();
+    let allocator = AllocatorStats::read();
     page.field("allocator_allocated", allocator.allocated);
     page.field("allocator_active", allocator.active);
     page.field("allocator_resident", allocator.resident);
@@ -53,7 +53,7 @@ pub(super) fn memory(facts: &Facts<'_>, page: &mut Page) {
 }
 
 /// The interpreters' own memory is part of `used_memory`.
-fn scripts(facts: &Facts<'_>, page: &mut Page) {
+fn scripts(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let shared = facts.shared;
     let (count, bytes, _) = shared.scripts.figures();
     let (libraries, code) = shared.loading.functions().figures();
@@ -76,7 +76,7 @@ fn scripts(facts: &Facts<'_>, page: &mut Page) {
     print_size(page, "used_memory_scripts", (bytes + code) as u64);
 }
 
-fn fragmentation(page: &mut Page, allocator: &Allocator, used: u64, rss: u64) {
+fn fragmentation(page: &mut InfoPage, allocator: &AllocatorStats, used: u64, rss: u64) {
     let mut pair = |names: [&str; 2], part: u64, whole: u64| {
         page.field(names[0], format_args!("{:.2}", ratio(part, whole)));
         page.field(names[1], part as i64 - whole as i64);
@@ -93,19 +93,19 @@ pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 /// Figures of jemalloc, bytes.
-pub(crate) struct Allocator {
+pub(crate) struct AllocatorStats {
     pub(crate) allocated: u64,
     pub(crate) active: u64,
     pub(crate) resident: u64,
     pub(crate) version: String,
 }
 
-impl Allocator {
-    pub(crate) fn read() -> Allocator {
+impl AllocatorStats {
+    pub(crate) fn read() -> AllocatorStats {
         // Without jemalloc (the server is embedded in a program with another allocator) all are 0.
         let _ = epoch::advance();
         let version = tikv_jemalloc_ctl::version::read().unwrap_or_default();
-        Allocator {
+        AllocatorStats {
             allocated: stats::allocated::read().unwrap_or_default() as u64,
             active: stats::active::read().unwrap_or_default() as u64,
             resident: stats::resident::read().unwrap_or_default() as u64,
@@ -128,7 +128,7 @@ fn kilobytes_of(path: &str, label: &str) -> u64 {
 }
 
 /// A number of bytes, and the same for people ("used_memory_human").
-fn print_size(page: &mut Page, name: &str, bytes: u64) {
+fn print_size(page: &mut InfoPage, name: &str, bytes: u64) {
     page.field(name, bytes);
     page.field(&format!("{name}_human"), human(bytes));
 }

@@ -8,15 +8,15 @@ mod memory;
 mod node;
 mod sentinel;
 
-pub(crate) use memory::{Allocator, ratio, resident_bytes};
+pub(crate) use memory::{AllocatorStats, ratio, resident_bytes};
 pub(crate) use node::mode;
 pub use redoubt_engine::rates::{PerSecond, Rates, Totals};
 
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
-use redoubt_system::page::Page;
+use redoubt_system::page::InfoPage;
 
-/// Keys of one database.
+/// Numbers of keys in one database, for INFO keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyCount {
     /// All.
@@ -27,8 +27,8 @@ pub(crate) struct KeyCount {
     pub(crate) expiring_hashes: usize,
 }
 
-/// Everything a section may read.
-pub(crate) struct Facts<'a> {
+/// Inputs for printing the sections of INFO.
+pub(crate) struct InfoContext<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) values: &'a Values,
     /// By database; read before, because it needs the keyspace's locks.
@@ -39,8 +39,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) sentinel: bool,
 }
 
-impl Facts<'_> {
-    /// The channels of whom is asked.
+impl InfoContext<'_> {
+    /// Returns the pub/sub registry of the server, or of the Sentinel API if that is asked.
     fn hub(&self) -> &redoubt_engine::pubsub::Hub {
         match &self.shared.sentinel {
             Some(sentinel) if self.sentinel => &sentinel.hub,
@@ -55,13 +55,13 @@ struct Section {
     by_default: bool,
     /// Printed by INFO ALL. Modules are in EVERYTHING only.
     in_all: bool,
-    whose: Whose,
-    print: fn(&Facts<'_>, &mut Page),
+    whose: SectionScope,
+    print: fn(&InfoContext<'_>, &mut InfoPage),
 }
 
-/// Who has a section.
+/// The kinds of server that have an INFO section.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Whose {
+enum SectionScope {
     /// Servers.
     Servers,
     /// Servers and Sentinels.
@@ -70,20 +70,20 @@ enum Whose {
     Sentinels,
 }
 
-const fn section(title: &'static str, print: fn(&Facts<'_>, &mut Page)) -> Section {
-    Section { title, by_default: true, in_all: true, whose: Whose::Servers, print }
+const fn section(title: &'static str, print: fn(&InfoContext<'_>, &mut InfoPage)) -> Section {
+    Section { title, by_default: true, in_all: true, whose: SectionScope::Servers, print }
 }
 
 const SECTIONS: &[Section] = &[
-    Section { whose: Whose::All, ..section("Server", node::server) },
-    Section { whose: Whose::All, ..section("Clients", activity::clients) },
+    Section { whose: SectionScope::All, ..section("Server", node::server) },
+    Section { whose: SectionScope::All, ..section("Clients", activity::clients) },
     section("Memory", memory::memory),
     section("Persistence", node::persistence),
-    Section { whose: Whose::All, ..section("Stats", activity::stats) },
+    Section { whose: SectionScope::All, ..section("Stats", activity::stats) },
     section("Replication", node::replication),
     // Scripts look for the one `role` in what INFO prints by itself.
     Section { by_default: false, ..section("Ha", node::ha) },
-    Section { whose: Whose::All, ..section("CPU", node::cpu) },
+    Section { whose: SectionScope::All, ..section("CPU", node::cpu) },
     Section { in_all: false, ..section("Modules", node::modules) },
     Section { by_default: false, ..section("Commandstats", activity::command_stats) },
     section("Errorstats", activity::error_stats),
@@ -91,10 +91,10 @@ const SECTIONS: &[Section] = &[
     section("Cluster", node::cluster),
     section("Keyspace", node::keyspace),
     Section { by_default: false, in_all: false, ..section("Search", node::search) },
-    Section { whose: Whose::Sentinels, ..section("Sentinel", sentinel::sentinel) },
+    Section { whose: SectionScope::Sentinels, ..section("Sentinel", sentinel::sentinel) },
 ];
 
-/// Whether `words` (the arguments of INFO) ask for a section.
+/// True if `words` (the arguments of INFO) request this section.
 fn is_wanted(section: &Section, words: &[&[u8]]) -> bool {
     if words.is_empty() {
         return section.by_default;
@@ -108,18 +108,18 @@ fn is_wanted(section: &Section, words: &[&[u8]]) -> bool {
     })
 }
 
-/// Whether these sections tell of the keys: those are counted for them.
+/// True if `words` request the Keyspace section, for which keys must be counted.
 pub(crate) fn counts_keys(words: &[&[u8]]) -> bool {
     SECTIONS.iter().any(|section| section.title == "Keyspace" && is_wanted(section, words))
 }
 
 /// The text of the sections that `words` ask for; unknown names ask for nothing.
-pub(crate) fn report(facts: &Facts<'_>, words: &[&[u8]]) -> String {
-    let mut page = Page::default();
+pub(crate) fn report(facts: &InfoContext<'_>, words: &[&[u8]]) -> String {
+    let mut page = InfoPage::default();
     let has = |section: &&Section| match section.whose {
-        Whose::Servers => !facts.sentinel,
-        Whose::All => true,
-        Whose::Sentinels => facts.shared.ha.is_some(),
+        SectionScope::Servers => !facts.sentinel,
+        SectionScope::All => true,
+        SectionScope::Sentinels => facts.shared.ha.is_some(),
     };
     for section in SECTIONS.iter().filter(has).filter(|section| is_wanted(section, words)) {
         page.heading(section.title);
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_page_has_headings_apart() {
-        let mut page = Page::default();
+        let mut page = InfoPage::default();
         page.heading("A");
         page.field("x", 1);
         page.heading("B");

@@ -2,7 +2,7 @@
 //!
 //! Absent: `gcc_version` and `redis_build_id` (the compiler is rustc, builds have no id).
 
-use super::{Facts, Page};
+use super::{InfoContext, InfoPage};
 use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
 use redoubt_engine::version::{REDOUBT_VERSION, announced};
@@ -11,7 +11,7 @@ use redoubt_system::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub(super) fn server(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let (shared, values) = (facts.shared, facts.values);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let uptime = shared.started.elapsed().unwrap_or_default().as_secs();
@@ -55,7 +55,7 @@ pub(super) fn server(facts: &Facts<'_>, page: &mut Page) {
     }
 }
 
-pub(super) fn modules(_: &Facts<'_>, page: &mut Page) {
+pub(super) fn modules(_: &InfoContext<'_>, page: &mut InfoPage) {
     for (name, version) in BUILT_IN {
         let facts = "api=1,filters=0,usedby=[],using=[],options=[]";
         page.field("module", format_args!("name={name},ver={version},{facts}"));
@@ -63,7 +63,7 @@ pub(super) fn modules(_: &Facts<'_>, page: &mut Page) {
 }
 
 /// A line for each search index, with the documents of this node.
-pub(super) fn search(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn search(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let indexes = redoubt_engine::indexes::all(facts.shared);
     page.field("search_number_of_indexes", indexes.len());
     for (number, index) in indexes.iter().enumerate() {
@@ -78,7 +78,7 @@ pub(super) fn search(facts: &Facts<'_>, page: &mut Page) {
     }
 }
 
-fn listeners(facts: &Facts<'_>, page: &mut Page) {
+fn listeners(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let mut number = 0;
     let port = facts.shared.port.load(Relaxed);
     if port != 0 && port != usize::from(facts.values.tls.port) {
@@ -115,7 +115,7 @@ fn operating_system() -> String {
     }
 }
 
-pub(super) fn persistence(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn persistence(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("loading", u8::from(facts.shared.loading.is_on()));
     // What is there is never served while other data is loaded.
     page.field("async_loading", 0);
@@ -132,7 +132,7 @@ pub(super) fn persistence(facts: &Facts<'_>, page: &mut Page) {
 }
 
 /// Nothing is copied on write here; `cow` fields say what was saved before it was written to the file.
-fn snapshots(facts: &Facts<'_>, page: &mut Page) {
+fn snapshots(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let snapshots = &facts.shared.snapshots;
     let running = snapshots.running();
     let (staged, keys) = running.map_or(((0, 0), (0, 0)), |running| (running.staged, running.keys));
@@ -156,7 +156,7 @@ fn snapshots(facts: &Facts<'_>, page: &mut Page) {
     page.field("rdb_last_cow_size", snapshots.staged_peak());
 }
 
-fn append_only(facts: &Facts<'_>, page: &mut Page) {
+fn append_only(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &facts.shared.aof;
     let state = aof.figures.state();
     page.field("aof_enabled", u8::from(aof.is_on()));
@@ -173,7 +173,7 @@ fn append_only(facts: &Facts<'_>, page: &mut Page) {
 }
 
 /// Printed only while there is such a file, as in Redis.
-fn append_only_sizes(facts: &Facts<'_>, page: &mut Page) {
+fn append_only_sizes(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &facts.shared.aof;
     if !aof.is_on() {
         return;
@@ -187,7 +187,7 @@ fn append_only_sizes(facts: &Facts<'_>, page: &mut Page) {
     page.field("aof_delayed_fsync", state.delayed_syncs);
 }
 
-fn loading(facts: &Facts<'_>, page: &mut Page) {
+fn loading(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let progress = facts.shared.loading.progress();
     page.field("loading_start_time", progress.started);
     page.field("loading_total_bytes", progress.total);
@@ -197,16 +197,16 @@ fn loading(facts: &Facts<'_>, page: &mut Page) {
     page.field("loading_eta_seconds", progress.eta);
 }
 
-pub(super) fn replication(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn replication(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let role = redoubt_deployment::reported_role(facts.shared);
     redoubt_links::print(facts.shared, facts.values, &role, page);
 }
 
-pub(super) fn ha(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn ha(facts: &InfoContext<'_>, page: &mut InfoPage) {
     redoubt_deployment::print(facts.shared, page);
 }
 
-pub(super) fn cpu(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn cpu(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let (own, children) = (cpu_seconds(Whose::Process), cpu_seconds(Whose::Children));
     page.field("used_cpu_sys", format_args!("{:.6}", own.system));
     page.field("used_cpu_user", format_args!("{:.6}", own.user));
@@ -220,7 +220,7 @@ pub(super) fn cpu(facts: &Facts<'_>, page: &mut Page) {
     }
 }
 
-/// What kind of server a client talks to.
+/// Returns the server's mode: "standalone", "cluster" or "sentinel".
 pub(crate) fn mode(values: &Values, sentinel: bool) -> &'static str {
     match (sentinel, values.ha.cluster.enabled) {
         (true, _) => "sentinel",
@@ -229,11 +229,11 @@ pub(crate) fn mode(values: &Values, sentinel: bool) -> &'static str {
     }
 }
 
-pub(super) fn cluster(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn cluster(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("cluster_enabled", u8::from(facts.values.ha.cluster.enabled));
 }
 
-pub(super) fn keyspace(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn keyspace(facts: &InfoContext<'_>, page: &mut InfoPage) {
     for (db, count) in facts.keys.iter().enumerate().filter(|(_, count)| count.keys > 0) {
         let ttl = facts.shared.average_ttl.get(db).map_or(0, |ttl| ttl.load(Relaxed));
         let line = format_args!(

@@ -2,14 +2,14 @@
 //!
 //! There is no tilt mode (leases are counted on a clock that does not jump) and there are no scripts.
 
-use super::{Facts, Page};
+use super::{InfoContext, InfoPage};
 use redoubt_config::join_host_port;
-use redoubt_deployment::sentinel::{Moment, Sentinels};
+use redoubt_deployment::sentinel::{ReportTime, SentinelView};
 
-pub(super) fn sentinel(facts: &Facts<'_>, page: &mut Page) {
+pub(super) fn sentinel(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let Some(ha) = &facts.shared.ha else { return };
     let view = ha.view();
-    let sentinels = Sentinels { view: &view, at: Moment::now(facts.shared, &view) };
+    let sentinels = SentinelView { view: &view, at: ReportTime::now(facts.shared, &view) };
     page.field("sentinel_masters", 1);
     page.field("sentinel_tilt", 0);
     page.field("sentinel_tilt_since_seconds", -1);

@@ -42,7 +42,8 @@ pub(super) fn load(shared: &Arc<Replicated>, directory: &mut Directory) -> Resul
     shared.loading.begin(files.iter().map(|(_, size)| size).sum());
     let (mut before, last, mut traced) = (0, files.len() - 1, Origin::default());
     for (number, (entry, size)) in files.iter().enumerate() {
-        File { shared, directory, entry, size: *size, before, last: number == last }.load(&mut traced)?;
+        AofFileLoader { shared, directory, entry, size: *size, before, last: number == last }
+            .load(&mut traced)?;
         before += size;
     }
     tracing::info!("DB loaded from append only file: {:.3} seconds", started.elapsed().as_secs_f64());
@@ -55,8 +56,8 @@ fn path(directory: &Directory, entry: &Entry) -> String {
     format!("{}/{}", directory.folder_name(), entry.name)
 }
 
-/// One of the files.
-struct File<'f> {
+/// Loads one base or incremental file of the append-only file.
+struct AofFileLoader<'f> {
     shared: &'f Arc<Replicated>,
     directory: &'f Directory,
     entry: &'f Entry,
@@ -67,7 +68,7 @@ struct File<'f> {
     last: bool,
 }
 
-impl File<'_> {
+impl AofFileLoader<'_> {
     fn name(&self) -> String {
         path(self.directory, self.entry)
     }

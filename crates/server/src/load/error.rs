@@ -1,10 +1,10 @@
-//! Why data could not be loaded.
+//! Errors of loading data.
 
 use redoubt_links::apply::ApplyErrorKind;
 use redoubt_persistence::Error;
 use std::io;
 
-/// Why data could not be loaded. The messages are for the operator.
+/// Error while loading data. The messages are for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The file cannot be opened.
@@ -59,7 +59,7 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// Where in the file, bytes from its beginning.
+    /// Returns the byte offset of the error in the file, if it has one.
     pub fn offset(&self) -> Option<u64> {
         match self {
             LoadError::File { error, .. } | LoadError::Format { error, .. } => Some(error.offset),

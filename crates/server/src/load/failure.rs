@@ -1,37 +1,37 @@
-//! What is wrong with a file of keys, before its name is known.
+//! Errors in the contents of an RDB file, before the file's name is attached.
 
 use super::error::LoadError;
 use redoubt_persistence::{Error, ErrorKind};
 
-/// What is wrong with a file, and where.
+/// An error in an RDB file, with its offset.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum RdbContentError {
     File(Error),
     Database { db: u64, offset: u64 },
     Duplicate { key: Vec<u8>, db: u64, offset: u64 },
 }
 
-impl Failure {
+impl RdbContentError {
     pub(super) fn offset(&self) -> u64 {
         match self {
-            Failure::File(error) => error.offset,
-            Failure::Database { offset, .. } | Failure::Duplicate { offset, .. } => *offset,
+            RdbContentError::File(error) => error.offset,
+            RdbContentError::Database { offset, .. } | RdbContentError::Duplicate { offset, .. } => *offset,
         }
     }
 
     pub(super) fn named(self, file: &str, databases: usize) -> LoadError {
         let file = file.to_owned();
         match self {
-            Failure::File(error) => LoadError::File { file, error },
-            Failure::Database { db, offset } => LoadError::Database { file, db, databases, offset },
-            Failure::Duplicate { key, db, offset } => {
+            RdbContentError::File(error) => LoadError::File { file, error },
+            RdbContentError::Database { db, offset } => LoadError::Database { file, db, databases, offset },
+            RdbContentError::Duplicate { key, db, offset } => {
                 LoadError::Duplicate { file, key: key.escape_ascii().to_string(), db, offset }
             }
         }
     }
 }
 
-/// Whether the value was an empty collection, which no key has.
+/// True if the error reports an empty collection, which no key may have.
 pub(super) fn is_empty(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::Empty)
 }

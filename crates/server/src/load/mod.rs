@@ -16,9 +16,9 @@ mod workers;
 pub use error::LoadError;
 pub use rdb::{Options, load};
 pub use redoubt_engine::loading::{Loaded, Loading, Progress};
-pub(crate) use reload::{Reload, load_append_only, reload};
+pub(crate) use reload::{ReloadOptions, load_append_only, reload};
 
-use newest::Source;
+use newest::LoadSource;
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
 use std::io;
@@ -35,17 +35,17 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
     let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
     let mut log = None;
     match newest::find(shared)? {
-        Source::Nothing => {
+        LoadSource::Nothing => {
             let directory = Directory::open(shared.folder(), file_name, folder_name);
             log = directory.ok();
         }
-        Source::Snapshot => {
+        LoadSource::Snapshot => {
             let options = Options { verify: values.load.rdbchecksum, ..Options::default() };
             let loaded = snapshot(shared, &options)?;
             let origin = adopt(shared, loaded);
             shared.replication.claim_data(shared, &origin);
         }
-        Source::Log(mut directory) => {
+        LoadSource::Log(mut directory) => {
             let origin = append::load(shared, &mut directory)?;
             shared.replication.restore_applied(shared, &origin);
             shared.replication.claim_data(shared, &origin);

@@ -1,4 +1,4 @@
-//! Which files the data are loaded from: the newest that the folder holds, whatever the settings have come to be since.
+//! Chooses the files to load: the newest in the folder, even if the settings have changed since.
 //!
 //! Redis goes by `appendonly` alone. Switched on in the configuration it starts empty beside a full `dump.rdb`, and soon
 //! overwrites that; switched off it goes back to the last snapshot. Here a snapshot says how far the append-only file had
@@ -18,8 +18,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// it say as little.
 const COPIED_AFTER_SECONDS: i64 = 3600;
 
-/// Where the data are.
-pub(super) enum Source {
+/// The file from which the data is loaded.
+pub(super) enum LoadSource {
     /// There are none.
     Nothing,
     /// In the file `dbfilename`.
@@ -28,24 +28,24 @@ pub(super) enum Source {
     Log(Directory),
 }
 
-/// What is known of a snapshot without loading it. Times are Unix seconds.
+/// Metadata of a snapshot file, read without loading it. Times are Unix seconds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Snapshot {
+struct RdbCandidate {
     made: Option<i64>,
     modified: Option<i64>,
     beside: Option<AppendPosition>,
 }
 
-/// The same of an append-only file.
+/// End position and modification time of an append-only file.
 #[derive(Clone, Copy, Debug)]
-struct Log {
+struct AofCandidate {
     mark: Mark,
     modified: Option<i64>,
 }
 
-/// Whether the append-only file is the newer one. `appends`: the settings want it, which decides where both have the same
-/// data and where nothing tells.
-fn is_newer(log: &Log, snapshot: &Snapshot, appends: bool) -> bool {
+/// True if the append-only file is newer than the snapshot. `appends` (`appendonly`) decides if both have the same data
+/// or their order is unknown.
+fn is_newer(log: &AofCandidate, snapshot: &RdbCandidate, appends: bool) -> bool {
     match snapshot.beside {
         Some(AppendPosition::Idle(mark)) if log.mark == mark => return false,
         Some(AppendPosition::Written(mark)) if log.mark == mark => return appends,
@@ -60,11 +60,11 @@ fn is_newer(log: &Log, snapshot: &Snapshot, appends: bool) -> bool {
     written >= made && (appends || !is_copy)
 }
 
-/// Finds them, and says so where they are not where the settings have them.
+/// Finds the newest data, and logs it if the settings name another file.
 ///
 /// # Errors
 /// When the append-only file that the settings name cannot be read.
-pub(super) fn find(shared: &Replicated) -> Result<Source, LoadError> {
+pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
     let values = shared.values();
     let (folder, appends) = (shared.folder(), values.appendonly);
     let (file_name, folder_name) = (&values.appendfilename, &values.appenddirname);
@@ -72,7 +72,7 @@ pub(super) fn find(shared: &Replicated) -> Result<Source, LoadError> {
     let log = match Directory::open(Arc::clone(&folder), file_name, folder_name) {
         Ok(directory) => match look(&directory) {
             // Loading it says what is wrong.
-            Err(_) if appends => return Ok(Source::Log(directory)),
+            Err(_) if appends => return Ok(LoadSource::Log(directory)),
             state => state.ok().flatten().map(|log| (directory, log)),
         },
         Err(error) if appends => return Err(LoadError::Append(error.to_string())),
@@ -87,7 +87,8 @@ pub(super) fn find(shared: &Replicated) -> Result<Source, LoadError> {
         log => log,
     };
     let snapshot = folder.exists(name).unwrap_or(false).then(|| describe(&*folder, name));
-    let snapshot_is_older = |log: &Log| snapshot.is_none_or(|snapshot| is_newer(log, &snapshot, appends));
+    let snapshot_is_older =
+        |log: &AofCandidate| snapshot.is_none_or(|snapshot| is_newer(log, &snapshot, appends));
     Ok(match log {
         Some((directory, log)) if snapshot_is_older(&log) => {
             let place = directory.place();
@@ -98,7 +99,7 @@ pub(super) fn find(shared: &Replicated) -> Result<Source, LoadError> {
                     "Loading {place}: {folder_name}/{file_name} does not exist yet and begins with that"
                 );
             }
-            Source::Log(directory)
+            LoadSource::Log(directory)
         }
         log if snapshot.is_some() => {
             if appends {
@@ -107,15 +108,15 @@ pub(super) fn find(shared: &Replicated) -> Result<Source, LoadError> {
                     "Loading {name} although appendonly is yes: the append-only file is {why}, and begins anew"
                 );
             }
-            Source::Snapshot
+            LoadSource::Snapshot
         }
-        _ => Source::Nothing,
+        _ => LoadSource::Nothing,
     })
 }
 
-fn look(directory: &Directory) -> std::io::Result<Option<Log>> {
+fn look(directory: &Directory) -> std::io::Result<Option<AofCandidate>> {
     let state = directory.state()?;
-    Ok(state.map(|(mark, modified)| Log { mark, modified: modified.and_then(unix_seconds) }))
+    Ok(state.map(|(mark, modified)| AofCandidate { mark, modified: modified.and_then(unix_seconds) }))
 }
 
 fn unix_seconds(time: SystemTime) -> Option<i64> {
@@ -123,7 +124,11 @@ fn unix_seconds(time: SystemTime) -> Option<i64> {
 }
 
 /// The append-only file that was written last under another name.
-fn newest_other(folder: &Arc<dyn Folder>, file_name: &str, folder_name: &str) -> Option<(Directory, Log)> {
+fn newest_other(
+    folder: &Arc<dyn Folder>,
+    file_name: &str,
+    folder_name: &str,
+) -> Option<(Directory, AofCandidate)> {
     let others = find_others(folder, file_name, folder_name).unwrap_or_default();
     let newest = others.into_iter().max_by_key(|other| other.state().ok()??.1)?;
     let log = look(&newest).ok()??;
@@ -131,9 +136,9 @@ fn newest_other(folder: &Arc<dyn Folder>, file_name: &str, folder_name: &str) ->
 }
 
 /// Reads the fields at the beginning of a snapshot. One that cannot be read says nothing; loading it says why.
-fn describe(folder: &dyn Folder, name: &str) -> Snapshot {
+fn describe(folder: &dyn Folder, name: &str) -> RdbCandidate {
     let modified = folder.modified(name).ok().flatten().and_then(unix_seconds);
-    let mut snapshot = Snapshot { modified, ..Snapshot::default() };
+    let mut snapshot = RdbCandidate { modified, ..RdbCandidate::default() };
     let Some(mut reader) =
         folder.read(name).ok().and_then(|source| Reader::new(source, EncodingLimits::default()).ok())
     else {
@@ -153,13 +158,13 @@ fn describe(folder: &dyn Folder, name: &str) -> Snapshot {
 mod tests {
     use super::*;
 
-    fn log(mark: &str, modified: i64) -> Log {
-        Log { mark: Mark::parse(mark).unwrap(), modified: (modified != 0).then_some(modified) }
+    fn log(mark: &str, modified: i64) -> AofCandidate {
+        AofCandidate { mark: Mark::parse(mark).unwrap(), modified: (modified != 0).then_some(modified) }
     }
 
-    fn snapshot(made: i64, modified: i64, beside: &str) -> Snapshot {
+    fn snapshot(made: i64, modified: i64, beside: &str) -> RdbCandidate {
         let some = |time| (time != 0).then_some(time);
-        Snapshot {
+        RdbCandidate {
             made: some(made),
             modified: some(modified),
             beside: AppendPosition::parse(beside.as_bytes()),

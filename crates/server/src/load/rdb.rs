@@ -1,8 +1,8 @@
 //! Loading an RDB file: this thread reads it and finds where keys end, others decode their values and insert them.
 
 use super::error::LoadError;
-use super::failure::Failure;
-use super::workers::{Found, Insert, Placed, Pool};
+use super::failure::RdbContentError;
+use super::workers::{DecodePool, HashedRawKey, KeyInserter, KeyLoadStatus};
 use redoubt_clock::unix_ms;
 use redoubt_engine::indexes;
 use redoubt_engine::loading::Loaded;
@@ -13,7 +13,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a file is loaded.
+/// Options for loading an RDB file.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The checksum must be right (`rdbchecksum`).
@@ -41,7 +41,7 @@ pub fn load<R: Read>(
     let mut reader = Reader::new(source, values.commands.encoding).map_err(bad)?;
     reader.verify_checksum(options.verify);
     reader.skip_unknown(values.load.skip_unknown);
-    let insert = Insert {
+    let insert = KeyInserter {
         shared,
         values: &values,
         now_ms: if options.keep_expired { i64::MIN } else { unix_ms() },
@@ -49,8 +49,8 @@ pub fn load<R: Read>(
     };
     let mut loaded = Loaded::default();
     let outcome = std::thread::scope(|scope| {
-        let mut pool = Pool::start(scope, &insert, values.io_threads).map_err(Failed::Load)?;
-        let read = Reading {
+        let mut pool = DecodePool::start(scope, &insert, values.io_threads).map_err(RdbLoadFailure::Load)?;
+        let read = RdbLoader {
             shared,
             options,
             pool: &mut pool,
@@ -64,15 +64,15 @@ pub fn load<R: Read>(
         loaded.expired += found.expired;
         loaded.empty += found.empty;
         match (found.failed, outcome) {
-            (Some(error), _) => Err(Failed::At(error)),
+            (Some(error), _) => Err(RdbLoadFailure::At(error)),
             (None, outcome) => outcome,
         }
     });
     indexes::finish_loading(shared);
     match outcome {
         Ok(()) => {}
-        Err(Failed::Load(error)) => return Err(error),
-        Err(Failed::At(failure)) => return Err(failure.named(name, shared.keyspace.databases())),
+        Err(RdbLoadFailure::Load(error)) => return Err(error),
+        Err(RdbLoadFailure::At(failure)) => return Err(failure.named(name, shared.keyspace.databases())),
     }
     loaded.empty += reader.empty_keys();
     if reader.unfinished_keys() > 0 {
@@ -88,14 +88,14 @@ pub fn load<R: Read>(
     Ok((loaded, source))
 }
 
-enum Failed {
+enum RdbLoadFailure {
     Load(LoadError),
-    At(Failure),
+    At(RdbContentError),
 }
 
-impl From<Error> for Failed {
-    fn from(error: Error) -> Failed {
-        Failed::At(Failure::File(error))
+impl From<Error> for RdbLoadFailure {
+    fn from(error: Error) -> RdbLoadFailure {
+        RdbLoadFailure::At(RdbContentError::File(error))
     }
 }
 
@@ -125,17 +125,17 @@ impl Delay {
     }
 }
 
-/// The reading thread's part.
-struct Reading<'r, 'p> {
+/// State of the thread that reads the file and hands keys to the decoding threads.
+struct RdbLoader<'r, 'p> {
     shared: &'r Arc<Replicated>,
     options: &'r Options,
-    pool: &'r mut Pool<'p>,
+    pool: &'r mut DecodePool<'p>,
     loaded: &'r mut Loaded,
     delay: Delay,
 }
 
-impl Reading<'_, '_> {
-    fn all<R: Read>(mut self, reader: &mut Reader<R>) -> Result<(), Failed> {
+impl RdbLoader<'_, '_> {
+    fn all<R: Read>(mut self, reader: &mut Reader<R>) -> Result<(), RdbLoadFailure> {
         let (mut seen, options) = (0u32, self.options);
         while let Some(part) = reader.next_part() {
             match part? {
@@ -159,28 +159,28 @@ impl Reading<'_, '_> {
                 return Ok(());
             }
             if *self.shared.stop.borrow() {
-                return Err(Failed::Load(LoadError::Stopped));
+                return Err(RdbLoadFailure::Load(LoadError::Stopped));
             }
         }
         Ok(())
     }
 
-    fn raw_key<R: Read>(&mut self, reader: &Reader<R>, raw: RawKey) -> Result<(), Failed> {
+    fn raw_key<R: Read>(&mut self, reader: &Reader<R>, raw: RawKey) -> Result<(), RdbLoadFailure> {
         self.check_database(raw.db, Reader::position(reader))?;
         let key = self.shared.keyspace.key(reader.name_of(&raw));
         let (hash, slot) = (key.hash, key.slot);
-        self.pool.add(Placed { raw, hash, slot });
+        self.pool.add(HashedRawKey { raw, hash, slot });
         Ok(())
     }
 
-    fn check_database(&self, db: u64, offset: u64) -> Result<(), Failed> {
+    fn check_database(&self, db: u64, offset: u64) -> Result<(), RdbLoadFailure> {
         if usize::try_from(db).is_ok_and(|db| self.shared.keyspace.take_database(db)) {
             return Ok(());
         }
-        Err(Failed::At(Failure::Database { db, offset }))
+        Err(RdbLoadFailure::At(RdbContentError::Database { db, offset }))
     }
 
-    fn record(&mut self, record: Record, offset: u64) -> Result<(), Failed> {
+    fn record(&mut self, record: Record, offset: u64) -> Result<(), RdbLoadFailure> {
         match record {
             Record::Aux(name, value) if indexes::load_field(self.shared, &name, &value, |_| ()) => {}
             Record::Aux(name, value) => self.aux(name, value),
@@ -192,9 +192,9 @@ impl Reading<'_, '_> {
                 let KeyRecord { db, .. } = *record;
                 self.check_database(db, offset)?;
                 self.delay.key();
-                match self.pool.insert.record(*record, offset).map_err(Failed::At)? {
-                    Found::Loaded => self.loaded.keys += 1,
-                    Found::Expired => self.loaded.expired += 1,
+                match self.pool.insert.record(*record, offset).map_err(RdbLoadFailure::At)? {
+                    KeyLoadStatus::Loaded => self.loaded.keys += 1,
+                    KeyLoadStatus::Expired => self.loaded.expired += 1,
                 }
             }
         }

@@ -17,12 +17,12 @@ const NOT_LOADED: CommandError =
 const NOT_APPLIED: CommandError =
     CommandError::text("ERR Error trying to load the AOF files, check server logs.");
 
-/// How often it is looked whether the append-only file is written.
+/// Interval of polling until the append-only file is written.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// What DEBUG RELOAD does before it loads `dbfilename`, and how.
+/// Options of DEBUG RELOAD.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reload {
+pub(crate) struct ReloadOptions {
     /// The data is saved first.
     pub(crate) save: bool,
     /// The data is removed.
@@ -31,20 +31,20 @@ pub(crate) struct Reload {
     pub(crate) merge: bool,
 }
 
-/// Keeps commands on data out while it lives.
-struct Alone<'s>(&'s Replicated);
+/// Guard that keeps data commands from running during a reload.
+struct ReloadGuard<'s>(&'s Replicated);
 
-impl<'s> Alone<'s> {
-    fn begin(shared: &'s Replicated) -> Alone<'s> {
+impl<'s> ReloadGuard<'s> {
+    fn begin(shared: &'s Replicated) -> ReloadGuard<'s> {
         shared.loading.begin(0);
-        let alone = Alone(shared);
+        let alone = ReloadGuard(shared);
         // What was admitted before is done now.
         shared.quiesce_blocking();
         alone
     }
 }
 
-impl Drop for Alone<'_> {
+impl Drop for ReloadGuard<'_> {
     fn drop(&mut self) {
         self.0.loading.end();
         self.0.memory.recalibrate();
@@ -59,8 +59,8 @@ fn said(error: &LoadError) {
 ///
 /// # Errors
 /// When the data could not be saved, and nothing has changed then, or not be loaded: part of it may be there.
-pub(crate) fn reload(shared: &Arc<Replicated>, how: Reload) -> Result<(), CommandError> {
-    let _alone = Alone::begin(shared);
+pub(crate) fn reload(shared: &Arc<Replicated>, how: ReloadOptions) -> Result<(), CommandError> {
+    let _alone = ReloadGuard::begin(shared);
     shared.replication.while_still(|| {
         if how.save {
             save(shared)?;
@@ -92,7 +92,7 @@ pub(crate) fn reload(shared: &Arc<Replicated>, how: Reload) -> Result<(), Comman
 /// # Errors
 /// When there is none, and nothing has changed then, or when not all of it can be loaded.
 pub(crate) fn load_append_only(shared: &Arc<Replicated>) -> Result<(), CommandError> {
-    let _alone = Alone::begin(shared);
+    let _alone = ReloadGuard::begin(shared);
     shared.replication.while_still(|| {
         while shared.aof.waiting_bytes() > 0 && !shared.refusal.append_fails() {
             std::thread::sleep(LOOK_EVERY);
@@ -147,7 +147,7 @@ fn in_place_of<T>(
     loaded
 }
 
-/// Removes all data. Returns who is to be told.
+/// Removes all data. Returns the signals for blocked clients.
 fn empty(shared: &Replicated) -> Vec<Signal> {
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());

@@ -1,7 +1,7 @@
 //! Threads that decode values and put them into the keyspace, each for partitions of its own.
 
 use super::error::LoadError;
-use super::failure::{Failure, is_empty};
+use super::failure::{RdbContentError, is_empty};
 use redoubt_config::Values;
 use redoubt_links::Replicated;
 use redoubt_persistence::rdb::{Block, KeyRecord, RawKey, RawValue};
@@ -16,41 +16,41 @@ const BLOCKS_WAITING: usize = 4;
 /// Keys whose memory is fetched ahead together.
 const AHEAD: usize = 16;
 
-/// A key of a block, and where it belongs.
-pub(super) struct Placed {
+/// An undecoded key of a block, with its hash and slot.
+pub(super) struct HashedRawKey {
     pub(super) raw: RawKey,
     pub(super) hash: u64,
     pub(super) slot: u16,
 }
 
-/// What became of a key.
+/// Result of loading one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum KeyLoadStatus {
     Loaded,
     Expired,
 }
 
-/// What the threads found.
+/// Key counts and first error of the decoding threads.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct LoadCounts {
     pub(super) keys: u64,
     pub(super) expired: u64,
     pub(super) empty: u64,
     /// The first mistake of the file.
-    pub(super) failed: Option<Failure>,
+    pub(super) failed: Option<RdbContentError>,
 }
 
-/// Puts keys into the keyspace.
-pub(super) struct Insert<'i> {
+/// Inserts the keys read from a snapshot into the keyspace.
+pub(super) struct KeyInserter<'i> {
     pub(super) shared: &'i Arc<Replicated>,
     pub(super) values: &'i Values,
-    /// What has expired by then is left out.
+    /// Keys that have expired by this time are skipped.
     pub(super) now_ms: i64,
-    /// What is there already is replaced.
+    /// True if existing keys are replaced.
     pub(super) replace: bool,
 }
 
-impl<'i> Insert<'i> {
+impl<'i> KeyInserter<'i> {
     fn txn(&self) -> Txn<'i> {
         let mut txn = Txn::new(&self.shared.keyspace, redoubt_clock::unix_ms(), fastrand::Rng::new());
         txn.clock.lfu = self.values.commands.lfu;
@@ -64,42 +64,47 @@ impl<'i> Insert<'i> {
         expire_ms.is_some_and(|at| at < self.now_ms)
     }
 
-    /// A key that the reader has decoded itself.
-    pub(super) fn record(&self, record: KeyRecord, offset: u64) -> Result<Found, Failure> {
+    /// Inserts a key that the reading thread has already decoded.
+    pub(super) fn record(&self, record: KeyRecord, offset: u64) -> Result<KeyLoadStatus, RdbContentError> {
         if self.has_expired(record.expire_ms) {
-            return Ok(Found::Expired);
+            return Ok(KeyLoadStatus::Expired);
         }
         let mut txn = self.txn();
         let key = self.shared.keyspace.key(&record.key);
         txn.set_db(record.db as usize);
         txn.acquire_one(self.shared.keyspace.partition_of(key.slot));
         if !self.replace && txn.contains(&key) {
-            return Err(Failure::Duplicate { key: record.key, db: record.db, offset });
+            return Err(RdbContentError::Duplicate { key: record.key, db: record.db, offset });
         }
         txn.insert(&key, record.value, record.expire_ms);
         txn.set_access(&key, record.idle_s, record.frequency);
         txn.bless(&key, record.is_blessed);
-        Ok(Found::Loaded)
+        Ok(KeyLoadStatus::Loaded)
     }
 
-    /// A key of a block.
-    fn placed(&self, txn: &mut Txn<'_>, block: &Block, placed: &Placed) -> Result<Option<Found>, Failure> {
+    /// Decodes and inserts one key of a block.
+    fn placed(
+        &self,
+        txn: &mut Txn<'_>,
+        block: &Block,
+        placed: &HashedRawKey,
+    ) -> Result<Option<KeyLoadStatus>, RdbContentError> {
         let raw = &placed.raw;
         if self.has_expired(raw.expire_ms) {
-            return Ok(Some(Found::Expired));
+            return Ok(Some(KeyLoadStatus::Expired));
         }
         let key = Key { bytes: raw.name(block), hash: placed.hash, slot: placed.slot };
         let value = match raw.value(block, &self.values.commands.encoding) {
             Ok(value) => value,
             Err(error) if is_empty(&error) => return Ok(None),
-            Err(error) => return Err(Failure::File(error)),
+            Err(error) => return Err(RdbContentError::File(error)),
         };
         txn.set_db(raw.db as usize);
         txn.acquire_one(self.shared.keyspace.partition_of(placed.slot));
         if !self.replace && txn.contains(&key) {
             txn.release();
             let key = key.bytes.to_vec();
-            return Err(Failure::Duplicate { key, db: raw.db, offset: raw.offset(block) });
+            return Err(RdbContentError::Duplicate { key, db: raw.db, offset: raw.offset(block) });
         }
         match value {
             RawValue::Text(text) => {
@@ -109,11 +114,11 @@ impl<'i> Insert<'i> {
         }
         txn.set_access(&key, raw.idle_s, raw.frequency);
         txn.release();
-        Ok(Some(Found::Loaded))
+        Ok(Some(KeyLoadStatus::Loaded))
     }
 
-    /// The keys of a block that belong to one thread.
-    fn block(&self, block: &Block, keys: &[Placed], counts: &mut Counts) {
+    /// Inserts one thread's share of the keys of a block.
+    fn block(&self, block: &Block, keys: &[HashedRawKey], counts: &mut LoadCounts) {
         let mut txn = self.txn();
         for keys in keys.chunk_by(|a, b| a.raw.db == b.raw.db) {
             let ahead = self.shared.keyspace.lookahead(keys[0].raw.db as usize);
@@ -121,8 +126,8 @@ impl<'i> Insert<'i> {
                 fetch(&ahead, keys);
                 for placed in keys {
                     match self.placed(&mut txn, block, placed) {
-                        Ok(Some(Found::Loaded)) => counts.keys += 1,
-                        Ok(Some(Found::Expired)) => counts.expired += 1,
+                        Ok(Some(KeyLoadStatus::Loaded)) => counts.keys += 1,
+                        Ok(Some(KeyLoadStatus::Expired)) => counts.expired += 1,
                         Ok(None) => counts.empty += 1,
                         Err(failure) => {
                             counts.failed.get_or_insert(failure);
@@ -138,34 +143,34 @@ impl<'i> Insert<'i> {
     }
 }
 
-fn fetch(ahead: &Lookahead<'_>, keys: &[Placed]) {
-    let key = |placed: &Placed| Key { bytes: &[], hash: placed.hash, slot: placed.slot };
+fn fetch(ahead: &Lookahead<'_>, keys: &[HashedRawKey]) {
+    let key = |placed: &HashedRawKey| Key { bytes: &[], hash: placed.hash, slot: placed.slot };
     keys.iter().for_each(|placed| ahead.slot(&key(placed)));
     keys.iter().for_each(|placed| ahead.bucket(&key(placed)));
 }
 
-type Job = (Arc<Block>, Vec<Placed>);
+type DecodeJob = (Arc<Block>, Vec<HashedRawKey>);
 
-struct Worker<'p> {
-    jobs: SyncSender<Job>,
+struct DecodeWorker<'p> {
+    jobs: SyncSender<DecodeJob>,
     /// Keys of the block that is being read.
-    keys: Vec<Placed>,
-    thread: ScopedJoinHandle<'p, Counts>,
+    keys: Vec<HashedRawKey>,
+    thread: ScopedJoinHandle<'p, LoadCounts>,
 }
 
-/// The threads.
-pub(super) struct Pool<'p> {
-    pub(super) insert: &'p Insert<'p>,
-    workers: Vec<Worker<'p>>,
+/// The threads that decode and insert keys.
+pub(super) struct DecodePool<'p> {
+    pub(super) insert: &'p KeyInserter<'p>,
+    workers: Vec<DecodeWorker<'p>>,
     failed: Arc<AtomicBool>,
 }
 
-impl<'p> Pool<'p> {
+impl<'p> DecodePool<'p> {
     pub(super) fn start<'env>(
         scope: &'p Scope<'p, 'env>,
-        insert: &'p Insert<'p>,
+        insert: &'p KeyInserter<'p>,
         threads: usize,
-    ) -> Result<Pool<'p>, LoadError> {
+    ) -> Result<DecodePool<'p>, LoadError> {
         let failed = Arc::new(AtomicBool::new(false));
         let worker = |number: usize| {
             let (jobs, inbox) = sync_channel(BLOCKS_WAITING);
@@ -173,14 +178,14 @@ impl<'p> Pool<'p> {
             let thread = std::thread::Builder::new()
                 .name(format!("load-{number}"))
                 .spawn_scoped(scope, move || work(insert, &inbox, &failed))?;
-            Ok(Worker { jobs, keys: Vec::new(), thread })
+            Ok(DecodeWorker { jobs, keys: Vec::new(), thread })
         };
         let workers = (0..threads).map(worker).collect::<Result<_, _>>().map_err(LoadError::Thread)?;
-        Ok(Pool { insert, workers, failed })
+        Ok(DecodePool { insert, workers, failed })
     }
 
     /// A key of the block that will be sent next.
-    pub(super) fn add(&mut self, placed: Placed) {
+    pub(super) fn add(&mut self, placed: HashedRawKey) {
         let partition = self.insert.shared.keyspace.partition_of(placed.slot);
         let number = partition % self.workers.len();
         self.workers[number].keys.push(placed);
@@ -198,14 +203,14 @@ impl<'p> Pool<'p> {
         }
     }
 
-    /// Whether a thread has found a mistake.
+    /// True if a thread has found an error.
     pub(super) fn has_failed(&self) -> bool {
         self.failed.load(Relaxed)
     }
 
     /// Waits for the threads.
-    pub(super) fn finish(self) -> Counts {
-        let mut sum = Counts::default();
+    pub(super) fn finish(self) -> LoadCounts {
+        let mut sum = LoadCounts::default();
         let threads: Vec<_> = self.workers.into_iter().map(|worker| worker.thread).collect();
         for thread in threads {
             let counts = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -213,14 +218,14 @@ impl<'p> Pool<'p> {
             sum.expired += counts.expired;
             sum.empty += counts.empty;
             let first = [sum.failed.take(), counts.failed].into_iter().flatten();
-            sum.failed = first.min_by_key(Failure::offset);
+            sum.failed = first.min_by_key(RdbContentError::offset);
         }
         sum
     }
 }
 
-fn work(insert: &Insert<'_>, inbox: &Receiver<Job>, failed: &AtomicBool) -> Counts {
-    let mut counts = Counts::default();
+fn work(insert: &KeyInserter<'_>, inbox: &Receiver<DecodeJob>, failed: &AtomicBool) -> LoadCounts {
+    let mut counts = LoadCounts::default();
     // After a mistake what is left is let go by: another thread may yet find one before it.
     for (block, keys) in inbox {
         if counts.failed.is_none() {

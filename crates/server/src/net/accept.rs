@@ -1,10 +1,10 @@
 //! The admission of connections. Runs on the control thread.
 
-use super::entrance::{Entrance, Origin};
+use super::workers::{ConnectionOrigin, Workers};
 use redoubt_config::{AuthClients, Values};
 use redoubt_engine::client::flag;
-use redoubt_system::socket::Accepted;
-use redoubt_system::tls::Terms;
+use redoubt_system::socket::UnregisteredSocket;
+use redoubt_system::tls::ListenerTls;
 use socket2::TcpKeepalive;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +12,7 @@ use std::os::fd::AsRawFd;
 use tokio::net::{TcpListener, UnixListener};
 
 /// Accepts TCP connections until the server stops; clients get these flags.
-pub(crate) async fn accept_tcp(listener: TcpListener, flags: u32, entrance: Entrance) {
+pub(crate) async fn accept_tcp(listener: TcpListener, flags: u32, entrance: Workers) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
@@ -26,15 +26,15 @@ pub(crate) async fn accept_tcp(listener: TcpListener, flags: u32, entrance: Entr
 }
 
 /// Accepts connections on the unix socket until the server stops.
-pub(crate) async fn accept_unix(listener: UnixListener, path: String, entrance: Entrance) {
+pub(crate) async fn accept_unix(listener: UnixListener, path: String, entrance: Workers) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let admitted = stream.into_std().and_then(|stream| {
                     let (fd, addr) = (stream.as_raw_fd(), format!("{path}:0"));
-                    let origin = Origin { laddr: addr.clone(), addr, fd, flags: flag::UNIX };
-                    match entrance.admit(Accepted::Unix(stream), origin) {
-                        Err(Accepted::Unix(stream)) => refuse(&stream),
+                    let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd, flags: flag::UNIX };
+                    match entrance.admit(UnregisteredSocket::Unix(stream), origin) {
+                        Err(UnregisteredSocket::Unix(stream)) => refuse(&stream),
                         _ => Ok(()),
                     }
                 });
@@ -57,7 +57,7 @@ fn admit_tcp(
     stream: tokio::net::TcpStream,
     peer: SocketAddr,
     flags: u32,
-    entrance: &Entrance,
+    entrance: &Workers,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let local = stream.local_addr()?;
@@ -74,19 +74,22 @@ fn admit_tcp(
         return (&stream).write_all(PROTECTED.as_bytes());
     }
     let fd = stream.as_raw_fd();
-    let origin = Origin { addr: peer.to_string(), laddr: local.to_string(), fd, flags };
+    let origin = ConnectionOrigin { addr: peer.to_string(), laddr: local.to_string(), fd, flags };
     let accepted = match entrance.shared().tls.for_clients() {
-        Some(config) if flags & flag::TLS != 0 => Accepted::Tls(stream, config),
+        Some(config) if flags & flag::TLS != 0 => UnregisteredSocket::Tls(stream, config),
         None if flags & flag::TLS != 0 => return Ok(()),
         // Clients and nodes are told one address of each node, and come to it with or without TLS.
         Some(config) if entrance.shared().ha.is_some() => {
             // Without a port for plain text the Sentinel API takes none either.
-            Accepted::Unknown(stream, Terms { config: Some(config), requires_tls: values.port == 0 })
+            UnregisteredSocket::Unknown(
+                stream,
+                ListenerTls { config: Some(config), requires_tls: values.port == 0 },
+            )
         }
-        _ => Accepted::Tcp(stream),
+        _ => UnregisteredSocket::Tcp(stream),
     };
     match entrance.admit(accepted, origin) {
-        Err(Accepted::Tcp(stream) | Accepted::Unknown(stream, _)) => refuse(&stream),
+        Err(UnregisteredSocket::Tcp(stream) | UnregisteredSocket::Unknown(stream, _)) => refuse(&stream),
         _ => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
-//! What a client has sent while it does not take its replies. Many libraries send a whole pipeline before they read: if they
-//! were not read from meanwhile, neither side would ever go on.
+//! Buffer for requests of a client that is not reading its replies. Many libraries send a whole pipeline before they
+//! read, so without reading ahead both sides would deadlock.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ pub(crate) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Bytes in it.
+    /// Returns the number of buffered bytes.
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -27,12 +27,12 @@ impl ReadAhead {
         self.len == 0
     }
 
-    /// Memory it takes, bytes.
+    /// Returns the allocated memory, bytes.
     pub(crate) fn memory(&self) -> usize {
         self.pieces.iter().map(Vec::capacity).sum::<usize>() + self.pieces.capacity() * size_of::<Vec<u8>>()
     }
 
-    /// Has `fill` append to it, which says by how much; nothing: it could not.
+    /// Lets `fill` append to the buffer, and returns its result: the number of bytes added, or an error.
     pub(crate) fn fill<E>(
         &mut self,
         fill: impl FnOnce(&mut Vec<u8>) -> Result<usize, E>,
@@ -46,7 +46,7 @@ impl ReadAhead {
         filled
     }
 
-    /// Nothing keeps no memory.
+    /// Frees the memory if the buffer is empty.
     fn give_back(&mut self) {
         if self.is_empty() {
             self.pieces = VecDeque::new();

@@ -3,7 +3,7 @@
 pub(crate) mod accept;
 mod ahead;
 mod connection;
-pub(crate) mod entrance;
 mod turn;
 pub(crate) mod worker;
 mod worker_state;
+pub(crate) mod workers;

@@ -10,19 +10,19 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-/// How long replies wait for other connections, apart from the batch that is being run then.
+/// Longest time that replies wait for other connections, not counting the batch then running.
 const OVERDUE: Duration = Duration::from_micros(200);
 
-/// What a worker knows of its turn.
+/// Tracks the connections that defer writing until the worker's other ready connections have run.
 #[derive(Default)]
-pub(crate) struct Turn {
+pub(crate) struct WorkerTurn {
     /// Connections whose replies wait.
     waiting: usize,
-    /// When the first of them began to, in raw ticks.
+    /// Time at which the first began to wait, in raw ticks.
     since: u64,
 }
 
-impl Turn {
+impl WorkerTurn {
     /// A connection's replies wait for the end of the turn.
     pub(crate) fn wait(&mut self, clock: &Clock) {
         if self.waiting == 0 {
@@ -31,17 +31,17 @@ impl Turn {
         self.waiting += 1;
     }
 
-    /// They are about to be written.
+    /// Notes that a connection's deferred replies are about to be written.
     pub(crate) fn end_wait(&mut self) {
         self.waiting -= 1;
     }
 
-    /// Whether replies wait for its end.
+    /// True if replies wait for the end of the turn.
     pub(crate) fn is_waited_for(&self) -> bool {
         self.waiting > 0
     }
 
-    /// Whether replies have waited for long enough.
+    /// True if replies have waited for `OVERDUE` or longer.
     pub(crate) fn is_overdue(&self, clock: &Clock) -> bool {
         self.waiting > 0 && clock.delta(self.since, clock.raw()) >= OVERDUE
     }

@@ -1,8 +1,8 @@
 //! Workers: threads with a current-thread runtime each, to which connections are pinned.
 
-use super::connection::Connection;
-use super::entrance::{Arrival, Door};
+use super::connection::ClientConnection;
 use super::worker_state::WorkerState;
+use super::workers::{NewConnection, WorkerHandle};
 use redoubt_deployment::Shared;
 use redoubt_engine::core::Core;
 use redoubt_system::worker_activity::WorkerActivity;
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// A running worker.
 pub(crate) struct Worker {
-    pub(crate) door: Door,
+    pub(crate) door: WorkerHandle,
     pub(crate) thread: JoinHandle<()>,
 }
 
@@ -40,10 +40,10 @@ pub(crate) fn start(index: usize, shared: Arc<Shared>) -> std::io::Result<Worker
         runtime.block_on(serve(worker, shared, incoming, barriers, counted));
     })?;
     is_built.recv().map_err(std::io::Error::other)??;
-    Ok(Worker { door: Door { arrivals, load }, thread })
+    Ok(Worker { door: WorkerHandle { arrivals, load }, thread })
 }
 
-/// Of a worker: its tasks never leave the thread.
+/// Builds a worker's runtime, whose tasks never leave the thread.
 fn runtime() -> std::io::Result<LocalRuntime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -56,7 +56,7 @@ fn runtime() -> std::io::Result<LocalRuntime> {
 async fn serve(
     worker: Rc<WorkerState>,
     shared: Arc<Shared>,
-    mut incoming: mpsc::UnboundedReceiver<Arrival>,
+    mut incoming: mpsc::UnboundedReceiver<NewConnection>,
     mut barriers: mpsc::UnboundedReceiver<oneshot::Sender<()>>,
     load: Arc<AtomicUsize>,
 ) {
@@ -76,15 +76,15 @@ async fn serve(
     }
 }
 
-fn adopt(arrival: Arrival, shared: &Arc<Shared>, worker: &Rc<WorkerState>, load: &Arc<AtomicUsize>) {
-    let Arrival { socket, client } = arrival;
+fn adopt(arrival: NewConnection, shared: &Arc<Shared>, worker: &Rc<WorkerState>, load: &Arc<AtomicUsize>) {
+    let NewConnection { socket, client } = arrival;
     let (shared, worker) = (Arc::clone(shared), Rc::clone(worker));
-    let served = Served { core: Arc::clone(&shared), id: client.id, load: Arc::clone(load) };
+    let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load: Arc::clone(load) };
     match socket.register() {
         Ok(socket) => {
             // Boxed: a task keeps its arguments twice.
             begin(served, async move {
-                Box::new(Connection::new(socket, shared, client, worker)).run().await;
+                Box::new(ClientConnection::new(socket, shared, client, worker)).run().await;
             });
         }
         Err(error) => {
@@ -94,21 +94,21 @@ fn adopt(arrival: Arrival, shared: &Arc<Shared>, worker: &Rc<WorkerState>, load:
 }
 
 /// Begins to serve a connection.
-fn begin(served: Served, work: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
+fn begin(served: ConnectionGuard, work: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
     tokio::task::spawn_local(async move {
         let _served = served;
         work.await;
     })
 }
 
-/// A connection that is counted as long as this lives: its task may panic.
-struct Served {
+/// Guard that keeps a connection counted until dropped, even if its task panics.
+struct ConnectionGuard {
     core: Arc<Core>,
     id: u64,
     load: Arc<AtomicUsize>,
 }
 
-impl Drop for Served {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.core.forget(self.id);
         self.load.fetch_sub(1, Relaxed);
@@ -128,7 +128,7 @@ mod tests {
         core.clients.insert(1, Arc::new(Client::new(1, String::new(), String::new(), -1, 0)));
         core.connected.store(1, Relaxed);
         let load = Arc::new(AtomicUsize::new(1));
-        let served = Served { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
+        let served = ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
         let (mut stream, mut theirs) = tokio::io::duplex(64);
         runtime().unwrap().block_on(async {
             let task = begin(served, async move {

@@ -1,17 +1,17 @@
-//! What the connections of one worker share without locks.
+//! State that the connections of one worker share without locks.
 
-use super::turn::Turn;
+use super::turn::WorkerTurn;
 use redoubt_deployment::forward::SharedConnections;
 use redoubt_engine::core::Core;
-use redoubt_engine::local::Local;
+use redoubt_engine::local::WorkerLocal;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// A worker's own state. Its tasks never leave its thread.
 pub(crate) struct WorkerState {
-    pub(crate) local: RefCell<Local>,
-    pub(crate) turn: RefCell<Turn>,
+    pub(crate) local: RefCell<WorkerLocal>,
+    pub(crate) turn: RefCell<WorkerTurn>,
     /// Connections to the primary that several clients share.
     pub(crate) shared_connections: RefCell<SharedConnections>,
     pub(crate) activity: Arc<WorkerActivity>,
@@ -20,10 +20,10 @@ pub(crate) struct WorkerState {
 }
 
 impl WorkerState {
-    /// Of the worker of this number.
+    /// Creates the state of the worker with this index.
     pub(crate) fn new(index: usize, core: &Core, activity: Arc<WorkerActivity>) -> WorkerState {
         WorkerState {
-            local: RefCell::new(Local::new(index, core)),
+            local: RefCell::new(WorkerLocal::new(index, core)),
             turn: RefCell::default(),
             shared_connections: RefCell::default(),
             activity,

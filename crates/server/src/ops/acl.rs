@@ -1,18 +1,18 @@
 //! ACL: <https://redis.io/docs/latest/commands/?group=server>
 
-use super::Call;
+use super::ServerCall;
 use redoubt_acl::{DEFAULT, Selector, User, Users, merge_selectors};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::AclOp;
 use redoubt_commands::spec::CATEGORY_NAMES;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::users::{Change, agree};
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_deployment::users::{UserChange, agree};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_resp::Reply;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// What a name may not contain: lines of files are split at it.
+/// Error for a user name with a character at which the lines of ACL files are split.
 const BAD_NAME: CommandError = CommandError::text("ERR Usernames can't contain spaces or null characters");
 const NO_FILE: CommandError = CommandError::text(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
@@ -30,7 +30,7 @@ fn unfit(name: &str) -> CommandError {
     CommandError::owned(format!("ERR {text} '{name}'. Try ACL HELP."))
 }
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: AclOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: AclOp) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     if let Some(outcome) = call.session.job_done() {
         // All nodes have agreed on a change, or have not.
@@ -72,7 +72,7 @@ fn list(items: Vec<Vec<u8>>, reply: &mut Reply<'_>) {
     items.iter().for_each(|item| reply.bulk(item));
 }
 
-fn categories(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn categories(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let names: Vec<Vec<u8>> = match args.words().get(2) {
         _ if args.len() > 3 => return Err(unfit("CAT")),
@@ -92,7 +92,7 @@ fn categories(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn dry_run(call: &mut Call<'_, '_>, users: &Users) -> Result<(), CommandError> {
+fn dry_run(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError> {
     let args = call.args;
     let text = |at: usize| String::from_utf8_lossy(args.get(at)).into_owned();
     let user = users
@@ -116,7 +116,7 @@ fn dry_run(call: &mut Call<'_, '_>, users: &Users) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn generate(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn generate(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let bits = match args.len() {
         2 => 256,
@@ -169,7 +169,7 @@ fn describe_selector(selector: &Selector, reply: &mut Reply<'_>) {
     }
 }
 
-fn log(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn log(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     let count = match args.len() {
         2 => ENTRIES,
@@ -214,7 +214,7 @@ fn log(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn set_user(call: &mut Call<'_, '_>, users: Arc<Users>) -> Outcome {
+fn set_user(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
     let args = call.args;
     let name = args.get(2);
     if name.iter().any(|byte| byte.is_ascii_whitespace() || *byte == 0) {
@@ -235,10 +235,10 @@ fn set_user(call: &mut Call<'_, '_>, users: Arc<Users>) -> Outcome {
     }
     // While anybody looks at the users, a change copies all of them.
     drop(users);
-    change(call, vec![Change::Set(user)], None)
+    change(call, vec![UserChange::Set(user)], None)
 }
 
-fn remove_users(call: &mut Call<'_, '_>, users: Arc<Users>) -> Outcome {
+fn remove_users(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
     let mut names: Vec<&[u8]> = call.args.rest(2).to_vec();
     if names.contains(&DEFAULT) {
         return Err(CommandError::text("ERR The 'default' user cannot be removed"));
@@ -248,11 +248,11 @@ fn remove_users(call: &mut Call<'_, '_>, users: Arc<Users>) -> Outcome {
     names.retain(|name| users.get(name).is_some());
     let count = names.len();
     drop(users);
-    change(call, names.into_iter().map(|name| Change::Remove(name.to_vec())).collect(), Some(count))
+    change(call, names.into_iter().map(|name| UserChange::Remove(name.to_vec())).collect(), Some(count))
 }
 
 /// Changes users at a client's wish, and answers `count`, or OK.
-fn change(call: &mut Call<'_, '_>, changes: Vec<Change>, count: Option<usize>) -> Outcome {
+fn change(call: &mut ServerCall<'_, '_>, changes: Vec<UserChange>, count: Option<usize>) -> OpResult {
     let shared = Arc::clone(call.shared);
     if shared.ha.is_none() {
         let own = call.session.client().id;
@@ -265,21 +265,21 @@ fn change(call: &mut Call<'_, '_>, changes: Vec<Change>, count: Option<usize>) -
     if !call.batch.ctx.may_block {
         return Err(CommandError::text("ERR users of a deployment cannot be changed inside a transaction"));
     }
-    let entries = changes.iter().map(Change::entry).collect::<Result<Vec<_>, _>>()?;
+    let entries = changes.iter().map(UserChange::entry).collect::<Result<Vec<_>, _>>()?;
     call.forwarding.removed_users = count;
     Ok(call.session.wait_for("users", move || {
         agree(&shared, entries).map_err(|why| CommandError::owned(format!("ERR {why}")))
     }))
 }
 
-fn answer(call: &mut Call<'_, '_>, count: Option<usize>) {
+fn answer(call: &mut ServerCall<'_, '_>, count: Option<usize>) {
     match count {
         Some(count) => call.reply().int(count as i64),
         None => call.reply().ok(),
     }
 }
 
-fn load(call: &mut Call<'_, '_>, users: &Users) -> Outcome {
+fn load(call: &mut ServerCall<'_, '_>, users: &Users) -> OpResult {
     let config = call.shared.config.read().clone();
     if config.acl_file().is_none() {
         return Err(NO_FILE);
@@ -288,13 +288,13 @@ fn load(call: &mut Call<'_, '_>, users: &Users) -> Outcome {
         .read_acl_file(users)
         .map_err(|why| CommandError::owned(format!("ERR {why}. The users are what they were.")))?;
     let gone = users.iter().filter(|user| read.get(user.name()).is_none());
-    let mut changes: Vec<Change> = gone.map(|user| Change::Remove(user.name().to_vec())).collect();
+    let mut changes: Vec<UserChange> = gone.map(|user| UserChange::Remove(user.name().to_vec())).collect();
     let differs = |user: &&Arc<User>| users.get(user.name()) != Some(*user);
-    changes.extend(read.iter().filter(differs).map(|user| Change::Set(User::clone(user))));
+    changes.extend(read.iter().filter(differs).map(|user| UserChange::Set(User::clone(user))));
     change(call, changes, None)
 }
 
-fn save(call: &mut Call<'_, '_>, users: &Users) -> Result<(), CommandError> {
+fn save(call: &mut ServerCall<'_, '_>, users: &Users) -> Result<(), CommandError> {
     let path = call.shared.config.read().acl_file().ok_or(NO_FILE)?;
     redoubt_config::replace_file(&path, &users.write()).map_err(|error| {
         CommandError::owned(format!("ERR the users could not be written to {}: {error}", path.display()))

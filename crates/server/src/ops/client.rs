@@ -1,21 +1,21 @@
 //! CLIENT and its subcommands: <https://redis.io/docs/latest/commands/client/>
 
-use super::client_filter::Filter;
+use super::client_filter::ClientFilter;
 use super::connection::set_name;
-use super::{Call, client_tracking};
+use super::{ServerCall, client_tracking};
 use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ClientOp;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::client_line::describe;
-use redoubt_engine::session::{Outcome, ReplyMode, RunStatus};
+use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 const NO_PAUSE: CommandError =
     CommandError::text("ERR A Sentinel's clients are not paused: ask at the data port");
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: ClientOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     match op {
         ClientOp::Caching => client_tracking::caching(call)?,
@@ -66,8 +66,8 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: ClientOp) -> Outcome {
     Ok(RunStatus::Done)
 }
 
-/// What the client understands. What this server does not know is accepted, as in Valkey.
-fn capa(call: &mut Call<'_, '_>) {
+/// CLIENT CAPA: records the client's capabilities. Unknown ones are accepted, as in Valkey.
+fn capa(call: &mut ServerCall<'_, '_>) {
     let args = call.args;
     if args.rest(2).iter().any(|word| word.eq_ignore_ascii_case(b"redirect")) {
         call.client().set(flag::CAPA_REDIRECT, true);
@@ -75,16 +75,16 @@ fn capa(call: &mut Call<'_, '_>) {
     call.reply().ok();
 }
 
-fn getname(call: &mut Call<'_, '_>) {
+fn getname(call: &mut ServerCall<'_, '_>) {
     let name = call.client().name.lock().clone();
     let mut reply = call.reply();
     if name.is_empty() { reply.null() } else { reply.bulk(&name) }
 }
 
-fn list(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn list(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let bad_id = (i64::MIN, CommandError::text("ERR Invalid client ID"));
-    let filter = Filter::parse(args.cursor(2), &call.shared.acl.users(), false, bad_id)?;
+    let filter = ClientFilter::parse(args.cursor(2), &call.shared.acl.users(), false, bad_id)?;
     let chosen = match filter.only_ids() {
         Some(ids) => ids.iter().filter_map(|id| fellow(call, *id)).collect(),
         None => filtered(call, &filter),
@@ -100,20 +100,20 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Whether the other is a client of what this one is a client of: the server, or its Sentinel.
-fn is_fellow(call: &Call<'_, '_>, other: &Client) -> bool {
+/// True if both clients use the same API: the server's or the Sentinel's.
+fn is_fellow(call: &ServerCall<'_, '_>, other: &Client) -> bool {
     call.session.is_sentinel() == other.has(flag::SENTINEL)
 }
 
 /// The client of this number.
-fn fellow(call: &Call<'_, '_>, id: i64) -> Option<Arc<Client>> {
+fn fellow(call: &ServerCall<'_, '_>, id: i64) -> Option<Arc<Client>> {
     let shared = call.shared;
     let client = shared.clients.get(&(id as u64)).map(|entry| Arc::clone(entry.value()));
     client.filter(|client| is_fellow(call, client))
 }
 
 /// Clients that a filter lets through, by id.
-fn filtered(call: &Call<'_, '_>, filter: &Filter<'_>) -> Vec<Arc<Client>> {
+fn filtered(call: &ServerCall<'_, '_>, filter: &ClientFilter<'_>) -> Vec<Arc<Client>> {
     let (shared, own, now_ms) = (call.shared, call.client().id, call.batch.ctx.now_ms());
     let fits = |client: &Client| {
         is_fellow(call, client) && !(filter.skip_me && client.id == own) && filter.fits(client, now_ms)
@@ -124,14 +124,14 @@ fn filtered(call: &Call<'_, '_>, filter: &Filter<'_>) -> Vec<Arc<Client>> {
     chosen
 }
 
-fn kill(call: &mut Call<'_, '_>) -> Outcome {
+fn kill(call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     let old_form = args.len() == 3;
     let filter = if old_form {
-        Filter::at_address(args.get(2))
+        ClientFilter::at_address(args.get(2))
     } else {
         let bad_id = (1, CommandError::text("ERR client-id should be greater than 0"));
-        Filter::parse(args.cursor(2), &shared.acl.users(), true, bad_id)?
+        ClientFilter::parse(args.cursor(2), &shared.acl.users(), true, bad_id)?
     };
     let own = call.client().id;
     let victims = filtered(call, &filter);
@@ -151,7 +151,7 @@ fn kill(call: &mut Call<'_, '_>) -> Outcome {
     Ok(step)
 }
 
-fn setinfo(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn setinfo(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let (option, value) = (args.get(2), args.get(3));
     let place = if args.is(2, "LIB-NAME") {
@@ -173,7 +173,7 @@ fn setinfo(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn set_flag(call: &mut Call<'_, '_>, flag: u32) -> Result<(), CommandError> {
+fn set_flag(call: &mut ServerCall<'_, '_>, flag: u32) -> Result<(), CommandError> {
     let args = call.args;
     call.client().set(flag, on_off(args.get(2))?);
     call.reply().ok();
@@ -181,7 +181,7 @@ fn set_flag(call: &mut Call<'_, '_>, flag: u32) -> Result<(), CommandError> {
 }
 
 /// The reply is written in any case: the mode decides afterwards whether it stays.
-fn reply(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn reply(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     if args.is(2, "SKIP") {
         call.session.reply_mode().skip(ReplyMode::SkipThis);
@@ -193,7 +193,7 @@ fn reply(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// A pause that is in force is only ever made longer and stricter.
-fn pause(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     let writes_only = match args.len() {
         3 => false,
@@ -220,12 +220,12 @@ fn pause(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// Has every connection look again whether it may go on.
-fn wake_paused(call: &Call<'_, '_>) {
+fn wake_paused(call: &ServerCall<'_, '_>) {
     let shared = call.shared;
     shared.clients.iter().for_each(|client| client.mailbox.wake());
 }
 
-fn unblock(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn unblock(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let with_error = match args.len() {
         3 => false,

@@ -1,4 +1,4 @@
-//! Which clients CLIENT LIST and CLIENT KILL are about. Most filters came with valkey 8.1 and 9.0, where each can be turned round by NOT-.
+//! Filters of CLIENT LIST and CLIENT KILL. Most came with valkey 8.1 and 9.0, where each can be negated with NOT-.
 //! <https://valkey.io/commands/client-list/>
 
 use redoubt_acl::Users;
@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Letters of flags that there are.
 const FLAGS: &[u8] = b"AbBcdeIMNOPrRStTuUx";
 
-/// Filter of CLIENT LIST and CLIENT KILL.
-enum Trait<'a> {
+/// One criterion of CLIENT LIST and CLIENT KILL.
+enum ClientCriterion<'a> {
     Ids(Vec<i64>),
-    Class(Class),
+    Class(ClientType),
     Addr(&'a [u8]),
     Laddr(&'a [u8]),
     Ip(&'a [u8]),
@@ -32,9 +32,9 @@ enum Trait<'a> {
     Idle(i64),
 }
 
-/// Clients that have all of some traits, and none of others.
-pub(super) struct Filter<'a> {
-    traits: Vec<(Trait<'a>, bool)>,
+/// Selects the clients that meet all of some criteria and none of others.
+pub(super) struct ClientFilter<'a> {
+    traits: Vec<(ClientCriterion<'a>, bool)>,
     /// SKIPME: leaves out the calling client.
     pub(super) skip_me: bool,
 }
@@ -61,10 +61,10 @@ fn yes_no(word: &[u8]) -> Result<bool, CommandError> {
     }
 }
 
-impl<'a> Filter<'a> {
-    /// Those of CLIENT KILL's old form: one address, and the own connection too.
-    pub(super) fn at_address(addr: &'a [u8]) -> Filter<'a> {
-        Filter { traits: vec![(Trait::Addr(addr), true)], skip_me: false }
+impl<'a> ClientFilter<'a> {
+    /// Creates the filter of CLIENT KILL's old form: one address, which may be the caller's.
+    pub(super) fn at_address(addr: &'a [u8]) -> ClientFilter<'a> {
+        ClientFilter { traits: vec![(ClientCriterion::Addr(addr), true)], skip_me: false }
     }
 
     /// Reads filters up to the end of a call. With `bad_id` come the least id that may be asked for, and what is answered
@@ -74,8 +74,8 @@ impl<'a> Filter<'a> {
         users: &Users,
         skip_me: bool,
         bad_id: (i64, CommandError),
-    ) -> Result<Filter<'a>, CommandError> {
-        let mut filter = Filter { traits: Vec::new(), skip_me };
+    ) -> Result<ClientFilter<'a>, CommandError> {
+        let mut filter = ClientFilter { traits: Vec::new(), skip_me };
         while words.remaining() >= 2 {
             let name = words.word()?.to_ascii_lowercase();
             let (name, wanted) = match name.strip_prefix(b"not-") {
@@ -83,14 +83,14 @@ impl<'a> Filter<'a> {
                 None => (&name[..], true),
             };
             let wanted_trait = match name {
-                b"id" => Trait::Ids(ids(&mut words, &bad_id)?),
+                b"id" => ClientCriterion::Ids(ids(&mut words, &bad_id)?),
                 b"skipme" if wanted => {
                     filter.skip_me = yes_no(words.word()?)?;
                     continue;
                 }
-                b"maxage" if wanted => Trait::Age(max_age(words.word()?)?),
-                b"idle" if wanted => Trait::Idle(idle(words.word()?)?),
-                _ => Trait::parse(name, words.word()?, users)?,
+                b"maxage" if wanted => ClientCriterion::Age(max_age(words.word()?)?),
+                b"idle" if wanted => ClientCriterion::Idle(idle(words.word()?)?),
+                _ => ClientCriterion::parse(name, words.word()?, users)?,
             };
             filter.traits.push((wanted_trait, wanted));
         }
@@ -100,7 +100,7 @@ impl<'a> Filter<'a> {
     /// The ids, if nothing else is asked for: CLIENT LIST keeps their order.
     pub(super) fn only_ids(&self) -> Option<&[i64]> {
         match &self.traits[..] {
-            [(Trait::Ids(ids), true)] if !self.skip_me => Some(ids),
+            [(ClientCriterion::Ids(ids), true)] if !self.skip_me => Some(ids),
             _ => None,
         }
     }
@@ -126,32 +126,32 @@ fn ids(words: &mut Cursor<'_>, (least, bad_id): &(i64, CommandError)) -> Result<
     Ok(ids)
 }
 
-impl<'a> Trait<'a> {
-    fn parse(name: &[u8], value: &'a [u8], users: &Users) -> Result<Trait<'a>, CommandError> {
+impl<'a> ClientCriterion<'a> {
+    fn parse(name: &[u8], value: &'a [u8], users: &Users) -> Result<ClientCriterion<'a>, CommandError> {
         let text = || String::from_utf8_lossy(value);
         Ok(match name {
-            b"type" => Trait::Class(Class::parse(value)?),
-            b"addr" => Trait::Addr(value),
-            b"laddr" => Trait::Laddr(value),
-            b"ip" => Trait::Ip(value),
+            b"type" => ClientCriterion::Class(ClientType::parse(value)?),
+            b"addr" => ClientCriterion::Addr(value),
+            b"laddr" => ClientCriterion::Laddr(value),
+            b"ip" => ClientCriterion::Ip(value),
             b"user" if users.get(value).is_none() => {
                 return Err(CommandError::owned(format!("ERR No such user '{}'", text())));
             }
-            b"user" => Trait::User(value),
-            b"name" => Trait::Name(value),
-            b"lib-name" => Trait::LibName(value),
-            b"lib-ver" => Trait::LibVersion(value),
+            b"user" => ClientCriterion::User(value),
+            b"name" => ClientCriterion::Name(value),
+            b"lib-name" => ClientCriterion::LibName(value),
+            b"lib-ver" => ClientCriterion::LibVersion(value),
             b"flags" if !value.iter().all(|letter| FLAGS.contains(letter)) => {
                 let error = format!("ERR Unknown flags found in the provided filter: {}", text());
                 return Err(CommandError::owned(error));
             }
-            b"flags" => Trait::Flags(value),
+            b"flags" => ClientCriterion::Flags(value),
             b"capa" if value != b"r" => {
                 let error = format!("ERR Unknown capa found in the provided filter: {}", text());
                 return Err(CommandError::owned(error));
             }
-            b"capa" => Trait::Capa,
-            b"db" => Trait::Db(number(value, "ERR DB is not an integer or out of range")?),
+            b"capa" => ClientCriterion::Capa,
+            b"db" => ClientCriterion::Db(number(value, "ERR DB is not an integer or out of range")?),
             _ => return Err(CommandError::Syntax),
         })
     }
@@ -159,33 +159,33 @@ impl<'a> Trait<'a> {
     fn fits(&self, client: &Client, now_ms: i64) -> bool {
         let seconds_since = |then_ms: i64| (now_ms - then_ms) / 1000;
         match self {
-            Trait::Ids(ids) => ids.contains(&(client.id as i64)),
-            Trait::Class(class) => class.includes(client),
-            Trait::Addr(addr) => client.addr.as_bytes() == *addr,
-            Trait::Laddr(laddr) => client.laddr.as_bytes() == *laddr,
-            Trait::Ip(ip) => {
+            ClientCriterion::Ids(ids) => ids.contains(&(client.id as i64)),
+            ClientCriterion::Class(class) => class.includes(client),
+            ClientCriterion::Addr(addr) => client.addr.as_bytes() == *addr,
+            ClientCriterion::Laddr(laddr) => client.laddr.as_bytes() == *laddr,
+            ClientCriterion::Ip(ip) => {
                 let host = client.addr.rsplit_once(':').map_or(&client.addr[..], |(host, _)| host);
                 host.trim_matches(['[', ']']).as_bytes() == *ip
             }
-            Trait::User(user) => *client.user.lock() == *user,
-            Trait::Name(name) => *client.name.lock() == *name,
-            Trait::LibName(name) => *client.lib_name.lock() == *name,
-            Trait::LibVersion(version) => *client.lib_version.lock() == *version,
-            Trait::Flags(letters) => {
+            ClientCriterion::User(user) => *client.user.lock() == *user,
+            ClientCriterion::Name(name) => *client.name.lock() == *name,
+            ClientCriterion::LibName(name) => *client.lib_name.lock() == *name,
+            ClientCriterion::LibVersion(version) => *client.lib_version.lock() == *version,
+            ClientCriterion::Flags(letters) => {
                 let flags = flags(client);
                 letters.iter().all(|letter| flags.as_bytes().contains(letter))
             }
-            Trait::Capa => client.has(flag::CAPA_REDIRECT),
-            Trait::Db(db) => i64::try_from(client.db.load(Relaxed)).is_ok_and(|own| own == *db),
-            Trait::Age(age) => seconds_since(client.created_ms) >= *age,
-            Trait::Idle(idle) => seconds_since(client.active_ms.load(Relaxed)) >= *idle,
+            ClientCriterion::Capa => client.has(flag::CAPA_REDIRECT),
+            ClientCriterion::Db(db) => i64::try_from(client.db.load(Relaxed)).is_ok_and(|own| own == *db),
+            ClientCriterion::Age(age) => seconds_since(client.created_ms) >= *age,
+            ClientCriterion::Idle(idle) => seconds_since(client.active_ms.load(Relaxed)) >= *idle,
         }
     }
 }
 
 /// Client type of the TYPE filter.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum ClientType {
     Normal,
     /// With subscriptions.
     Pubsub,
@@ -195,13 +195,13 @@ enum Class {
     Primary,
 }
 
-impl Class {
-    fn parse(word: &[u8]) -> Result<Class, CommandError> {
+impl ClientType {
+    fn parse(word: &[u8]) -> Result<ClientType, CommandError> {
         match word.to_ascii_lowercase().as_slice() {
-            b"normal" => Ok(Class::Normal),
-            b"pubsub" => Ok(Class::Pubsub),
-            b"replica" | b"slave" => Ok(Class::Replica),
-            b"master" => Ok(Class::Primary),
+            b"normal" => Ok(ClientType::Normal),
+            b"pubsub" => Ok(ClientType::Pubsub),
+            b"replica" | b"slave" => Ok(ClientType::Replica),
+            b"master" => Ok(ClientType::Primary),
             _ => {
                 let word = String::from_utf8_lossy(word);
                 Err(CommandError::owned(format!("ERR Unknown client type '{word}'")))
@@ -211,13 +211,13 @@ impl Class {
 
     fn includes(self, client: &Client) -> bool {
         let class = if client.has(flag::PRIMARY) {
-            Class::Primary
+            ClientType::Primary
         } else if client.has(flag::REPLICA) {
-            Class::Replica
+            ClientType::Replica
         } else if client.has(flag::PUBSUB) {
-            Class::Pubsub
+            ClientType::Pubsub
         } else {
-            Class::Normal
+            ClientType::Normal
         };
         self == class
     }

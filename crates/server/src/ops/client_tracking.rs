@@ -1,9 +1,9 @@
 //! CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: <https://redis.io/docs/latest/commands/client-tracking/>
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::CommandError;
 use redoubt_engine::client::flag;
-use redoubt_engine::session::{TrackingState, Wanted};
+use redoubt_engine::session::{TrackingMode, TrackingState};
 
 const SWITCH: &str =
     "before disabling tracking for this client, and then re-enabling it with a different mode.";
@@ -13,7 +13,7 @@ fn refused(text: &str) -> CommandError {
 }
 
 #[derive(Default)]
-struct Options {
+struct TrackingOptions {
     redirect: u64,
     prefixes: Vec<Vec<u8>>,
     broadcast: bool,
@@ -22,9 +22,9 @@ struct Options {
     no_loop: bool,
 }
 
-impl Options {
-    fn parse(call: &Call<'_, '_>) -> Result<Options, CommandError> {
-        let mut options = Options::default();
+impl TrackingOptions {
+    fn parse(call: &ServerCall<'_, '_>) -> Result<TrackingOptions, CommandError> {
+        let mut options = TrackingOptions::default();
         let mut cursor = call.args.cursor(3);
         while !cursor.is_done() {
             if cursor.remaining() > 1 && cursor.token("REDIRECT") {
@@ -52,13 +52,13 @@ impl Options {
         Ok(options)
     }
 
-    /// What becomes of a client that tracks already, or not.
+    /// Validates the options and merges them with the client's current tracking state, if any.
     fn join(self, before: Option<&TrackingState>) -> Result<TrackingState, CommandError> {
         let wanted = before.map(|state| state.wanted);
         if !self.broadcast && !self.prefixes.is_empty() {
             return Err(refused("PREFIX option requires BCAST mode to be enabled"));
         }
-        if wanted.is_some_and(|wanted| (wanted == Wanted::Broadcast) != self.broadcast) {
+        if wanted.is_some_and(|wanted| (wanted == TrackingMode::Broadcast) != self.broadcast) {
             return Err(refused(&format!("You can't switch BCAST mode on/off {SWITCH}")));
         }
         if self.broadcast && (self.opt_in || self.opt_out) {
@@ -67,7 +67,8 @@ impl Options {
         if self.opt_in && self.opt_out {
             return Err(refused("You can't specify both OPTIN mode and OPTOUT mode"));
         }
-        if (self.opt_in && wanted == Some(Wanted::OptOut)) || (self.opt_out && wanted == Some(Wanted::OptIn))
+        if (self.opt_in && wanted == Some(TrackingMode::OptOut))
+            || (self.opt_out && wanted == Some(TrackingMode::OptIn))
         {
             return Err(refused(&format!("You can't switch OPTIN/OPTOUT mode {SWITCH}")));
         }
@@ -78,10 +79,10 @@ impl Options {
             prefixes.push(Vec::new());
         }
         let wanted = match self {
-            Options { broadcast: true, .. } => Wanted::Broadcast,
-            Options { opt_in: true, .. } => Wanted::OptIn,
-            Options { opt_out: true, .. } => Wanted::OptOut,
-            _ => Wanted::Read,
+            TrackingOptions { broadcast: true, .. } => TrackingMode::Broadcast,
+            TrackingOptions { opt_in: true, .. } => TrackingMode::OptIn,
+            TrackingOptions { opt_out: true, .. } => TrackingMode::OptOut,
+            _ => TrackingMode::Read,
         };
         let (no_loop, redirect) = (self.no_loop, self.redirect);
         Ok(TrackingState { wanted, no_loop, redirect, prefixes, is_told: false })
@@ -108,8 +109,8 @@ fn check_prefixes(known: &[Vec<u8>], new: &[Vec<u8>]) -> Result<(), CommandError
     Ok(())
 }
 
-pub(super) fn tracking(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
-    let options = Options::parse(call)?;
+pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
+    let options = TrackingOptions::parse(call)?;
     if call.args.is(2, "ON") {
         let state = options.join(call.session.tracking())?;
         call.session.track(Some(state));
@@ -122,7 +123,7 @@ pub(super) fn tracking(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-pub(super) fn caching(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+pub(super) fn caching(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let yes = call.args.is(2, "YES");
     if call.session.tracking().is_some() && !yes && !call.args.is(2, "NO") {
         return Err(CommandError::Syntax);
@@ -132,22 +133,22 @@ pub(super) fn caching(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-pub(super) fn redirection(call: &mut Call<'_, '_>) {
+pub(super) fn redirection(call: &mut ServerCall<'_, '_>) {
     let redirect = call.session.tracking().map_or(-1, |state| state.redirect as i64);
     call.reply().int(redirect);
 }
 
-pub(super) fn info(call: &mut Call<'_, '_>) {
+pub(super) fn info(call: &mut ServerCall<'_, '_>) {
     let state = call.session.tracking().cloned();
     let mut flags = vec![if state.is_some() { "on" } else { "off" }];
     if let Some(state) = &state {
         flags.extend(match (state.wanted, state.is_told) {
-            (Wanted::Read, _) => &[][..],
-            (Wanted::Broadcast, _) => &["bcast"],
-            (Wanted::OptIn, false) => &["optin"],
-            (Wanted::OptIn, true) => &["optin", "caching-yes"],
-            (Wanted::OptOut, false) => &["optout"],
-            (Wanted::OptOut, true) => &["optout", "caching-no"],
+            (TrackingMode::Read, _) => &[][..],
+            (TrackingMode::Broadcast, _) => &["bcast"],
+            (TrackingMode::OptIn, false) => &["optin"],
+            (TrackingMode::OptIn, true) => &["optin", "caching-yes"],
+            (TrackingMode::OptOut, false) => &["optout"],
+            (TrackingMode::OptOut, true) => &["optout", "caching-no"],
         });
         if state.no_loop {
             flags.push("noloop");

@@ -1,17 +1,17 @@
 //! CONFIG GET, SET, RESETSTAT, REWRITE, HELP. <https://redis.io/docs/latest/commands/config/>
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::operation::ConfigOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, ConfigError};
 use redoubt_deployment::settings::change;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_resp::Reply;
 use std::sync::Arc;
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: ConfigOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConfigOp) -> OpResult {
     let shared = call.shared;
     match op {
         ConfigOp::Get => get(&shared.config.read(), call.args, &mut call.reply()),
@@ -39,7 +39,7 @@ fn get(config: &Config, args: &Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// CONFIG SET. Where failover is built in, settings of the whole deployment are agreed on first, and the client waits.
-fn set(call: &mut Call<'_, '_>) -> Outcome {
+fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     if let Some(outcome) = call.job_answered() {
         return outcome;
@@ -91,8 +91,8 @@ fn rewrite(config: &Config) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Whether the client is on this machine.
-pub(super) fn is_local(call: &Call<'_, '_>) -> bool {
+/// True if the client is on this machine.
+pub(super) fn is_local(call: &ServerCall<'_, '_>) -> bool {
     let ip = call.client().addr.parse::<std::net::SocketAddr>().map(|addr| addr.ip().to_canonical());
     call.client().has(flag::UNIX) || call.client().has(flag::EMBEDDING) || ip.is_ok_and(|ip| ip.is_loopback())
 }

@@ -1,14 +1,14 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, QUIT, RESET, READONLY, READWRITE, and TIME.
 
-use super::Call;
+use super::ServerCall;
 use crate::info::mode;
-use redoubt_acl::Context;
+use redoubt_acl::DenialContext;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
 use redoubt_deployment::reported_role;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::announced;
 use redoubt_links::ReportedRole;
 use redoubt_resp::Reply;
@@ -20,7 +20,7 @@ const NO_PASSWORD: CommandError = CommandError::text(
     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
 );
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: ConnectionOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ConnectionOp) -> OpResult {
     match op {
         ConnectionOp::Ping => return ping(call).map(|()| RunStatus::Done),
         ConnectionOp::Echo => {
@@ -50,7 +50,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: ConnectionOp) -> Outcome {
     Ok(RunStatus::Done)
 }
 
-fn ping(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn ping(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     if call.session.is_stream() && args.len() == 2 {
         // A PING of a stream may be a record.
@@ -71,7 +71,7 @@ fn ping(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn auth(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn auth(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let (user, password) = match args.len() {
         2 if call.shared.acl.users().default_user().needs_no_password() => return Err(NO_PASSWORD),
@@ -82,7 +82,7 @@ fn auth(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     log_in(call, user, password)
 }
 
-fn log_in(call: &mut Call<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), CommandError> {
+fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     if shared.ha.is_some() && shared.replication.nodes().accepts(name, password) {
         call.session.set_authenticated(true);
@@ -98,7 +98,8 @@ fn log_in(call: &mut Call<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), C
     }
     let users = shared.acl.users();
     let Some(user) = users.get(name).filter(|user| user.accepts(password)) else {
-        let place = if call.session.multi().is_some() { Context::Multi } else { Context::Toplevel };
+        let place =
+            if call.session.multi().is_some() { DenialContext::Multi } else { DenialContext::Toplevel };
         shared.acl.refused(call.client(), ("auth", place), call.args.get(0), name);
         // Another node relays a client that is not who it was: it must not go on as somebody else.
         call.forwarding.is_refused = true;
@@ -118,7 +119,7 @@ fn log_in(call: &mut Call<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), C
     Ok(())
 }
 
-fn hello(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn hello(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let mut cursor = args.cursor(1);
     let mut version = if call.session.resp3() { 3 } else { 2 };
@@ -163,7 +164,7 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn greet(call: &mut Call<'_, '_>) {
+fn greet(call: &mut ServerCall<'_, '_>) {
     let shared = call.shared;
     let id = call.client().id as i64;
     let (resp3, sentinel) = (call.session.resp3(), call.session.is_sentinel());
@@ -192,7 +193,7 @@ fn greet(call: &mut Call<'_, '_>) {
 }
 
 /// CLIENT SETNAME: printable ASCII without blanks; empty takes the name away.
-pub(super) fn set_name(call: &mut Call<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
+pub(super) fn set_name(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
     if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Err(CommandError::text(
             "ERR Client names cannot contain spaces, newlines or special characters.",
@@ -203,7 +204,7 @@ pub(super) fn set_name(call: &mut Call<'_, '_>, name: &[u8]) -> Result<(), Comma
 }
 
 /// READONLY and READWRITE: whether reads are answered by this node although it is not the primary.
-fn read_here(call: &mut Call<'_, '_>, on: bool) -> Result<(), CommandError> {
+fn read_here(call: &mut ServerCall<'_, '_>, on: bool) -> Result<(), CommandError> {
     let shared = call.shared;
     if shared.ha.is_none() {
         return Err(CommandError::NO_CLUSTER);
@@ -213,7 +214,7 @@ fn read_here(call: &mut Call<'_, '_>, on: bool) -> Result<(), CommandError> {
 }
 
 /// RESET: back to the state of a new connection, save for what other nodes have to do with it.
-fn reset(call: &mut Call<'_, '_>) {
+fn reset(call: &mut ServerCall<'_, '_>) {
     let is_known = call.client().has(flag::EMBEDDING);
     let is_surplus = call.client().has(flag::SURPLUS);
     call.session.reset(is_known || (call.shared.acl.is_open() && !is_surplus), call.batch.output);

@@ -2,12 +2,12 @@
 //!
 //! Subcommands and replies: the output of `DEBUG HELP` of redis-server.
 
-use super::Call;
+use super::ServerCall;
 use super::config::is_local;
-use crate::load::{self, Reload};
+use crate::load::{self, ReloadOptions};
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Allow;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_links::digest::Digest;
 use redoubt_resp::Reply;
@@ -63,7 +63,7 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-pub(super) fn run(call: &mut Call<'_, '_>) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>) -> OpResult {
     let shared = call.shared;
     let allowed = match call.batch.values.enable_debug_command {
         Allow::Yes => true,
@@ -88,8 +88,8 @@ pub(super) fn run(call: &mut Call<'_, '_>) -> Outcome {
     outcome.map(|()| RunStatus::Done)
 }
 
-/// What another thread does while the client waits; `None` for everything else.
-fn background(call: &mut Call<'_, '_>) -> Result<Option<RunStatus>, CommandError> {
+/// Runs the subcommands that work on another thread while the client waits; `None` for all others.
+fn background(call: &mut ServerCall<'_, '_>) -> Result<Option<RunStatus>, CommandError> {
     let args = call.args;
     if let Some(outcome) = call.session.job_done() {
         outcome?;
@@ -112,7 +112,7 @@ fn background(call: &mut Call<'_, '_>) -> Result<Option<RunStatus>, CommandError
     })))
 }
 
-fn subcommand(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn subcommand(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     let word = args.get(1).to_ascii_lowercase();
     match (word.as_slice(), args.len()) {
@@ -151,7 +151,7 @@ fn subcommand(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn digest(call: &mut Call<'_, '_>) {
+fn digest(call: &mut ServerCall<'_, '_>) {
     let shared = call.shared;
     let before = call.batch.ctx.txn.db();
     let mut sum = Digest::default();
@@ -163,7 +163,7 @@ fn digest(call: &mut Call<'_, '_>) {
     call.reply().simple(&sum.hex());
 }
 
-fn digest_value(call: &mut Call<'_, '_>) {
+fn digest_value(call: &mut ServerCall<'_, '_>) {
     let args = call.args;
     call.reply().array(args.len() - 2);
     for key in args.rest(2) {
@@ -173,7 +173,7 @@ fn digest_value(call: &mut Call<'_, '_>) {
     }
 }
 
-fn object(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn object(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let key = call.batch.ctx.key(args.get(2));
     let address = call.batch.ctx.txn.peek(&key).map(address).ok_or(CommandError::NoSuchKey)?;
@@ -187,7 +187,7 @@ fn object(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn populate(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn populate(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let not_negative = |at: usize| usize::try_from(args.int(at)?).map_err(|_| CommandError::NotPositive);
     let count = not_negative(2)?;
@@ -212,7 +212,7 @@ fn populate(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-pub(super) fn lolwut(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+pub(super) fn lolwut(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     if args.len() >= 3 && args.is(1, "VERSION") {
         args.int(2)?;
@@ -222,8 +222,8 @@ pub(super) fn lolwut(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn reload_options(words: &[&[u8]]) -> Result<Reload, CommandError> {
-    let mut how = Reload { save: true, flush: true, merge: false };
+fn reload_options(words: &[&[u8]]) -> Result<ReloadOptions, CommandError> {
+    let mut how = ReloadOptions { save: true, flush: true, merge: false };
     for word in words {
         match word.to_ascii_lowercase().as_slice() {
             b"merge" => how.merge = true,
@@ -240,7 +240,7 @@ fn help(reply: &mut Reply<'_>) {
     HELP.iter().for_each(|line| reply.simple(line));
 }
 
-/// Where the value, or its larger part, stands in memory.
+/// Returns the memory address of a value, or of its larger part.
 fn address(value: ValueRef<'_>) -> usize {
     match value {
         ValueRef::Str(Str::Int(_)) => 0,

@@ -1,14 +1,14 @@
 //! Planned changes of primary, as FAILOVER and CLUSTER FAILOVER ask for them in a deployment.
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::CommandError;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;
 
 /// A planned change of primary where failover is built in: any node may be asked. OK says that another leads, and in a transaction, which
 /// cannot wait, that it has begun.
-pub(super) fn fail_over_to(call: &mut Call<'_, '_>, to: Option<NodeId>) -> Outcome {
+pub(super) fn fail_over_to(call: &mut ServerCall<'_, '_>, to: Option<NodeId>) -> OpResult {
     let Some(ha) = &call.shared.ha else { return Err(CommandError::NO_CLUSTER) };
     let refused = |why: String| CommandError::owned(format!("ERR {why}"));
     ha.view().may_fail_over(to).map_err(refused)?;

@@ -1,9 +1,9 @@
 //! HOTKEYS: <https://redis.io/docs/latest/commands/hotkeys/>
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::operation::HotkeysOp;
 use redoubt_commands::{Args, CommandError};
-use redoubt_engine::hotkeys::{Options, Report};
+use redoubt_engine::hotkeys::{HotKeysOptions, HotKeysReport};
 use redoubt_resp::Reply;
 use redoubt_store::SLOTS;
 use redoubt_system::process::{Whose, cpu_seconds};
@@ -12,7 +12,7 @@ use redoubt_system::process::{Whose, cpu_seconds};
 const COUNT: usize = 10;
 const COUNT_MAX: usize = 64;
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: HotkeysOp) -> Result<(), CommandError> {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: HotkeysOp) -> Result<(), CommandError> {
     let (hotkeys, now_ms) = (&call.shared.hotkeys, call.batch.ctx.now_ms());
     match op {
         HotkeysOp::Start => {
@@ -46,13 +46,13 @@ fn cpu_ms() -> [u64; 2] {
 }
 
 /// METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]
-fn parse(args: &Args<'_>, in_cluster: bool) -> Result<Options, CommandError> {
+fn parse(args: &Args<'_>, in_cluster: bool) -> Result<HotKeysOptions, CommandError> {
     let mut words = args.cursor(2);
     if !words.token("metrics") {
         return Err(CommandError::text("ERR METRICS parameter is required"));
     }
     let metrics = words.int()?;
-    let mut options = Options {
+    let mut options = HotKeysOptions {
         by_time: false,
         by_bytes: false,
         count: COUNT,
@@ -126,7 +126,7 @@ fn keys(found: &[(Box<[u8]>, u64)], unit: u64, reply: &mut Reply<'_>) {
     }
 }
 
-fn answer(report: &Report, reply: &mut Reply<'_>) {
+fn answer(report: &HotKeysReport, reply: &mut Reply<'_>) {
     const NANOS_PER_MICRO: u64 = 1000;
     let options = &report.options;
     let (in_slots, samples) = (!options.slots.is_empty(), options.sample > 1);

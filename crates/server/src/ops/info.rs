@@ -1,25 +1,30 @@
 //! INFO. <https://redis.io/docs/latest/commands/info/>
 
-use super::Call;
-use crate::info::{Facts, KeyCount, counts_keys, report};
+use super::ServerCall;
+use crate::info::{InfoContext, KeyCount, counts_keys, report};
 use redoubt_commands::CommandError;
 use redoubt_engine::core::Core;
 use redoubt_store::Txn;
 
-pub(super) fn run(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+pub(super) fn run(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let text = text(call, call.args.rest(1), call.session.is_sentinel());
     call.reply().verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 /// The text of sections, of this server or of its Sentinel.
-pub(super) fn text(call: &mut Call<'_, '_>, sections: &[&[u8]], sentinel: bool) -> String {
+pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: bool) -> String {
     let keys = match sentinel || !counts_keys(sections) {
         true => Vec::new(),
         false => count_keys(&mut call.batch.ctx.txn, call.shared),
     };
-    let facts =
-        Facts { shared: call.shared, values: call.batch.values, keys, clock: call.batch.clock, sentinel };
+    let facts = InfoContext {
+        shared: call.shared,
+        values: call.batch.values,
+        keys,
+        clock: call.batch.clock,
+        sentinel,
+    };
     report(&facts, sections)
 }
 

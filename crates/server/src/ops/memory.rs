@@ -1,8 +1,8 @@
 //! MEMORY, but for MEMORY USAGE: <https://redis.io/docs/latest/commands/memory-stats/>
 
-use super::Call;
+use super::ServerCall;
 use super::info::count_keys;
-use crate::info::{Allocator, ratio, resident_bytes};
+use crate::info::{AllocatorStats, ratio, resident_bytes};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::MemoryOp;
 use redoubt_engine::memory::purge;
@@ -11,8 +11,8 @@ use redoubt_resp::Reply;
 /// Below this there is too little to judge, bytes.
 const DOCTOR_BYTES_MIN: u64 = 5 * 1024 * 1024;
 
-/// What MEMORY STATS and DOCTOR look at, bytes.
-struct Figures {
+/// Inputs of MEMORY STATS and MEMORY DOCTOR, bytes.
+struct MemoryStats {
     used: u64,
     peak: u64,
     startup: u64,
@@ -20,12 +20,12 @@ struct Figures {
     backlog: u64,
     rss: u64,
     keys: u64,
-    /// What waits for the append-only file.
+    /// Bytes queued for the append-only file.
     append_only: u64,
-    allocator: Allocator,
+    allocator: AllocatorStats,
 }
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: MemoryOp) -> Result<(), CommandError> {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: MemoryOp) -> Result<(), CommandError> {
     match op {
         MemoryOp::Stats => {
             let figures = figures(call);
@@ -47,12 +47,12 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: MemoryOp) -> Result<(), CommandEr
     Ok(())
 }
 
-fn figures(call: &mut Call<'_, '_>) -> Figures {
+fn figures(call: &mut ServerCall<'_, '_>) -> MemoryStats {
     let shared = call.shared;
     let memory = &shared.memory;
     let keys = count_keys(&mut call.batch.ctx.txn, shared);
     let used = memory.measured();
-    Figures {
+    MemoryStats {
         used,
         peak: memory.peak(),
         startup: memory.startup().min(used),
@@ -61,11 +61,11 @@ fn figures(call: &mut Call<'_, '_>) -> Figures {
         rss: resident_bytes(),
         keys: keys.iter().map(|count| count.keys as u64).sum(),
         append_only: shared.aof.waiting_bytes(),
-        allocator: Allocator::read(),
+        allocator: AllocatorStats::read(),
     }
 }
 
-impl Figures {
+impl MemoryStats {
     fn overhead(&self) -> u64 {
         (self.startup + self.clients + self.backlog).min(self.used)
     }
@@ -73,7 +73,7 @@ impl Figures {
 
 /// The fields of Redis that mean something here. Tables of the keyspace count as data, so there are no sections of single
 /// databases.
-fn write_stats(figures: &Figures, reply: &mut Reply<'_>) {
+fn write_stats(figures: &MemoryStats, reply: &mut Reply<'_>) {
     let dataset = figures.used - figures.overhead();
     let net = figures.used - figures.startup;
     let allocator = &figures.allocator;
@@ -126,7 +126,7 @@ fn write_stats(figures: &Figures, reply: &mut Reply<'_>) {
 }
 
 /// Advice in words; the limits are those Redis's doctor uses.
-fn diagnosis(figures: &Figures) -> String {
+fn diagnosis(figures: &MemoryStats) -> String {
     if figures.used < DOCTOR_BYTES_MIN {
         return "Too little memory is in use to judge. Ask again when there is data.\n".to_owned();
     }

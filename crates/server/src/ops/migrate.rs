@@ -2,7 +2,7 @@
 //!
 //! Clients go on meanwhile. A key is removed here once the other server has it as it is; if it has changed since, it is sent again.
 
-use super::{Call, cluster};
+use super::{ServerCall, cluster};
 use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_clock::unix_ms;
 use redoubt_commands::{Args, CommandError};
@@ -10,7 +10,7 @@ use redoubt_config::host_and_port;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::View;
 use redoubt_engine::foreign::remove_if;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_persistence::rdb;
 use redoubt_store::{Key, Txn, WatchMark, slot_of};
@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 
-/// How often a key is sent while clients may change it.
+/// Maximum number of times a key is sent while clients may change it.
 const TRIES: usize = 10;
 
-/// What is asked for.
-struct Request {
+/// Parsed arguments of MIGRATE.
+struct MigrateArgs {
     host: String,
     port: u16,
     db: i64,
@@ -35,12 +35,12 @@ struct Request {
     keys: Vec<Box<[u8]>>,
 }
 
-impl Request {
-    fn parse(args: &Args<'_>) -> Result<Request, CommandError> {
+impl MigrateArgs {
+    fn parse(args: &Args<'_>) -> Result<MigrateArgs, CommandError> {
         let text = |at: usize| String::from_utf8_lossy(args.get(at)).into_owned();
         let port = u16::try_from(args.int(2)?).map_err(|_| CommandError::text("ERR Invalid port"))?;
         let (db, timeout) = (args.int(4)?, args.int(5)?);
-        let mut request = Request {
+        let mut request = MigrateArgs {
             host: text(1),
             port,
             db,
@@ -80,11 +80,11 @@ impl Request {
     }
 }
 
-pub(super) fn run(call: &mut Call<'_, '_>) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
-    let mut request = Request::parse(call.args)?;
+    let mut request = MigrateArgs::parse(call.args)?;
     let (shared, db) = (Arc::clone(call.shared), call.session.db());
     let is_there = |name: &[u8]| {
         shared.look_at(slot_of(name), db, |txn| {
@@ -108,7 +108,7 @@ pub(super) fn run(call: &mut Call<'_, '_>) -> Outcome {
 
 /// Tools that move a slot key by key have said so before. The whole slot moves with the first of them, so that no client ever meets
 /// half of one.
-fn whole_slot(shared: &Shared, request: &Request) -> Option<(u16, NodeId)> {
+fn whole_slot(shared: &Shared, request: &MigrateArgs) -> Option<(u16, NodeId)> {
     let view = shared.ha.as_ref()?.view();
     let slot = slot_of(request.keys.first()?);
     let target = shared.jobs.queue().announced(slot).filter(|_| !request.copy)?;
@@ -121,7 +121,7 @@ fn whole_slot(shared: &Shared, request: &Request) -> Option<(u16, NodeId)> {
     Some((slot, target))
 }
 
-fn send_all(shared: &Shared, db: usize, request: &Request) -> Result<(), CommandError> {
+fn send_all(shared: &Shared, db: usize, request: &MigrateArgs) -> Result<(), CommandError> {
     let failed = |error: std::io::Error| CommandError::owned(format!("IOERR error or timeout: {error}"));
     let mut client =
         Client::connect_over(shared.tls.to_nodes(), &request.host, request.port, request.patience)
@@ -152,7 +152,7 @@ fn send(
     shared: &Shared,
     db: usize,
     name: &[u8],
-    request: &Request,
+    request: &MigrateArgs,
     client: &mut Client,
 ) -> Result<(), CommandError> {
     let slot = slot_of(name);
@@ -188,17 +188,17 @@ fn send(
     sent
 }
 
-/// When a key expires, and what RESTORE takes, in a version that old servers read, too. Nothing if it is gone.
-type Packed = Option<(Option<i64>, Vec<u8>)>;
+/// A key's expiry and its RESTORE payload, in a version that old servers read too. `None` if the key is gone.
+type DumpedKey = Option<(Option<i64>, Vec<u8>)>;
 
-fn pack(txn: &mut Txn<'_>, key: &Key<'_>) -> Result<Packed, CommandError> {
+fn pack(txn: &mut Txn<'_>, key: &Key<'_>) -> Result<DumpedKey, CommandError> {
     let expire_ms = txn.expire_at(key).flatten();
     let value = txn.peek(key).map(|value| rdb::dump_as(value, rdb::VERSION_MIN_WRITTEN)).transpose();
     let value = value.map_err(|error| CommandError::owned(format!("ERR {error}")))?;
     Ok(value.map(|value| (expire_ms, value)))
 }
 
-fn restore(client: &mut Client, name: &[u8], packed: Packed, replace: bool) -> Result<(), CommandError> {
+fn restore(client: &mut Client, name: &[u8], packed: DumpedKey, replace: bool) -> Result<(), CommandError> {
     let Some((expire_ms, value)) = packed else { return Ok(()) };
     let ttl = expire_ms.map_or(0, |at| (at - unix_ms()).max(1)).to_string();
     let mut words: Vec<&[u8]> = vec![b"RESTORE", name, ttl.as_bytes(), &value];

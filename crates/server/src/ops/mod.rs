@@ -28,13 +28,13 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
-use redoubt_engine::session::{Batch, Outcome, RunStatus, Session};
+use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
 use redoubt_links::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;
 
 /// A server command that is running, and everything that it may use.
-pub(crate) struct Call<'r, 'b> {
+pub(crate) struct ServerCall<'r, 'b> {
     pub(crate) shared: &'r Arc<Shared>,
     pub(crate) replica: &'r mut ReplicaState,
     pub(crate) forwarding: &'r mut ForwardingState,
@@ -43,7 +43,7 @@ pub(crate) struct Call<'r, 'b> {
     pub(crate) batch: &'r mut Batch<'b>,
 }
 
-impl Call<'_, '_> {
+impl ServerCall<'_, '_> {
     /// The writer of the answer.
     fn reply(&mut self) -> Reply<'_> {
         self.session.reply(self.batch)
@@ -55,7 +55,7 @@ impl Call<'_, '_> {
     }
 
     /// For commands that wait for another thread: the answer, once that thread has finished its work.
-    fn job_answered(&mut self) -> Option<Outcome> {
+    fn job_answered(&mut self) -> Option<OpResult> {
         let outcome = self.session.job_done()?;
         Some(outcome.map(|()| {
             self.reply().ok();
@@ -65,7 +65,7 @@ impl Call<'_, '_> {
 }
 
 /// Runs a server command.
-pub(crate) fn run(op: ServerOp, call: &mut Call<'_, '_>) -> Outcome {
+pub(crate) fn run(op: ServerOp, call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     let values = call.batch.values;
     let outcome: Result<(), CommandError> = match op {
@@ -94,7 +94,7 @@ pub(crate) fn run(op: ServerOp, call: &mut Call<'_, '_>) -> Outcome {
     outcome.map(|()| RunStatus::Done)
 }
 
-/// Whether a server command reads keys, and so has to wait for a script that has locked them.
+/// True if a server command reads keys, and so has to wait for a script that has locked them.
 pub(crate) fn looks_at_keys(op: ServerOp, args: &Args<'_>) -> bool {
     !matches!(op, ServerOp::Info) || crate::info::counts_keys(args.rest(1))
 }

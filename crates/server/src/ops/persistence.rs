@@ -1,11 +1,11 @@
 //! SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, SHUTDOWN: <https://redis.io/docs/latest/commands/?group=server>
 
-use super::Call;
+use super::ServerCall;
 use crate::shutdown::{self, Shutdown, shut_down};
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PersistenceOp;
-use redoubt_engine::session::{Outcome, RunStatus};
-use redoubt_files::aof::rewrite::{self, NotBegun};
+use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_files::aof::rewrite::{self, RewriteStartError};
 use redoubt_files::snapshot::{self, Busy, Purpose};
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const NOT_REWRITTEN: CommandError = CommandError::text(
     "ERR Can't execute an AOF background rewriting. Please check the server logs for more information.",
 );
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: PersistenceOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PersistenceOp) -> OpResult {
     let shared = call.shared;
     match op {
         PersistenceOp::Bgrewriteaof => bgrewriteaof(call)?,
@@ -38,7 +38,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: PersistenceOp) -> Outcome {
 }
 
 /// SAVE: the client waits, others go on.
-fn save(call: &mut Call<'_, '_>) -> Outcome {
+fn save(call: &mut ServerCall<'_, '_>) -> OpResult {
     let shared = Arc::clone(call.shared);
     if let Some(outcome) = call.job_answered() {
         return outcome;
@@ -49,7 +49,7 @@ fn save(call: &mut Call<'_, '_>) -> Outcome {
     Ok(call.session.wait_for("save", move || snapshot::save(&shared).map_err(|_| NOT_SAVED)))
 }
 
-fn bgsave(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn bgsave(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     let schedule = match args.rest(1) {
         [] => false,
@@ -81,7 +81,7 @@ fn bgsave(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// BGSAVE CANCEL: <https://valkey.io/commands/bgsave/>
-fn cancel(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn cancel(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let snapshots = &call.shared.snapshots;
     if snapshots.cancel_save() {
         call.reply().simple("Background saving cancelled");
@@ -94,7 +94,7 @@ fn cancel(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// SHUTDOWN: the client waits until the data is saved, if it is to be.
-fn shutdown(call: &mut Call<'_, '_>) -> Outcome {
+fn shutdown(call: &mut ServerCall<'_, '_>) -> OpResult {
     let args = call.args;
     match call.session.job_done() {
         Some(Ok(())) => return Ok(RunStatus::Close),
@@ -140,7 +140,7 @@ fn shutdown(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 /// True if this node is the primary of slots: they have none after it stops, until a replica takes over.
-fn serves_slots(call: &Call<'_, '_>) -> bool {
+fn serves_slots(call: &ServerCall<'_, '_>) -> bool {
     let Some(ha) = call.shared.ha.as_ref().filter(|_| call.batch.values.ha.cluster.enabled) else {
         return false;
     };
@@ -150,23 +150,23 @@ fn serves_slots(call: &Call<'_, '_>) -> bool {
 }
 
 /// BGREWRITEAOF: begins a rewrite; after another snapshot, or the transaction it is part of.
-fn bgrewriteaof(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn bgrewriteaof(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let shared = call.shared;
     let running = shared.snapshots.running().map(|running| running.purpose);
     // Parking is off within EXEC.
     let begun = match running {
-        Some(purpose) => Err(NotBegun::Busy(purpose)),
-        None if !call.batch.ctx.may_block => Err(NotBegun::Busy(Purpose::Save)),
+        Some(purpose) => Err(RewriteStartError::Busy(purpose)),
+        None if !call.batch.ctx.may_block => Err(RewriteStartError::Busy(Purpose::Save)),
         None => rewrite::begin(shared).map(drop),
     };
     match begun {
         Ok(()) => call.reply().simple("Background append only file rewriting started"),
-        Err(NotBegun::Busy(Purpose::Rewrite)) => return Err(REWRITES),
-        Err(NotBegun::Busy(_)) => {
+        Err(RewriteStartError::Busy(Purpose::Rewrite)) => return Err(REWRITES),
+        Err(RewriteStartError::Busy(_)) => {
             shared.aof.schedule_rewrite_at_once();
             call.reply().simple("Background append only file rewriting scheduled");
         }
-        Err(NotBegun::Failed) => return Err(NOT_REWRITTEN),
+        Err(RewriteStartError::Failed) => return Err(NOT_REWRITTEN),
     }
     Ok(())
 }

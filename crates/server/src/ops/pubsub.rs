@@ -1,12 +1,12 @@
 //! SUBSCRIBE and its kin, PUBLISH, PUBSUB, MONITOR: <https://redis.io/docs/latest/commands/?group=pubsub>
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::PubsubOp;
 use redoubt_engine::client::flag;
 use redoubt_engine::pubsub::ChannelKind;
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: PubsubOp) -> Result<(), CommandError> {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), CommandError> {
     let shared = call.shared;
     // Inside a transaction: what happened before this command is told before it.
     call.session.tell_events(&mut call.batch.ctx);
@@ -30,7 +30,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: PubsubOp) -> Result<(), CommandEr
     Ok(())
 }
 
-fn subscribe(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) {
+fn subscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
     for name in call.args.rest(1) {
         let count = call.session.subscribe(kind, name);
         confirm(call, word, Some(name), count);
@@ -38,7 +38,7 @@ fn subscribe(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) {
     call.session.settle_subscriptions();
 }
 
-fn unsubscribe(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) {
+fn unsubscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
     let args = call.args;
     let all = if args.len() == 1 { call.session.subscriptions(kind) } else { Vec::new() };
     let names: Vec<&[u8]> =
@@ -54,11 +54,11 @@ fn unsubscribe(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) {
     call.session.settle_subscriptions();
 }
 
-fn confirm(call: &mut Call<'_, '_>, word: &str, name: Option<&[u8]>, count: usize) {
+fn confirm(call: &mut ServerCall<'_, '_>, word: &str, name: Option<&[u8]>, count: usize) {
     redoubt_engine::pubsub::confirm(&mut call.reply(), word, name, count);
 }
 
-fn channels(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) -> Result<(), CommandError> {
+fn channels(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     if args.len() > 3 {
         return Err(CommandError::owned(format!(
@@ -73,7 +73,7 @@ fn channels(call: &mut Call<'_, '_>, kind: ChannelKind, word: &str) -> Result<()
     Ok(())
 }
 
-fn numsub(call: &mut Call<'_, '_>, kind: ChannelKind) {
+fn numsub(call: &mut ServerCall<'_, '_>, kind: ChannelKind) {
     let (shared, args) = (call.shared, call.args);
     let channels = args.rest(2);
     let mut reply = call.reply();
@@ -85,7 +85,7 @@ fn numsub(call: &mut Call<'_, '_>, kind: ChannelKind) {
 }
 
 /// A client that monitors already is not answered, as in Redis.
-fn monitor(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn monitor(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let shared = call.shared;
     if !call.batch.ctx.may_block {
         return Err(CommandError::text("ERR MONITOR isn't allowed for DENY BLOCKING client"));

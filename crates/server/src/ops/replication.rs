@@ -1,6 +1,6 @@
 //! REPLCONF, PSYNC, SYNC, REPLICAOF, ROLE, WAIT, WAITAOF, FAILOVER: <https://redis.io/docs/latest/commands/?group=server>
 
-use super::Call;
+use super::ServerCall;
 use super::failover::fail_over_to;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::operation::ReplicationOp;
@@ -11,21 +11,21 @@ use redoubt_deployment::ha::{FOLLOW, Ha, agree};
 use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
-use redoubt_engine::session::{Outcome, ReplyMode, RunStatus};
+use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_links::{
-    FailoverRequest, Follow, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, ReportedRole, WaitOutcome, Waiting, Wanted,
-    alike,
+    FailoverRequest, NO_APPEND_ONLY_FILE, NOT_A_REPLICA, PendingWait, ReplicaofOutcome, ReportedRole,
+    WaitCondition, WaitOutcome, alike,
 };
-use redoubt_replication::Ask;
 use redoubt_replication::NodeCommand;
+use redoubt_replication::ReplconfAction;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
 const NO_LINK: CommandError =
     CommandError::text("NOMASTERLINK Can't SYNC while not connected with my master");
-/// Of a server whose role the control plane decides.
+/// Error for REPLICAOF on a server whose role the control plane decides.
 const MANAGED: CommandError =
     CommandError::text("ERR REPLICAOF not allowed while high availability is on: use FAILOVER");
 const NO_REPLICAOF: CommandError = CommandError::text("ERR REPLICAOF not allowed in cluster mode.");
@@ -35,7 +35,7 @@ const PENDING: CommandError = CommandError::text("ERR SYNC and PSYNC are invalid
 const WAIT_ON_REPLICA: &str = "cannot be used with replica instances. Please also note that since Redis 4.0 if a replica \
     is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.";
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: ReplicationOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ReplicationOp) -> OpResult {
     let args = call.args;
     match op {
         ReplicationOp::Replconf => return replconf(call),
@@ -60,7 +60,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: ReplicationOp) -> Outcome {
     Ok(RunStatus::Done)
 }
 
-fn replconf(call: &mut Call<'_, '_>) -> Outcome {
+fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     if call.session.is_stream() {
         if args.len() > 1 && args.get(1).eq_ignore_ascii_case(b"getack") {
@@ -80,18 +80,18 @@ fn replconf(call: &mut Call<'_, '_>) -> Outcome {
     }
     let ask = call.replica.peer.replconf(args.rest(1));
     match ask.map_err(|error| CommandError::owned(error.to_string()))? {
-        Ask::Ok => call.reply().ok(),
+        ReplconfAction::Ok => call.reply().ok(),
         // Neither is answered, whoever asks.
-        Ask::Ack { offset, on_disk } => {
+        ReplconfAction::Ack { offset, on_disk } => {
             if let Some(feed) = &call.replica.feed {
                 shared.replication.acknowledged(feed, offset, on_disk);
             }
         }
-        Ask::GetAck => {}
-        Ask::Member(_) if !shared.replication.is_watched() => {
+        ReplconfAction::GetAck => {}
+        ReplconfAction::Member(_) if !shared.replication.is_watched() => {
             return Err(CommandError::text("ERR Unrecognized REPLCONF option: redoubt-member"));
         }
-        Ask::Member(member) => {
+        ReplconfAction::Member(member) => {
             let ours = shared.replication.greet(call.client(), &member);
             let ours = ours.map_err(|stranger| CommandError::owned(format!("ERR {stranger}")))?;
             call.replica.peer.member = Some(member);
@@ -103,7 +103,7 @@ fn replconf(call: &mut Call<'_, '_>) -> Outcome {
 
 /// Runs a command of another node, whose arguments begin at index `first`. Returns nothing if it does not apply to this
 /// server or connection, or is part of a replica's handshake.
-fn from_node(call: &mut Call<'_, '_>, command: NodeCommand, first: usize) -> Option<Outcome> {
+fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
     call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
     let is_filling = call.forwarding.filled.is_some();
@@ -129,14 +129,14 @@ fn from_node(call: &mut Call<'_, '_>, command: NodeCommand, first: usize) -> Opt
     })
 }
 
-/// Whoever connects as a node says which deployment it belongs to.
-fn check_deployment(call: &Call<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
+/// Checks that a connecting node belongs to this deployment.
+fn check_deployment(call: &ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let is_ours = call.shared.ha.as_ref().is_some_and(|ha| ha.is_of(cluster));
     if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node is of another deployment")) }
 }
 
 /// Another node has logged in a client as this user. Who may do everything may also speak for others.
-fn speak_for(call: &mut Call<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
+fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
     let may_do_all = call.session.user().is_none_or(|user| user.may_do_all());
     if !may_do_all && !call.forwarding.speaks_for_others {
         return Err(CommandError::text("NOPERM only a user who may do everything speaks for others"));
@@ -155,7 +155,7 @@ fn speak_for(call: &mut Call<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
 }
 
 /// Another node relays a client on this connection: what cannot be executed here is not carried further.
-fn become_relay(call: &mut Call<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
+fn become_relay(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     check_deployment(call, cluster)?;
     call.forwarding.relay(&shared.forward);
@@ -171,7 +171,7 @@ fn become_relay(call: &mut Call<'_, '_>, cluster: &[u8]) -> Result<(), CommandEr
 }
 
 /// Makes this connection a replica's.
-fn psync(call: &mut Call<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(), CommandError> {
+fn psync(call: &mut ServerCall<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(), CommandError> {
     let shared = call.shared;
     if call.replica.feed.is_some() {
         return Ok(());
@@ -196,7 +196,7 @@ fn psync(call: &mut Call<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(), Com
 }
 
 /// Our primary hands its role over to us: it asks with our common id.
-fn take_over(call: &mut Call<'_, '_>, id: &[u8]) -> Result<(), CommandError> {
+fn take_over(call: &mut ServerCall<'_, '_>, id: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     if shared.replication.is_watched() {
         return Err(MANAGED);
@@ -213,7 +213,7 @@ fn take_over(call: &mut Call<'_, '_>, id: &[u8]) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn failover(call: &mut Call<'_, '_>) -> Outcome {
+fn failover(call: &mut ServerCall<'_, '_>) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -256,7 +256,7 @@ fn failover(call: &mut Call<'_, '_>) -> Outcome {
     Ok(RunStatus::Done)
 }
 
-/// Whom FAILOVER names.
+/// Returns the node that FAILOVER names as its target, if any.
 fn successor(ha: &Ha, request: &FailoverRequest, abort: bool) -> Result<Option<NodeId>, CommandError> {
     if abort || request.force {
         return Err(CommandError::text(
@@ -276,7 +276,7 @@ fn successor(ha: &Ha, request: &FailoverRequest, abort: bool) -> Result<Option<N
 
 /// REPLICAOF. It waits for others who may need partitions that a transaction holds: what that has done so far is told
 /// first, and the rest comes after.
-fn change_role(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn change_role(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let held = call.batch.ctx.txn.held();
     if !held.is_empty() {
         call.session.publish(&mut call.batch.ctx);
@@ -291,7 +291,7 @@ fn change_role(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// REPLICAOF where failover is built in: the whole deployment follows a primary outside of it, or nobody.
-fn follow_outside(call: &mut Call<'_, '_>) -> Outcome {
+fn follow_outside(call: &mut ServerCall<'_, '_>) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -352,7 +352,7 @@ fn read_primary(args: &Args<'_>) -> Result<Option<(String, u16)>, CommandError> 
     Ok(Some((String::from_utf8_lossy(host).into_owned(), port)))
 }
 
-fn replicaof(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn replicaof(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     if shared.replication.is_watched() {
         return Err(MANAGED);
@@ -370,13 +370,13 @@ fn replicaof(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
         return Ok(());
     };
     match shared.replication.follow(shared, &host, port) {
-        Ok(Follow::Changed) => {
+        Ok(ReplicaofOutcome::Changed) => {
             tracing::info!("REPLICAOF {host}:{port} enabled (user request from '{}')", call.client().addr);
             shared.note("replicaof", &format!("{host} {port}"));
             shared.renew();
             call.reply().ok();
         }
-        Ok(Follow::Same) => call.reply().simple("OK Already connected to specified master"),
+        Ok(ReplicaofOutcome::Same) => call.reply().simple("OK Already connected to specified master"),
         Err(error) => {
             return Err(CommandError::owned(format!("ERR the link could not be started: {error}")));
         }
@@ -384,7 +384,7 @@ fn replicaof(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn role(call: &mut Call<'_, '_>) {
+fn role(call: &mut ServerCall<'_, '_>) {
     let (shared, is_sentinel) = (call.shared, call.session.is_sentinel());
     let end = shared.log.end() as i64;
     let mut reply = call.reply();
@@ -428,18 +428,18 @@ fn role(call: &mut Call<'_, '_>) {
     }
 }
 
-fn wait(call: &mut Call<'_, '_>) -> Outcome {
+fn wait(call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     if shared.follows() {
         return Err(CommandError::owned(format!("ERR WAIT {WAIT_ON_REPLICA}")));
     }
     let replicas = args.int(1)?;
     let deadline_ms = deadline(args, 2)?;
-    let wanted = Wanted::Replicas(usize::try_from(replicas).unwrap_or(0));
-    park_wait(call, Waiting { offset: call.session.written(), wanted, deadline_ms })
+    let wanted = WaitCondition::Replicas(usize::try_from(replicas).unwrap_or(0));
+    park_wait(call, PendingWait { offset: call.session.written(), wanted, deadline_ms })
 }
 
-fn waitaof(call: &mut Call<'_, '_>) -> Outcome {
+fn waitaof(call: &mut ServerCall<'_, '_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     let locally = args.int(1)?;
     if !(0..=1).contains(&locally) {
@@ -453,11 +453,11 @@ fn waitaof(call: &mut Call<'_, '_>) -> Outcome {
     if locally == 1 && shared.fsynced_offset().is_none() {
         return Err(CommandError::text(NO_APPEND_ONLY_FILE));
     }
-    let wanted = Wanted::OnDisk(locally == 1, replicas);
-    park_wait(call, Waiting { offset: call.session.written(), wanted, deadline_ms })
+    let wanted = WaitCondition::OnDisk(locally == 1, replicas);
+    park_wait(call, PendingWait { offset: call.session.written(), wanted, deadline_ms })
 }
 
-fn park_wait(call: &mut Call<'_, '_>, waiting: Waiting) -> Outcome {
+fn park_wait(call: &mut ServerCall<'_, '_>, waiting: PendingWait) -> OpResult {
     let (may_block, output) = (call.batch.ctx.may_block, &mut *call.batch.output);
     match call.replica.begin_wait(call.shared, call.session, waiting, may_block, output) {
         WaitOutcome::Nothing => Ok(RunStatus::Parked),
@@ -466,7 +466,7 @@ fn park_wait(call: &mut Call<'_, '_>, waiting: Waiting) -> Outcome {
     }
 }
 
-/// When a call gives up that may last the milliseconds in this argument, by `steady_ms`; none: never.
+/// Parses a timeout in milliseconds into a deadline by `steady_ms`; `None`: no timeout.
 fn deadline(args: &Args<'_>, index: usize) -> Result<Option<i64>, CommandError> {
     let millis = args.int(index).map_err(|_| CommandError::BAD_MILLISECONDS)?;
     match millis {

@@ -1,15 +1,15 @@
 //! SENTINEL. <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinel-commands>
 
-use super::{Call, info};
+use super::{ServerCall, info};
 use redoubt_commands::operation::{SentinelOp, SentinelQuery};
 use redoubt_commands::table::unknown_command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::{Request, View};
-use redoubt_deployment::sentinel::{self, Fields, Moment, Sentinels, run_id};
+use redoubt_deployment::sentinel::{self, ReportTime, SentinelFields, SentinelView, run_id};
 use redoubt_engine::job::BackgroundJob;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_resp::Reply;
 use redoubt_store::glob;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const NO_SIMULATION: CommandError =
 const NOT_IN_MULTI: CommandError =
     CommandError::text("ERR SENTINEL FAILOVER is not allowed inside a transaction");
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: SentinelOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: SentinelOp) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     // Connections that see the command are those of a server with failover.
     let Some(ha) = &shared.ha else { return Err(unknown_command(args)) };
@@ -35,7 +35,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: SentinelOp) -> Outcome {
         return Err(unknown_command(args));
     }
     let view = ha.view();
-    let sentinels = &Sentinels { view: &view, at: Moment::now(shared, &view) };
+    let sentinels = &SentinelView { view: &view, at: ReportTime::now(shared, &view) };
     match op {
         SentinelOp::Failover => return failover(call, sentinels),
         SentinelOp::InfoCache => info_cache(call, sentinels),
@@ -50,13 +50,13 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: SentinelOp) -> Outcome {
 }
 
 /// True for RedisInsight: it asks every server for its masters, and takes a server with an answer for a Sentinel.
-fn takes_answer_for_sentinel(call: &Call<'_, '_>) -> bool {
+fn takes_answer_for_sentinel(call: &ServerCall<'_, '_>) -> bool {
     !call.session.is_sentinel() && call.client().name.lock().starts_with(b"redisinsight")
 }
 
 /// Answers what the view alone has the answer to.
 fn answer(
-    sentinels: &Sentinels<'_>,
+    sentinels: &SentinelView<'_>,
     values: &Values,
     query: SentinelQuery,
     args: &Args<'_>,
@@ -95,7 +95,7 @@ fn answer(
 }
 
 /// SENTINEL FAILOVER: answered when the deployment has accepted it.
-fn failover(call: &mut Call<'_, '_>, sentinels: &Sentinels<'_>) -> Outcome {
+fn failover(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) -> OpResult {
     let (shared, args) = (call.shared, call.args);
     match call.session.job_done() {
         Some(Ok(())) => {
@@ -126,7 +126,7 @@ fn failover(call: &mut Call<'_, '_>, sentinels: &Sentinels<'_>) -> Outcome {
 }
 
 /// SENTINEL INFO-CACHE. Nodes do not show their INFO to each other: only this one's is known.
-fn info_cache(call: &mut Call<'_, '_>, sentinels: &Sentinels<'_>) {
+fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) {
     let args = call.args;
     let view = sentinels.view;
     let known = args.rest(2).contains(&view.name.as_bytes());
@@ -166,7 +166,7 @@ fn primary_address(view: &View, args: &Args<'_>, reply: &mut Reply<'_>) {
     }
 }
 
-fn write(fields: &Fields, reply: &mut Reply<'_>) {
+fn write(fields: &SentinelFields, reply: &mut Reply<'_>) {
     reply.map(fields.len());
     for (name, value) in fields {
         reply.bulk(name.as_bytes());
@@ -174,13 +174,13 @@ fn write(fields: &Fields, reply: &mut Reply<'_>) {
     }
 }
 
-fn write_all(instances: &[Fields], reply: &mut Reply<'_>) {
+fn write_all(instances: &[SentinelFields], reply: &mut Reply<'_>) {
     reply.array(instances.len());
     instances.iter().for_each(|fields| write(fields, reply));
 }
 
 /// A failover needs a majority of the voters, which is what the quorum is.
-fn check_quorum(sentinels: &Sentinels<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+fn check_quorum(sentinels: &SentinelView<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let usable = sentinels.usable();
     if usable >= sentinels.quorum() {
         reply.simple(&format!(
@@ -194,9 +194,10 @@ fn check_quorum(sentinels: &Sentinels<'_>, reply: &mut Reply<'_>) -> Result<(), 
     )))
 }
 
-/// Whether the primary at an address is down, and nobody's vote: votes are Raft's.
+/// SENTINEL IS-MASTER-DOWN-BY-ADDR: replies whether that primary is down. It never votes, since Raft holds the
+/// elections.
 fn is_down_by_address(
-    sentinels: &Sentinels<'_>,
+    sentinels: &SentinelView<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
@@ -210,7 +211,7 @@ fn is_down_by_address(
     Ok(())
 }
 
-fn debug(sentinels: &Sentinels<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+fn debug(sentinels: &SentinelView<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let durations = sentinel::durations(sentinels);
     if let Some(word) = args.rest(2).first() {
         let word = String::from_utf8_lossy(word);
@@ -230,7 +231,7 @@ fn debug(sentinels: &Sentinels<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 }
 
 fn config(
-    sentinels: &Sentinels<'_>,
+    sentinels: &SentinelView<'_>,
     values: &Values,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
@@ -283,8 +284,8 @@ const OPTIONS: &[(&str, &str)] = &[
     ("rename-command", ""),
 ];
 
-/// SENTINEL SET: whoever asks for what is so already gets it; nothing else can be had.
-fn set(master: &Fields, args: &Args<'_>) -> Result<(), CommandError> {
+/// SENTINEL SET: accepts only the values that already hold.
+fn set(master: &SentinelFields, args: &Args<'_>) -> Result<(), CommandError> {
     for pair in args.rest(3).chunks(2) {
         let name = String::from_utf8_lossy(pair[0]).to_ascii_lowercase();
         let option = OPTIONS.iter().find(|(option, _)| *option == name);

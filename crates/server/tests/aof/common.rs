@@ -6,8 +6,8 @@ use redoubt_persistence::{ErrorKind, rdb};
 use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use redoubt_store::{EncodingLimits, ValueRef};
-use redoubt_tests::client::Received;
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::client::ReadResult;
+use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Numbers by key.
 pub(crate) type Lists = BTreeMap<String, Vec<u64>>;
 
-/// How long anything may take.
+/// Timeout for every wait in these tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A server on this disk, with the log on.
@@ -30,8 +30,8 @@ pub(crate) fn start(disk: &Disk, settings: &[(&str, &str)]) -> Handle {
     Server::builder().config(config).disk(disk.root()).start().expect("a free port and a disk")
 }
 
-pub(crate) fn connect(server: &Handle) -> Client {
-    Client::connect(server.addresses()[0]).expect("the server listens")
+pub(crate) fn connect(server: &Handle) -> TestClient {
+    TestClient::connect(server.addresses()[0]).expect("the server listens")
 }
 
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -42,7 +42,7 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// What the files say each list holds. The last file may lack its end.
+/// Reads the contents of each list from the files. The last file may be truncated.
 pub(crate) fn lists(disk: &Disk) -> Lists {
     let directory =
         Directory::open(disk.root(), "appendonly.aof", "appendonlydir").expect("a readable folder");
@@ -107,9 +107,11 @@ fn write_until_crash(server: &Handle, disk: &Disk, key: &str) -> u64 {
         }
         while acknowledged < sent && !disk.has_crashed() {
             match client.receive(Duration::from_millis(5)).expect("a reply") {
-                Received::Reply(Reply::Int(length)) => acknowledged = length as u64,
-                Received::Reply(Reply::Error(text)) if text.starts_with("MISCONF") => return acknowledged,
-                Received::Nothing => {}
+                ReadResult::Reply(TestReply::Int(length)) => acknowledged = length as u64,
+                ReadResult::Reply(TestReply::Error(text)) if text.starts_with("MISCONF") => {
+                    return acknowledged;
+                }
+                ReadResult::Nothing => {}
                 other => panic!("{other:?}"),
             }
         }

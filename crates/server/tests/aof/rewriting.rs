@@ -4,7 +4,7 @@
 use super::common::{check, connect, crash_while, eventually, start};
 use redoubt_persistence::disk::faults::{Disk, Operation};
 use redoubt_server::Handle;
-use redoubt_tests::Reply;
+use redoubt_tests::TestReply;
 use std::io::ErrorKind;
 
 /// Asks for rewrites one after the other until the disk has crashed.
@@ -65,14 +65,14 @@ fn a_rewrite_replaces_the_files() {
     }
     assert_eq!(
         client.call(&["BGREWRITEAOF"]),
-        Reply::Status(b"Background append only file rewriting started".to_vec())
+        TestReply::Status(b"Background append only file rewriting started".to_vec())
     );
     eventually("it is rewritten", || rewritten(&server) == 1);
     eventually("the old files go", || {
         file_names(&disk)
             == ["appendonly.aof.2.base.rdb", "appendonly.aof.2.incr.aof", "appendonly.aof.manifest"]
     });
-    assert_eq!(client.call(&["RPUSH", "a", "101"]), Reply::Int(101));
+    assert_eq!(client.call(&["RPUSH", "a", "101"]), TestReply::Int(101));
     let info = client.call(&["INFO", "persistence"]).text();
     for line in ["aof_rewrites:1", "aof_last_bgrewrite_status:ok", "aof_rewrite_in_progress:0"] {
         assert!(info.contains(line), "{info}");
@@ -86,12 +86,12 @@ fn it_is_switched_off_and_on() {
     let disk = Disk::new(1);
     let server = start(&disk, &[("appendfsync", "always")]);
     let mut client = connect(&server);
-    let ok = Reply::Status(b"OK".to_vec());
+    let ok = TestReply::Status(b"OK".to_vec());
     let mut number = 0;
-    let push = |client: &mut redoubt_tests::Client, number: &mut i64| {
+    let push = |client: &mut redoubt_tests::TestClient, number: &mut i64| {
         *number += 1;
         let number = *number;
-        assert_eq!(client.call(&["RPUSH", "a", &number.to_string()]), Reply::Int(number));
+        assert_eq!(client.call(&["RPUSH", "a", &number.to_string()]), TestReply::Int(number));
     };
     for round in 1..=3 {
         push(&mut client, &mut number);
@@ -131,7 +131,7 @@ fn a_failed_rewrite_leaves_the_files_as_they_were() {
         let figures = &server.shared().aof.figures;
         eventually("it fails", || figures.state().failures == 1);
         assert!(client.call(&["INFO", "persistence"]).text().contains("aof_last_bgrewrite_status:err"));
-        eventually("writes go on", || client.call(&["RPUSH", "a", "2"]) == Reply::Int(2));
+        eventually("writes go on", || client.call(&["RPUSH", "a", "2"]) == TestReply::Int(2));
         client.call(&["BGREWRITEAOF"]);
         eventually("the next one succeeds", || rewritten(&server) == 1);
         client.call(&["RPUSH", "a", "3"]);

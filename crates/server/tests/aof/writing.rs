@@ -1,10 +1,9 @@
-//! What was acknowledged is there after a crash, writes are refused while the disk refuses, and are taken again when it
-//! does not.
+//! Acknowledged writes survive a crash. Writes are refused while the disk fails, and accepted again when it recovers.
 
 use super::common::{check, connect, crash_while, eventually, lists, start};
 use redoubt_persistence::disk::faults::{Disk, Operation};
-use redoubt_tests::Reply;
-use redoubt_tests::client::Received;
+use redoubt_tests::TestReply;
+use redoubt_tests::client::ReadResult;
 use std::io::{ErrorKind, Read};
 use std::time::Duration;
 
@@ -38,7 +37,7 @@ fn with_everysec_a_beginning_is_left() {
     }
 }
 
-/// What the process has written, the system has.
+/// Written data is in the operating system's cache, so it survives a killed process.
 #[test]
 fn without_syncs_a_killed_process_loses_nothing_acknowledged() {
     for policy in ["everysec", "no"] {
@@ -65,8 +64,8 @@ fn fill(policy: &str) {
     let disk = Disk::new(7);
     let server = start(&disk, &[("appendfsync", policy)]);
     let mut client = connect(&server);
-    assert_eq!(client.call(&["RPUSH", "a", "1"]), Reply::Int(1));
-    assert_eq!(client.call(&["SET", "unrelated", "x"]), Reply::Status(b"OK".into()));
+    assert_eq!(client.call(&["RPUSH", "a", "1"]), TestReply::Int(1));
+    assert_eq!(client.call(&["SET", "unrelated", "x"]), TestReply::Status(b"OK".into()));
     eventually("it is written", || server.shared().aof.waiting_bytes() == 0);
     disk.limit(Some(0));
     // This one is not acknowledged before there is room.
@@ -82,18 +81,18 @@ fn fill(policy: &str) {
             .to_string()
             .contains("MISCONF Errors writing to the AOF file: ")
     });
-    assert_eq!(other.call(&["LLEN", "a"]), Reply::Int(2));
+    assert_eq!(other.call(&["LLEN", "a"]), TestReply::Int(2));
     assert!(other.call(&["PING"]).to_string().contains("MISCONF"));
-    assert_eq!(other.call(&["MULTI"]), Reply::Status(b"OK".into()));
+    assert_eq!(other.call(&["MULTI"]), TestReply::Status(b"OK".into()));
     assert!(other.call(&["SET", "k", "v"]).to_string().contains("MISCONF"));
     assert!(other.call(&["EXEC"]).to_string().contains("EXECABORT"));
     let info = other.call(&["INFO", "persistence"]).to_string();
     assert!(info.contains("aof_last_write_status:err"), "{info}");
     let acknowledged = client.receive(Duration::from_millis(50)).expect("a connection");
-    assert_eq!(acknowledged, Received::Nothing);
+    assert_eq!(acknowledged, ReadResult::Nothing);
     disk.limit(None);
-    eventually("writes are taken again", || other.call(&["RPUSH", "b", "1"]) == Reply::Int(1));
-    assert_eq!(client.read().expect("room again"), Reply::Int(2));
+    eventually("writes are taken again", || other.call(&["RPUSH", "b", "1"]) == TestReply::Int(1));
+    assert_eq!(client.read().expect("room again"), TestReply::Int(2));
     assert!(other.call(&["INFO", "persistence"]).to_string().contains("aof_last_write_status:ok"));
     server.shutdown();
     check(&disk.after_crash(), &[("a".into(), 2), ("b".into(), 1)], 0);
@@ -116,8 +115,8 @@ fn failed_syncs_lose_nothing() {
                 disk.fail(Operation::Sync, ErrorKind::Other, 1 + seed % 3);
             }
             eventually("the disk works again", || match client.call(&["RPUSH", "a", &number.to_string()]) {
-                Reply::Int(length) => length == number as i64,
-                Reply::Error(text) => !text.starts_with("MISCONF"),
+                TestReply::Int(length) => length == number as i64,
+                TestReply::Error(text) => !text.starts_with("MISCONF"),
                 _ => false,
             });
         }
@@ -125,8 +124,8 @@ fn failed_syncs_lose_nothing() {
     }
 }
 
-/// What INFO and WAITAOF call safe survives a power cut: also after a sync that failed and one that did not, and while syncs
-/// are spared for a rewrite.
+/// Writes that INFO and WAITAOF report as synced survive a power cut: also after a failed sync followed by a successful
+/// one, and while syncs are skipped for a rewrite.
 #[test]
 fn what_is_called_safe_is() {
     let cases = [("everysec", "no", 1), ("everysec", "no", 0), ("always", "yes", 0), ("everysec", "yes", 0)];
@@ -135,7 +134,7 @@ fn what_is_called_safe_is() {
         let settings = [("appendfsync", policy), ("no-appendfsync-on-rewrite", spares)];
         let server = start(&disk, &settings);
         let mut client = connect(&server);
-        assert_eq!(client.call(&["RPUSH", "a", "1"]), Reply::Int(1));
+        assert_eq!(client.call(&["RPUSH", "a", "1"]), TestReply::Int(1));
         if spares == "yes" {
             client.call(&["CONFIG", "SET", "rdb-key-save-delay", "700000"]);
             client.call(&["BGREWRITEAOF"]);
@@ -144,7 +143,7 @@ fn what_is_called_safe_is() {
         disk.fail(Operation::Sync, ErrorKind::Other, failures);
         for number in 2..=5 {
             eventually("it is taken", || {
-                client.call(&["RPUSH", "a", &number.to_string()]) == Reply::Int(number)
+                client.call(&["RPUSH", "a", &number.to_string()]) == TestReply::Int(number)
             });
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -168,10 +167,10 @@ fn the_policy_changes_while_it_runs() {
     let mut client = connect(&server);
     let mut number = 0;
     for policy in ["no", "always", "everysec", "always", "no", "always"] {
-        assert_eq!(client.call(&["CONFIG", "SET", "appendfsync", policy]), Reply::Status(b"OK".into()));
+        assert_eq!(client.call(&["CONFIG", "SET", "appendfsync", policy]), TestReply::Status(b"OK".into()));
         for _ in 0..10 {
             number += 1;
-            assert_eq!(client.call(&["RPUSH", "a", &number.to_string()]), Reply::Int(number));
+            assert_eq!(client.call(&["RPUSH", "a", &number.to_string()]), TestReply::Int(number));
         }
         if policy == "always" {
             check(&disk.after_crash(), &[("a".into(), number as u64)], 0);
@@ -186,7 +185,7 @@ fn what_expires_by_itself_reaches_the_file() {
     let mut client = connect(&server);
     client.call(&["CONFIG", "SET", "aof-timestamp-enabled", "yes"]);
     client.call(&["SET", "gone", "x", "PX", "1"]);
-    eventually("it expires", || client.call(&["DBSIZE"]) == Reply::Int(0));
+    eventually("it expires", || client.call(&["DBSIZE"]) == TestReply::Int(0));
     let stats = &server.shared().stats;
     eventually("it is counted", || stats.expired() == 1);
     server.shutdown();

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Words of a call.
-pub(crate) type Words = Vec<Vec<u8>>;
+pub(crate) type GuardWords = Vec<Vec<u8>>;
 
 /// A keyspace and what handlers need beside it.
-pub(crate) struct Bench {
+pub(crate) struct GuardKeyspace {
     pub(crate) space: Arc<Keyspace>,
     settings: Settings,
     rng: fastrand::Rng,
@@ -23,18 +23,18 @@ pub(crate) struct Bench {
     pub(crate) follows: bool,
 }
 
-/// What a call did.
-pub(crate) struct Ran {
+/// Result and effects of one call.
+pub(crate) struct CallTrace {
     pub(crate) command: &'static Command,
     /// The error it answered with.
     pub(crate) error: Option<String>,
     /// Commands for the log: database and words.
-    pub(crate) effects: Vec<(usize, Words)>,
+    pub(crate) effects: Vec<(usize, GuardWords)>,
     /// Changes it counted.
     pub(crate) dirty: u64,
-    /// Whether it took hold of anything for change.
+    /// True if the call accessed anything for writing.
     pub(crate) touched: bool,
-    /// Whether something was removed lazily, or clients were signalled.
+    /// True if something was freed lazily, or clients were signalled.
     pub(crate) left_overs: bool,
     /// Keys it looked at or wrote.
     pub(crate) touches: Vec<Touch>,
@@ -45,9 +45,9 @@ pub(crate) struct Ran {
 /// Type, digest and expiry by database and key.
 pub(crate) type Dump = BTreeMap<(usize, Vec<u8>), (&'static str, String, Option<i64>)>;
 
-impl Bench {
-    pub(crate) fn new(seed: u64, now_ms: i64, settings: &Settings) -> Bench {
-        Bench {
+impl GuardKeyspace {
+    pub(crate) fn new(seed: u64, now_ms: i64, settings: &Settings) -> GuardKeyspace {
+        GuardKeyspace {
             space: Arc::new(Keyspace::new(16, 1, seed)),
             settings: settings.clone(),
             rng: fastrand::Rng::with_seed(seed),
@@ -56,13 +56,13 @@ impl Bench {
         }
     }
 
-    /// One that runs what another logged.
-    pub(crate) fn follower(seed: u64, now_ms: i64, settings: &Settings) -> Bench {
-        Bench { follows: true, ..Bench::new(seed, now_ms, settings) }
+    /// Creates a keyspace that replays another's log.
+    pub(crate) fn follower(seed: u64, now_ms: i64, settings: &Settings) -> GuardKeyspace {
+        GuardKeyspace { follows: true, ..GuardKeyspace::new(seed, now_ms, settings) }
     }
 
     /// Runs a call; None when it is none of a data command.
-    pub(crate) fn run<W: AsRef<[u8]>>(&mut self, db: usize, words: &[W]) -> Option<Ran> {
+    pub(crate) fn run<W: AsRef<[u8]>>(&mut self, db: usize, words: &[W]) -> Option<CallTrace> {
         let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
         let args = Args::new(&words);
         let command = find(&args).ok()?;
@@ -86,7 +86,7 @@ impl Bench {
             txn.effect(args.words());
         }
         let owned = |words: Vec<&[u8]>| words.into_iter().map(<[u8]>::to_vec).collect();
-        Some(Ran {
+        Some(CallTrace {
             command,
             error: outcome.err().map(|error| error.to_string()),
             effects: txn.effects.iter().map(|(db, words)| (db, owned(words))).collect(),
@@ -99,7 +99,7 @@ impl Bench {
     }
 
     /// Applies a command of the log.
-    pub(crate) fn apply(&mut self, db: usize, words: &Words) {
+    pub(crate) fn apply(&mut self, db: usize, words: &GuardWords) {
         let shown = || words.iter().map(|word| String::from_utf8_lossy(word)).collect::<Vec<_>>().join(" ");
         // Libraries and scripts are beside the keys.
         if [&b"FUNCTION"[..], b"SCRIPT"].contains(&words[0].as_slice()) {
@@ -107,13 +107,15 @@ impl Bench {
         }
         match self.run(db, words) {
             None => panic!("the log holds what is no data command: {}", shown()),
-            Some(Ran { error: Some(error), .. }) => panic!("a replica answers {} with {error}", shown()),
+            Some(CallTrace { error: Some(error), .. }) => {
+                panic!("a replica answers {} with {error}", shown())
+            }
             Some(_) => {}
         }
     }
 
     /// Removes every key whose time has passed; the commands for the log.
-    pub(crate) fn expire(&mut self) -> Vec<(usize, Words)> {
+    pub(crate) fn expire(&mut self) -> Vec<(usize, GuardWords)> {
         let mut txn = Txn::new(&self.space, self.now_ms, self.rng.fork());
         txn.effects.enable(true);
         txn.acquire(self.space.all_partitions());

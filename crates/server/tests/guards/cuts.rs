@@ -1,7 +1,7 @@
 //! `cuts_hold_still`: a snapshot that begins before a call holds what was there before it, whatever the call does.
 
-use super::bench::{Bench, Dump, differences, dump};
-use super::scripts::{self, Step};
+use super::bench::{Dump, GuardKeyspace, differences, dump};
+use super::scripts::{self, GuardStep};
 use redoubt_commands::Settings;
 use redoubt_server::digest::Digest;
 use redoubt_store::{CutBudget, CutKey, CutSink, CutWalk, Keyspace, Txn};
@@ -12,9 +12,9 @@ const NOW_MS: i64 = 1_700_000_000_000;
 const CALLS: usize = 4;
 
 #[derive(Default)]
-struct Saved(Mutex<Dump>);
+struct DumpSink(Mutex<Dump>);
 
-impl CutSink for Saved {
+impl CutSink for DumpSink {
     fn save(&self, key: &CutKey<'_>) -> usize {
         let digest = Digest::of_value(key.value).hex() + if key.is_blessed { " NO-EVICT" } else { "" };
         let mut saved = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -27,7 +27,7 @@ impl CutSink for Saved {
 /// A cut that runs, and what it must save.
 struct Cut<'k> {
     walk: CutWalk<'k>,
-    saved: Arc<Saved>,
+    saved: Arc<DumpSink>,
     expected: Dump,
 }
 
@@ -35,7 +35,7 @@ impl<'k> Cut<'k> {
     fn begin(space: &'k Keyspace) -> Cut<'k> {
         // What has expired and is still there is saved too.
         let expected = dump(space, i64::MIN);
-        let saved = Arc::new(Saved::default());
+        let saved = Arc::new(DumpSink::default());
         let mut txn = Txn::new(space, NOW_MS, fastrand::Rng::with_seed(0));
         txn.acquire(space.all_partitions());
         let walk = txn.begin_cut(Arc::clone(&saved) as Arc<dyn CutSink>).expect("none runs");
@@ -53,7 +53,7 @@ impl<'k> Cut<'k> {
 #[test]
 fn cuts_hold_still_in_conversations() {
     for conversation in scripts::conversations() {
-        let mut bench = Bench::new(1, NOW_MS, &scripts::settings(&conversation));
+        let mut bench = GuardKeyspace::new(1, NOW_MS, &scripts::settings(&conversation));
         let space = Arc::clone(&bench.space);
         for (db, words) in scripts::calls(&conversation) {
             let cut = Cut::begin(&space);
@@ -69,18 +69,18 @@ fn cuts_hold_still_in_conversations() {
 #[test]
 fn cuts_hold_still_in_random_sequences() {
     scripts::random(|steps| {
-        let mut bench = Bench::new(1, NOW_MS, &Settings::default());
+        let mut bench = GuardKeyspace::new(1, NOW_MS, &Settings::default());
         let space = Arc::clone(&bench.space);
         let mut told = String::new();
         let mut cut = Cut::begin(&space);
         for (at, step) in steps.iter().enumerate() {
             match step {
-                Step::Wait(ms) => {
+                GuardStep::Wait(ms) => {
                     bench.now_ms += ms;
                     bench.expire();
                     told += &format!("wait {ms}\n");
                 }
-                Step::Call(words) => {
+                GuardStep::Call(words) => {
                     told += &format!("> {}\n", scripts::shown(words));
                     bench.run(0, words);
                 }

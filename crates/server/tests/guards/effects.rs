@@ -1,38 +1,38 @@
 //! `effects_reproduce_state`: what a write leaves in the log makes the same data on a replica whose clock and seed are
 //! others.
 
-use super::bench::{Bench, Ran, Words, differences};
-use super::scripts::{self, Step};
+use super::bench::{CallTrace, GuardKeyspace, GuardWords, differences};
+use super::scripts::{self, GuardStep};
 use redoubt_commands::Settings;
 
 /// Unix ms at which the primaries' clocks start.
 const NOW_MS: i64 = 1_700_000_000_000;
-/// How far a replica's clock is off: nothing expires there but by the log.
+/// Offset of a replica's clock. Keys expire there only through the log.
 const OFF_MS: i64 = 3_600_000;
 
 /// Two keyspaces, of which one follows the other's log.
-struct Pair {
-    primary: Bench,
-    replica: Bench,
+struct ReplicatedPair {
+    primary: GuardKeyspace,
+    replica: GuardKeyspace,
 }
 
-impl Pair {
-    fn new(settings: &Settings) -> Pair {
-        let primary = Bench::new(1, NOW_MS, settings);
-        Pair { primary, replica: Bench::follower(99, NOW_MS + OFF_MS, settings) }
+impl ReplicatedPair {
+    fn new(settings: &Settings) -> ReplicatedPair {
+        let primary = GuardKeyspace::new(1, NOW_MS, settings);
+        ReplicatedPair { primary, replica: GuardKeyspace::follower(99, NOW_MS + OFF_MS, settings) }
     }
 
-    fn follow(&mut self, effects: &[(usize, Words)]) {
+    fn follow(&mut self, effects: &[(usize, GuardWords)]) {
         effects.iter().for_each(|(db, words)| self.replica.apply(*db, words));
     }
 
-    fn call(&mut self, db: usize, words: &Words) -> Option<Ran> {
+    fn call(&mut self, db: usize, words: &GuardWords) -> Option<CallTrace> {
         let ran = self.primary.run(db, words)?;
         self.follow(&ran.effects);
         Some(ran)
     }
 
-    /// Where they differ.
+    /// Fails with the differences between primary and replica, if any.
     fn check(&self) -> Result<(), String> {
         let now = self.primary.now_ms;
         let differences = differences(&self.primary.dump(now), &self.replica.dump(now));
@@ -43,16 +43,16 @@ impl Pair {
 #[test]
 fn effects_reproduce_state_of_random_sequences() {
     scripts::random(|steps| {
-        let mut pair = Pair::new(&small());
+        let mut pair = ReplicatedPair::new(&small());
         let mut told = String::new();
         for step in steps {
             match step {
-                Step::Wait(ms) => {
+                GuardStep::Wait(ms) => {
                     pair.primary.now_ms += ms;
                     pair.replica.now_ms += ms;
                     told += &format!("wait {ms}\n");
                 }
-                Step::Call(words) => {
+                GuardStep::Call(words) => {
                     told += &format!("> {}\n", scripts::shown(words));
                     pair.call(0, words);
                 }
@@ -83,7 +83,7 @@ fn small() -> Settings {
 #[test]
 fn effects_reproduce_state_of_conversations() {
     for conversation in scripts::conversations() {
-        let mut pair = Pair::new(&scripts::settings(&conversation));
+        let mut pair = ReplicatedPair::new(&scripts::settings(&conversation));
         for (db, words) in scripts::calls(&conversation) {
             pair.call(db, &words);
             if let Err(error) = pair.check() {

@@ -2,8 +2,8 @@
 //! the specs allow it to.
 #![cfg(debug_assertions)]
 
-use super::bench::{Bench, Ran, Words};
-use super::scripts::{self, Step};
+use super::bench::{CallTrace, GuardKeyspace, GuardWords};
+use super::scripts::{self, GuardStep};
 use redoubt_commands::spec::{KeyFlags, Run, internal};
 use redoubt_commands::{Settings, table};
 use std::cell::RefCell;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// Key specs that let a command change the key.
 const WRITES: KeyFlags = KeyFlags::RW.with(KeyFlags::OW).with(KeyFlags::RM);
 
-fn check(ran: &Ran, words: &Words) -> Result<(), String> {
+fn check(ran: &CallTrace, words: &GuardWords) -> Result<(), String> {
     if ran.command.spec.flags.has(internal::ALL_PARTITIONS) {
         return Ok(());
     }
@@ -29,13 +29,13 @@ fn check(ran: &Ran, words: &Words) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the published key specs say less than the command does: XREADGROUP changes the group in the stream it reads.
-fn understated(ran: &Ran) -> bool {
+/// True if the published key specs understate the command: XREADGROUP changes the group in the stream it reads.
+fn understated(ran: &CallTrace) -> bool {
     ran.command.full_name == "xreadgroup"
 }
 
-/// Whether every key that the specs name was touched.
-fn touches_all(ran: &Ran, words: &Words) -> bool {
+/// True if every key that the specs name was touched.
+fn touches_all(ran: &CallTrace, words: &GuardWords) -> bool {
     !ran.declared.is_empty()
         && ran.declared.iter().all(|key| ran.touches.iter().any(|touch| *touch.key == *words[key.index]))
 }
@@ -43,7 +43,7 @@ fn touches_all(ran: &Ran, words: &Words) -> bool {
 #[test]
 fn keys_match_access() {
     let complete = RefCell::new(BTreeSet::new());
-    let run = |bench: &mut Bench, db, words: &Words| {
+    let run = |bench: &mut GuardKeyspace, db, words: &GuardWords| {
         // A read of a key whose time has passed removes it: that is nothing of the command's own.
         bench.expire();
         let Some(ran) = bench.run(db, words) else { return Ok(()) };
@@ -53,7 +53,7 @@ fn keys_match_access() {
         check(&ran, words)
     };
     for conversation in scripts::conversations() {
-        let mut bench = Bench::new(1, 1_700_000_000_000, &scripts::settings(&conversation));
+        let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &scripts::settings(&conversation));
         for (db, words) in scripts::calls(&conversation) {
             if let Err(error) = run(&mut bench, db, &words) {
                 panic!("{}: {error}", conversation.path.display());
@@ -61,11 +61,11 @@ fn keys_match_access() {
         }
     }
     scripts::random(|steps| {
-        let mut bench = Bench::new(1, 1_700_000_000_000, &Settings::default());
+        let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &Settings::default());
         for step in steps {
             match step {
-                Step::Wait(ms) => bench.now_ms += ms,
-                Step::Call(words) => run(&mut bench, 0, words)?,
+                GuardStep::Wait(ms) => bench.now_ms += ms,
+                GuardStep::Call(words) => run(&mut bench, 0, words)?,
             }
         }
         Ok(())

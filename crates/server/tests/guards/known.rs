@@ -1,10 +1,10 @@
 //! `old_servers_know_what_is_logged`: redis 7.0 can run what a write leaves in the log, so that it can follow this server
 //! and load its append-only files, as far as the data allow.
 
-use super::bench::{Bench, Words};
-use super::scripts::{self, Step};
+use super::bench::{GuardKeyspace, GuardWords};
+use super::scripts::{self, GuardStep};
 use redoubt_commands::Settings;
-use redoubt_tests::{Client, Kind, Reply, Server};
+use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::cell::RefCell;
 
 /// Unix ms at which the clocks start: late enough that nothing expires at the old server meanwhile.
@@ -12,7 +12,7 @@ const NOW_MS: i64 = 4_000_000_000_000;
 
 /// True for commands that redis 7.0 lacks and that newer data need: expiries of fields and of members, BLESS, RESTORE, those of arrays and
 /// vector sets, and those of modules, whose commands have a dot in their names.
-fn is_needed(words: &Words) -> bool {
+fn is_needed(words: &GuardWords) -> bool {
     const NEWER: [&[u8]; 9] = [
         b"HPEXPIREAT",
         b"HPERSIST",
@@ -29,12 +29,12 @@ fn is_needed(words: &Words) -> bool {
 }
 
 /// Has the old server run the effects of a call.
-fn run(old: &mut Client, effects: &[(usize, Words)]) -> Result<(), String> {
+fn run(old: &mut TestClient, effects: &[(usize, GuardWords)]) -> Result<(), String> {
     for (db, words) in effects.iter().filter(|(_, words)| !is_needed(words)) {
         old.call(&["SELECT", &db.to_string()]);
         // What was left out above has made no keys there, which are renamed here.
         let is_missing = |error: &str| error == "ERR no such key";
-        if let Reply::Error(error) = old.call(words)
+        if let TestReply::Error(error) = old.call(words)
             && !is_missing(&error.to_string())
         {
             return Err(format!("redis 7.0 answers {} with {error}", scripts::shown(words)));
@@ -45,11 +45,11 @@ fn run(old: &mut Client, effects: &[(usize, Words)]) -> Result<(), String> {
 
 #[test]
 fn old_servers_know_what_is_logged_in_conversations() {
-    let Some(server) = Server::start(Kind::Redis7, &[]) else { return };
+    let Some(server) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     let mut old = server.client();
     for conversation in scripts::conversations() {
         old.call(&["FLUSHALL"]);
-        let mut bench = Bench::new(1, NOW_MS, &scripts::settings(&conversation));
+        let mut bench = GuardKeyspace::new(1, NOW_MS, &scripts::settings(&conversation));
         for (db, words) in scripts::calls(&conversation) {
             let Some(ran) = bench.run(db, &words) else { continue };
             if let Err(error) = run(&mut old, &ran.effects) {
@@ -61,14 +61,14 @@ fn old_servers_know_what_is_logged_in_conversations() {
 
 #[test]
 fn old_servers_know_what_is_logged_in_random_sequences() {
-    let Some(server) = Server::start(Kind::Redis7, &[]) else { return };
+    let Some(server) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     let old = RefCell::new(server.client());
     scripts::random(|steps| {
         let mut old = old.borrow_mut();
         old.call(&["FLUSHALL"]);
-        let mut bench = Bench::new(1, NOW_MS, &Settings::default());
+        let mut bench = GuardKeyspace::new(1, NOW_MS, &Settings::default());
         for step in steps {
-            let Step::Call(words) = step else { continue };
+            let GuardStep::Call(words) = step else { continue };
             let Some(ran) = bench.run(0, words) else { continue };
             run(&mut old, &ran.effects)
                 .map_err(|error| format!("after {}: {error}", scripts::shown(words)))?;

@@ -1,46 +1,46 @@
 //! `effects_reproduce_state` on a running server: its log, with transactions, parked calls and expiry in it, makes the
 //! same data on a replica whose clock is ahead.
 
-use super::bench::{Bench, Words, differences, dump};
+use super::bench::{GuardKeyspace, GuardWords, differences, dump};
 use super::scripts;
 use redoubt_commands::spec::{Propagate, Run};
 use redoubt_commands::{Args, find, table};
 use redoubt_server::config::Config;
 use redoubt_server::log::Consumer;
 use redoubt_server::{Handle, Server};
-use redoubt_tests::Client;
-use redoubt_tests::client::Received;
-use redoubt_tests::conversation::{Action, Conversation};
-use redoubt_tests::reply::Reply;
+use redoubt_tests::TestClient;
+use redoubt_tests::client::ReadResult;
+use redoubt_tests::conversation::{Conversation, StepAction};
+use redoubt_tests::reply::TestReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// How long a reply may take, and a call that may be parked.
+/// Timeouts for a reply, and for a call that may be parked.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const PARK_TIMEOUT: Duration = Duration::from_millis(300);
-/// How far the replica's clock is off: nothing expires there but by the log.
+/// Offset of the replica's clock. Keys expire there only through the log.
 const OFF_MS: i64 = 3_600_000;
 
-/// Keeps everything it is given.
+/// Log consumer that records all frames.
 #[derive(Default)]
-struct Recorder(Mutex<Vec<u8>>);
+struct LiveLogRecorder(Mutex<Vec<u8>>);
 
-impl Consumer for Recorder {
+impl Consumer for LiveLogRecorder {
     fn append(&self, _offset: u64, frames: &[u8]) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(frames);
     }
 }
 
-impl Recorder {
+impl LiveLogRecorder {
     /// The commands so far, each with its database.
-    fn commands(&self) -> Vec<(usize, Words)> {
+    fn commands(&self) -> Vec<(usize, GuardWords)> {
         let frames = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let (mut rest, mut db, mut commands) = (frames.as_slice(), 0, Vec::new());
-        while let Some((frame, used)) = Reply::decode(rest, false).expect("the log is RESP") {
+        while let Some((frame, used)) = TestReply::decode(rest, false).expect("the log is RESP") {
             rest = &rest[used..];
-            let words: Words = frame.list().into_iter().map(bulk).collect();
+            let words: GuardWords = frame.list().into_iter().map(bulk).collect();
             match words[0].as_slice() {
                 b"SELECT" => db = String::from_utf8_lossy(&words[1]).parse().expect("a database"),
                 b"MULTI" | b"EXEC" => {}
@@ -52,34 +52,34 @@ impl Recorder {
     }
 }
 
-fn bulk(word: Reply) -> Vec<u8> {
-    let Reply::Bulk(bytes) = word else { panic!("a word of the log is {word}") };
+fn bulk(word: TestReply) -> Vec<u8> {
+    let TestReply::Bulk(bytes) = word else { panic!("a word of the log is {word}") };
     bytes
 }
 
 /// A conversation with a server in this process, whatever it answers.
-struct Talk {
+struct LiveConversation {
     server: Handle,
-    clients: BTreeMap<String, Client>,
+    clients: BTreeMap<String, TestClient>,
     current: String,
 }
 
-impl Talk {
-    fn client(&mut self) -> &mut Client {
+impl LiveConversation {
+    fn client(&mut self) -> &mut TestClient {
         let address = self.server.addresses()[0];
-        let connect = || Client::connect(address).expect("the server accepts connections");
+        let connect = || TestClient::connect(address).expect("the server accepts connections");
         self.clients.entry(self.current.clone()).or_insert_with(connect)
     }
 
     /// False when the conversation is over: nothing came, or the server went.
     fn read(&mut self) -> bool {
         match self.client().receive(REPLY_TIMEOUT) {
-            Ok(Received::Reply(_)) => true,
-            Ok(Received::Closed) => {
+            Ok(ReadResult::Reply(_)) => true,
+            Ok(ReadResult::Closed) => {
                 self.clients.remove(&self.current);
-                Client::connect(self.server.addresses()[0]).is_ok()
+                TestClient::connect(self.server.addresses()[0]).is_ok()
             }
-            Ok(Received::Nothing) | Err(_) => false,
+            Ok(ReadResult::Nothing) | Err(_) => false,
         }
     }
 
@@ -111,30 +111,30 @@ fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(),
     }
     let settings = config.command_settings();
     let server = Server::builder().config(config).start().map_err(|error| error.to_string())?;
-    let recorder = Arc::new(Recorder::default());
+    let recorder = Arc::new(LiveLogRecorder::default());
     server.shared().log.attach(Arc::clone(&recorder) as _, None);
-    let mut talk = Talk { server, clients: BTreeMap::new(), current: "main".into() };
+    let mut talk = LiveConversation { server, clients: BTreeMap::new(), current: "main".into() };
     for step in &conversation.steps {
         let before = talk.server.shared().log.end();
         let goes_on = match &step.action {
-            Action::Client(name) => {
+            StepAction::Client(name) => {
                 talk.current = name.clone();
                 true
             }
-            Action::Resp(version) => {
+            StepAction::Resp(version) => {
                 let _ = talk.client().try_call(&["HELLO", &version.to_string()]);
                 true
             }
-            Action::Send(words) => {
+            StepAction::Send(words) => {
                 let blocked = talk.server.shared().stats.blocked.load(Relaxed);
                 let sent = talk.client().send(words).is_ok();
                 talk.settle(blocked);
                 sent
             }
-            Action::Call(words, _) => talk.client().send(words).is_ok() && talk.read(),
-            Action::Read(_) => talk.read(),
+            StepAction::Call(words, _) => talk.client().send(words).is_ok() && talk.read(),
+            StepAction::Read(_) => talk.read(),
         };
-        if let (Action::Call(words, _) | Action::Send(words), true) =
+        if let (StepAction::Call(words, _) | StepAction::Send(words), true) =
             (&step.action, talk.server.shared().log.end() > before)
         {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -151,7 +151,7 @@ fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(),
     outcome
 }
 
-/// Whether a conversation makes keys with DEBUG POPULATE, which is not logged, here or in Redis.
+/// True if a conversation creates keys with DEBUG POPULATE, which is not logged, here or in Redis.
 fn populates(conversation: &Conversation) -> bool {
     let calls = scripts::calls(conversation);
     calls.iter().any(|(_, words)| words.len() > 1 && words[1].eq_ignore_ascii_case(b"populate"))
@@ -164,7 +164,7 @@ fn is_of_a_node(conversation: &Conversation) -> bool {
 
 fn compare(
     server: &Handle,
-    recorder: &Recorder,
+    recorder: &LiveLogRecorder,
     settings: &redoubt_commands::Settings,
 ) -> Result<(), String> {
     // No key may go between the look at the data and the look at the log.
@@ -173,7 +173,7 @@ fn compare(
     let since = SystemTime::now().duration_since(UNIX_EPOCH).map_err(|error| error.to_string())?;
     let now_ms = since.as_millis() as i64;
     let commands = recorder.commands();
-    let mut replica = Bench::follower(99, now_ms + OFF_MS, settings);
+    let mut replica = GuardKeyspace::follower(99, now_ms + OFF_MS, settings);
     commands.iter().for_each(|(db, words)| replica.apply(*db, words));
     let differences = differences(&dump(&server.shared().keyspace, now_ms), &replica.dump(now_ms));
     if differences.is_empty() {

@@ -1,12 +1,12 @@
 //! `read_rows_do_not_write`: a row without the write flag leaves no trace.
 
-use super::bench::{Bench, Ran};
-use super::scripts::{self, Step};
+use super::bench::{CallTrace, GuardKeyspace};
+use super::scripts::{self, GuardStep};
 use redoubt_commands::spec::{CommandSpec, KeyFlags};
 use redoubt_commands::{Settings, find};
 
 /// Runs a call after everything that is due has expired, and checks that a read changed nothing.
-fn check(bench: &mut Bench, db: usize, words: &super::bench::Words) -> Result<(), String> {
+fn check(bench: &mut GuardKeyspace, db: usize, words: &super::bench::GuardWords) -> Result<(), String> {
     bench.expire();
     let names: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     let reads = find(&redoubt_commands::Args::new(&names))
@@ -22,7 +22,7 @@ fn check(bench: &mut Bench, db: usize, words: &super::bench::Words) -> Result<()
     Err(format!("{} {} {}", scripts::shown(words), complaints.join(", "), changed.join("\n")))
 }
 
-fn complaints(ran: &Ran) -> Vec<&'static str> {
+fn complaints(ran: &CallTrace) -> Vec<&'static str> {
     let faults = [
         (!ran.effects.is_empty(), "leaves effects"),
         (ran.dirty > 0, "counts changes"),
@@ -33,8 +33,7 @@ fn complaints(ran: &Ran) -> Vec<&'static str> {
     faults.into_iter().filter(|(found, _)| *found).map(|(_, what)| what).collect()
 }
 
-/// Whether the row itself says that the command changes the value's bytes all the same (PFCOUNT stores the number it
-/// computed).
+/// True if the row declares that the command still changes the value's bytes (PFCOUNT caches its result).
 fn admits_writing(spec: &CommandSpec) -> bool {
     spec.keys.iter().any(|key| key.flags.has(KeyFlags::RW))
 }
@@ -42,11 +41,11 @@ fn admits_writing(spec: &CommandSpec) -> bool {
 #[test]
 fn read_rows_do_not_write_in_random_sequences() {
     scripts::random(|steps| {
-        let mut bench = Bench::new(1, 1_700_000_000_000, &Settings::default());
+        let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &Settings::default());
         for step in steps {
             match step {
-                Step::Wait(ms) => bench.now_ms += ms,
-                Step::Call(words) => check(&mut bench, 0, words)?,
+                GuardStep::Wait(ms) => bench.now_ms += ms,
+                GuardStep::Call(words) => check(&mut bench, 0, words)?,
             }
         }
         Ok(())
@@ -56,7 +55,7 @@ fn read_rows_do_not_write_in_random_sequences() {
 #[test]
 fn read_rows_do_not_write_in_conversations() {
     for conversation in scripts::conversations() {
-        let mut bench = Bench::new(1, 1_700_000_000_000, &scripts::settings(&conversation));
+        let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &scripts::settings(&conversation));
         for (db, words) in scripts::calls(&conversation) {
             if let Err(error) = check(&mut bench, db, &words) {
                 panic!("{}: {error}", conversation.path.display());

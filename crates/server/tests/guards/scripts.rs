@@ -1,11 +1,11 @@
-//! What the guards run: the calls of conversation files, and random sequences.
+//! Inputs of the guards: the calls of conversation files, and random sequences.
 
-use super::bench::Words;
+use super::bench::GuardWords;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use redoubt_commands::Settings;
-use redoubt_tests::conversation::{self, Action, Conversation};
+use redoubt_tests::conversation::{self, Conversation, StepAction};
 use redoubt_tests::random::families::{FAMILIES, LATEST, NEWER};
 use redoubt_tests::random::modules::MODULES;
 use redoubt_tests::random::{json, template};
@@ -16,7 +16,7 @@ const CALLS_MAX: usize = 30;
 /// Sequences a guard runs when `REDOUBT_CASES` does not say.
 const CASES: u32 = 300;
 
-/// What the families' own sequences leave out because the reference picks otherwise: choices by chance, short times.
+/// Calls that the families' own sequences omit because Redis would answer differently: random choices, short expiries.
 const CHANCE: &[&str] = &[
     "SPOP {k}",
     "SPOP {k} {c}",
@@ -58,15 +58,15 @@ const CHANCE: &[&str] = &[
 
 /// One step of a random sequence.
 #[derive(Clone, Debug)]
-pub(crate) enum Step {
+pub(crate) enum GuardStep {
     /// A call on database 0.
-    Call(Words),
+    Call(GuardWords),
     /// So many milliseconds pass.
     Wait(i64),
 }
 
 /// Runs `check` on random sequences of all families; panics with the shortest failing one.
-pub(crate) fn random(check: impl Fn(&[Step]) -> Result<(), String>) {
+pub(crate) fn random(check: impl Fn(&[GuardStep]) -> Result<(), String>) {
     let mut templates: Vec<&str> = FAMILIES
         .iter()
         .chain(NEWER)
@@ -82,7 +82,7 @@ pub(crate) fn random(check: impl Fn(&[Step]) -> Result<(), String>) {
     // As often as all others together, so that times pass and choices are made.
     let calls =
         prop_oneof![6 => template::calls(&templates), 2 => template::calls(CHANCE), 1 => json::calls()];
-    let step = prop_oneof![9 => calls.prop_map(Step::Call), 1 => (1i64..1500).prop_map(Step::Wait)];
+    let step = prop_oneof![9 => calls.prop_map(GuardStep::Call), 1 => (1i64..1500).prop_map(GuardStep::Wait)];
 
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seed = number("REDOUBT_SEED").unwrap_or(1);
@@ -113,14 +113,14 @@ pub(crate) fn settings(conversation: &Conversation) -> Settings {
 }
 
 /// The calls of a conversation in the order of the file, each with the database its client has selected.
-pub(crate) fn calls(conversation: &Conversation) -> Vec<(usize, Words)> {
+pub(crate) fn calls(conversation: &Conversation) -> Vec<(usize, GuardWords)> {
     let mut databases = std::collections::BTreeMap::new();
     let mut client = "main".to_owned();
     let mut calls = Vec::new();
     for step in &conversation.steps {
         match &step.action {
-            Action::Client(name) => client = name.clone(),
-            Action::Call(words, _) | Action::Send(words) => {
+            StepAction::Client(name) => client = name.clone(),
+            StepAction::Call(words, _) | StepAction::Send(words) => {
                 let db = databases.entry(client.clone()).or_insert(0);
                 if words.len() == 2 && words[0].eq_ignore_ascii_case(b"select") {
                     let chosen = std::str::from_utf8(&words[1]).ok().and_then(|text| text.parse().ok());
@@ -128,13 +128,13 @@ pub(crate) fn calls(conversation: &Conversation) -> Vec<(usize, Words)> {
                 }
                 calls.push((*db, words.clone()));
             }
-            Action::Resp(_) | Action::Read(_) => {}
+            StepAction::Resp(_) | StepAction::Read(_) => {}
         }
     }
     calls
 }
 
 /// A call as a conversation file would have it.
-pub(crate) fn shown(words: &Words) -> String {
+pub(crate) fn shown(words: &GuardWords) -> String {
     words::join(words)
 }

@@ -1,16 +1,16 @@
 //! Members of a deployment in this process, whose roles a test decides.
 
-use redoubt_ha::{Epoch, Incarnation, NodeId, Position, Process, ShardId};
+use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_persistence::disk::faults::Disk;
 use redoubt_server::config::Config;
 use redoubt_server::log::ReleaseGate;
 use redoubt_server::replication::{Membership, Watcher};
 use redoubt_server::{Handle, Server};
-use redoubt_tests::{Client, Reply};
+use redoubt_tests::{TestClient, TestReply};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long anything may take.
+/// Timeout for every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -22,26 +22,26 @@ pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// A reply as people read it.
-pub(crate) fn text(reply: Reply) -> String {
+pub(crate) fn text(reply: TestReply) -> String {
     match reply {
-        Reply::Status(text) => String::from_utf8_lossy(&text).into_owned(),
-        Reply::Error(text) => text,
-        Reply::Bulk(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Reply::Int(number) => number.to_string(),
+        TestReply::Status(text) => String::from_utf8_lossy(&text).into_owned(),
+        TestReply::Error(text) => text,
+        TestReply::Bulk(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        TestReply::Int(number) => number.to_string(),
         other => other.to_string(),
     }
 }
 
 /// Remembers what a watcher is told.
 #[derive(Default)]
-pub(crate) struct News {
+pub(crate) struct RecordingWatcher {
     acks: Mutex<Vec<(Process, Epoch, u64)>>,
     resyncs: Mutex<Vec<Epoch>>,
     /// Is released by every acknowledgement.
     pub(crate) hold: Mutex<Option<ReleaseGate>>,
 }
 
-impl Watcher for News {
+impl Watcher for RecordingWatcher {
     fn acked(&self, from: Process, epoch: Epoch, offset: u64) {
         if let Some(hold) = &*self.hold.lock().expect("no panic") {
             return hold.release(offset);
@@ -57,21 +57,21 @@ impl Watcher for News {
 }
 
 /// A node, its disk, and what it was told.
-pub(crate) struct Node {
+pub(crate) struct MemberNode {
     pub(crate) server: Handle,
-    pub(crate) news: Arc<News>,
+    pub(crate) news: Arc<RecordingWatcher>,
     pub(crate) me: Process,
     pub(crate) disk: Disk,
     pub(crate) cluster: u128,
 }
 
-impl Node {
-    pub(crate) fn new(number: u64, settings: &[(&str, &str)]) -> Node {
-        Node::on(Disk::new(number), number, 1, settings)
+impl MemberNode {
+    pub(crate) fn new(number: u64, settings: &[(&str, &str)]) -> MemberNode {
+        MemberNode::on(Disk::new(number), number, 1, settings)
     }
 
     /// The process that comes after another one, with the disk as that has left it.
-    pub(crate) fn on(disk: Disk, number: u64, incarnation: u64, settings: &[(&str, &str)]) -> Node {
+    pub(crate) fn on(disk: Disk, number: u64, incarnation: u64, settings: &[(&str, &str)]) -> MemberNode {
         let usual = [
             ("port", "0"),
             ("bind", "127.0.0.1"),
@@ -89,13 +89,13 @@ impl Node {
         let real = settings.iter().any(|(name, _)| *name == "dir");
         let builder = if real { builder } else { builder.disk(disk.root()) };
         let server = builder.open().expect("a free port");
-        let news = Arc::new(News::default());
+        let news = Arc::new(RecordingWatcher::default());
         server.shared().keyspace.let_grow();
         server.shared().replication.watch(Arc::clone(&news) as _);
         assert_eq!(server.shared().replication.position(server.shared()), None, "nothing is loaded");
         server.load().expect("readable files");
         let me = Process { node: NodeId(number), incarnation: Incarnation(incarnation) };
-        Node { server, news, me, disk, cluster: 0xc0ffee }
+        MemberNode { server, news, me, disk, cluster: 0xc0ffee }
     }
 
     pub(crate) fn port(&self) -> u16 {
@@ -110,7 +110,7 @@ impl Node {
         self.server.shared().replication.lead_epoch(self.server.shared(), self.membership(epoch));
     }
 
-    pub(crate) fn follow(&self, primary: &Node, epoch: u64) {
+    pub(crate) fn follow(&self, primary: &MemberNode, epoch: u64) {
         let shared = self.server.shared();
         let membership = self.membership(epoch);
         let begun = shared.replication.follow_epoch(shared, membership, "127.0.0.1", primary.port());
@@ -132,7 +132,7 @@ impl Node {
         self.server.shared().replication.new_life(self.me);
     }
 
-    pub(crate) fn position(&self) -> Option<Position> {
+    pub(crate) fn position(&self) -> Option<ShardPosition> {
         self.server.shared().replication.position(self.server.shared())
     }
 
@@ -140,15 +140,15 @@ impl Node {
         self.server.shared().log.end()
     }
 
-    pub(crate) fn client(&self) -> Client {
-        Client::connect(self.server.addresses()[0]).expect("the server listens")
+    pub(crate) fn client(&self) -> TestClient {
+        TestClient::connect(self.server.addresses()[0]).expect("the server listens")
     }
 
     pub(crate) fn line(&self, line: &str) -> String {
         text(self.client().line(line))
     }
 
-    /// What the data come down to.
+    /// Returns the digest of the node's data.
     pub(crate) fn digest(&self) -> String {
         self.line("DEBUG DIGEST")
     }
@@ -165,7 +165,7 @@ impl Node {
     }
 
     /// Waits until a follower has acknowledged all there is.
-    pub(crate) fn await_ack(&self, follower: &Node, epoch: u64) {
+    pub(crate) fn await_ack(&self, follower: &MemberNode, epoch: u64) {
         eventually("the follower acknowledges", || self.acked(follower.me, epoch) == Some(self.end()));
     }
 
@@ -184,8 +184,8 @@ impl Node {
 }
 
 /// A primary of epoch 1 with some data and a follower that has them.
-pub(crate) fn pair(settings: &[(&str, &str)]) -> (Node, Node) {
-    let (primary, mut follower) = (Node::new(1, settings), Node::new(2, settings));
+pub(crate) fn pair(settings: &[(&str, &str)]) -> (MemberNode, MemberNode) {
+    let (primary, mut follower) = (MemberNode::new(1, settings), MemberNode::new(2, settings));
     primary.lead(1);
     primary.line("MSET a 1 b 2 c 3");
     join(&mut follower, &primary, 1);
@@ -193,7 +193,7 @@ pub(crate) fn pair(settings: &[(&str, &str)]) -> (Node, Node) {
 }
 
 /// A new node becomes a follower.
-pub(crate) fn join(follower: &mut Node, primary: &Node, epoch: u64) {
+pub(crate) fn join(follower: &mut MemberNode, primary: &MemberNode, epoch: u64) {
     let asked = follower.resyncs().len();
     follower.follow(primary, epoch);
     eventually("a full sync is needed", || follower.resyncs().len() > asked);

@@ -3,28 +3,28 @@
 mod common;
 mod restarts;
 
-use common::{Node, eventually, join, pair, text};
-use redoubt_ha::{Epoch, Position};
-use redoubt_tests::{Client, Reply};
+use common::{MemberNode, eventually, join, pair, text};
+use redoubt_ha::{Epoch, ShardPosition};
+use redoubt_tests::{TestClient, TestReply};
 use std::time::{Duration, Instant};
 
 #[test]
 fn a_node_that_was_told_nothing_takes_no_writes() {
-    let node = Node::new(1, &[]);
+    let node = MemberNode::new(1, &[]);
     assert!(node.line("SET k v").contains("READONLY"));
-    assert_eq!(node.position(), Some(Position::default()));
+    assert_eq!(node.position(), Some(ShardPosition::default()));
     assert!(node.line("REPLICAOF 127.0.0.1 1").contains("ERR REPLICAOF not allowed"));
     assert!(node.line("PSYNC ? -1").contains("NOMASTERLINK"));
     node.lead(1);
     assert_eq!(node.line("SET k v"), "OK");
-    assert_eq!(node.position(), Some(Position { epoch: Epoch(1), offset: node.end() }));
+    assert_eq!(node.position(), Some(ShardPosition { epoch: Epoch(1), offset: node.end() }));
     node.rest();
     assert!(node.line("SET k v").contains("READONLY"));
 }
 
 #[test]
 fn everything_is_sent_only_when_that_was_agreed_on() {
-    let (primary, mut follower) = (Node::new(1, &[]), Node::new(2, &[]));
+    let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &[]));
     primary.lead(3);
     primary.line("SET k v");
     follower.follow(&primary, 3);
@@ -33,7 +33,7 @@ fn everything_is_sent_only_when_that_was_agreed_on() {
     std::thread::sleep(Duration::from_millis(100));
     assert_eq!(follower.resyncs(), [3]);
     assert_eq!(primary.acked(follower.me, 3), None);
-    assert_eq!(follower.position(), Some(Position::default()));
+    assert_eq!(follower.position(), Some(ShardPosition::default()));
     let before = follower.me;
     follower.new_life();
     std::thread::sleep(Duration::from_millis(50));
@@ -67,7 +67,7 @@ fn each_piece_is_acknowledged_at_once() {
 #[test]
 fn strangers_are_refused_by_both_sides() {
     let (primary, mut follower) = pair(&[]);
-    let refused = |follower: &Node, epoch: u64| {
+    let refused = |follower: &MemberNode, epoch: u64| {
         follower.follow(&primary, epoch);
         std::thread::sleep(Duration::from_millis(200));
         assert_eq!(primary.acked(follower.me, epoch), None);
@@ -89,11 +89,11 @@ fn strangers_are_refused_by_both_sides() {
         .config(redoubt_server::config::Config::new().with("port", "0").expect("a valid setting"))
         .start()
         .expect("a free port");
-    let mut client = Client::connect(plain.addresses()[0]).expect("the server listens");
+    let mut client = TestClient::connect(plain.addresses()[0]).expect("the server listens");
     let line = format!("REPLCONF redoubt-member {:x} 0 2 2 1", primary.cluster);
     assert!(text(client.line(&line)).contains("Unrecognized REPLCONF option"));
     let mut client = primary.client();
-    assert!(matches!(client.line(&line), Reply::Status(text) if text.starts_with(b"MEMBER ")));
+    assert!(matches!(client.line(&line), TestReply::Status(text) if text.starts_with(b"MEMBER ")));
     assert!(text(client.line("REPLCONF redoubt-member 1 0 2 2 1")).contains("another deployment"));
     assert!(primary.line("REPLCONF redoubt-member x 0 2 2 1").contains("syntax"));
 }
@@ -101,7 +101,7 @@ fn strangers_are_refused_by_both_sides() {
 #[test]
 fn after_a_failover_those_go_on_who_have_nothing_more() {
     let (old, second) = pair(&[]);
-    let mut third = Node::new(3, &[]);
+    let mut third = MemberNode::new(3, &[]);
     join(&mut third, &old, 1);
     old.line("SET shared yes");
     old.await_ack(&second, 1);
@@ -149,7 +149,7 @@ fn a_new_life_acknowledges_nothing() {
 
 #[test]
 fn nothing_is_held_while_it_is_taken_over() {
-    let (primary, mut follower) = (Node::new(1, &[]), Node::new(2, &[]));
+    let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &[]));
     primary.lead(1);
     primary.line("DEBUG POPULATE 20000 k 1000");
     follower.follow(&primary, 1);
@@ -177,7 +177,7 @@ fn writes_end_before_another_is_followed() {
             for writer in 0..4 {
                 let stop = &stop;
                 scope.spawn(move || {
-                    let mut client = Client::connect(address).expect("the server listens");
+                    let mut client = TestClient::connect(address).expect("the server listens");
                     while !stop.load(std::sync::atomic::Ordering::Relaxed) {
                         for number in 0..16 {
                             let key = format!("k{writer}:{number}");
@@ -195,7 +195,7 @@ fn writes_end_before_another_is_followed() {
             epoch += 1;
             second.rest();
             first.rest();
-            let closed = Node::new(100 + round, &[]);
+            let closed = MemberNode::new(100 + round, &[]);
             first.follow(&closed, epoch);
             let end = first.end();
             std::thread::sleep(Duration::from_millis(30));
@@ -233,7 +233,7 @@ fn replies_are_held_until_a_copy_has_what_they_tell() {
     assert!(!client.has_data(Duration::from_millis(50)).expect("an open connection"));
     primary.await_ack(&follower, 1);
     hold.release(primary.end());
-    assert_eq!(client.read().expect("a reply"), Reply::Status("OK".into()));
+    assert_eq!(client.read().expect("a reply"), TestReply::Status("OK".into()));
     // A primary that is none any more does not confirm what it has done last.
     follower.rest();
     client.send(&["SET", "k", "w"]).expect("an open connection");
@@ -256,7 +256,7 @@ fn held_replies_end_in_an_error_when_no_copy_confirms() {
     assert!(!client.has_data(Duration::from_millis(50)).expect("an open connection"));
     log.give_up_after(0);
     let reply = client.read().expect("a reply");
-    assert!(matches!(&reply, Reply::Error(text) if text.starts_with("NOREPLICAS ")), "{reply:?}");
+    assert!(matches!(&reply, TestReply::Error(text) if text.starts_with("NOREPLICAS ")), "{reply:?}");
     assert!(client.read().is_err(), "the connection is closed");
     drop(hold);
 }
@@ -270,7 +270,7 @@ fn plain_replicas_are_fed_too() {
         .and_then(|config| config.with("replicaof", &format!("127.0.0.1 {}", primary.port())))
         .expect("valid settings");
     let plain = redoubt_server::Server::builder().config(config).start().expect("a free port");
-    let mut client = Client::connect(plain.addresses()[0]).expect("the server listens");
+    let mut client = TestClient::connect(plain.addresses()[0]).expect("the server listens");
     primary.line("SET k v");
     eventually("it follows", || text(client.line("GET k")) == "v");
     primary.await_ack(&follower, 1);
@@ -286,7 +286,7 @@ fn plain_replicas_are_fed_too() {
 #[test]
 fn a_replica_has_the_databases_of_its_primary() {
     let log = [("appendonly", "yes"), ("appendfsync", "always")];
-    let (primary, mut follower) = (Node::new(1, &[("databases", "32")]), Node::new(2, &log));
+    let (primary, mut follower) = (MemberNode::new(1, &[("databases", "32")]), MemberNode::new(2, &log));
     primary.lead(1);
     primary.client().line("SELECT 25");
     let mut client = primary.client();
@@ -302,7 +302,7 @@ fn a_replica_has_the_databases_of_its_primary() {
     primary.await_ack(&follower, 1);
     assert_eq!(follower.digest(), primary.digest());
     let incarnation = follower.me.incarnation.0 + 1;
-    follower = Node::on(follower.stop(), 2, incarnation, &log);
+    follower = MemberNode::on(follower.stop(), 2, incarnation, &log);
     follower.follow(&primary, 1);
     primary.await_ack(&follower, 1);
     assert_eq!((follower.resyncs(), follower.digest()), (vec![], primary.digest()));

@@ -1,7 +1,7 @@
-//! What a process knows of its place when it starts: what its files hold, and from where it can go on.
+//! The replication position that a process recovers from its files at startup, and resumes from.
 
-use super::common::{Node, eventually, join, pair};
-use redoubt_ha::{Epoch, Position};
+use super::common::{MemberNode, eventually, join, pair};
+use redoubt_ha::{Epoch, ShardPosition};
 
 use redoubt_persistence::aof::Directory;
 use redoubt_persistence::disk::faults::{Disk, Operation};
@@ -11,14 +11,14 @@ use std::time::Duration;
 const APPEND: [(&str, &str); 2] = [("appendonly", "yes"), ("appendfsync", "everysec")];
 
 /// Waits until the files are those of the data.
-fn await_rewrite(node: &Node) {
+fn await_rewrite(node: &MemberNode) {
     eventually("the file is rewritten", || {
         let info = node.line("INFO persistence");
         ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"].iter().all(|line| info.contains(line))
     });
 }
 
-fn write(node: &Node, rounds: u64) {
+fn write(node: &MemberNode, rounds: u64) {
     let mut client = node.client();
     for round in 0..rounds {
         client.line(&format!("SELECT {}", round % 3));
@@ -50,7 +50,7 @@ fn a_follower_goes_on_from_its_append_only_file() {
             primary.await_ack(&follower, 1);
         }
         let (position, incarnation) = (follower.position(), follower.me.incarnation.0 + 1);
-        follower = Node::on(follower.stop(), 2, incarnation, &APPEND);
+        follower = MemberNode::on(follower.stop(), 2, incarnation, &APPEND);
         let held = follower.position().expect("all is loaded");
         assert_eq!(held.epoch, Epoch(1));
         // What is no data at the end is not in the file.
@@ -79,7 +79,7 @@ fn a_base_file_says_where_it_stands() {
         follower.line("BGREWRITEAOF");
         await_rewrite(&follower);
         let position = follower.position();
-        let follower = Node::on(follower.stop(), 2, 2, &settings);
+        let follower = MemberNode::on(follower.stop(), 2, 2, &settings);
         assert_eq!(follower.position(), position, "aof-use-rdb-preamble {preamble}");
         // The stream goes on where its database was.
         client.line("APPEND l 2");
@@ -90,7 +90,7 @@ fn a_base_file_says_where_it_stands() {
         // And so does the file.
         client.line("APPEND l 3");
         primary.await_ack(&follower, 1);
-        let follower = Node::on(follower.stop(), 2, 3, &settings);
+        let follower = MemberNode::on(follower.stop(), 2, 3, &settings);
         follower.follow(&primary, 1);
         primary.await_ack(&follower, 1);
         assert_eq!(follower.resyncs(), [0; 0]);
@@ -104,7 +104,7 @@ fn a_primary_goes_on_from_its_append_only_file() {
     write(&primary, 20);
     primary.await_ack(&follower, 1);
     let position = primary.position().expect("it is whole");
-    let primary = Node::on(primary.stop(), 1, 2, &APPEND);
+    let primary = MemberNode::on(primary.stop(), 1, 2, &APPEND);
     let held = primary.position().expect("all is loaded");
     assert_eq!(held.epoch, Epoch(1));
     assert!(position.offset - held.offset < 100);
@@ -117,7 +117,7 @@ fn a_primary_goes_on_from_its_append_only_file() {
     assert_eq!(primary.digest(), follower.digest());
     assert_eq!(primary.position(), follower.position());
     // And leads again from its files, those of an epoch it has only heard of.
-    let primary = Node::on(primary.stop(), 1, 3, &APPEND);
+    let primary = MemberNode::on(primary.stop(), 1, 3, &APPEND);
     assert_eq!(primary.position().map(|position| position.epoch), Some(Epoch(2)));
     follower.rest();
     primary.lead(3);
@@ -137,7 +137,7 @@ fn a_follower_goes_on_from_its_snapshot() {
     assert_eq!(follower.line("SAVE"), "OK");
     write(&primary, 20);
     primary.await_ack(&follower, 1);
-    let follower = Node::on(follower.kill(), 2, 9, &[]);
+    let follower = MemberNode::on(follower.kill(), 2, 9, &[]);
     assert_eq!(follower.position(), position);
     follower.follow(&primary, 1);
     primary.await_ack(&follower, 1);
@@ -157,7 +157,7 @@ fn a_torn_file_says_how_much_of_it_is_left() {
     for (number, cut) in [1, 5, 30, 47, 80, 200, 1000].into_iter().enumerate() {
         let torn = disk.after_kill();
         truncate(&torn, size - cut);
-        let follower = Node::on(torn, 2, 10 + number as u64, &APPEND);
+        let follower = MemberNode::on(torn, 2, 10 + number as u64, &APPEND);
         let held = follower.position().expect("all is loaded");
         assert!(held < position && held.epoch == Epoch(1), "{held:?} of {position:?}");
         follower.follow(&primary, 1);
@@ -184,7 +184,7 @@ fn truncate(disk: &Disk, size: u64) {
 #[test]
 fn with_always_an_acknowledgement_is_on_the_disk() {
     let settings = [("appendonly", "yes"), ("appendfsync", "always")];
-    let (primary, mut follower) = (Node::new(1, &[]), Node::new(2, &settings));
+    let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &settings));
     primary.lead(1);
     primary.line("SET before 1");
     join(&mut follower, &primary, 1);
@@ -201,15 +201,18 @@ fn with_always_an_acknowledgement_is_on_the_disk() {
             primary.await_ack(&follower, 1);
         }
         let acked = primary.acked(follower.me, 1).expect("it has acknowledged");
-        let crashed = Node::on(follower.disk.after_crash(), 2, 50 + round, &settings);
+        let crashed = MemberNode::on(follower.disk.after_crash(), 2, 50 + round, &settings);
         let held = crashed.position().expect("all is loaded");
-        assert!(held >= Position { epoch: Epoch(1), offset: acked }, "{held:?}, {acked} were acknowledged");
+        assert!(
+            held >= ShardPosition { epoch: Epoch(1), offset: acked },
+            "{held:?}, {acked} were acknowledged"
+        );
     }
     // A PING is acknowledged, too, although no file has it.
     client.line("WAIT 1 1000");
     primary.await_ack(&follower, 1);
     // What a process finds in its files is acknowledged at once, even if nothing comes.
-    let follower = Node::on(follower.stop(), 2, 99, &settings);
+    let follower = MemberNode::on(follower.stop(), 2, 99, &settings);
     follower.follow(&primary, 1);
     let began = std::time::Instant::now();
     primary.await_ack(&follower, 1);
@@ -217,14 +220,14 @@ fn with_always_an_acknowledgement_is_on_the_disk() {
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
-/// What a full sync replaces is not mixed with what comes: until the new files are there, the old ones are.
+/// A full sync never mixes old and new data: the old files stay until the new ones are complete.
 #[test]
 fn files_are_of_one_history() {
     let (old, mut follower) = pair(&APPEND);
     write(&old, 10);
     old.await_ack(&follower, 1);
     std::thread::sleep(Duration::from_millis(20));
-    let other = Node::new(3, &[]);
+    let other = MemberNode::new(3, &[]);
     other.lead(2);
     other.line("DEBUG POPULATE 3000 other 100");
     join(&mut follower, &other, 2);
@@ -234,7 +237,7 @@ fn files_are_of_one_history() {
         if number % 20 != 0 {
             continue;
         }
-        let again = Node::on(follower.disk.after_kill(), 2, 50 + number, &APPEND);
+        let again = MemberNode::on(follower.disk.after_kill(), 2, 50 + number, &APPEND);
         let held = again.position().expect("all is loaded");
         let has = |key: &str| again.line(&format!("EXISTS {key}")) == "1";
         assert_ne!(has("k0"), has("other:0"), "{held:?}");
@@ -244,12 +247,12 @@ fn files_are_of_one_history() {
     other.await_ack(&follower, 2);
 }
 
-/// Where the append-only file cannot be begun again after a full sync, the follower has nothing on its disk: it says so, and
-/// tries until it succeeds.
+/// If the append-only file cannot be restarted after a full sync, the follower reports that it has nothing on disk, and
+/// retries until it succeeds.
 #[test]
 fn nothing_is_acknowledged_that_no_file_has() {
     let settings = [("appendonly", "yes"), ("appendfsync", "always")];
-    let (primary, mut follower) = (Node::new(1, &[]), Node::new(2, &settings));
+    let (primary, mut follower) = (MemberNode::new(1, &[]), MemberNode::new(2, &settings));
     primary.lead(1);
     primary.line("SET k v");
     follower.follow(&primary, 1);

@@ -1,20 +1,20 @@
-//! Who votes and who only listens. During a change, the voters of before and those of after: joint consensus.
+//! Voters and learners. During a change there are old and new voters: joint consensus.
 
 use redoubt_ha::NodeId;
 use std::collections::BTreeSet;
 
 /// The members of the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Group {
+pub(crate) struct SimMembership {
     voters: BTreeSet<NodeId>,
-    /// Who votes from now on. Until that is committed, a majority of both is needed.
+    /// The new voters. Until they are committed, a majority of both sets is needed.
     next: Option<BTreeSet<NodeId>>,
     pub(crate) learners: BTreeSet<NodeId>,
 }
 
-impl Group {
-    pub(crate) fn of(voters: BTreeSet<NodeId>) -> Group {
-        Group { voters, ..Group::default() }
+impl SimMembership {
+    pub(crate) fn of(voters: BTreeSet<NodeId>) -> SimMembership {
+        SimMembership { voters, ..SimMembership::default() }
     }
 
     /// Everybody who votes now.
@@ -46,16 +46,16 @@ impl Group {
         })
     }
 
-    /// The group with one more that listens.
-    pub(crate) fn with_learner(&self, node: NodeId) -> Group {
+    /// Returns the group with one more learner.
+    pub(crate) fn with_learner(&self, node: NodeId) -> SimMembership {
         let learners = self.learners.iter().copied().chain([node]).collect();
-        Group { learners, ..self.clone() }
+        SimMembership { learners, ..self.clone() }
     }
 
     /// The group once these have gone.
-    pub(crate) fn without(&self, leaving: &BTreeSet<NodeId>) -> Group {
+    pub(crate) fn without(&self, leaving: &BTreeSet<NodeId>) -> SimMembership {
         let rest = |nodes: &BTreeSet<NodeId>| nodes.difference(leaving).copied().collect();
-        Group {
+        SimMembership {
             voters: rest(&self.voters),
             next: self.next.as_ref().map(rest),
             learners: rest(&self.learners),
@@ -72,17 +72,17 @@ impl Group {
         self.majorities().map(of).min().unwrap_or_default()
     }
 
-    /// The two steps to another set of voters; who votes no more listens.
-    pub(crate) fn change(&self, next: BTreeSet<NodeId>) -> Group {
+    /// Returns the joint configuration for a change to `next`. Former voters become learners.
+    pub(crate) fn change(&self, next: BTreeSet<NodeId>) -> SimMembership {
         let learners = self.learners.difference(&next).copied().collect();
-        Group { voters: self.voters.clone(), next: Some(next), learners }
+        SimMembership { voters: self.voters.clone(), next: Some(next), learners }
     }
 
-    /// See [`Group::change`]; nothing if no change is under way.
-    pub(crate) fn changed(&self) -> Option<Group> {
+    /// See [`SimMembership::change`]; nothing if no change is under way.
+    pub(crate) fn changed(&self) -> Option<SimMembership> {
         let next = self.next.clone()?;
         let gone = self.voters.difference(&next);
-        Some(Group {
+        Some(SimMembership {
             learners: self.learners.iter().chain(gone).copied().collect(),
             voters: next,
             next: None,

@@ -1,44 +1,44 @@
 //! The log of the group, and the snapshot that stands for its beginning.
 
-use super::group::Group;
-use redoubt_ha::entry::Entry;
+use super::group::SimMembership;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::Topology;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// What a log entry is about.
+/// The payload of a Raft entry: no-op, membership or topology change.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PayloadKind {
     Noop,
-    Group(Group),
-    Entry(Entry),
+    Group(SimMembership),
+    Entry(TopologyEntry),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Logged {
+pub(crate) struct SimLogEntry {
     pub(crate) term: u64,
     pub(crate) kind: PayloadKind,
 }
 
-/// What the entries before an index have come to.
+/// A Raft snapshot: the state after all entries before an index.
 #[derive(Debug)]
-pub(crate) struct Snapshot {
-    /// How many entries it stands for, and the term of the last.
+pub(crate) struct SimSnapshot {
+    /// Number of entries that the snapshot replaces; `term` is that of the last.
     pub(crate) index: usize,
     pub(crate) term: u64,
-    pub(crate) group: Rc<Group>,
+    pub(crate) group: Rc<SimMembership>,
     pub(crate) facts: Arc<Topology>,
 }
 
-/// Indices count all entries there ever were; those before `base` are gone.
+/// The simulated Raft log. Indexes count all entries ever appended; those before `base` are compacted.
 #[derive(Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct SimRaftLog {
     base: usize,
     base_term: u64,
-    entries: Vec<Rc<Logged>>,
+    entries: Vec<Rc<SimLogEntry>>,
 }
 
-impl Log {
+impl SimRaftLog {
     pub(crate) fn base(&self) -> usize {
         self.base
     }
@@ -47,7 +47,7 @@ impl Log {
         self.base + self.entries.len()
     }
 
-    pub(crate) fn get(&self, index: usize) -> Option<&Rc<Logged>> {
+    pub(crate) fn get(&self, index: usize) -> Option<&Rc<SimLogEntry>> {
         self.entries.get(index.checked_sub(self.base)?)
     }
 
@@ -63,11 +63,11 @@ impl Log {
         self.term_before(self.len()).unwrap_or(0)
     }
 
-    pub(crate) fn push(&mut self, logged: Logged) {
+    pub(crate) fn push(&mut self, logged: SimLogEntry) {
         self.entries.push(Rc::new(logged));
     }
 
-    pub(crate) fn take(&mut self, logged: Rc<Logged>) {
+    pub(crate) fn take(&mut self, logged: Rc<SimLogEntry>) {
         self.entries.push(logged);
     }
 
@@ -76,13 +76,13 @@ impl Log {
     }
 
     /// Up to so many entries from this index on.
-    pub(crate) fn from(&self, index: usize, most: usize) -> Vec<Rc<Logged>> {
+    pub(crate) fn from(&self, index: usize, most: usize) -> Vec<Rc<SimLogEntry>> {
         let start = index.saturating_sub(self.base);
         self.entries[start..].iter().take(most).cloned().collect()
     }
 
     /// The newest group before this index, and where it stands, if an entry here says so.
-    pub(crate) fn group_before(&self, index: usize) -> Option<(Rc<Group>, usize)> {
+    pub(crate) fn group_before(&self, index: usize) -> Option<(Rc<SimMembership>, usize)> {
         let entries = self.entries[..index.saturating_sub(self.base).min(self.entries.len())].iter();
         entries.enumerate().rev().find_map(|(at, logged)| match &logged.kind {
             PayloadKind::Group(group) => Some((Rc::new(group.clone()), self.base + at)),
@@ -101,6 +101,6 @@ impl Log {
 
     /// Begins anew after a snapshot.
     pub(crate) fn begin_at(&mut self, index: usize, term: u64) {
-        *self = Log { base: index, base_term: term, entries: Vec::new() };
+        *self = SimRaftLog { base: index, base_term: term, entries: Vec::new() };
     }
 }

@@ -7,13 +7,13 @@ mod group;
 mod log;
 mod replicate;
 
-pub(crate) use group::Group;
-pub(crate) use log::{Logged, PayloadKind, Snapshot};
+pub(crate) use group::SimMembership;
+pub(crate) use log::{PayloadKind, SimLogEntry, SimSnapshot};
 
 use fastrand::Rng;
-use log::Log;
+use log::SimRaftLog;
 use redoubt_ha::group::Standing;
-use redoubt_ha::{NodeId, Rule, Rules, Time, Timing};
+use redoubt_ha::{NodeId, SafetyRule, SafetyRules, Time, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -21,8 +21,8 @@ use std::rc::Rc;
 pub(crate) enum Body {
     Vote { pre: bool, transfer: bool, last: (u64, usize) },
     Voted { pre: bool, granted: bool },
-    Append { prev: (u64, usize), entries: Vec<Rc<Logged>>, commit: usize, sent: Time },
-    Install { snapshot: Rc<Snapshot>, sent: Time },
+    Append { prev: (u64, usize), entries: Vec<Rc<SimLogEntry>>, commit: usize, sent: Time },
+    Install { snapshot: Rc<SimSnapshot>, sent: Time },
     Appended { matched: Option<usize>, sent: Time },
     TimeoutNow,
 }
@@ -37,18 +37,18 @@ pub(crate) struct RaftMessage {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum SimRaftRole {
     Follower,
     PreCandidate,
     Candidate,
     Leader,
 }
 
-/// What the node is to do about it.
+/// An action that the Raft model requests from its node.
 #[derive(Debug)]
 pub(crate) enum RaftEffect {
     Send(NodeId, RaftMessage),
-    /// What it is in the group has changed.
+    /// The node's Raft status has changed.
     Stands,
 }
 
@@ -59,12 +59,12 @@ pub(crate) struct Raft {
     pub(crate) group: Option<u64>,
     pub(crate) term: u64,
     voted: Option<NodeId>,
-    pub(crate) log: Log,
-    pub(crate) snapshot: Option<Rc<Snapshot>>,
+    pub(crate) log: SimRaftLog,
+    pub(crate) snapshot: Option<Rc<SimSnapshot>>,
     // In memory.
     /// The newest group in the log, and where it stands.
-    newest_group: (Rc<Group>, usize),
-    pub(crate) role: Role,
+    newest_group: (Rc<SimMembership>, usize),
+    pub(crate) role: SimRaftRole,
     pub(crate) leader: Option<NodeId>,
     pub(crate) commit: usize,
     /// No vote before this: a leader was heard, or this process has forgotten whom it heard.
@@ -78,24 +78,24 @@ pub(crate) struct Raft {
     quorum_sent: Time,
     /// While it leads: when the last heartbeat that a quorum answered was sent.
     confirmed: Option<Time>,
-    /// When a leader was last heard.
+    /// Time at which a leader was last heard.
     heard: Option<Time>,
     heartbeat_at: Time,
     timing: Timing,
-    rules: Rules,
+    rules: SafetyRules,
 }
 
 impl Raft {
-    pub(crate) fn new(me: NodeId, timing: Timing, rules: Rules) -> Raft {
+    pub(crate) fn new(me: NodeId, timing: Timing, rules: SafetyRules) -> Raft {
         Raft {
             me,
             group: None,
             term: 0,
             voted: None,
-            log: Log::default(),
+            log: SimRaftLog::default(),
             snapshot: None,
             newest_group: Default::default(),
-            role: Role::Follower,
+            role: SimRaftRole::Follower,
             leader: None,
             commit: 0,
             promised_until: Time(0),
@@ -114,14 +114,14 @@ impl Raft {
         }
     }
 
-    /// What is left after a crash: the disk. Rule 2: it keeps out for one lease.
+    /// Restarts from the persisted state. Rule 2: the node stays out of elections for one lease.
     pub(crate) fn reboot(self, now: Time, rng: &mut Rng) -> Raft {
         let mut raft = Raft::new(self.me, self.timing, self.rules);
         (raft.group, raft.term, raft.voted) = (self.group, self.term, self.voted);
         (raft.log, raft.snapshot) = (self.log, self.snapshot);
         raft.commit = raft.snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
         raft.find_group();
-        if raft.rules.hold(Rule::LateVoter) {
+        if raft.rules.hold(SafetyRule::LateVoter) {
             raft.promised_until = now.plus(raft.timing.lease);
         }
         raft.schedule_election(now, true, rng);
@@ -131,12 +131,12 @@ impl Raft {
     /// Begins a group.
     pub(crate) fn initialise(&mut self, group: u64, voters: BTreeSet<NodeId>, now: Time) {
         self.group = Some(group);
-        self.log.push(Logged { term: 0, kind: PayloadKind::Group(Group::of(voters)) });
+        self.log.push(SimLogEntry { term: 0, kind: PayloadKind::Group(SimMembership::of(voters)) });
         self.find_group();
         self.election_at = now;
     }
 
-    pub(crate) fn members(&self) -> Rc<Group> {
+    pub(crate) fn members(&self) -> Rc<SimMembership> {
         self.newest_group.0.clone()
     }
 
@@ -154,7 +154,7 @@ impl Raft {
         (self.log.last_term(), self.log.len())
     }
 
-    /// Who has just heard a leader gives it Raft's own lease on top of the random wait.
+    /// Sets a random election timeout, extended by Raft's leader lease if a leader was just heard.
     fn schedule_election(&mut self, now: Time, heard: bool, rng: &mut Rng) {
         let random = rng.u64(self.timing.election_min.0..=self.timing.election_max.0);
         let lease = if heard { self.timing.election_max.0 } else { 0 };
@@ -169,7 +169,7 @@ impl Raft {
         if self.group.is_none() {
             return;
         }
-        if self.role == Role::Leader {
+        if self.role == SimRaftRole::Leader {
             if now >= self.heartbeat_at {
                 self.heartbeat_at = now.plus(self.timing.heartbeat);
                 self.replicate(now, effects);
@@ -192,7 +192,7 @@ impl Raft {
     }
 
     fn stand(&mut self, now: Time, pre: bool, transfer: bool, rng: &mut Rng, effects: &mut Vec<RaftEffect>) {
-        self.role = if pre { Role::PreCandidate } else { Role::Candidate };
+        self.role = if pre { SimRaftRole::PreCandidate } else { SimRaftRole::Candidate };
         self.leader = None;
         self.by_transfer = transfer;
         if !pre {
@@ -213,10 +213,10 @@ impl Raft {
         if !self.newest_group.0.has_quorum(|node| self.votes.contains(&node)) {
             return;
         }
-        if self.role == Role::PreCandidate {
+        if self.role == SimRaftRole::PreCandidate {
             return self.stand(now, false, false, rng, effects);
         }
-        self.role = Role::Leader;
+        self.role = SimRaftRole::Leader;
         self.leader = Some(self.me);
         self.next.clear();
         self.matched.clear();
@@ -224,25 +224,25 @@ impl Raft {
         self.quorum_sent = now;
         self.confirmed = None;
         self.heartbeat_at = now.plus(self.timing.heartbeat);
-        self.log.push(Logged { term: self.term, kind: PayloadKind::Noop });
+        self.log.push(SimLogEntry { term: self.term, kind: PayloadKind::Noop });
         effects.push(RaftEffect::Stands);
         self.replicate(now, effects);
         self.advance_commit(now, effects);
     }
 
     fn step_down(&mut self, now: Time, rng: &mut Rng, effects: &mut Vec<RaftEffect>) {
-        if self.role == Role::Leader {
+        if self.role == SimRaftRole::Leader {
             effects.push(RaftEffect::Stands);
             // The leases it granted outlive its office: it is bound like any voter that answered.
             self.promised_until = self.promised_until.max(self.own_promise());
         }
-        self.role = Role::Follower;
+        self.role = SimRaftRole::Follower;
         self.leader = None;
         self.schedule_election(now, false, rng);
     }
 
-    fn promise_length(&self) -> redoubt_ha::Span {
-        let kept = self.rules.hold(Rule::VoterPromise);
+    fn promise_length(&self) -> redoubt_ha::TimeSpan {
+        let kept = self.rules.hold(SafetyRule::VoterPromise);
         if kept { self.timing.lease } else { self.timing.election_max }
     }
 
@@ -250,15 +250,19 @@ impl Raft {
         self.quorum_sent.plus(self.promise_length())
     }
 
-    /// How long ago a leader was heard.
-    pub(crate) fn leader_heard(&self, now: Time) -> Option<redoubt_ha::Span> {
-        if self.role == Role::Leader { Some(redoubt_ha::Span(0)) } else { self.heard.map(|at| now.since(at)) }
+    /// Returns the time since a leader was last heard.
+    pub(crate) fn leader_heard(&self, now: Time) -> Option<redoubt_ha::TimeSpan> {
+        if self.role == SimRaftRole::Leader {
+            Some(redoubt_ha::TimeSpan(0))
+        } else {
+            self.heard.map(|at| now.since(at))
+        }
     }
 
-    /// What this node is in the group, as it is told to who decides.
+    /// Returns this node's Raft status for the control plane.
     pub(crate) fn standing(&self) -> Standing {
         let group = self.members();
-        let leads = self.role == Role::Leader;
+        let leads = self.role == SimRaftRole::Leader;
         let matched = self.matched.iter().map(|(node, at)| (*node, *at as u64));
         Standing {
             leader: self.leader,
@@ -280,7 +284,7 @@ impl Raft {
 
     pub(crate) fn transfer(&mut self, to: NodeId, effects: &mut Vec<RaftEffect>) {
         let caught_up = self.matched.get(&to) == Some(&self.log.len());
-        if self.role == Role::Leader && to != self.me && caught_up && self.members().has_voter(to) {
+        if self.role == SimRaftRole::Leader && to != self.me && caught_up && self.members().has_voter(to) {
             let message = self.message(Body::TimeoutNow);
             effects.push(RaftEffect::Send(to, message));
         }
@@ -311,7 +315,7 @@ impl Raft {
         }
         match message.body {
             Body::Voted { pre, granted } => {
-                let waits = self.role == if pre { Role::PreCandidate } else { Role::Candidate };
+                let waits = self.role == if pre { SimRaftRole::PreCandidate } else { SimRaftRole::Candidate };
                 if waits && granted && message.term == self.term {
                     self.votes.insert(from);
                     self.count_votes(now, rng, effects);
@@ -330,7 +334,9 @@ impl Raft {
             Body::Append { sent, .. } | Body::Install { sent, .. } => {
                 effects.push(RaftEffect::Send(from, self.message(Body::Appended { matched: None, sent })));
             }
-            Body::Appended { matched, sent } if message.term == self.term && self.role == Role::Leader => {
+            Body::Appended { matched, sent }
+                if message.term == self.term && self.role == SimRaftRole::Leader =>
+            {
                 self.on_appended(now, from, matched, sent, effects);
             }
             Body::TimeoutNow if message.term == self.term => self.stand(now, false, true, rng, effects),
@@ -341,7 +347,7 @@ impl Raft {
     /// Hears the leader of the term.
     fn follow(&mut self, now: Time, leader: NodeId, rng: &mut Rng, effects: &mut Vec<RaftEffect>) {
         self.promised_until = self.promised_until.max(now.plus(self.promise_length()));
-        if self.role != Role::Follower {
+        if self.role != SimRaftRole::Follower {
             self.step_down(now, rng, effects);
         }
         if self.leader != Some(leader) {
@@ -366,7 +372,7 @@ impl Raft {
         rng: &mut Rng,
         effects: &mut Vec<RaftEffect>,
     ) {
-        let bound = if self.role == Role::Leader { self.own_promise() } else { self.promised_until };
+        let bound = if self.role == SimRaftRole::Leader { self.own_promise() } else { self.promised_until };
         let is_bound = now < bound && !transfer;
         if term < self.term {
             // It must learn of the newer term, or it asks for ever.
@@ -398,7 +404,7 @@ mod tests {
     use super::*;
 
     /// Returns true if a voter that restarted at time 0 grants a vote at this time.
-    fn votes(rules: Rules, after: Time) -> bool {
+    fn votes(rules: SafetyRules, after: Time) -> bool {
         let (timing, mut rng) = (Timing::default(), Rng::with_seed(1));
         let mut raft = Raft::new(NodeId(1), timing, rules);
         raft.initialise(7, [1, 2, 3].map(NodeId).into(), Time(0));
@@ -416,8 +422,8 @@ mod tests {
     #[test]
     fn a_restarted_voter_comes_late() {
         let lease = Timing::default().lease;
-        assert!(!votes(Rules::default(), Time(lease.0 - 1)));
-        assert!(votes(Rules::default(), Time(lease.0)));
-        assert!(votes(Rules::without(Rule::LateVoter), Time(0)));
+        assert!(!votes(SafetyRules::default(), Time(lease.0 - 1)));
+        assert!(votes(SafetyRules::default(), Time(lease.0)));
+        assert!(votes(SafetyRules::without(SafetyRule::LateVoter), Time(0)));
     }
 }

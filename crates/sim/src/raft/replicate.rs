@@ -1,7 +1,7 @@
-//! The log on its way: what the leader sends, what a follower makes of it, and what is committed by that.
+//! Log replication in the Raft model: sending, appending and committing entries.
 
-use super::log::{Logged, PayloadKind, Snapshot};
-use super::{Body, Raft, RaftEffect, Role};
+use super::log::{PayloadKind, SimLogEntry, SimSnapshot};
+use super::{Body, Raft, RaftEffect, SimRaftRole};
 use redoubt_ha::topology::Topology;
 use redoubt_ha::{NodeId, Time};
 use std::rc::Rc;
@@ -36,14 +36,14 @@ impl Raft {
 
     /// Appends an entry, on the leader; says whether it did.
     pub(crate) fn propose(&mut self, kind: PayloadKind, now: Time, effects: &mut Vec<RaftEffect>) -> bool {
-        if self.role != Role::Leader {
+        if self.role != SimRaftRole::Leader {
             return false;
         }
         let regroups = matches!(kind, PayloadKind::Group(_));
         if regroups && !self.may_regroup() {
             return false;
         }
-        self.log.push(Logged { term: self.term, kind });
+        self.log.push(SimLogEntry { term: self.term, kind });
         if regroups {
             self.find_group();
         }
@@ -51,7 +51,7 @@ impl Raft {
         true
     }
 
-    /// Whether the last change is committed, and an entry of the own term: only then may there be another.
+    /// True if another membership change may start: the last one and an entry of the current term are committed.
     pub(crate) fn may_regroup(&self) -> bool {
         let is_settled = self.log.term_before(self.commit) == Some(self.term);
         self.members_committed() && is_settled
@@ -64,7 +64,7 @@ impl Raft {
     }
 
     pub(super) fn advance_commit(&mut self, now: Time, effects: &mut Vec<RaftEffect>) {
-        if self.role != Role::Leader {
+        if self.role != SimRaftRole::Leader {
             return;
         }
         let group = self.members();
@@ -85,7 +85,7 @@ impl Raft {
     pub(super) fn append(
         &mut self,
         (prev_term, start): (u64, usize),
-        entries: Vec<Rc<Logged>>,
+        entries: Vec<Rc<SimLogEntry>>,
         commit: usize,
     ) -> Option<usize> {
         // What a snapshot stands for is committed, and so the same everywhere.
@@ -114,8 +114,8 @@ impl Raft {
         Some(end)
     }
 
-    /// A follower that is far behind gets what the entries have come to. Gives up to where it has everything.
-    pub(super) fn install(&mut self, snapshot: Rc<Snapshot>) -> usize {
+    /// Installs a snapshot on a follower that is far behind. Returns the index up to which its log is complete.
+    pub(super) fn install(&mut self, snapshot: Rc<SimSnapshot>) -> usize {
         let index = snapshot.index;
         if index > self.commit {
             if self.log.term_before(index) == Some(snapshot.term) {
@@ -135,7 +135,7 @@ impl Raft {
         let Some(term) = self.log.term_before(applied) else { return };
         let former = self.snapshot.as_ref().map(|snapshot| snapshot.group.clone());
         let group = self.log.group_before(applied).map(|(group, _)| group).or(former).unwrap_or_default();
-        self.snapshot = Some(Rc::new(Snapshot { index: applied, term, group, facts: facts.clone() }));
+        self.snapshot = Some(Rc::new(SimSnapshot { index: applied, term, group, facts: facts.clone() }));
         self.log.compact(applied.saturating_sub(keep));
         self.find_group();
     }

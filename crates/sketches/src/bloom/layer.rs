@@ -36,7 +36,7 @@ pub struct Layer {
 
 /// Hashes of an item that its bits follow from.
 #[derive(Clone, Copy)]
-pub(super) enum Probe {
+pub(super) enum ItemHashes {
     /// Bit i is at `first + i * step`.
     Redis { first: u64, step: u64 },
     /// As above, but from the third bit on modulo a prime number.
@@ -61,7 +61,7 @@ impl Layer {
         })
     }
 
-    /// Returns true if a server could have made it.
+    /// True if the layer's parameters are valid: a server could have created it.
     pub(super) fn is_sound(&self) -> bool {
         let bytes = self.bit_count.div_ceil(8);
         self.capacity > 0
@@ -71,12 +71,12 @@ impl Layer {
     }
 
     #[inline]
-    pub(super) fn contains(&self, probe: Probe) -> bool {
+    pub(super) fn contains(&self, probe: ItemHashes) -> bool {
         each(self.bit_count, self.hashes, probe, |bit| self.bits[(bit / 8) as usize] & 1 << (bit % 8) != 0)
     }
 
     #[inline]
-    pub(super) fn visit_bytes_of(&self, probe: Probe, visit: impl Fn(&u8)) {
+    pub(super) fn visit_bytes_of(&self, probe: ItemHashes, visit: impl Fn(&u8)) {
         each(self.bit_count, self.hashes, probe, |bit| {
             visit(&self.bits[(bit / 8) as usize]);
             true
@@ -85,7 +85,7 @@ impl Layer {
 
     /// Sets the bits of an item. Returns true, having counted it, unless all were set.
     #[inline]
-    pub(super) fn insert(&mut self, probe: Probe) -> bool {
+    pub(super) fn insert(&mut self, probe: ItemHashes) -> bool {
         let (bits, mut new) = (&mut self.bits, 0);
         each(self.bit_count, self.hashes, probe, |bit| {
             let byte = &mut bits[(bit / 8) as usize];
@@ -110,16 +110,16 @@ fn remainder(number: u64, divisor: u64, inverse: u64) -> u64 {
 
 /// Visits the places of an item's bits while `visit` says so. Returns whether all were visited.
 #[inline(always)]
-fn each(bit_count: u64, hashes: u32, probe: Probe, mut visit: impl FnMut(u64) -> bool) -> bool {
+fn each(bit_count: u64, hashes: u32, probe: ItemHashes, mut visit: impl FnMut(u64) -> bool) -> bool {
     match probe {
-        Probe::Redis { first, step } => {
+        ItemHashes::Redis { first, step } => {
             // Without a branch or a dependency between them, the processor waits for all bytes at once.
             let inverse = u64::MAX / bit_count;
             (0..u64::from(hashes)).all(|number| {
                 visit(remainder(first.wrapping_add(number.wrapping_mul(step)), bit_count, inverse))
             })
         }
-        Probe::Valkey { first, second } => {
+        ItemHashes::Valkey { first, second } => {
             const PRIME: u64 = 0xFFFF_FFFF_FFFF_FFC5;
             (0..u64::from(hashes)).all(|number| {
                 let hash = match number {
@@ -148,7 +148,7 @@ mod tests {
                 (0x1234_5678_9abc_def0, 0xfedc_ba98_7654_3210),
             ] {
                 let mut places = Vec::new();
-                each(bit_count, 40, Probe::Redis { first, step }, |place| {
+                each(bit_count, 40, ItemHashes::Redis { first, step }, |place| {
                     places.push(place);
                     true
                 });

@@ -7,8 +7,8 @@ mod valkey;
 
 use crate::hash::murmur_64;
 use crate::{Refusal, within};
+use layer::ItemHashes;
 pub use layer::Layer;
-use layer::Probe;
 pub use transfer::TransferError;
 pub use valkey::ValkeyHashing;
 
@@ -53,7 +53,7 @@ impl Bloom {
         Ok(Bloom { layers, expansion, options: NOT_ROUNDED | WIDE_HASHES | mark, valkey: None })
     }
 
-    /// A filter made of what a file or a dump says.
+    /// Builds a filter from the layers in a file or dump.
     ///
     /// # Errors
     /// Names what is wrong with it.
@@ -115,11 +115,11 @@ impl Bloom {
     }
 
     #[inline]
-    fn probe(&self, item: &[u8]) -> Probe {
+    fn probe(&self, item: &[u8]) -> ItemHashes {
         match &self.valkey {
             None => {
                 let first = murmur_64(item, SEED);
-                Probe::Redis { first, step: murmur_64(item, first) }
+                ItemHashes::Redis { first, step: murmur_64(item, first) }
             }
             Some(hashing) => hashing.probe(item),
         }

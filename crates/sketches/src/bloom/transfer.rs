@@ -2,14 +2,14 @@
 //! their bits one after the other.
 
 use super::{Bloom, Layer};
-use crate::pieces::{self, Misplaced};
+use crate::pieces::{self, ChunkError};
 
 /// Bytes before the first layer.
 const HEAD: usize = 20;
 /// Bytes that describe a layer.
 const EACH: usize = 53;
 
-/// Reason why a piece is not taken.
+/// Reason why BF.LOADCHUNK refuses a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// A first piece that describes no filter that can be.
@@ -101,8 +101,8 @@ impl Bloom {
     pub fn load_chunk(&mut self, at: u64, chunk: &[u8]) -> Result<(), TransferError> {
         let layers = self.layers.iter_mut().map(|layer| &mut layer.bits);
         pieces::load(layers, at, chunk).map_err(|misplaced| match misplaced {
-            Misplaced::Outside => TransferError::Place,
-            Misplaced::TooLong => TransferError::Length,
+            ChunkError::Outside => TransferError::Place,
+            ChunkError::TooLong => TransferError::Length,
         })
     }
 }

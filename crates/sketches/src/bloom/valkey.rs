@@ -1,6 +1,6 @@
 //! Hashing of Valkey's Bloom filters: SipHash with a seed that is stored with the filter.
 
-use super::layer::Probe;
+use super::layer::ItemHashes;
 use super::{Bloom, FIXED, Layer, NOT_ROUNDED, WIDE_HASHES, within};
 use crate::Refusal;
 use siphasher::sip::SipHasher13;
@@ -33,7 +33,7 @@ pub struct ValkeyHashing {
 }
 
 impl ValkeyHashing {
-    pub(super) fn probe(&self, item: &[u8]) -> Probe {
+    pub(super) fn probe(&self, item: &[u8]) -> ItemHashes {
         let hash = |from: usize| {
             let key = self.seed[from..].first_chunk().expect("the seed has two keys of 16 bytes");
             let mut hasher = SipHasher13::new_with_key(key);
@@ -41,7 +41,7 @@ impl ValkeyHashing {
             hasher.write(item);
             hasher.finish()
         };
-        Probe::Valkey { first: hash(0), second: hash(16) }
+        ItemHashes::Valkey { first: hash(0), second: hash(16) }
     }
 
     /// Error rate of the layer of this number.

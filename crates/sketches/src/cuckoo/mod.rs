@@ -54,12 +54,12 @@ pub struct Cuckoo {
     items: u64,
     deleted: u64,
     /// From the first to the newest; there is at least one.
-    layers: Vec<Layer>,
+    layers: Vec<CuckooLayer>,
 }
 
-/// Fingerprints, bucket by bucket; 0 is none.
+/// One sub-filter of a cuckoo filter: buckets of fingerprints, where 0 means empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Layer {
+struct CuckooLayer {
     slots: Box<[u8]>,
     /// Number of buckets less one: a power of two less one.
     mask: u64,
@@ -67,29 +67,29 @@ struct Layer {
 
 /// Fingerprint of an item and its two candidate buckets.
 #[derive(Clone, Copy)]
-struct Place {
+struct CuckooHash {
     fingerprint: u8,
     first: u64,
     second: u64,
 }
 
-impl Place {
+impl CuckooHash {
     #[inline]
-    fn of(item: &[u8]) -> Place {
+    fn of(item: &[u8]) -> CuckooHash {
         let hash = murmur_64(item, 0);
-        Place::at((hash % 255) as u8 + 1, hash)
+        CuckooHash::at((hash % 255) as u8 + 1, hash)
     }
 
     #[inline]
-    fn at(fingerprint: u8, first: u64) -> Place {
-        Place { fingerprint, first, second: first ^ u64::from(fingerprint).wrapping_mul(OTHER) }
+    fn at(fingerprint: u8, first: u64) -> CuckooHash {
+        CuckooHash { fingerprint, first, second: first ^ u64::from(fingerprint).wrapping_mul(OTHER) }
     }
 }
 
-impl Layer {
-    fn new(slots: Box<[u8]>, bucket_size: u16) -> Layer {
+impl CuckooLayer {
+    fn new(slots: Box<[u8]>, bucket_size: u16) -> CuckooLayer {
         let mask = slots.len() as u64 / u64::from(bucket_size) - 1;
-        Layer { slots, mask }
+        CuckooLayer { slots, mask }
     }
 
     /// Position of a bucket's first slot.
@@ -100,7 +100,7 @@ impl Layer {
 
     /// The two buckets of an item, which may be the same.
     #[inline]
-    fn buckets(&self, size: usize, place: Place) -> [&[u8]; 2] {
+    fn buckets(&self, size: usize, place: CuckooHash) -> [&[u8]; 2] {
         [place.first, place.second].map(|hash| {
             let start = self.start(size, hash);
             &self.slots[start..start + size]
@@ -109,7 +109,7 @@ impl Layer {
 
     /// Position of a fingerprint in one of the two buckets.
     #[inline]
-    fn find(&self, size: usize, place: Place, fingerprint: u8) -> Option<usize> {
+    fn find(&self, size: usize, place: CuckooHash, fingerprint: u8) -> Option<usize> {
         [place.first, place.second].into_iter().find_map(|hash| {
             let start = self.start(size, hash);
             let bucket = &self.slots[start..start + size];
@@ -119,7 +119,7 @@ impl Layer {
 
     /// Puts an item where there is room for it.
     #[inline]
-    fn place(&mut self, size: usize, place: Place) -> bool {
+    fn place(&mut self, size: usize, place: CuckooHash) -> bool {
         let free = self.find(size, place, 0);
         if let Some(at) = free {
             self.slots[at] = place.fingerprint;
@@ -128,7 +128,7 @@ impl Layer {
     }
 
     /// Makes room by pushing others on. Without success everything is as before.
-    fn push(&mut self, size: usize, iterations: u16, place: Place) -> bool {
+    fn push(&mut self, size: usize, iterations: u16, place: CuckooHash) -> bool {
         let (mut fingerprint, mut bucket) = (place.fingerprint, place.first);
         let mut moved = Vec::new();
         for number in 0..usize::from(iterations) {
@@ -160,7 +160,7 @@ impl Cuckoo {
         Ok(cuckoo)
     }
 
-    /// A filter made of what a file or a dump says: of each layer the number of buckets and the fingerprints.
+    /// Builds a filter from a file or dump, given each layer's number of buckets and fingerprints.
     ///
     /// # Errors
     /// Names what is wrong with it.
@@ -177,16 +177,17 @@ impl Cuckoo {
         if layers.is_empty() || !shape.is_sound() || !layers.iter().all(fits) {
             return Err("a cuckoo filter whose layers cannot be");
         }
-        let layer = |(_, slots): (u64, Vec<u8>)| Layer::new(slots.into_boxed_slice(), shape.bucket_size);
+        let layer =
+            |(_, slots): (u64, Vec<u8>)| CuckooLayer::new(slots.into_boxed_slice(), shape.bucket_size);
         Ok(Cuckoo { shape, items, deleted, layers: layers.into_iter().map(layer).collect() })
     }
 
-    /// Settings it was made with.
+    /// Returns the filter's parameters.
     pub fn shape(&self) -> Shape {
         self.shape
     }
 
-    /// Number of items in it.
+    /// Number of items in the filter.
     pub fn len(&self) -> u64 {
         self.items
     }
@@ -209,7 +210,7 @@ impl Cuckoo {
     /// Bytes on the heap.
     pub fn mem_usage(&self) -> usize {
         let slots: usize = self.layers.iter().map(|layer| layer.slots.len()).sum();
-        self.layers.capacity() * size_of::<Layer>() + slots
+        self.layers.capacity() * size_of::<CuckooLayer>() + slots
     }
 
     #[inline]
@@ -222,20 +223,20 @@ impl Cuckoo {
         let slots = slots.and_then(|buckets| buckets.checked_mul(self.shape.bucket_size.into()));
         let slots = within(slots, limit.saturating_sub(self.mem_usage()))?;
         self.layers.reserve_exact(1);
-        self.layers.push(Layer::new(vec![0; slots].into_boxed_slice(), self.shape.bucket_size));
+        self.layers.push(CuckooLayer::new(vec![0; slots].into_boxed_slice(), self.shape.bucket_size));
         Ok(())
     }
 
     /// Returns true if the item is in the filter, or another that looks like it.
     #[inline]
     pub fn contains(&self, item: &[u8]) -> bool {
-        let place = Place::of(item);
+        let place = CuckooHash::of(item);
         self.layers.iter().rev().any(|layer| layer.find(self.size(), place, place.fingerprint).is_some())
     }
 
     /// Number of times that the item is in it, with others that look like it.
     pub fn count(&self, item: &[u8]) -> u64 {
-        let place = Place::of(item);
+        let place = CuckooHash::of(item);
         let buckets = self.layers.iter().flat_map(|layer| layer.buckets(self.size(), place));
         buckets.flatten().filter(|slot| **slot == place.fingerprint).count() as u64
     }
@@ -246,7 +247,7 @@ impl Cuckoo {
     /// `Full` where it must not grow, `TooLarge` where the new layer would be; nothing has changed then.
     #[inline]
     pub fn add(&mut self, item: &[u8], limit: usize) -> Result<(), Refusal> {
-        let (size, place) = (self.size(), Place::of(item));
+        let (size, place) = (self.size(), CuckooHash::of(item));
         if !self.layers.iter_mut().rev().any(|layer| layer.place(size, place)) {
             self.make_room(place, limit)?;
         }
@@ -258,11 +259,11 @@ impl Cuckoo {
     #[inline]
     pub(crate) fn visit_bytes_of(&self, item: &[u8], visit: impl Fn(&u8)) {
         let newest = self.layers.last().expect("there is at least one layer");
-        newest.buckets(self.size(), Place::of(item)).iter().for_each(|bucket| visit(&bucket[0]));
+        newest.buckets(self.size(), CuckooHash::of(item)).iter().for_each(|bucket| visit(&bucket[0]));
     }
 
     #[cold]
-    fn make_room(&mut self, place: Place, limit: usize) -> Result<(), Refusal> {
+    fn make_room(&mut self, place: CuckooHash, limit: usize) -> Result<(), Refusal> {
         let (size, iterations) = (self.size(), self.shape.iterations);
         let newest = self.layers.last_mut().expect("there is at least one layer");
         if newest.push(size, iterations, place) {
@@ -278,7 +279,7 @@ impl Cuckoo {
 
     /// Removes an item once. Returns whether it was there. One that was never added may take another with it.
     pub fn remove(&mut self, item: &[u8]) -> bool {
-        let (size, place) = (self.size(), Place::of(item));
+        let (size, place) = (self.size(), CuckooHash::of(item));
         let found = self
             .layers
             .iter_mut()
@@ -307,7 +308,7 @@ impl Cuckoo {
             let (older, newer) = self.layers.split_at_mut(number);
             let mut left = 0;
             for (at, slot) in newer[0].slots.iter_mut().enumerate().filter(|(_, slot)| **slot != 0) {
-                let place = Place::at(*slot, (at / size) as u64);
+                let place = CuckooHash::at(*slot, (at / size) as u64);
                 if older.iter_mut().any(|layer| layer.place(size, place)) {
                     *slot = 0;
                 } else {

@@ -1,13 +1,13 @@
 //! A cuckoo filter in pieces, as CF.SCANDUMP hands it out and CF.LOADCHUNK takes it: first its settings, then the
 //! fingerprints of one layer after the other.
 
-use super::{Cuckoo, Layer, Shape};
+use super::{Cuckoo, CuckooLayer, Shape};
 use crate::{pieces, within};
 
 /// Bytes of the first piece: items, buckets, removed items, layers; size of a bucket, iterations, expansion.
 const HEADER: usize = 4 * 8 + 3 * 2;
 
-/// The first piece describes no filter that can be.
+/// Error: the first chunk does not describe a valid cuckoo filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid header")]
 pub struct HeaderError;
@@ -38,7 +38,7 @@ impl Cuckoo {
         let (items, buckets, deleted, count) = (long(0), long(1), long(2), long(3));
         let shape = Shape { buckets, bucket_size: short(0), iterations: short(1), expansion: short(2) };
         // Each layer takes at least a bucket, and a place in the list.
-        let least = count.checked_mul(u64::from(shape.bucket_size) + size_of::<Layer>() as u64);
+        let least = count.checked_mul(u64::from(shape.bucket_size) + size_of::<CuckooLayer>() as u64);
         if !shape.is_sound() || count == 0 || within(least, limit).is_err() {
             return Err(HeaderError);
         }

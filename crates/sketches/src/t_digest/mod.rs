@@ -1,15 +1,15 @@
 //! t-digests: quantiles of many numbers. Numbers are joined to centroids, which are small at both ends and large in the middle.
 //! Algorithm: Ted Dunning, "Computing extremely accurate quantiles using t-digests", the merging variant.
 
-mod gathered;
 mod query;
+mod unmerged;
 
 use crate::{Refusal, within};
-use gathered::Gathered;
 use std::f64::consts::TAU;
 use std::sync::OnceLock;
+use unmerged::UnmergedCentroids;
 
-/// Mean of some numbers, and how many they are.
+/// A centroid of a t-digest: the mean and count of a cluster of observations.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Centroid {
     /// Their mean.
@@ -32,7 +32,7 @@ pub struct TDigest {
     /// Joined centroids in ascending order.
     joined: Vec<Centroid>,
     /// Numbers that came since.
-    gathered: Gathered,
+    gathered: UnmergedCentroids,
     /// The centroids as readers see them, if there are gathered numbers and somebody has read since they came.
     seen: OnceLock<Box<[Centroid]>>,
 }
@@ -90,12 +90,12 @@ impl TDigest {
             max: f64::MIN,
             joins: 0,
             joined: Vec::new(),
-            gathered: Gathered::default(),
+            gathered: UnmergedCentroids::default(),
             seen: OnceLock::new(),
         })
     }
 
-    /// A digest made of what a file says. The last `gathered` of the centroids, which are in ascending order, were not joined yet.
+    /// A digest made of what a file says. The last `unmerged` of the centroids, which are in ascending order, were not joined yet.
     /// `None` if its parts do not fit together.
     pub fn from_centroids(
         compression: u64,
@@ -110,7 +110,7 @@ impl TDigest {
         if compression == 0 || !fits || !centroids.iter().all(is_sound) {
             return None;
         }
-        let mut gathered = Gathered::default();
+        let mut gathered = UnmergedCentroids::default();
         centroids.drain(joined..).for_each(|centroid| gathered.push(centroid));
         centroids.shrink_to_fit();
         let ((min, max), joined) = (range, centroids);
@@ -166,7 +166,7 @@ impl TDigest {
     /// Forgets all numbers.
     pub fn clear(&mut self) {
         (self.min, self.max, self.joins) = (f64::MAX, f64::MIN, 0);
-        (self.joined, self.gathered) = (Vec::new(), Gathered::default());
+        (self.joined, self.gathered) = (Vec::new(), UnmergedCentroids::default());
         self.seen.take();
     }
 
@@ -197,7 +197,7 @@ impl TDigest {
         self.gathered.push(centroid);
     }
 
-    /// Joins what was gathered. A single number stays as it is.
+    /// Merges the buffered values into the centroids. A single value stays as it is.
     pub fn settle(&mut self) {
         if self.gathered.len() > 0 && self.nodes() > 1 {
             let mut centroids = self.in_order();

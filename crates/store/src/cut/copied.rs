@@ -1,21 +1,21 @@
 //! Strings copied under the lock of their partition.
 
-use crate::entry::{Entry, Str};
+use crate::entry::{KeyEntry, Str};
 use crate::keyspace::CutKey;
 use crate::value::ValueRef;
 
 /// Strings that are longer are saved where they are, bytes.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 
-enum Text {
+enum CopiedValue {
     Int(i64),
     /// As many bytes, behind those of the key.
     Bytes(usize),
 }
 
-struct Row {
+struct CopiedString {
     key: usize,
-    text: Text,
+    text: CopiedValue,
     expire_ms: Option<i64>,
     access: u32,
     is_blessed: bool,
@@ -23,20 +23,20 @@ struct Row {
 
 /// Copies of strings that a snapshot has yet to save.
 #[derive(Default)]
-pub(super) struct Copied {
-    rows: Vec<Row>,
+pub(super) struct CopiedStrings {
+    rows: Vec<CopiedString>,
     /// Keys and texts, row by row.
     bytes: Vec<u8>,
 }
 
-impl Copied {
+impl CopiedStrings {
     /// Takes a copy of an entry that is a string, and not a long one; returns its bytes.
-    pub(super) fn take(&mut self, entry: Entry) -> Option<usize> {
+    pub(super) fn take(&mut self, entry: KeyEntry) -> Option<usize> {
         let string = entry.as_str()?;
         let text = match string {
-            Str::Int(value) => Text::Int(value),
+            Str::Int(value) => CopiedValue::Int(value),
             Str::Bytes(bytes) if bytes.len() > TEXT_BYTES_MAX => return None,
-            Str::Bytes(bytes) => Text::Bytes(bytes.len()),
+            Str::Bytes(bytes) => CopiedValue::Bytes(bytes.len()),
         };
         let before = self.bytes.len();
         let key = entry.key();
@@ -45,7 +45,7 @@ impl Copied {
             self.bytes.extend_from_slice(bytes);
         }
         let (expire_ms, access, is_blessed) = (entry.expire_ms(), entry.clock(), entry.is_blessed());
-        self.rows.push(Row { key: key.len(), text, expire_ms, access, is_blessed });
+        self.rows.push(CopiedString { key: key.len(), text, expire_ms, access, is_blessed });
         // At least what a key takes in a file.
         Some((self.bytes.len() - before).max(1))
     }
@@ -56,16 +56,16 @@ impl Copied {
         for row in &self.rows {
             let (key, behind) = rest.split_at(row.key);
             let (string, behind) = match row.text {
-                Text::Int(value) => (Str::Int(value), behind),
-                Text::Bytes(len) => (Str::Bytes(&behind[..len]), &behind[len..]),
+                CopiedValue::Int(value) => (Str::Int(value), behind),
+                CopiedValue::Bytes(len) => (Str::Bytes(&behind[..len]), &behind[len..]),
             };
             rest = behind;
-            let Row { expire_ms, access, is_blessed, .. } = *row;
+            let CopiedString { expire_ms, access, is_blessed, .. } = *row;
             show(CutKey { db: 0, key, value: ValueRef::Str(string), expire_ms, access, is_blessed });
         }
     }
 
-    /// How many there are.
+    /// Number of copied strings.
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }

@@ -1,4 +1,4 @@
-//! Snapshots without a copy of the data: the cut.
+//! Cuts: point-in-time snapshots of the keyspace, taken without copying the data.
 //!
 //! A cut is begun while all partitions are held, and saves every key as it was then. Every entry carries a phase, one
 //! bit; outside a cut all carry that of the keyspace. Beginning a cut turns the keyspace's phase over, so that every
@@ -22,9 +22,9 @@ mod walk;
 
 pub use walk::{CutBudget, CutWalk};
 
-use crate::entry::{Entry, PHASE};
-use crate::keyspace::{CutSink, DATABASES_MAX, Gone, Owned, RunningCut};
-use crate::table::Detached;
+use crate::entry::{KeyEntry, PHASE};
+use crate::keyspace::{CutSink, DATABASES_MAX, OwnedEntry, RemovedData, RunningCut};
+use crate::table::DetachedTable;
 use crate::txn::Txn;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -57,23 +57,23 @@ impl<'k> Txn<'k> {
         Some(CutWalk::new(self.space, running, keys))
     }
 
-    /// Whether a cut has yet to save this entry.
+    /// True if the running snapshot has yet to save this entry.
     #[inline]
-    pub(crate) fn is_pending(&self, entry: Entry) -> bool {
+    pub(crate) fn is_pending(&self, entry: KeyEntry) -> bool {
         entry.phase() != self.space.cuts.phase()
     }
 
     /// To be called before an entry of the current database changes.
     #[inline]
-    pub(crate) fn preserve(&self, entry: Entry) {
+    pub(crate) fn preserve(&self, entry: KeyEntry) {
         if self.is_pending(entry) {
             self.space.cuts.save(self.db, entry);
         }
     }
 
-    /// As `preserve`, for whoever changes light values only.
+    /// Like `preserve`, for callers that change only light values.
     #[inline]
-    pub(crate) fn preserve_light(&self, entry: Entry) {
+    pub(crate) fn preserve_light(&self, entry: KeyEntry) {
         if self.is_pending(entry) && !entry.is_heavy() {
             self.space.cuts.save(self.db, entry);
         }
@@ -85,11 +85,11 @@ impl<'k> Txn<'k> {
     /// # Safety
     /// The entry is in no table and nothing refers to it.
     #[cold]
-    pub(crate) unsafe fn hand_to_cut(&self, entry: Entry) -> bool {
+    pub(crate) unsafe fn hand_to_cut(&self, entry: KeyEntry) -> bool {
         let heavy = entry.is_heavy();
         if heavy {
             let running = self.space.cuts.running().expect("entries are pending only while a cut runs");
-            running.adopt(self.db, Gone::Entry(Owned(entry)));
+            running.adopt(self.db, RemovedData::Entry(OwnedEntry(entry)));
         } else {
             self.preserve(entry);
         }
@@ -97,9 +97,13 @@ impl<'k> Txn<'k> {
     }
 
     /// Gives the tables of a flushed database to the running cut, or back if none runs.
-    pub(crate) fn hand_tables_to_cut(&self, db: usize, tables: Vec<Detached>) -> Option<Vec<Detached>> {
+    pub(crate) fn hand_tables_to_cut(
+        &self,
+        db: usize,
+        tables: Vec<DetachedTable>,
+    ) -> Option<Vec<DetachedTable>> {
         match self.space.cuts.running() {
-            Some(running) => running.adopt(db, Gone::Tables(tables)),
+            Some(running) => running.adopt(db, RemovedData::Tables(tables)),
             None => return Some(tables),
         }
         None

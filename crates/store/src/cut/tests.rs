@@ -18,16 +18,16 @@ use std::sync::Arc;
 const DATABASES: usize = 3;
 
 /// Keys by database and name: value and expiry.
-type Content = BTreeMap<(usize, Vec<u8>), (String, Option<i64>)>;
+type KeyspaceContent = BTreeMap<(usize, Vec<u8>), (String, Option<i64>)>;
 
 /// A key that is being saved in parts: database, name, content, and the part that came last.
-type Begun = (usize, Vec<u8>, String, u64);
+type PartialKey = (usize, Vec<u8>, String, u64);
 
-/// Keeps what it is given. Big keys come in parts.
+/// A snapshot sink that records the keys it receives. Big keys come in parts.
 #[derive(Default)]
-struct Saved(Mutex<Content>, Mutex<Option<Begun>>);
+struct RecordingSink(Mutex<KeyspaceContent>, Mutex<Option<PartialKey>>);
 
-impl CutSink for Saved {
+impl CutSink for RecordingSink {
     fn save(&self, key: &CutKey<'_>) -> usize {
         let content = (describe(key.value), key.expire_ms);
         let before = self.0.lock().insert((key.db, key.key.to_vec()), content);
@@ -93,11 +93,11 @@ fn describe(value: ValueRef<'_>) -> String {
     }
 }
 
-/// What the keyspace holds, expired keys included.
-fn content(txn: &mut Txn<'_>) -> Content {
+/// Returns the content of the keyspace, including expired keys.
+fn content(txn: &mut Txn<'_>) -> KeyspaceContent {
     let (db, now_ms) = (txn.db(), txn.now_ms());
     txn.set_now_ms(i64::MIN);
-    let mut content = Content::new();
+    let mut content = KeyspaceContent::new();
     for other in 0..txn.keyspace().databases() {
         txn.set_db(other);
         txn.for_each(|key, value, expire_ms| {
@@ -109,9 +109,9 @@ fn content(txn: &mut Txn<'_>) -> Content {
     content
 }
 
-/// One thing that happens. Numbers choose keys, types and sizes.
+/// One random operation. Numbers choose keys, types and sizes.
 #[derive(Clone, Debug)]
-enum Op {
+enum CutOp {
     SetString(u8, u16, bool),
     Insert(u8, u8, u16, bool),
     Change(u8, u8),
@@ -130,25 +130,25 @@ enum Op {
     Steps(u8),
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn op() -> impl Strategy<Value = CutOp> {
     let key = || 0..24u8;
     prop_oneof![
-        4 => (key(), any::<u16>(), any::<bool>()).prop_map(|(k, n, keep)| Op::SetString(k, n, keep)),
-        6 => (key(), 0..10u8, 1..200u16, any::<bool>()).prop_map(|(k, t, n, x)| Op::Insert(k, t, n, x)),
-        6 => (key(), any::<u8>()).prop_map(|(k, n)| Op::Change(k, n)),
-        3 => (key(), proptest::option::of(1..40u8)).prop_map(|(k, at)| Op::Expire(k, at)),
-        1 => key().prop_map(Op::ExpireFields),
-        3 => (key(), any::<bool>()).prop_map(|(k, lazy)| Op::Remove(k, lazy)),
-        2 => (key(), key()).prop_map(|(a, b)| Op::Rename(a, b)),
-        1 => (key(), key()).prop_map(|(a, b)| Op::Copy(a, b)),
-        3 => key().prop_map(Op::Read),
-        1 => key().prop_map(Op::Evict),
-        1 => Just(Op::Flush),
-        2 => (0..3u8, 0..3u8).prop_map(|(a, b)| Op::Swap(a, b)),
-        2 => (0..3u8).prop_map(Op::Select),
-        1 => (0..20u8).prop_map(Op::Wait),
-        1 => Just(Op::ExpireDue),
-        6 => (1..30u8).prop_map(Op::Steps),
+        4 => (key(), any::<u16>(), any::<bool>()).prop_map(|(k, n, keep)| CutOp::SetString(k, n, keep)),
+        6 => (key(), 0..10u8, 1..200u16, any::<bool>()).prop_map(|(k, t, n, x)| CutOp::Insert(k, t, n, x)),
+        6 => (key(), any::<u8>()).prop_map(|(k, n)| CutOp::Change(k, n)),
+        3 => (key(), proptest::option::of(1..40u8)).prop_map(|(k, at)| CutOp::Expire(k, at)),
+        1 => key().prop_map(CutOp::ExpireFields),
+        3 => (key(), any::<bool>()).prop_map(|(k, lazy)| CutOp::Remove(k, lazy)),
+        2 => (key(), key()).prop_map(|(a, b)| CutOp::Rename(a, b)),
+        1 => (key(), key()).prop_map(|(a, b)| CutOp::Copy(a, b)),
+        3 => key().prop_map(CutOp::Read),
+        1 => key().prop_map(CutOp::Evict),
+        1 => Just(CutOp::Flush),
+        2 => (0..3u8, 0..3u8).prop_map(|(a, b)| CutOp::Swap(a, b)),
+        2 => (0..3u8).prop_map(CutOp::Select),
+        1 => (0..20u8).prop_map(CutOp::Wait),
+        1 => Just(CutOp::ExpireDue),
+        6 => (1..30u8).prop_map(CutOp::Steps),
     ]
 }
 
@@ -277,17 +277,17 @@ fn change(value: ValueMut<'_>, number: u8) {
 }
 
 /// Does one thing to a keyspace, all of whose partitions are held.
-fn run(txn: &mut Txn<'_>, op: &Op) {
+fn run(txn: &mut Txn<'_>, op: &CutOp) {
     match *op {
-        Op::SetString(key, number, keep) => {
+        CutOp::SetString(key, number, keep) => {
             let (name, text) = (name(key), number.to_string().repeat(usize::from(number % 40) + 1));
             txn.set_string(&txn.key(&name), text.as_bytes(), if keep { Expiry::Keep } else { Expiry::Clear });
         }
-        Op::Insert(key, kind, len, expires) => {
+        CutOp::Insert(key, kind, len, expires) => {
             let expire_ms = expires.then(|| txn.now_ms() + i64::from(len));
             txn.insert(&txn.key(&name(key)), value(kind, len), expire_ms);
         }
-        Op::Change(key, number) => {
+        CutOp::Change(key, number) => {
             let name = name(key);
             let key = txn.key(&name);
             if let Some(value) = txn.get_mut(&key) {
@@ -295,15 +295,15 @@ fn run(txn: &mut Txn<'_>, op: &Op) {
             }
             txn.remove_if_empty(&key);
         }
-        Op::Expire(key, after) => {
+        CutOp::Expire(key, after) => {
             let at = after.map(|after| txn.now_ms() + i64::from(after));
             txn.set_expire(&txn.key(&name(key)), at);
         }
-        Op::ExpireFields(key) => {
+        CutOp::ExpireFields(key) => {
             txn.expire_due_fields(&txn.key(&name(key)), 3);
             txn.expire_fields(&txn.key(&name(key)), &[b"element 1"]);
         }
-        Op::Remove(key, lazy) => {
+        CutOp::Remove(key, lazy) => {
             let name = name(key);
             let key = txn.key(&name);
             if lazy {
@@ -312,29 +312,29 @@ fn run(txn: &mut Txn<'_>, op: &Op) {
                 txn.remove(&key)
             };
         }
-        Op::Rename(from, to) => {
+        CutOp::Rename(from, to) => {
             if let Some((value, expire_ms)) = txn.take(&txn.key(&name(from))) {
                 txn.insert(&txn.key(&name(to)), value, expire_ms);
             }
         }
-        Op::Copy(from, to) => {
+        CutOp::Copy(from, to) => {
             if let Some((value, expire_ms)) = txn.copy_of(&txn.key(&name(from))) {
                 txn.insert(&txn.key(&name(to)), value, expire_ms);
             }
         }
-        Op::Read(key) => drop(txn.get(&txn.key(&name(key))).map(describe)),
-        Op::Evict(key) => drop(txn.evict(&name(key))),
-        Op::Flush => drop(txn.flush(txn.db())),
-        Op::Swap(a, b) => txn.swap_databases(usize::from(a), usize::from(b)),
-        Op::Select(db) => drop(txn.set_db(usize::from(db))),
-        Op::Wait(ms) => txn.set_now_ms(txn.now_ms() + i64::from(ms)),
-        Op::ExpireDue => {
+        CutOp::Read(key) => drop(txn.get(&txn.key(&name(key))).map(describe)),
+        CutOp::Evict(key) => drop(txn.evict(&name(key))),
+        CutOp::Flush => drop(txn.flush(txn.db())),
+        CutOp::Swap(a, b) => txn.swap_databases(usize::from(a), usize::from(b)),
+        CutOp::Select(db) => drop(txn.set_db(usize::from(db))),
+        CutOp::Wait(ms) => txn.set_now_ms(txn.now_ms() + i64::from(ms)),
+        CutOp::ExpireDue => {
             let partitions = txn.keyspace().partitions();
             for partition in 0..partitions {
                 txn.expire_partition(partition, 1000);
             }
         }
-        Op::Steps(_) => unreachable!("the test walks itself"),
+        CutOp::Steps(_) => unreachable!("the test walks itself"),
     }
     txn.garbage.clear();
 }
@@ -371,24 +371,24 @@ proptest! {
         let mut txn = Txn::new(&space, 1000, fastrand::Rng::with_seed(1));
         txn.lazy = lazy(lazily);
         hold(&mut txn);
-        before.iter().filter(|op| !matches!(op, Op::Steps(_))).for_each(|op| run(&mut txn, op));
+        before.iter().filter(|op| !matches!(op, CutOp::Steps(_))).for_each(|op| run(&mut txn, op));
         if cancelled {
             // What a cut that nobody wanted any more has left behind must not show.
-            let mut unwanted = txn.begin_cut(Arc::new(Saved::default())).unwrap();
+            let mut unwanted = txn.begin_cut(Arc::new(RecordingSink::default())).unwrap();
             walk(&mut txn, &mut unwanted, 2);
-            run(&mut txn, &Op::Flush);
-            run(&mut txn, &Op::Insert(1, 2, 100, false));
+            run(&mut txn, &CutOp::Flush);
+            run(&mut txn, &CutOp::Insert(1, 2, 100, false));
             txn.release();
             drop(unwanted);
             hold(&mut txn);
         }
         let expected = content(&mut txn);
-        let sink = Arc::new(Saved::default());
+        let sink = Arc::new(RecordingSink::default());
         cut = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>).unwrap();
-        prop_assert!(txn.begin_cut(Arc::new(Saved::default())).is_none());
+        prop_assert!(txn.begin_cut(Arc::new(RecordingSink::default())).is_none());
         for op in &during {
             match op {
-                Op::Steps(steps) => drop(walk(&mut txn, &mut cut, *steps)),
+                CutOp::Steps(steps) => drop(walk(&mut txn, &mut cut, *steps)),
                 op => run(&mut txn, op),
             }
         }
@@ -397,7 +397,7 @@ proptest! {
         prop_assert_eq!((cut.keys(), cut.saved()), (expected.len() as u64, expected.len() as u64));
         // The next one begins with nothing left over.
         let now = content(&mut txn);
-        let sink = Arc::new(Saved::default());
+        let sink = Arc::new(RecordingSink::default());
         let mut cut = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>).unwrap();
         while walk(&mut txn, &mut cut, 10) {}
         prop_assert_eq!(&*sink.0.lock(), &now);
@@ -422,7 +422,7 @@ fn writers_on_other_threads_do_not_spoil_a_cut() {
     for round in 1..20 {
         hold(&mut txn);
         let expected = content(&mut txn);
-        let sink = Arc::new(Saved::default());
+        let sink = Arc::new(RecordingSink::default());
         let mut cut = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>).unwrap();
         txn.release();
         std::thread::scope(|scope| {

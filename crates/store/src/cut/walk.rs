@@ -1,13 +1,13 @@
-//! The walk that saves what nobody touches.
+//! The scan that saves the keys of a snapshot that no command has touched.
 
-use super::copied::Copied;
+use super::copied::CopiedStrings;
 use crate::key::SLOTS;
-use crate::keyspace::{CutKey, Gone, Keyspace, Orphan, Owned, RunningCut};
+use crate::keyspace::{CutKey, Keyspace, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
 use crate::txn::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How much one step may do. It goes beyond by what one bucket holds.
+/// Limits on keys and bytes for one snapshot step. A step may exceed them by one bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct CutBudget {
     /// Keys looked at.
@@ -43,9 +43,9 @@ pub struct CutWalk<'k> {
     /// Keys of the slots passed that are saved in parts, with their database.
     big: Vec<(usize, Box<[u8]>)>,
     /// The orphan that was begun, with the table and bucket that come next.
-    orphan: Option<(Orphan, usize, u64)>,
+    orphan: Option<(UnsavedRemoval, usize, u64)>,
     /// Strings taken from the slots passed, empty between two steps.
-    copied: Copied,
+    copied: CopiedStrings,
     keys: u64,
     ended: bool,
 }
@@ -53,7 +53,7 @@ pub struct CutWalk<'k> {
 impl<'k> CutWalk<'k> {
     pub(super) fn new(space: &'k Keyspace, running: Arc<RunningCut>, keys: u64) -> CutWalk<'k> {
         let txn = Txn::new(space, 0, fastrand::Rng::with_seed(0));
-        let (big, copied) = (Vec::new(), Copied::default());
+        let (big, copied) = (Vec::new(), CopiedStrings::default());
         CutWalk { txn, running, db: 0, slot: 0, place: 0, big, orphan: None, copied, keys, ended: false }
     }
 
@@ -62,12 +62,12 @@ impl<'k> CutWalk<'k> {
         self.keys
     }
 
-    /// Keys that were saved, here and by those who changed them.
+    /// Number of keys saved, by this scan and by the commands that changed them.
     pub fn saved(&self) -> u64 {
         self.running.saved.load(Relaxed)
     }
 
-    /// From now on nothing more is saved. The steps must go on until the end all the same, and are quicker.
+    /// Cancels the snapshot. The remaining steps must still run, but save nothing and are quicker.
     pub fn cancel(&mut self) {
         self.running.cancelled.store(true, Relaxed);
     }
@@ -98,7 +98,7 @@ impl<'k> CutWalk<'k> {
         false
     }
 
-    /// Saves some of what left the keyspace. False if there is nothing left of that.
+    /// Saves some of the data that has left the keyspace. Returns false if none remains.
     fn step_orphan(&mut self, budget: &mut CutBudget) -> bool {
         let next = self.orphan.take().or_else(|| Some((self.running.take_orphan()?, 0, 0)));
         let Some((orphan, mut table, mut bucket)) = next else { return false };
@@ -106,13 +106,13 @@ impl<'k> CutWalk<'k> {
         if self.running.cancelled.load(Relaxed) {
             return true;
         }
-        let save = |entry: crate::entry::Entry, budget: &mut CutBudget| {
+        let save = |entry: crate::entry::KeyEntry, budget: &mut CutBudget| {
             let pending = entry.phase() != phase;
             budget.take(if pending { self.running.save(orphan.db, entry, phase) } else { 0 });
         };
         match &orphan.what {
             // Nobody waits for it, but it is not gathered in one piece all the same.
-            Gone::Entry(Owned(entry))
+            RemovedData::Entry(OwnedEntry(entry))
                 if self.running.is_big(*entry) && !self.running.is_busy_with_another(*entry) =>
             {
                 if self.running.save_part(orphan.db, *entry, phase) {
@@ -120,8 +120,8 @@ impl<'k> CutWalk<'k> {
                     budget.spend();
                 }
             }
-            Gone::Entry(owned) => save(owned.0, budget),
-            Gone::Tables(tables) => {
+            RemovedData::Entry(owned) => save(owned.0, budget),
+            RemovedData::Tables(tables) => {
                 while table < tables.len() {
                     if budget.is_spent() {
                         self.orphan = Some((orphan, table, bucket));

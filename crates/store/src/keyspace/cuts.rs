@@ -1,15 +1,16 @@
-//! What a cut that runs has to know of: the phase of entries, what left the keyspace, and where the keys go.
+//! State of a running cut (point-in-time snapshot): the phase of entries, data removed before it was saved, and the
+//! sink for keys.
 #![allow(unsafe_code)]
 
-use crate::entry::Entry;
-use crate::inspect::Holder;
-use crate::table::Detached;
+use crate::entry::KeyEntry;
+use crate::inspect::ViewCell;
+use crate::table::DetachedTable;
 use crate::value::ValueRef;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// A key as it was at the cut.
+/// A key and its value as they were when the snapshot began.
 #[derive(Clone, Copy, Debug)]
 pub struct CutKey<'a> {
     /// Its database.
@@ -18,19 +19,19 @@ pub struct CutKey<'a> {
     pub key: &'a [u8],
     /// Its value.
     pub value: ValueRef<'a>,
-    /// When it expires, Unix milliseconds.
+    /// Expiry time, Unix milliseconds.
     pub expire_ms: Option<i64>,
-    /// When it was last used, or how often it is: for `AccessClock::idle_seconds` or `frequency`. Accesses since the
-    /// cut may count.
+    /// The LRU or LFU value, for `AccessClock::idle_seconds` or `frequency`. May include accesses since the snapshot
+    /// began.
     pub access: u32,
     /// True if it is never evicted.
     pub is_blessed: bool,
 }
 
-/// Takes what a cut saves.
+/// Receives the keys that a snapshot saves.
 pub trait CutSink: Send + Sync {
-    /// Takes one key; each comes once, in no order. Called on the thread that walks and on those that write, mostly
-    /// under the lock of the key's partition: it must be quick and wait for nothing. Returns the bytes it made of it.
+    /// Saves one key and returns the number of bytes produced. Each key comes once, in any order. Called on the
+    /// scanning thread and on writing threads, mostly under the partition's lock, so it must be quick and never block.
     fn save(&self, key: &CutKey<'_>) -> usize;
 
     /// Collections with as many elements are saved in parts. None are unless this says so.
@@ -48,60 +49,60 @@ pub trait CutSink: Send + Sync {
     }
 }
 
-/// The cuts of a keyspace, of which at most one runs.
+/// The snapshot state of a keyspace. At most one snapshot runs at a time.
 #[derive(Default)]
-pub(crate) struct Cuts {
+pub(crate) struct CutState {
     /// The phase of entries that are not pending; changes only while all partitions are held.
     pub(crate) phase: AtomicU32,
     pub(crate) running: RwLock<Option<Arc<RunningCut>>>,
 }
 
-/// A cut that has begun.
+/// A point-in-time snapshot in progress.
 pub(crate) struct RunningCut {
     pub(crate) sink: Arc<dyn CutSink>,
-    /// Which database each one was at the cut: SWAPDB exchanges them.
+    /// The number that each database had when the snapshot began; SWAPDB exchanges them.
     pub(crate) origins: Box<[AtomicU32]>,
-    pub(crate) orphans: Mutex<Vec<Orphan>>,
+    pub(crate) orphans: Mutex<Vec<UnsavedRemoval>>,
     /// The key of which the beginning is saved, and not yet the end.
-    pub(crate) part: Mutex<Option<Part>>,
+    pub(crate) part: Mutex<Option<PartlySavedEntry>>,
     /// Nobody wants the rest: entries only take on the new phase.
     pub(crate) cancelled: AtomicBool,
     pub(crate) saved: AtomicU64,
 }
 
-/// An entry in a table or among the orphans.
-pub(crate) struct Part(Entry);
+/// A big entry that is partly saved. It is in a table or among the unsaved removals.
+pub(crate) struct PartlySavedEntry(KeyEntry);
 
 // SAFETY: an entry is looked at under its partition's lock, or when nothing else refers to it.
-unsafe impl Send for Part {}
+unsafe impl Send for PartlySavedEntry {}
 
-/// What left the keyspace before it was saved.
-pub(crate) struct Orphan {
+/// Data that left the keyspace before the snapshot saved it.
+pub(crate) struct UnsavedRemoval {
     /// Its database at the cut.
     pub(crate) db: usize,
-    pub(crate) what: Gone,
+    pub(crate) what: RemovedData,
 }
 
-pub(crate) enum Gone {
-    Entry(Owned),
-    Tables(Vec<Detached>),
+pub(crate) enum RemovedData {
+    Entry(OwnedEntry),
+    Tables(Vec<DetachedTable>),
 }
 
-/// An entry that is in no table: dropped with this.
-pub(crate) struct Owned(pub(crate) Entry);
+/// Owns an entry that is in no table, and frees it on drop.
+pub(crate) struct OwnedEntry(pub(crate) KeyEntry);
 
 // SAFETY: nothing else refers to the entry, and values are Send.
-unsafe impl Send for Owned {}
+unsafe impl Send for OwnedEntry {}
 
-impl Drop for Owned {
+impl Drop for OwnedEntry {
     fn drop(&mut self) {
         // SAFETY: the entry is in no table, and whoever looked at it borrowed this.
         unsafe { self.0.free() };
     }
 }
 
-impl Cuts {
-    /// What a new entry's stamp holds beside its clock.
+impl CutState {
+    /// Returns the phase bit for the stamp of a new entry.
     #[inline]
     pub(crate) fn phase(&self) -> u32 {
         self.phase.load(Relaxed)
@@ -111,9 +112,9 @@ impl Cuts {
         self.running.read().clone()
     }
 
-    /// Saves a pending entry of the database `db` (as it is numbered now), and takes its being pending from it.
+    /// Saves a pending entry of database `db` (by its current number) and marks it as saved.
     #[cold]
-    pub(crate) fn save(&self, db: usize, entry: Entry) {
+    pub(crate) fn save(&self, db: usize, entry: KeyEntry) {
         let running = self.running.read();
         let running = running.as_ref().expect("entries are pending only while a cut runs");
         let db = running.origin(db);
@@ -125,7 +126,7 @@ impl Cuts {
     }
 }
 
-fn cut_key(db: usize, entry: Entry, holder: &Holder) -> CutKey<'_> {
+fn cut_key(db: usize, entry: KeyEntry, holder: &ViewCell) -> CutKey<'_> {
     let (value, expire_ms, access) = (entry.view(holder), entry.expire_ms(), entry.clock());
     CutKey { db, key: entry.key(), value, expire_ms, access, is_blessed: entry.is_blessed() }
 }
@@ -142,11 +143,11 @@ impl RunningCut {
     }
 
     /// Saves a pending entry and gives it the new phase; returns the bytes that made.
-    pub(crate) fn save(&self, db: usize, entry: Entry, phase: u32) -> usize {
+    pub(crate) fn save(&self, db: usize, entry: KeyEntry, phase: u32) -> usize {
         let mut bytes = 0;
         let begun = self.is_big(entry) && self.take_part(entry);
         if !self.cancelled.load(Relaxed) {
-            let holder = Holder::new();
+            let holder = ViewCell::new();
             let key = cut_key(db, entry, &holder);
             if begun {
                 while self.sink.save_part(&key, false) {}
@@ -159,28 +160,28 @@ impl RunningCut {
         bytes
     }
 
-    /// Whether it is saved in parts.
-    pub(crate) fn is_big(&self, entry: Entry) -> bool {
+    /// True if the entry is saved in parts.
+    pub(crate) fn is_big(&self, entry: KeyEntry) -> bool {
         entry.elements() >= self.sink.parts_from()
     }
 
-    /// Whether the beginning of this entry is saved. The rest is the caller's to save then.
-    pub(crate) fn take_part(&self, entry: Entry) -> bool {
+    /// Returns true if this entry is partly saved. The caller must then save the rest.
+    pub(crate) fn take_part(&self, entry: KeyEntry) -> bool {
         self.part.lock().take_if(|part| part.0 == entry).is_some()
     }
 
-    /// Whether another key than this is half saved.
-    pub(crate) fn is_busy_with_another(&self, entry: Entry) -> bool {
+    /// True if an entry other than this one is partly saved.
+    pub(crate) fn is_busy_with_another(&self, entry: KeyEntry) -> bool {
         // Of a cancelled cut nobody takes the rest.
         !self.cancelled.load(Relaxed) && self.part.lock().as_ref().is_some_and(|part| part.0 != entry)
     }
 
     /// Saves the first or the next part of a big entry that is pending. False once all of it is saved.
-    pub(crate) fn save_part(&self, db: usize, entry: Entry, phase: u32) -> bool {
+    pub(crate) fn save_part(&self, db: usize, entry: KeyEntry, phase: u32) -> bool {
         let first = !self.take_part(entry);
         if !self.cancelled.load(Relaxed) {
-            if self.sink.save_part(&cut_key(db, entry, &Holder::new()), first) {
-                *self.part.lock() = Some(Part(entry));
+            if self.sink.save_part(&cut_key(db, entry, &ViewCell::new()), first) {
+                *self.part.lock() = Some(PartlySavedEntry(entry));
                 return true;
             }
             self.saved.fetch_add(1, Relaxed);
@@ -190,21 +191,21 @@ impl RunningCut {
     }
 
     /// Leaves a copy of an entry, which is about to change, to the walk.
-    pub(crate) fn keep_copy(&self, db: usize, entry: Entry, phase: u32) {
+    pub(crate) fn keep_copy(&self, db: usize, entry: KeyEntry, phase: u32) {
         if !self.cancelled.load(Relaxed) {
-            let copy = Owned(entry.copy());
+            let copy = OwnedEntry(entry.copy());
             if let Some(part) = self.part.lock().as_mut().filter(|part| part.0 == entry) {
                 part.0 = copy.0;
             }
-            self.orphans.lock().push(Orphan { db, what: Gone::Entry(copy) });
+            self.orphans.lock().push(UnsavedRemoval { db, what: RemovedData::Entry(copy) });
         }
         entry.set_phase(phase);
     }
 
     /// An orphan to be saved: the one that was begun, if one was.
-    pub(crate) fn take_orphan(&self) -> Option<Orphan> {
+    pub(crate) fn take_orphan(&self) -> Option<UnsavedRemoval> {
         let part = self.part.lock();
-        let begun = |orphan: &Orphan| matches!((&orphan.what, &*part), (Gone::Entry(owned), Some(part)) if owned.0 == part.0);
+        let begun = |orphan: &UnsavedRemoval| matches!((&orphan.what, &*part), (RemovedData::Entry(owned), Some(part)) if owned.0 == part.0);
         let mut orphans = self.orphans.lock();
         match orphans.iter().position(begun) {
             Some(at) => Some(orphans.swap_remove(at)),
@@ -212,7 +213,7 @@ impl RunningCut {
         }
     }
 
-    pub(crate) fn adopt(&self, db: usize, what: Gone) {
-        self.orphans.lock().push(Orphan { db: self.origin(db), what });
+    pub(crate) fn adopt(&self, db: usize, what: RemovedData) {
+        self.orphans.lock().push(UnsavedRemoval { db: self.origin(db), what });
     }
 }

@@ -1,16 +1,16 @@
-//! Which hashes have fields that expire, and which sets members, by time.
+//! Index, by time, of hashes with expiring fields and sets with expiring members.
 
 use crate::key::Key;
 use std::collections::BTreeMap;
 
-/// Those of one partition.
+/// The hashes and sets of one partition that have expiring fields or members, by time.
 #[derive(Default)]
-pub(crate) struct DueParts {
+pub(crate) struct FieldExpiryIndex {
     pub(crate) hashes: DueKeys,
     pub(crate) sets: DueKeys,
 }
 
-impl DueParts {
+impl FieldExpiryIndex {
     pub(crate) fn len(&self) -> usize {
         self.hashes.len + self.sets.len
     }

@@ -6,16 +6,16 @@ mod due;
 mod indexes;
 
 pub use cuts::{CutKey, CutSink};
-pub(crate) use cuts::{Cuts, Gone, Orphan, Owned, RunningCut};
-pub(crate) use due::{DueKeys, DueParts};
+pub(crate) use cuts::{CutState, OwnedEntry, RemovedData, RunningCut, UnsavedRemoval};
+pub(crate) use due::{DueKeys, FieldExpiryIndex};
 pub use indexes::Indexes;
 
 use crate::events::Class;
 use crate::key::{Key, KeyHasher, SLOTS};
 use crate::prefetch::{NOW, SOON, prefetch};
-use crate::side::Side;
 use crate::slot_set::SlotSet;
-use crate::table::Table;
+use crate::table::KeyTable;
+use crate::watchers::KeyWatchers;
 use crossbeam_epoch as epoch;
 use parking_lot::RawMutex;
 use parking_lot::lock_api::{RawMutex as _, RawMutexTimed as _};
@@ -57,13 +57,13 @@ impl PartitionSet {
         self.words[partition / 64] |= 1 << (partition % 64);
     }
 
-    /// Whether a partition is in the set.
+    /// True if the partition is in the set.
     #[inline]
     pub fn contains(&self, partition: usize) -> bool {
         self.words[partition / 64] & (1 << (partition % 64)) != 0
     }
 
-    /// Whether every member of `other` is in the set.
+    /// True if every member of `other` is in the set.
     #[inline]
     pub fn contains_all(&self, other: &PartitionSet) -> bool {
         self.words.iter().zip(&other.words).all(|(mine, theirs)| mine & theirs == *theirs)
@@ -74,7 +74,7 @@ impl PartitionSet {
         self.words.iter_mut().zip(&other.words).for_each(|(mine, theirs)| *mine |= theirs);
     }
 
-    /// Whether the set is empty.
+    /// True if the set is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
@@ -95,9 +95,9 @@ impl PartitionSet {
     }
 }
 
-/// Keys of one database within one partition.
+/// Numbers of keys and of expiring keys of one database in one partition.
 #[derive(Default)]
-pub(crate) struct Count {
+pub(crate) struct KeyCounts {
     pub(crate) keys: Cell<usize>,
     pub(crate) expires: Cell<usize>,
 }
@@ -105,14 +105,14 @@ pub(crate) struct Count {
 /// One database: a table, and the earliest expiry in it, per slot; counts, and hashes whose fields expire, per
 /// partition.
 pub(crate) struct Database {
-    pub(crate) tables: Box<[Table]>,
+    pub(crate) tables: Box<[KeyTable]>,
     /// Lower bound of the expiries in each slot, Unix ms; `i64::MAX` when there is none.
     pub(crate) next_expire: Box<[Cell<i64>]>,
-    pub(crate) counts: Box<[Count]>,
-    pub(crate) due_parts: Box<[Cell<DueParts>]>,
+    pub(crate) counts: Box<[KeyCounts]>,
+    pub(crate) due_parts: Box<[Cell<FieldExpiryIndex>]>,
 }
 
-// SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `Table::prefetch_*`, which
+// SAFETY: everything in a `Database` is touched under the lock of its slot's partition, save `KeyTable::prefetch_*`, which
 // read atomics only.
 unsafe impl Sync for Database {}
 // SAFETY: it owns what it points to; values are Send.
@@ -121,21 +121,21 @@ unsafe impl Send for Database {}
 impl Database {
     fn new(partitions: usize) -> Database {
         Database {
-            tables: (0..SLOTS).map(|_| Table::new()).collect(),
+            tables: (0..SLOTS).map(|_| KeyTable::new()).collect(),
             next_expire: (0..SLOTS).map(|_| Cell::new(i64::MAX)).collect(),
-            counts: (0..partitions).map(|_| Count::default()).collect(),
+            counts: (0..partitions).map(|_| KeyCounts::default()).collect(),
             due_parts: (0..partitions).map(|_| Cell::default()).collect(),
         }
     }
 }
 
-/// A lock over a range of slots, with what hangs on keys but is not data. Alone on its cache lines.
+/// A lock over a range of slots, with the WATCH marks and blocked clients of its keys. Alone on its cache lines.
 #[repr(align(128))]
 pub(crate) struct Partition {
     lock: RawMutex,
     /// True after a wait that ended without the lock.
     is_slow: AtomicBool,
-    side: UnsafeCell<Side>,
+    side: UnsafeCell<KeyWatchers>,
 }
 
 // SAFETY: `side` is reached only through `Keyspace::side`, whose callers hold the lock.
@@ -151,11 +151,11 @@ impl Partition {
     }
 }
 
-/// Asks the processor for the memory of keys that will be looked up soon, in three steps that each need the one before
-/// to have arrived: slot, bucket, entry; and a fourth right before the look-up. What it sees may be stale, never wild:
-/// array memory goes through epochs.
+/// Prefetches the memory of keys that will be looked up soon, in three dependent steps (slot, bucket, entry) and a
+/// fourth right before the lookup. It may read stale memory but never freed memory, because arrays are freed through
+/// epochs.
 pub struct Lookahead<'k> {
-    tables: &'k [Table],
+    tables: &'k [KeyTable],
     guard: epoch::Guard,
 }
 
@@ -210,7 +210,7 @@ pub struct Keyspace {
     /// Classes of the keyspace events that transactions collect.
     pub(crate) events: AtomicU32,
     /// See `cut`.
-    pub(crate) cuts: Cuts,
+    pub(crate) cuts: CutState,
     /// Slots whose keys are another server's, or not yet this one's.
     hidden: SlotSet,
     /// Slots that tools have moved, as far as they were told: no tool is shown their keys.
@@ -229,7 +229,7 @@ impl Keyspace {
                 .map(|_| Partition {
                     lock: RawMutex::INIT,
                     is_slow: AtomicBool::new(false),
-                    side: UnsafeCell::new(Side::default()),
+                    side: UnsafeCell::new(KeyWatchers::default()),
                 })
                 .collect(),
             shift: (SLOTS / partitions).trailing_zeros(),
@@ -239,7 +239,7 @@ impl Keyspace {
             grows: AtomicBool::new(false),
             hasher: KeyHasher::new(seed),
             events: AtomicU32::new(0),
-            cuts: Cuts::default(),
+            cuts: CutState::default(),
             hidden: SlotSet::default(),
             leaving: SlotSet::default(),
             indexes: Indexes::default(),
@@ -270,7 +270,8 @@ impl Keyspace {
         self.count.load(Relaxed)
     }
 
-    /// Lets databases come that a primary has, or had, whatever the setting says: all nodes of a deployment have the same data.
+    /// Allows more databases than configured if a primary has or had them, since all nodes of a deployment hold the
+    /// same data.
     pub fn let_grow(&self) {
         self.grows.store(true, Relaxed);
     }
@@ -298,7 +299,7 @@ impl Keyspace {
         let _ = self.events.fetch_update(Relaxed, Relaxed, kept);
     }
 
-    /// Whether transactions collect every change of a key, as an event of the class `Changed`.
+    /// Sets whether transactions record every change of a key as an event of the class `Changed`.
     pub fn note_changes(&self, on: bool) {
         match on {
             true => self.events.fetch_or(Class::Changed.bit(), Relaxed),
@@ -385,7 +386,7 @@ impl Keyspace {
     /// The caller holds the partition's lock and no other reference to its side structures.
     #[inline]
     #[expect(clippy::mut_from_ref, reason = "the lock, not the reference, makes it exclusive")]
-    pub(crate) unsafe fn side(&self, partition: usize) -> &mut Side {
+    pub(crate) unsafe fn side(&self, partition: usize) -> &mut KeyWatchers {
         // SAFETY: by the caller.
         unsafe { &mut *self.partitions[partition].side.get() }
     }

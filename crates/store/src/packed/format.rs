@@ -1,4 +1,4 @@
-//! How an entry is written: `[head][payload][back length]`.
+//! The encoding of an entry: `[head][payload][back length]`.
 
 use crate::number::parse_i64;
 
@@ -19,7 +19,7 @@ const TAG_STR64: u8 = 0xF5;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pos(pub(super) usize);
 
-/// An entry's value.
+/// The value of a listpack entry: an integer or bytes.
 #[derive(Clone, Copy, Debug)]
 pub enum PackedValue<'a> {
     /// Was written as the decimal text of this integer.
@@ -51,7 +51,7 @@ impl<'a> PackedValue<'a> {
         self.as_bytes(&mut itoa::Buffer::new()).len()
     }
 
-    /// Whether the text is empty.
+    /// True if the value is the empty string.
     pub fn is_empty(&self) -> bool {
         matches!(self, PackedValue::Bytes([]))
     }
@@ -72,7 +72,7 @@ impl PartialEq<[u8]> for PackedValue<'_> {
     }
 }
 
-/// A text to compare with many entries, parsed once.
+/// A value to search a listpack for, with its integer form parsed once.
 #[derive(Clone, Copy)]
 pub struct Needle<'n> {
     text: &'n [u8],
@@ -86,7 +86,7 @@ impl<'n> Needle<'n> {
         Needle { text, int: parse_int(text) }
     }
 
-    /// Whether `value` has this text.
+    /// True if `value` equals this text.
     #[inline]
     pub fn matches(&self, value: PackedValue<'_>) -> bool {
         match (value, self.int) {
@@ -106,8 +106,8 @@ pub(super) fn parse_int(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// An encoded entry without its string payload.
-pub(crate) struct Encoded<'a> {
+/// Header and trailer of a listpack entry, encoded around a borrowed payload.
+pub(crate) struct EncodedEntry<'a> {
     pub(crate) head: [u8; HEAD_MAX],
     pub(crate) head_len: u8,
     pub(super) back: [u8; BACK_MAX],
@@ -115,16 +115,16 @@ pub(crate) struct Encoded<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-impl<'a> Encoded<'a> {
+impl<'a> EncodedEntry<'a> {
     #[inline]
-    pub(crate) fn new(text: &'a [u8]) -> Encoded<'a> {
+    pub(crate) fn new(text: &'a [u8]) -> EncodedEntry<'a> {
         match parse_int(text) {
-            Some(value) => Encoded::int(value),
-            None => Encoded::bytes(text),
+            Some(value) => EncodedEntry::int(value),
+            None => EncodedEntry::bytes(text),
         }
     }
 
-    pub(super) fn int(value: i64) -> Encoded<'a> {
+    pub(super) fn int(value: i64) -> EncodedEntry<'a> {
         let mut head = [0u8; HEAD_MAX];
         let le = value.to_le_bytes();
         let head_len = match value {
@@ -150,11 +150,11 @@ impl<'a> Encoded<'a> {
                 1 + width
             }
         };
-        Encoded::with_back(head, head_len, &[])
+        EncodedEntry::with_back(head, head_len, &[])
     }
 
     #[inline]
-    pub(super) fn bytes(text: &'a [u8]) -> Encoded<'a> {
+    pub(super) fn bytes(text: &'a [u8]) -> EncodedEntry<'a> {
         let mut head = [0u8; HEAD_MAX];
         let len = text.len();
         let head_len = if len < 64 {
@@ -173,14 +173,14 @@ impl<'a> Encoded<'a> {
             head[1..9].copy_from_slice(&(len as u64).to_le_bytes());
             9
         };
-        Encoded::with_back(head, head_len, text)
+        EncodedEntry::with_back(head, head_len, text)
     }
 
     #[inline]
-    fn with_back(head: [u8; HEAD_MAX], head_len: usize, payload: &'a [u8]) -> Encoded<'a> {
+    fn with_back(head: [u8; HEAD_MAX], head_len: usize, payload: &'a [u8]) -> EncodedEntry<'a> {
         let mut back = [0u8; BACK_MAX];
         let back_len = encode_back(head_len + payload.len(), &mut back);
-        Encoded { head, head_len: head_len as u8, back, back_len: back_len as u8, payload }
+        EncodedEntry { head, head_len: head_len as u8, back, back_len: back_len as u8, payload }
     }
 
     #[inline]

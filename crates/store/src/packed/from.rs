@@ -1,7 +1,7 @@
-//! Taking over entries that somebody else has encoded.
+//! Adopts entries that are already encoded, such as a listpack from a file.
 
 use super::Packed;
-use super::format::{Encoded, PackedValue, parse_int};
+use super::format::{EncodedEntry, PackedValue, parse_int};
 use crate::buffer::Buffer;
 
 impl Packed {
@@ -11,9 +11,9 @@ impl Packed {
         let mut at = 0;
         for value in values {
             let entry = match value {
-                PackedValue::Int(int) => Encoded::int(*int),
+                PackedValue::Int(int) => EncodedEntry::int(*int),
                 PackedValue::Bytes(text) if parse_int(text).is_some() => return None,
-                PackedValue::Bytes(text) => Encoded::bytes(text),
+                PackedValue::Bytes(text) => EncodedEntry::bytes(text),
             };
             let found = entries.get(at..at + entry.len())?;
             let (head, rest) = found.split_at(entry.head_len as usize);

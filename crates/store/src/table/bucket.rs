@@ -4,7 +4,7 @@
 //! pieces, so whoever looks without the lock may see one of the old and one of the new. Only prefetches do.
 #![allow(unsafe_code)]
 
-use crate::entry::Entry;
+use crate::entry::KeyEntry;
 use crate::prefetch::{NOW, prefetch};
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr;
@@ -15,19 +15,19 @@ use std::sync::atomic::{
 const WAYS: usize = 9;
 /// The way whose tag stands alone, and which leads to a further bucket where there is one.
 const LAST: usize = WAYS - 1;
-/// How far into an entry a look-up reads for keys of ordinary length, bytes.
+/// Number of bytes of an entry that a lookup reads for a key of ordinary length.
 const ENTRY_REACH: usize = 40;
 const LOW_BITS: u64 = u64::MAX / 0xff;
 const TOP_BITS: u64 = LOW_BITS << 7;
 
-/// All zero is an empty bucket.
+/// A 64-byte hash bucket of up to nine entries. All zeros is an empty bucket.
 #[repr(C, align(64))]
 pub(super) struct Bucket {
     /// Addresses divided by 8: their low 32 bits, and the others.
     low: [AtomicU32; WAYS],
     high: [AtomicU16; WAYS],
     last_tag: AtomicU8,
-    /// Whether the last way leads to a further bucket.
+    /// Nonzero if the last way points to an overflow bucket.
     is_chained: AtomicU8,
     /// A byte for each way but the last; 0 is a free one.
     tags: AtomicU64,
@@ -102,13 +102,13 @@ impl Bucket {
 
     /// The entry of a way in use.
     #[inline]
-    pub(super) fn entry(&self, way: usize) -> Entry {
+    pub(super) fn entry(&self, way: usize) -> KeyEntry {
         // SAFETY: callers pass ways in use; under the lock their entries are live.
-        unsafe { Entry::from_bits(self.address(way)) }
+        unsafe { KeyEntry::from_bits(self.address(way)) }
     }
 
     /// Puts another entry of the same key into a way in use.
-    pub(super) fn replace(&self, way: usize, entry: Entry) {
+    pub(super) fn replace(&self, way: usize, entry: KeyEntry) {
         self.set_address(way, entry.to_bits());
     }
 
@@ -118,7 +118,7 @@ impl Bucket {
     }
 
     /// Puts an entry where there is room, in this bucket or a further one.
-    pub(super) fn add(&self, tag: u8, entry: Entry) {
+    pub(super) fn add(&self, tag: u8, entry: KeyEntry) {
         let mut bucket = self;
         loop {
             if let Some(way) = bucket.free_way() {
@@ -166,7 +166,7 @@ impl Bucket {
     }
 
     /// Visits the entries of this bucket and those behind it.
-    pub(super) fn visit(&self, visit: &mut dyn FnMut(Entry)) {
+    pub(super) fn visit(&self, visit: &mut dyn FnMut(KeyEntry)) {
         let mut bucket = self;
         loop {
             bucket.used().for_each(|way| visit(bucket.entry(way)));
@@ -186,7 +186,7 @@ impl Bucket {
         prefetch::<WHEN>(ptr::without_provenance(entry + ENTRY_REACH));
     }
 
-    /// Asks for all entries of a bucket that is visited next: one by one they would be waited for.
+    /// Prefetches all entries of a bucket that is visited next.
     pub(super) fn prefetch_all(&self) {
         self.used().for_each(|way| self.prefetch::<NOW>(way));
     }

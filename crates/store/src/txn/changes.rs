@@ -2,19 +2,19 @@
 #![allow(unsafe_code)]
 
 use super::{ChangedPart, Expiry, GivenExpiry, Txn};
-use crate::entry::{EMBED_BYTES_MAX, Entry, Payload};
+use crate::entry::{EMBED_BYTES_MAX, InitialPayload, KeyEntry};
 use crate::events::Class;
 use crate::garbage::Garbage;
 use crate::key::Key;
 use crate::number;
-use crate::small::Opened;
-use crate::table::Place;
+use crate::small::OpenedCollection;
+use crate::table::EntryLocation;
 use crate::value::{StrMut, Value, ValueMut, ValueRef};
 use bytes::Bytes;
 
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
-    /// The value for change, as a write access. Tell `changed` afterwards.
+    /// Returns the value for modification and counts a write access. Call `changed` afterwards.
     pub fn get_mut(&mut self, key: &Key<'_>) -> Option<ValueMut<'_>> {
         let place = self.find(key)?;
         self.access(&place);
@@ -37,13 +37,13 @@ impl Txn<'_> {
     }
 
     #[inline]
-    fn open(&mut self, key: &Key<'_>, place: Place) -> ValueMut<'_> {
+    fn open(&mut self, key: &Key<'_>, place: EntryLocation) -> ValueMut<'_> {
         self.touch_for_change(key);
         let entry = place.entry();
         self.preserve(entry);
         if let Some(small) = entry.as_small() {
             let taken = small.take_out(self.spare.take());
-            let opened = self.opened.get_mut().insert(Opened { place, taken: Some(taken) });
+            let opened = self.opened.get_mut().insert(OpenedCollection { place, taken: Some(taken) });
             self.is_open.set(true);
             return opened.taken.as_mut().expect("it was just put there").into();
         }
@@ -51,7 +51,7 @@ impl Txn<'_> {
         let Some(collection) = (unsafe { entry.collection_mut() }) else {
             return ValueMut::Str(StrMut::new(place));
         };
-        self.opened.set(Some(Opened { place, taken: None }));
+        self.opened.set(Some(OpenedCollection { place, taken: None }));
         self.is_open.set(true);
         collection.into()
     }
@@ -64,12 +64,12 @@ impl Txn<'_> {
         self.overwritten(key, before);
     }
 
-    /// As `set_string`, for a value that comes from the one before: no event tells that it was overwritten.
+    /// Like `set_string`, for a value derived from the previous one: emits no overwrite event.
     #[inline]
     pub fn renew_string(&mut self, key: &Key<'_>, bytes: &[u8], expiry: Expiry) {
         let payload = match number::parse_i64(bytes) {
-            Some(value) => Payload::Int(value),
-            None if bytes.len() <= EMBED_BYTES_MAX => Payload::Embedded(bytes),
+            Some(value) => InitialPayload::Int(value),
+            None if bytes.len() <= EMBED_BYTES_MAX => InitialPayload::Embedded(bytes),
             None => self.long_text(bytes),
         };
         self.put(key, payload, expiry);
@@ -78,14 +78,14 @@ impl Txn<'_> {
     /// The payload of a text that is too long to lie in its entry. One that makes up nearly all of its request stays in the buffer
     /// of that.
     #[cold]
-    fn long_text(&self, bytes: &[u8]) -> Payload<'static> {
+    fn long_text(&self, bytes: &[u8]) -> InitialPayload<'static> {
         let is_in = |request: &&Bytes| {
             let (whole, part) = (request.as_ptr_range(), bytes.as_ptr_range());
             whole.start <= part.start && part.end <= whole.end && bytes.len() > request.len() / 16 * 15
         };
         match self.request.as_ref().filter(is_in) {
-            Some(request) => Payload::Received(request.slice_ref(bytes)),
-            None => Payload::Raw(bytes.to_vec()),
+            Some(request) => InitialPayload::Received(request.slice_ref(bytes)),
+            None => InitialPayload::Raw(bytes.to_vec()),
         }
     }
 
@@ -96,7 +96,7 @@ impl Txn<'_> {
         self.overwritten(key, before);
     }
 
-    /// As `insert`, for a value that comes from the one before: no event tells that it was overwritten.
+    /// Like `insert`, for a value derived from the previous one: emits no overwrite event.
     pub fn renew(&mut self, key: &Key<'_>, mut value: Value, expire_ms: Option<i64>) {
         let expiry = expire_ms.map_or(Expiry::Clear, Expiry::At);
         let wakes = matches!(value, Value::List(_) | Value::SortedSet(_) | Value::Stream(_));
@@ -106,7 +106,7 @@ impl Txn<'_> {
         }
     }
 
-    fn put(&mut self, key: &Key<'_>, payload: Payload<'_>, expiry: Expiry) {
+    fn put(&mut self, key: &Key<'_>, payload: InitialPayload<'_>, expiry: Expiry) {
         self.touch_for_change(key);
         // What is hidden must not come to be there twice.
         let keep_expired = std::mem::take(&mut self.keep_expired);
@@ -118,7 +118,7 @@ impl Txn<'_> {
                 Expiry::Clear | Expiry::Keep => None,
             };
             let stamp = self.clock.initial() | self.space.cuts.phase();
-            return self.link(key, Entry::new(key.bytes, payload, expire_ms, stamp));
+            return self.link(key, KeyEntry::new(key.bytes, payload, expire_ms, stamp));
         };
         let entry = place.entry();
         // A heavy value is not overwritten in place but replaced, and the cut takes it as it is.
@@ -130,7 +130,7 @@ impl Txn<'_> {
             Expiry::At(at) => Some(at),
         };
         if before == after {
-            let string = matches!(payload, Payload::Int(_) | Payload::Embedded(_));
+            let string = matches!(payload, InitialPayload::Int(_) | InitialPayload::Embedded(_));
             if string && entry.overwrite(&payload) {
                 return self.access(&place);
             }
@@ -138,7 +138,7 @@ impl Txn<'_> {
         let clock = if self.clock.lfu { self.accessed(entry) } else { self.clock.initial() };
         self.signal_lost(key, entry);
         let stamp = clock | self.space.cuts.phase() | entry.blessing();
-        let new = Entry::new(key.bytes, payload, after, stamp);
+        let new = KeyEntry::new(key.bytes, payload, after, stamp);
         self.counted.set(Some(new));
         let old = place.replace(new);
         self.count_expire(key, before, after);
@@ -156,7 +156,7 @@ impl Txn<'_> {
         }
     }
 
-    fn discard(&mut self, old: Entry) {
+    fn discard(&mut self, old: KeyEntry) {
         // SAFETY: see the note above `impl`; the entry is out of its table.
         unsafe { self.dispose(old, self.lazy.overwrite) };
     }
@@ -229,12 +229,12 @@ impl Txn<'_> {
                 let stamp = entry.stamp();
                 let mut scratch = Vec::new();
                 // The header's size changes, so the entry is built anew around the moved payload.
-                let holder = Entry::new(bytes, Payload::Int(0), None, 0);
+                let holder = KeyEntry::new(bytes, InitialPayload::Int(0), None, 0);
                 place.replace(holder);
                 // SAFETY: `entry` is out of the table; `holder` takes its place until the new one does.
                 unsafe {
                     let payload = entry.into_payload(&mut scratch);
-                    let new = Entry::new(holder.key(), payload, expire_ms, stamp);
+                    let new = KeyEntry::new(holder.key(), payload, expire_ms, stamp);
                     place.replace(new).free();
                 }
             }
@@ -244,17 +244,17 @@ impl Txn<'_> {
     }
 
     /// Takes the entry out of its table and drops or shelves its value.
-    pub(super) fn detach(&mut self, key: &Key<'_>, place: Place, lazy: bool) {
+    pub(super) fn detach(&mut self, key: &Key<'_>, place: EntryLocation, lazy: bool) {
         let entry = self.unlink(key, place);
         // SAFETY: see the note above `impl`; the entry is out of its table.
         unsafe { self.dispose(entry, lazy) };
     }
 
-    /// Drops what the running cut, if any, does not need.
+    /// Frees an entry, unless a running snapshot still needs it.
     ///
     /// # Safety
     /// The entry is out of its table, and nothing refers to it.
-    unsafe fn dispose(&mut self, entry: Entry, lazy: bool) {
+    unsafe fn dispose(&mut self, entry: KeyEntry, lazy: bool) {
         // SAFETY: by the caller.
         if self.is_pending(entry) && unsafe { self.hand_to_cut(entry) } {
             return;
@@ -270,7 +270,7 @@ impl Txn<'_> {
         }
     }
 
-    fn unlink(&mut self, key: &Key<'_>, place: Place) -> Entry {
+    fn unlink(&mut self, key: &Key<'_>, place: EntryLocation) -> KeyEntry {
         self.touch_for_change(key);
         self.forget_fields(key, place.entry());
         self.signal_lost(key, place.entry());
@@ -286,7 +286,7 @@ impl Txn<'_> {
         table.remove(place, |key| space.hasher.hash(key))
     }
 
-    fn link(&mut self, key: &Key<'_>, entry: Entry) {
+    fn link(&mut self, key: &Key<'_>, entry: KeyEntry) {
         self.touch_for_change(key);
         let space = self.space;
         assert!(self.holds(space.partition_of(key.slot)), "the key's partition is not held");

@@ -1,11 +1,11 @@
-//! What a change sets off: counts, WATCH marks, keyspace events, parked clients, the log.
+//! Side effects of a change: counters, WATCH marks, keyspace events, blocked clients and the log.
 #![allow(unsafe_code)]
 
 use super::Txn;
-use crate::entry::{Collection, Entry};
+use crate::entry::{Collection, KeyEntry};
 use crate::events::{Class, Event};
 use crate::key::Key;
-use crate::side::Signal;
+use crate::watchers::Signal;
 use std::sync::atomic::Ordering::Relaxed;
 
 // SAFETY note for the whole file: as in `txn`.
@@ -70,7 +70,7 @@ impl Txn<'_> {
         }
     }
 
-    /// The type of a value that is about to be replaced, if anybody listens to that: for `overwritten`.
+    /// Returns the type of a value that is about to be replaced, for `overwritten`, if such events are enabled.
     #[inline]
     pub fn type_told(&mut self, key: &Key<'_>) -> Option<&'static str> {
         const TOLD: u32 = Class::Overwritten.bit() | Class::TypeChanged.bit();
@@ -90,7 +90,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Tells that clients parked on the key may go on.
+    /// Marks the key as ready for the clients blocked on it.
     #[inline]
     pub fn signal(&mut self, key: &Key<'_>) {
         self.signal_as(key, false);
@@ -106,15 +106,15 @@ impl Txn<'_> {
         }
     }
 
-    /// A stream goes away: clients that read it on behalf of a group wait in vain.
-    pub(super) fn signal_lost(&mut self, key: &Key<'_>, entry: Entry) {
+    /// Signals the removal of a stream to the consumer group clients blocked on it.
+    pub(super) fn signal_lost(&mut self, key: &Key<'_>, entry: KeyEntry) {
         // SAFETY: see the note above `impl`.
         if matches!(unsafe { entry.collection() }, Some(Collection::Stream(_))) {
             self.signal_as(key, true);
         }
     }
 
-    /// Records what a replica must do. Costs nothing while nobody listens.
+    /// Records a command for the replication log. Costs nothing while recording is off.
     #[inline]
     pub fn effect(&mut self, words: &[&[u8]]) {
         self.effects.push(self.db, words);

@@ -1,13 +1,13 @@
-//! Keys that go by themselves: expired or evicted.
+//! Removal of expired and evicted keys.
 
 use super::Txn;
 use crate::events::Class;
 use crate::garbage::Lazy;
 use crate::key::Key;
-use crate::table::Place;
+use crate::table::EntryLocation;
 
 impl Txn<'_> {
-    pub(super) fn expire(&mut self, key: &Key<'_>, place: Place) {
+    pub(super) fn expire(&mut self, key: &Key<'_>, place: EntryLocation) {
         self.detach(key, place, self.lazy.expire);
         self.counters.expired += 1;
         self.effects.push(self.db, &[Lazy::removal(self.lazy.expire), key.bytes]);

@@ -1,12 +1,12 @@
 //! Keeping search indexes current. A transaction notes the keys that it changes, and indexes them before it unlocks their partitions.
 
 use super::Txn;
-use crate::entry::Entry;
+use crate::entry::KeyEntry;
 use crate::garbage::Garbage;
-use crate::inspect::Holder;
+use crate::inspect::ViewCell;
 use crate::key::{Key, SLOTS};
 use crate::packed::PackedValue;
-use crate::table::Place;
+use crate::table::EntryLocation;
 use crate::types::hash::Hash;
 use crate::value::ValueRef;
 use bytes::Bytes;
@@ -55,8 +55,8 @@ impl HashFields for LiveFields<'_> {
 }
 
 /// Calls `visit` with the document of an entry, if it is a hash or JSON.
-fn with_document(entry: Option<Entry>, now_ms: i64, visit: impl FnOnce(Option<DocumentRef<'_>>)) {
-    let holder = Holder::new();
+fn with_document(entry: Option<KeyEntry>, now_ms: i64, visit: impl FnOnce(Option<DocumentRef<'_>>)) {
+    let holder = ViewCell::new();
     match entry.map(|entry| entry.view(&holder)) {
         Some(ValueRef::Hash(hash)) => visit(Some(DocumentRef::Hash(&LiveFields(hash, now_ms)))),
         Some(ValueRef::Json(root)) => visit(Some(DocumentRef::Json(root))),
@@ -64,8 +64,8 @@ fn with_document(entry: Option<Entry>, now_ms: i64, visit: impl FnOnce(Option<Do
     }
 }
 
-fn update(index: &SearchIndex, (name, slot): (&[u8], u16), entry: Option<Entry>, part: ChangedPart) {
-    let key = IndexedKey { name, slot, expire_ms: entry.and_then(Entry::expire_ms) };
+fn update(index: &SearchIndex, (name, slot): (&[u8], u16), entry: Option<KeyEntry>, part: ChangedPart) {
+    let key = IndexedKey { name, slot, expire_ms: entry.and_then(KeyEntry::expire_ms) };
     match part {
         // Fields count until they are removed, so that replicas index the same.
         ChangedPart::Value => with_document(entry, i64::MIN, |document| index.update(key, document)),
@@ -112,7 +112,7 @@ impl Txn<'_> {
     }
 
     /// Finds a key of database 0, expired or not.
-    fn find_indexed(&self, key: &Key<'_>) -> Option<Place> {
+    fn find_indexed(&self, key: &Key<'_>) -> Option<EntryLocation> {
         assert!(self.holds(self.space.partition_of(key.slot)), "the key's partition is not held");
         self.database_of(0)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)
     }
@@ -201,7 +201,7 @@ impl Txn<'_> {
             let (schema, (mut slot, mut place), mut seen) = (index.schema(), from, 0);
             let end = txn.space.slots_of(txn.space.partition_of(slot)).end as u16;
             while slot < end && seen < SCAN_STEP_KEYS {
-                let mut visit = |entry: Entry| {
+                let mut visit = |entry: KeyEntry| {
                     seen += 1;
                     if schema.covers(entry.key()) {
                         seen += SCAN_STEP_KEYS / 16;

@@ -12,24 +12,24 @@ mod views;
 
 use crate::access::AccessClock;
 use crate::effects::Effects;
-use crate::entry::Entry;
+use crate::entry::KeyEntry;
 use crate::events::Event;
 use crate::garbage::{Garbage, Lazy};
 use crate::key::Key;
 use crate::keyspace::{Database, Keyspace, PartitionSet};
 use crate::record::Recorder;
-use crate::side::Signal;
-use crate::small::Opened;
-use crate::table::Place;
+use crate::small::OpenedCollection;
+use crate::table::EntryLocation;
 use crate::value::ValueRef;
+use crate::watchers::Signal;
 use bytes::Bytes;
 pub(crate) use indexing::ChangedPart;
 use indexing::UnindexedKeys;
 use std::cell::Cell;
 pub use suspended::SuspendedTxn;
-use views::Views;
+use views::ViewArena;
 
-/// What becomes of a key's expiry when its value is set.
+/// The expiry that a key gets when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// No expiry.
@@ -40,7 +40,7 @@ pub enum Expiry {
     At(i64),
 }
 
-/// What a transaction counted; the server adds it to its statistics.
+/// Counters of one transaction, which the server adds to its statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counters {
     /// `keyspace_hits`.
@@ -57,7 +57,7 @@ pub struct Counters {
     pub emptied: u64,
 }
 
-/// Access facts of a key, for OBJECT.
+/// Idle time and access frequency of a key, for OBJECT.
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
     /// Seconds since the last access (LRU policies).
@@ -96,18 +96,18 @@ pub struct Txn<'k> {
     many: PartitionSet,
     pub(crate) db: usize,
     pub(crate) now_ms: i64,
-    /// What expires by then has expired: the time, or before all times.
+    /// The time against which expiries are checked: the current time, or the minimum if nothing may expire.
     judged_ms: i64,
     /// Hash and slot computed ahead for one key of the current call.
     primed: Option<Key<'k>>,
-    /// How accesses are noted.
+    /// The clock for recording LRU and LFU accesses.
     pub clock: AccessClock,
     /// The entry whose access was counted last in the current call.
-    counted: Cell<Option<Entry>>,
-    views: Views,
+    counted: Cell<Option<KeyEntry>>,
+    views: ViewArena,
     unindexed: UnindexedKeys,
     /// The collection that is being changed, until something else is looked at (`put_back`).
-    opened: Cell<Option<Opened>>,
+    opened: Cell<Option<OpenedCollection>>,
     is_open: Cell<bool>,
     /// A buffer for the next one.
     spare: Cell<Vec<u8>>,
@@ -121,29 +121,29 @@ pub struct Txn<'k> {
     pub events: Vec<Event>,
     /// Keys of the current commit that parked clients wait for.
     pub signalled: Vec<Signal>,
-    /// Values removed lazily: to be dropped by whoever drains this.
+    /// Lazily removed values, for the transaction's owner to drain and drop.
     pub garbage: Vec<Garbage>,
     /// Values that the caller drops before it answers, once the locks are released.
     pub garbage_of_caller: Vec<Garbage>,
-    /// Which removals are lazy besides those that say so.
+    /// The removals that are lazy without asking for it.
     pub lazy: Lazy,
     /// Keys of the current database that a scan found expired: `remove_lapsed` is for them.
     pub lapsed: Vec<Box<[u8]>>,
     /// Newest log offset of partitions that were walked through and are not held any more.
     pub(crate) walked_offset: u64,
-    /// What has expired is hidden but stays (while clients are paused, on a replica).
+    /// True if expired data is hidden but not removed (while clients are paused, and on a replica).
     pub keep_expired: bool,
-    /// Where it is noted which keys were given an expiry, if anybody wants to know.
+    /// Collects the keys that were given an expiry, if enabled.
     pub own_expiries: Option<Vec<GivenExpiry>>,
-    /// Whether a value may have been changed since `acquire`: a panic now may have left it half-done.
+    /// True if a value may have been changed since `acquire`, so that a panic may leave it half changed.
     pub touched: bool,
     /// The request that runs, if it is a long one: a string may keep its buffer.
     pub request: Option<Bytes>,
-    /// Which keys are touched, for tests.
+    /// Records the touched keys, for tests.
     pub recorder: Recorder,
 }
 
-// SAFETY note for the whole file: an `Entry` reached through a table of a held partition is live and exclusively ours:
+// SAFETY note for the whole file: a `KeyEntry` reached through a table of a held partition is live and exclusively ours:
 // tables change only under their partition's lock (`held` proves it, checked in `table`), and the signatures bind every
 // reference handed out to a borrow of the transaction, shared for reads and exclusive for changes.
 impl<'k> Txn<'k> {
@@ -158,7 +158,7 @@ impl<'k> Txn<'k> {
             judged_ms: now_ms,
             primed: None,
             counted: Cell::new(None),
-            views: Views::default(),
+            views: ViewArena::default(),
             unindexed: Vec::new(),
             opened: Cell::new(None),
             is_open: Cell::new(false),
@@ -239,13 +239,13 @@ impl<'k> Txn<'k> {
         locked
     }
 
-    /// Whether exactly this partition is held.
+    /// True if the transaction holds this partition and no other.
     #[inline]
     pub fn holds_only(&self, partition: usize) -> bool {
         self.single == partition
     }
 
-    /// Whether this partition is held.
+    /// True if the transaction holds this partition.
     #[inline]
     pub(crate) fn holds(&self, partition: usize) -> bool {
         self.single == partition || (self.single == MANY && self.many.contains(partition))
@@ -292,7 +292,7 @@ impl<'k> Txn<'k> {
         }
     }
 
-    /// What is held.
+    /// Returns the partitions that the transaction holds.
     pub fn held(&self) -> PartitionSet {
         match self.single {
             NOTHING => PartitionSet::EMPTY,
@@ -334,13 +334,13 @@ impl<'k> Txn<'k> {
         self.judged_ms
     }
 
-    /// Nothing expires from now on, and what has expired is there like anything else: whoever wrote the commands of a
-    /// file or of a primary's stream has judged that, and says what went.
+    /// Turns expiry off and makes expired keys visible. Used for commands from a file or a primary, whose writer has
+    /// checked expiries and logs removals explicitly.
     pub fn judge_nothing(&mut self) {
         self.judged_ms = NEVER_MS;
     }
 
-    /// Whether `judge_nothing` was called.
+    /// True if expiry was turned off with `judge_nothing`.
     pub fn judges_nothing(&self) -> bool {
         self.judged_ms == NEVER_MS
     }
@@ -393,7 +393,7 @@ impl<'k> Txn<'k> {
     }
 
     #[inline(always)]
-    pub(crate) fn find_raw(&self, key: &Key<'_>) -> Option<Place> {
+    pub(crate) fn find_raw(&self, key: &Key<'_>) -> Option<EntryLocation> {
         self.recorder.note(self.db, key.bytes, false);
         self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)
     }
@@ -411,17 +411,17 @@ impl<'k> Txn<'k> {
         self.recorder.note(self.db, key.bytes, true);
     }
 
-    /// Finds a live entry. What has expired is removed on the way: the key, or members of a set.
+    /// Finds a live entry. Removes the key, or members of a set, if they have expired.
     #[inline(always)]
-    fn find(&mut self, key: &Key<'_>) -> Option<Place> {
+    fn find(&mut self, key: &Key<'_>) -> Option<EntryLocation> {
         let place = self.find_whole(key)?;
         let gone = self.has_due_members(place.entry()) && self.drop_due_members(key, place.entry());
         (!gone).then_some(place)
     }
 
-    /// Finds a live entry as it is.
+    /// Finds a live entry without removing its expired set members.
     #[inline(always)]
-    pub(crate) fn find_whole(&mut self, key: &Key<'_>) -> Option<Place> {
+    pub(crate) fn find_whole(&mut self, key: &Key<'_>) -> Option<EntryLocation> {
         self.views.forget();
         let place = self.find_raw(key)?;
         if let Some(at) = place.entry().expire_ms()
@@ -436,13 +436,13 @@ impl<'k> Txn<'k> {
     }
 
     /// The live entry of a key.
-    pub(crate) fn find_entry(&mut self, key: &Key<'_>) -> Option<Entry> {
+    pub(crate) fn find_entry(&mut self, key: &Key<'_>) -> Option<KeyEntry> {
         self.find(key).map(|place| place.entry())
     }
 
     /// The clock of an entry after this call's access to it.
     #[inline]
-    fn accessed(&mut self, entry: Entry) -> u32 {
+    fn accessed(&mut self, entry: KeyEntry) -> u32 {
         if self.clock.lfu && self.counted.replace(Some(entry)) == Some(entry) {
             return entry.clock();
         }
@@ -450,7 +450,7 @@ impl<'k> Txn<'k> {
     }
 
     #[inline]
-    fn access(&mut self, place: &Place) {
+    fn access(&mut self, place: &EntryLocation) {
         let entry = place.entry();
         let before = entry.clock();
         let clock = self.accessed(entry);
@@ -462,18 +462,18 @@ impl<'k> Txn<'k> {
 
     /// Notes an access that changes nothing.
     #[inline]
-    fn read_access(&mut self, place: &Place) {
+    fn read_access(&mut self, place: &EntryLocation) {
         if !self.clock.lrm {
             self.access(place);
         }
     }
 
     #[inline]
-    fn view_of(&self, place: &Place) -> ValueRef<'_> {
+    fn view_of(&self, place: &EntryLocation) -> ValueRef<'_> {
         place.entry().view_in(|| self.views.next())
     }
 
-    /// A database, for whoever is to see all changes.
+    /// Returns a database, with all of this transaction's changes visible.
     #[inline]
     pub(crate) fn database_of(&self, db: usize) -> Option<&'k Database> {
         self.put_back();

@@ -1,4 +1,4 @@
-//! Looking at keys.
+//! Read access to keys.
 #![allow(unsafe_code)]
 
 use super::{Access, Txn};
@@ -74,7 +74,7 @@ impl Txn<'_> {
         place.map_or(0, |place| place.entry().elements())
     }
 
-    /// Whether the key exists; no access is counted.
+    /// True if the key exists. Does not count as an access.
     pub fn contains(&mut self, key: &Key<'_>) -> bool {
         self.find(key).is_some()
     }

@@ -6,7 +6,7 @@ use crate::effects::Effects;
 use crate::events::Event;
 use crate::garbage::Garbage;
 use crate::keyspace::PartitionSet;
-use crate::side::Signal;
+use crate::watchers::Signal;
 
 /// State of a transaction that changes threads. Its partitions stay locked until another transaction of the same keyspace resumes it.
 #[must_use = "its partitions stay locked until a transaction resumes it"]
@@ -34,7 +34,7 @@ impl SuspendedTxn {
 }
 
 impl Txn<'_> {
-    /// Takes out what this transaction holds and has done. It holds nothing afterwards.
+    /// Moves the locks and the accumulated results out of this transaction.
     pub fn suspend(&mut self) -> SuspendedTxn {
         self.put_back();
         let held = self.held();
@@ -57,7 +57,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Goes on with what another transaction of this keyspace held and did. This one must hold nothing.
+    /// Takes over the locks and results of a suspended transaction of this keyspace. This one must hold no locks.
     pub fn resume(&mut self, suspended: SuspendedTxn) {
         assert!(self.held().is_empty(), "what was suspended is held already");
         let SuspendedTxn { held, effects, events, signalled, garbage, garbage_of_caller, lapsed, .. } =

@@ -1,23 +1,23 @@
-//! Small collections that are being read: a reference to one needs it to be somewhere.
+//! Storage for views of inline collections, so that references to them can be handed out.
 
-use crate::inspect::Holder;
+use crate::inspect::ViewCell;
 use std::cell::{Cell, OnceCell};
 
-/// Boxes of 1, 2, 4 and so on.
-type Boxes = [OnceCell<Box<[Holder]>>; 32];
+/// Chunks of 1, 2, 4 and so on cells.
+type ViewChunks = [OnceCell<Box<[ViewCell]>>; 32];
 
-/// As many holders as are asked for while a transaction is borrowed. Most commands need one.
+/// An arena of cells for the inline collections read while a transaction is borrowed. Most commands need one.
 #[derive(Default)]
-pub(super) struct Views {
+pub(super) struct ViewArena {
     used: Cell<u32>,
-    first: Holder,
-    more: OnceCell<Box<Boxes>>,
+    first: ViewCell,
+    more: OnceCell<Box<ViewChunks>>,
 }
 
-impl Views {
+impl ViewArena {
     /// An empty holder.
     #[inline]
-    pub(super) fn next(&self) -> &Holder {
+    pub(super) fn next(&self) -> &ViewCell {
         match self.used.replace(self.used.get() + 1) {
             0 => &self.first,
             number => self.further(number),
@@ -25,15 +25,15 @@ impl Views {
     }
 
     #[cold]
-    fn further(&self, number: u32) -> &Holder {
+    fn further(&self, number: u32) -> &ViewCell {
         let size = 1 << number.ilog2();
         let boxes = self.more.get_or_init(Box::default);
         let holders =
-            boxes[number.ilog2() as usize].get_or_init(|| (0..size).map(|_| Holder::new()).collect());
+            boxes[number.ilog2() as usize].get_or_init(|| (0..size).map(|_| ViewCell::new()).collect());
         &holders[(number - size) as usize]
     }
 
-    /// Empties all: nobody looks at what was read.
+    /// Empties all cells, once no reference to them is left.
     #[inline]
     pub(super) fn forget(&mut self) {
         if self.used.get() > 0 {
@@ -46,11 +46,11 @@ impl Views {
 
 #[cfg(test)]
 mod tests {
-    use super::Views;
+    use super::ViewArena;
 
     #[test]
     fn each_gets_a_holder_of_its_own() {
-        let mut views = Views::default();
+        let mut views = ViewArena::default();
         for _ in 0..2 {
             let holders: Vec<_> = (0..1000).map(|_| views.next()).collect();
             assert!(holders.iter().all(|holder| holder.get().is_none()));

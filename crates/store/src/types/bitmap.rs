@@ -73,7 +73,7 @@ fn skip_equal(bytes: &[u8], byte: u8) -> Option<usize> {
     bytes[equal..].iter().position(|other| *other != byte).map(|at| equal + at)
 }
 
-/// A bitwise operation over whole strings.
+/// The operator of BITOP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Ones where all sources have ones.
@@ -134,7 +134,7 @@ pub struct FieldType {
     pub bits: u32,
 }
 
-/// What BITFIELD does with a result that does not fit.
+/// BITFIELD's handling of a result that does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overflow {
     /// Keep the low bits.

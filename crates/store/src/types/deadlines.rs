@@ -1,4 +1,4 @@
-//! When members of a set expire.
+//! Expiry times of set members.
 
 use crate::alloc_size::alloc_size;
 use std::collections::{BTreeSet, HashMap};
@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 /// Members that expire, by name and by time; times are Unix ms.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Deadlines {
+pub(super) struct MemberExpiries {
     by_member: HashMap<Arc<[u8]>, i64, foldhash::quality::RandomState>,
     by_time: BTreeSet<(i64, Arc<[u8]>)>,
     /// Time under which the keyspace has registered the set for expiry of its members.
     pub(super) registered: Option<i64>,
 }
 
-impl Deadlines {
+impl MemberExpiries {
     pub(super) fn get(&self, member: &[u8]) -> Option<i64> {
         self.by_member.get(member).copied()
     }

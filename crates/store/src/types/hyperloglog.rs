@@ -39,11 +39,11 @@ pub fn new() -> Vec<u8> {
     value.extend_from_slice(MAGIC);
     value.push(SPARSE);
     value.resize(HEADER_LEN, 0);
-    value.extend_from_slice(Run::Zeros(REGISTERS).encode().as_slice());
+    value.extend_from_slice(SparseRun::Zeros(REGISTERS).encode().as_slice());
     value
 }
 
-/// Whether a string looks like a HyperLogLog: header, and length when dense. Runs are checked when they are read.
+/// True if a string has a HyperLogLog's header and, when dense, its length. Runs are checked when they are read.
 pub fn is_valid(value: &[u8]) -> bool {
     value.len() >= HEADER_LEN
         && value.starts_with(MAGIC)
@@ -53,7 +53,7 @@ pub fn is_valid(value: &[u8]) -> bool {
         }
 }
 
-/// Whether a valid value has the dense representation.
+/// True if a valid value has the dense representation.
 pub fn is_dense(value: &[u8]) -> bool {
     value[ENCODING_AT] == DENSE
 }
@@ -96,7 +96,7 @@ pub fn to_dense(value: &mut Vec<u8>) -> Result<bool, Corrupted> {
     dense[..HEADER_LEN].copy_from_slice(&value[..HEADER_LEN]);
     dense[ENCODING_AT] = DENSE;
     for_each_run(value, |first, run| {
-        if let Run::Values { value, len } = run {
+        if let SparseRun::Values { value, len } = run {
             for index in first..first + len {
                 write_register(&mut dense[HEADER_LEN..], index, value);
             }
@@ -115,8 +115,8 @@ pub fn count(value: &[u8]) -> Result<u64, Corrupted> {
         }
     } else {
         for_each_run(value, |_, run| match run {
-            Run::Zeros(len) => histogram[0] += len as u32,
-            Run::Values { value, len } => histogram[usize::from(value)] += len as u32,
+            SparseRun::Zeros(len) => histogram[0] += len as u32,
+            SparseRun::Values { value, len } => histogram[usize::from(value)] += len as u32,
         })?;
     }
     Ok(estimate(&histogram))
@@ -127,12 +127,12 @@ pub fn count(value: &[u8]) -> Result<u64, Corrupted> {
 pub fn decode(value: &[u8]) -> String {
     let mut at = HEADER_LEN;
     let runs = std::iter::from_fn(|| {
-        let (run, bytes) = Run::read(value, at)?;
+        let (run, bytes) = SparseRun::read(value, at)?;
         at += bytes;
         Some(match run {
-            Run::Zeros(len) if bytes == 1 => format!("z:{len}"),
-            Run::Zeros(len) => format!("Z:{len}"),
-            Run::Values { value, len } => format!("v:{value},{len}"),
+            SparseRun::Zeros(len) if bytes == 1 => format!("z:{len}"),
+            SparseRun::Zeros(len) => format!("Z:{len}"),
+            SparseRun::Values { value, len } => format!("v:{value},{len}"),
         })
     });
     runs.collect::<Vec<_>>().join(" ")
@@ -158,7 +158,7 @@ impl Registers {
             return Ok(());
         }
         for_each_run(value, |first, run| {
-            if let Run::Values { value, len } = run {
+            if let SparseRun::Values { value, len } = run {
                 for register in &mut self.0[first..first + len] {
                     *register = (*register).max(value);
                 }
@@ -193,67 +193,69 @@ impl Registers {
 
 /// A run of equal registers in the sparse representation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Run {
+enum SparseRun {
     Zeros(usize),
     Values { value: u8, len: usize },
 }
 
-/// The one or two bytes of a run.
-struct Encoded {
+/// One opcode of a sparse HyperLogLog: a run of equal registers in one or two bytes.
+struct EncodedRun {
     bytes: [u8; 2],
     len: usize,
 }
 
-impl Encoded {
+impl EncodedRun {
     fn as_slice(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
 }
 
-impl Run {
+impl SparseRun {
     fn len(self) -> usize {
         match self {
-            Run::Zeros(len) | Run::Values { len, .. } => len,
+            SparseRun::Zeros(len) | SparseRun::Values { len, .. } => len,
         }
     }
 
-    fn with_len(self, len: usize) -> Run {
+    fn with_len(self, len: usize) -> SparseRun {
         match self {
-            Run::Zeros(_) => Run::Zeros(len),
-            Run::Values { value, .. } => Run::Values { value, len },
+            SparseRun::Zeros(_) => SparseRun::Zeros(len),
+            SparseRun::Values { value, .. } => SparseRun::Values { value, len },
         }
     }
 
-    fn encode(self) -> Encoded {
+    fn encode(self) -> EncodedRun {
         match self {
-            Run::Zeros(len) if len <= SHORT_ZEROS_MAX => Encoded { bytes: [(len - 1) as u8, 0], len: 1 },
-            Run::Zeros(len) => {
-                let len = len - 1;
-                Encoded { bytes: [0x40 | (len >> 8) as u8, len as u8], len: 2 }
+            SparseRun::Zeros(len) if len <= SHORT_ZEROS_MAX => {
+                EncodedRun { bytes: [(len - 1) as u8, 0], len: 1 }
             }
-            Run::Values { value, len } => {
-                Encoded { bytes: [0x80 | (value - 1) << 2 | (len - 1) as u8, 0], len: 1 }
+            SparseRun::Zeros(len) => {
+                let len = len - 1;
+                EncodedRun { bytes: [0x40 | (len >> 8) as u8, len as u8], len: 2 }
+            }
+            SparseRun::Values { value, len } => {
+                EncodedRun { bytes: [0x80 | (value - 1) << 2 | (len - 1) as u8, 0], len: 1 }
             }
         }
     }
 
     /// The run that begins at `at` and the bytes it takes; none at the end or when its second byte is missing.
-    fn read(value: &[u8], at: usize) -> Option<(Run, usize)> {
+    fn read(value: &[u8], at: usize) -> Option<(SparseRun, usize)> {
         let first = *value.get(at)?;
         let low = usize::from(first & 0x3f);
         Some(match first >> 6 {
-            0 => (Run::Zeros(low + 1), 1),
-            1 => (Run::Zeros((low << 8 | usize::from(*value.get(at + 1)?)) + 1), 2),
-            _ => (Run::Values { value: (first >> 2 & 0x1f) + 1, len: usize::from(first & 3) + 1 }, 1),
+            0 => (SparseRun::Zeros(low + 1), 1),
+            1 => (SparseRun::Zeros((low << 8 | usize::from(*value.get(at + 1)?)) + 1), 2),
+            _ => (SparseRun::Values { value: (first >> 2 & 0x1f) + 1, len: usize::from(first & 3) + 1 }, 1),
         })
     }
 }
 
 /// Visits the runs of a sparse value with the index of their first register; checks that they cover all registers.
-fn for_each_run(value: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupted> {
+fn for_each_run(value: &[u8], mut visit: impl FnMut(usize, SparseRun)) -> Result<(), Corrupted> {
     let (mut at, mut first) = (HEADER_LEN, 0);
     while at < value.len() {
-        let (run, bytes) = Run::read(value, at).ok_or(Corrupted)?;
+        let (run, bytes) = SparseRun::read(value, at).ok_or(Corrupted)?;
         if first + run.len() > REGISTERS {
             return Err(Corrupted);
         }
@@ -287,7 +289,7 @@ fn raise_sparse(
     }
     let (mut at, mut first, mut previous) = (HEADER_LEN, 0, HEADER_LEN);
     let (run, bytes) = loop {
-        let (run, bytes) = Run::read(value, at).ok_or(Corrupted)?;
+        let (run, bytes) = SparseRun::read(value, at).ok_or(Corrupted)?;
         if index < first + run.len() {
             break (run, bytes);
         }
@@ -295,13 +297,13 @@ fn raise_sparse(
         at += bytes;
         first += run.len();
     };
-    if matches!(run, Run::Values { value, .. } if value >= pattern) {
+    if matches!(run, SparseRun::Values { value, .. } if value >= pattern) {
         return Ok(Some(false));
     }
     // The run splits into what is before the register, the register, and what is behind it.
     let mut split = [0u8; 5];
     let mut len = 0;
-    let mut push = |run: Run| {
+    let mut push = |run: SparseRun| {
         if run.len() > 0 {
             let encoded = run.encode();
             split[len..len + encoded.len].copy_from_slice(encoded.as_slice());
@@ -309,7 +311,7 @@ fn raise_sparse(
         }
     };
     push(run.with_len(index - first));
-    push(Run::Values { value: pattern, len: 1 });
+    push(SparseRun::Values { value: pattern, len: 1 });
     push(run.with_len(first + run.len() - 1 - index));
     if len > bytes && value.len() + len - bytes > sparse_max {
         return Ok(None);
@@ -323,11 +325,12 @@ fn raise_sparse(
 /// Joins neighbouring runs of the same value where one run can hold both, in five steps from `at`.
 fn join_values(value: &mut Vec<u8>, mut at: usize) {
     for _ in 0..5 {
-        let Some((run, bytes)) = Run::read(value, at) else { return };
-        match (run, Run::read(value, at + bytes)) {
-            (Run::Values { value: one, len }, Some((Run::Values { value: other, len: more }, _)))
-                if one == other && len + more <= SPARSE_VALUE_RUN_MAX =>
-            {
+        let Some((run, bytes)) = SparseRun::read(value, at) else { return };
+        match (run, SparseRun::read(value, at + bytes)) {
+            (
+                SparseRun::Values { value: one, len },
+                Some((SparseRun::Values { value: other, len: more }, _)),
+            ) if one == other && len + more <= SPARSE_VALUE_RUN_MAX => {
                 value[at + 1] = run.with_len(len + more).encode().bytes[0];
                 value.remove(at);
             }

@@ -23,9 +23,9 @@ struct Segment {
     depth: u8,
 }
 
-/// The index. It stores no bytes: comparisons and hashes of entries come from the caller.
+/// A hash index from member bytes to ids. It stores no bytes: the caller supplies comparisons and hashes.
 #[derive(Clone)]
-pub(crate) struct Index {
+pub(crate) struct IdIndex {
     /// Segment number for each value of the leading `depth` bits of a hash.
     directory: Vec<u32>,
     segments: Vec<Segment>,
@@ -61,10 +61,10 @@ impl Segment {
     }
 }
 
-impl Index {
+impl IdIndex {
     /// An empty index.
-    pub(crate) fn new() -> Index {
-        Index { directory: vec![0], segments: vec![Segment::new(1, 0)], depth: 0 }
+    pub(crate) fn new() -> IdIndex {
+        IdIndex { directory: vec![0], segments: vec![Segment::new(1, 0)], depth: 0 }
     }
 
     #[inline]

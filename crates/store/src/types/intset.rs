@@ -83,7 +83,7 @@ impl IntSet {
         Err(from)
     }
 
-    /// Whether it is in the set.
+    /// True if `value` is in the set.
     pub(crate) fn contains(&self, value: i64) -> bool {
         self.search(value).is_ok()
     }
@@ -126,7 +126,7 @@ impl IntSet {
         true
     }
 
-    /// In ascending order.
+    /// Iterates over the integers in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = i64> {
         self.bytes.chunks_exact(self.width()).map(read)
     }

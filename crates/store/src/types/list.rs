@@ -10,7 +10,7 @@ use std::collections::{VecDeque, vec_deque};
 
 /// Header and end mark of a listpack, which the limits count.
 const FRAME: usize = 7;
-/// What an entry is assumed to take besides its text when a node is checked for room.
+/// Bytes assumed for an entry beyond its text when a node is checked for room.
 const ENTRY_OVERHEAD: usize = 8;
 /// Bytes of a node when `list-max-listpack-size` limits the count only.
 const NODE_BYTES_SAFE: usize = 8192;
@@ -18,11 +18,11 @@ const NODE_BYTES_SAFE: usize = 8192;
 /// A list value.
 #[derive(Clone, Debug)]
 pub struct List {
-    repr: Repr,
+    repr: ListRepr,
 }
 
 #[derive(Clone, Debug)]
-enum Repr {
+enum ListRepr {
     /// Encoding "listpack".
     One(Packed),
     /// Encoding "quicklist".
@@ -36,7 +36,7 @@ struct Nodes {
     len: usize,
 }
 
-/// What a node may hold.
+/// Size limits of a list node.
 #[derive(Clone, Copy)]
 struct NodeLimit {
     bytes: usize,
@@ -68,8 +68,8 @@ impl NodeLimit {
         a.byte_len() + b.byte_len() + FRAME <= self.bytes && a.len() + b.len() <= self.count
     }
 
-    /// Whether a last node is small enough to be a listpack again: half the limit, so that a list at the border does
-    /// not convert to and fro.
+    /// True if the only remaining node is small enough to be a listpack again. Uses half the limit, so that a list near
+    /// it does not convert back and forth.
     fn fits_one(self, node: &Packed) -> bool {
         let bytes = if self.by_count { self.bytes } else { self.bytes / 2 };
         node.byte_len() + FRAME <= bytes && node.len() <= self.count / 2
@@ -78,7 +78,7 @@ impl NodeLimit {
 
 impl Default for List {
     fn default() -> List {
-        List { repr: Repr::One(Packed::new()) }
+        List { repr: ListRepr::One(Packed::new()) }
     }
 }
 
@@ -90,21 +90,21 @@ impl List {
 
     /// A list of these elements, whose limits the caller has looked at.
     pub(crate) fn from_packed(packed: Packed) -> List {
-        List { repr: Repr::One(packed) }
+        List { repr: ListRepr::One(packed) }
     }
 
-    /// The elements as they are packed, while they are.
+    /// Returns the packed form, if the list has it.
     pub(crate) fn as_packed(&self) -> Option<&Packed> {
         match &self.repr {
-            Repr::One(packed) => Some(packed),
+            ListRepr::One(packed) => Some(packed),
             _ => None,
         }
     }
 
-    /// The same for change.
+    /// Returns the packed form for modification, if the list has it.
     pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
         match &mut self.repr {
-            Repr::One(packed) => Some(packed),
+            ListRepr::One(packed) => Some(packed),
             _ => None,
         }
     }
@@ -113,12 +113,12 @@ impl List {
     #[inline]
     pub fn len(&self) -> usize {
         match &self.repr {
-            Repr::One(node) => node.len(),
-            Repr::Many(nodes) => nodes.len,
+            ListRepr::One(node) => node.len(),
+            ListRepr::Many(nodes) => nodes.len,
         }
     }
 
-    /// Whether there are no elements.
+    /// True if there are no elements.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -127,8 +127,8 @@ impl List {
     /// Name that OBJECT ENCODING answers.
     pub fn encoding(&self) -> &'static str {
         match &self.repr {
-            Repr::One(_) => "listpack",
-            Repr::Many(_) => "quicklist",
+            ListRepr::One(_) => "listpack",
+            ListRepr::Many(_) => "quicklist",
         }
     }
 
@@ -140,8 +140,8 @@ impl List {
     /// As `mem_usage`, estimated from this many parts where there are more.
     pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
-            Repr::One(node) => node.mem_usage(),
-            Repr::Many(nodes) => {
+            ListRepr::One(node) => node.mem_usage(),
+            ListRepr::Many(nodes) => {
                 let handles = nodes.nodes.capacity() * size_of::<Packed>();
                 size_of::<Nodes>()
                     + handles
@@ -155,8 +155,8 @@ impl List {
     pub fn extend_back(&mut self, texts: &[&[u8]], limits: &EncodingLimits) {
         self.convert_for(texts, limits);
         match &mut self.repr {
-            Repr::One(node) => texts.iter().for_each(|text| node.push_back(text)),
-            Repr::Many(nodes) => {
+            ListRepr::One(node) => texts.iter().for_each(|text| node.push_back(text)),
+            ListRepr::Many(nodes) => {
                 let limit = NodeLimit::new(limits);
                 texts.iter().for_each(|text| nodes.push_back(text, limit));
             }
@@ -169,16 +169,16 @@ impl List {
             return;
         }
         let limit = NodeLimit::new(limits);
-        if let Repr::One(one) = &mut self.repr {
+        if let ListRepr::One(one) = &mut self.repr {
             if limit.can_merge(one, &node) {
                 return if one.is_empty() { *one = node } else { one.append(&node) };
             }
             let one = std::mem::take(one);
             let (len, nodes) =
                 (one.len(), if one.is_empty() { VecDeque::new() } else { VecDeque::from([one]) });
-            self.repr = Repr::Many(Box::new(Nodes { nodes, len }));
+            self.repr = ListRepr::Many(Box::new(Nodes { nodes, len }));
         }
-        let Repr::Many(nodes) = &mut self.repr else { return };
+        let ListRepr::Many(nodes) = &mut self.repr else { return };
         nodes.len += node.len();
         match nodes.nodes.back_mut() {
             Some(last) if limit.can_merge(last, &node) => last.append(&node),
@@ -186,7 +186,7 @@ impl List {
         }
     }
 
-    /// Whether a node is within the limits, so that `append_node` may take it.
+    /// True if a node is within the limits, so that `append_node` may take it.
     pub fn takes_node(node: &Packed, limits: &EncodingLimits) -> bool {
         let limit = NodeLimit::new(limits);
         node.len() == 1 || node.byte_len() + FRAME <= limit.bytes && node.len() <= limit.count
@@ -197,8 +197,8 @@ impl List {
     pub fn extend_front(&mut self, texts: &[&[u8]], limits: &EncodingLimits) {
         self.convert_for(texts, limits);
         match &mut self.repr {
-            Repr::One(node) => texts.iter().for_each(|text| node.push_front(text)),
-            Repr::Many(nodes) => {
+            ListRepr::One(node) => texts.iter().for_each(|text| node.push_front(text)),
+            ListRepr::Many(nodes) => {
                 let limit = NodeLimit::new(limits);
                 texts.iter().for_each(|text| nodes.push_front(text, limit));
             }
@@ -221,26 +221,26 @@ impl List {
     /// LINSERT does so before it knows whether there is anything to add, and that shows in the encoding.
     #[inline]
     pub fn convert_for(&mut self, texts: &[&[u8]], limits: &EncodingLimits) {
-        let Repr::One(node) = &mut self.repr else { return };
+        let ListRepr::One(node) = &mut self.repr else { return };
         let limit = NodeLimit::new(limits);
         let added: usize = texts.iter().map(|text| text.len()).sum();
         if node.byte_len() + FRAME + added > limit.bytes || node.len() + texts.len() > limit.count {
             let node = std::mem::take(node);
             let len = node.len();
             let nodes = if len == 0 { VecDeque::new() } else { VecDeque::from([node]) };
-            self.repr = Repr::Many(Box::new(Nodes { nodes, len }));
+            self.repr = ListRepr::Many(Box::new(Nodes { nodes, len }));
         }
     }
 
     /// Becomes a listpack again if a single small node is left.
     #[inline]
     fn convert_back(&mut self, limits: &EncodingLimits) {
-        let Repr::Many(nodes) = &mut self.repr else { return };
+        let ListRepr::Many(nodes) = &mut self.repr else { return };
         if nodes.nodes.len() != 1 {
             return;
         }
         if nodes.nodes.front().is_some_and(|node| NodeLimit::new(limits).fits_one(node)) {
-            self.repr = Repr::One(nodes.nodes.pop_front().unwrap_or_default());
+            self.repr = ListRepr::One(nodes.nodes.pop_front().unwrap_or_default());
         }
     }
 
@@ -248,8 +248,8 @@ impl List {
     pub fn get(&self, index: i64) -> Option<PackedValue<'_>> {
         let index = self.resolve(index)?;
         match &self.repr {
-            Repr::One(node) => node.get(index as isize),
-            Repr::Many(nodes) => {
+            ListRepr::One(node) => node.get(index as isize),
+            ListRepr::Many(nodes) => {
                 let (node, offset) = nodes.locate(index);
                 nodes.nodes.get(node)?.get(offset as isize)
             }
@@ -260,8 +260,8 @@ impl List {
     #[inline]
     pub fn front(&self) -> Option<PackedValue<'_>> {
         let node = match &self.repr {
-            Repr::One(node) => node,
-            Repr::Many(nodes) => nodes.nodes.front()?,
+            ListRepr::One(node) => node,
+            ListRepr::Many(nodes) => nodes.nodes.front()?,
         };
         node.at(node.first()).map(|(value, _)| value)
     }
@@ -270,8 +270,8 @@ impl List {
     #[inline]
     pub fn back(&self) -> Option<PackedValue<'_>> {
         let node = match &self.repr {
-            Repr::One(node) => node,
-            Repr::Many(nodes) => nodes.nodes.back()?,
+            ListRepr::One(node) => node,
+            ListRepr::Many(nodes) => nodes.nodes.back()?,
         };
         node.at(node.last()?).map(|(value, _)| value)
     }
@@ -292,10 +292,10 @@ impl List {
         self.convert_for(&[text], limits);
         let Some(index) = self.resolve(index) else { return false };
         match &mut self.repr {
-            Repr::One(node) => {
+            ListRepr::One(node) => {
                 node.replace(index as isize, text);
             }
-            Repr::Many(nodes) => nodes.set(index, text, NodeLimit::new(limits)),
+            ListRepr::Many(nodes) => nodes.set(index, text, NodeLimit::new(limits)),
         }
         self.convert_back(limits);
         true
@@ -305,8 +305,8 @@ impl List {
     pub fn insert(&mut self, index: usize, text: &[u8], limits: &EncodingLimits) {
         self.convert_for(&[text], limits);
         match &mut self.repr {
-            Repr::One(node) => node.insert(index, text),
-            Repr::Many(nodes) => nodes.insert(index, text, NodeLimit::new(limits)),
+            ListRepr::One(node) => node.insert(index, text),
+            ListRepr::Many(nodes) => nodes.insert(index, text, NodeLimit::new(limits)),
         }
     }
 
@@ -333,8 +333,8 @@ impl List {
     #[inline]
     fn remove_part(&mut self, index: usize, count: usize) {
         match &mut self.repr {
-            Repr::One(node) => node.remove(index, count),
-            Repr::Many(nodes) => nodes.remove(index, count),
+            ListRepr::One(node) => node.remove(index, count),
+            ListRepr::Many(nodes) => nodes.remove(index, count),
         }
     }
 
@@ -370,8 +370,8 @@ impl List {
         };
         let needle = Needle::new(text);
         match &mut self.repr {
-            Repr::One(node) => remove_from_node(node, &needle, most, count < 0),
-            Repr::Many(nodes) => {
+            ListRepr::One(node) => remove_from_node(node, &needle, most, count < 0),
+            ListRepr::Many(nodes) => {
                 let removed = nodes.remove_equal(&needle, most, count < 0);
                 self.convert_back(limits);
                 removed
@@ -388,17 +388,17 @@ impl List {
     pub fn range(&self, start: usize, count: usize) -> Iter<'_> {
         let count = count.min(self.len().saturating_sub(start));
         match &self.repr {
-            Repr::One(node) => Iter { front: node.range(start, count), ..Iter::empty() },
-            Repr::Many(_) if count == 0 => Iter::empty(),
-            Repr::Many(nodes) => nodes.range(start, count),
+            ListRepr::One(node) => Iter { front: node.range(start, count), ..Iter::empty() },
+            ListRepr::Many(_) if count == 0 => Iter::empty(),
+            ListRepr::Many(nodes) => nodes.range(start, count),
         }
     }
 
     /// The packed nodes in order, for snapshots.
     pub fn nodes(&self) -> impl Iterator<Item = &Packed> {
         let (one, many) = match &self.repr {
-            Repr::One(node) => (Some(node), None),
-            Repr::Many(nodes) => (None, Some(nodes.nodes.iter())),
+            ListRepr::One(node) => (Some(node), None),
+            ListRepr::Many(nodes) => (None, Some(nodes.nodes.iter())),
         };
         one.into_iter().chain(many.into_iter().flatten())
     }

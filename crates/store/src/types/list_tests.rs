@@ -65,7 +65,7 @@ fn a_million_elements_take_about_their_size() {
 }
 
 #[derive(Clone, Debug)]
-enum Op {
+enum ListOp {
     Back(Vec<Vec<u8>>),
     Front(Vec<Vec<u8>>),
     Insert(usize, Vec<u8>),
@@ -85,18 +85,18 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn op() -> impl Strategy<Value = ListOp> {
     let many = || proptest::collection::vec(text(), 0..6);
     prop_oneof![
-        4 => many().prop_map(Op::Back),
-        4 => many().prop_map(Op::Front),
-        3 => (0usize..60, text()).prop_map(|(at, t)| Op::Insert(at, t)),
-        2 => (-60i64..60, text()).prop_map(|(at, t)| Op::Set(at, t)),
-        2 => (0usize..60, 0usize..12).prop_map(|(at, n)| Op::Remove(at, n)),
-        1 => (0usize..6).prop_map(Op::RemoveBack),
-        1 => (0usize..5, 20usize..70).prop_map(|(at, n)| Op::Trim(at, n)),
-        1 => (text(), -3i64..4).prop_map(|(t, n)| Op::RemoveEqual(t, n)),
-        1 => any::<bool>().prop_map(Op::Rotate),
+        4 => many().prop_map(ListOp::Back),
+        4 => many().prop_map(ListOp::Front),
+        3 => (0usize..60, text()).prop_map(|(at, t)| ListOp::Insert(at, t)),
+        2 => (-60i64..60, text()).prop_map(|(at, t)| ListOp::Set(at, t)),
+        2 => (0usize..60, 0usize..12).prop_map(|(at, n)| ListOp::Remove(at, n)),
+        1 => (0usize..6).prop_map(ListOp::RemoveBack),
+        1 => (0usize..5, 20usize..70).prop_map(|(at, n)| ListOp::Trim(at, n)),
+        1 => (text(), -3i64..4).prop_map(|(t, n)| ListOp::RemoveEqual(t, n)),
+        1 => any::<bool>().prop_map(ListOp::Rotate),
     ]
 }
 
@@ -116,22 +116,22 @@ fn model_remove_equal(model: &mut VecDeque<Vec<u8>>, text: &[u8], count: i64) ->
     found.len()
 }
 
-fn apply(op: &Op, list: &mut List, model: &mut VecDeque<Vec<u8>>, limits: &EncodingLimits) {
+fn apply(op: &ListOp, list: &mut List, model: &mut VecDeque<Vec<u8>>, limits: &EncodingLimits) {
     let len = model.len();
     match op {
-        Op::Back(texts) => {
+        ListOp::Back(texts) => {
             list.extend_back(&texts.iter().map(Vec::as_slice).collect::<Vec<_>>(), limits);
             model.extend(texts.iter().cloned());
         }
-        Op::Front(texts) => {
+        ListOp::Front(texts) => {
             list.extend_front(&texts.iter().map(Vec::as_slice).collect::<Vec<_>>(), limits);
             texts.iter().for_each(|text| model.push_front(text.clone()));
         }
-        Op::Insert(at, text) => {
+        ListOp::Insert(at, text) => {
             list.insert(*at, text, limits);
             model.insert((*at).min(len), text.clone());
         }
-        Op::Set(at, text) => {
+        ListOp::Set(at, text) => {
             let index = if *at < 0 { len as i64 + at } else { *at };
             let there = index >= 0 && index < len as i64;
             assert_eq!(list.set(*at, text, limits), there);
@@ -139,20 +139,20 @@ fn apply(op: &Op, list: &mut List, model: &mut VecDeque<Vec<u8>>, limits: &Encod
                 model[index as usize] = text.clone();
             }
         }
-        Op::Remove(at, count) => {
+        ListOp::Remove(at, count) => {
             list.remove(*at, *count, limits);
             model.drain((*at).min(len)..(at + count).min(len));
         }
-        Op::RemoveBack(count) => {
+        ListOp::RemoveBack(count) => {
             list.remove_back(*count, limits);
             model.truncate(len.saturating_sub(*count));
         }
-        Op::Trim(at, count) => {
+        ListOp::Trim(at, count) => {
             list.trim(*at, *count, limits);
             model.truncate(at + count);
             model.drain(..(*at).min(model.len()));
         }
-        Op::Rotate(forward) => {
+        ListOp::Rotate(forward) => {
             list.rotate(*forward, limits);
             if *forward && len > 0 {
                 model.rotate_left(1);
@@ -160,7 +160,7 @@ fn apply(op: &Op, list: &mut List, model: &mut VecDeque<Vec<u8>>, limits: &Encod
                 model.rotate_right(1);
             }
         }
-        Op::RemoveEqual(text, count) => {
+        ListOp::RemoveEqual(text, count) => {
             assert_eq!(list.remove_equal(text, *count, limits), model_remove_equal(model, text, *count));
         }
     }

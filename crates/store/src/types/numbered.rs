@@ -6,7 +6,7 @@
 //! lower ids, so a scan that goes from the highest id down returns every member that was there all along, whatever is
 //! added or removed meanwhile.
 
-use super::index::Index;
+use super::index::IdIndex;
 use crate::alloc_size::{alloc_size, sampled_sum};
 use crate::member_table::{Member, member_hash};
 use crate::prefetch::{NOW, SOON, prefetch};
@@ -30,22 +30,22 @@ const IN_USE: &str = "ids that are told are in use";
 
 /// Members that are found by their bytes and by a number.
 #[derive(Clone)]
-pub(crate) struct Numbered<M> {
+pub(crate) struct NumberedMembers<M> {
     pages: Vec<Vec<Option<M>>>,
     /// Ids in use and holes: all below it.
     ids: usize,
     /// Members.
     len: usize,
-    /// All holes, besides numbers that are not below `ids` any more. Who comes next gets the last.
+    /// Free ids, reused last first. May also contain stale ids that are no longer below `ids`.
     holes: Vec<u32>,
-    index: Index,
+    index: IdIndex,
 }
 
-impl<M: Member> Numbered<M> {
+impl<M: Member> NumberedMembers<M> {
     /// No members.
-    pub(crate) fn new() -> Numbered<M> {
+    pub(crate) fn new() -> NumberedMembers<M> {
         const { assert!(size_of::<Option<M>>() == size_of::<M>(), "a hole takes more than a member") };
-        Numbered { pages: Vec::new(), ids: 0, len: 0, holes: Vec::new(), index: Index::new() }
+        NumberedMembers { pages: Vec::new(), ids: 0, len: 0, holes: Vec::new(), index: IdIndex::new() }
     }
 
     /// Number of members. Where no id was vacated, all ids are below it.
@@ -92,7 +92,7 @@ impl<M: Member> Numbered<M> {
         }
     }
 
-    /// Asks the processor for the memory that finding these members takes, one step for all of them after the other.
+    /// Prefetches the memory needed to look up these members, one stage at a time for all of them.
     pub(crate) fn look_ahead(&self, members: &[&[u8]]) {
         let hashes: SmallVec<[u64; 32]> = members.iter().map(|member| member_hash(member)).collect();
         hashes.iter().for_each(|hash| self.index.prefetch::<SOON>(*hash));
@@ -102,8 +102,8 @@ impl<M: Member> Numbered<M> {
         found.iter().for_each(|id| prefetch::<SOON>(self.get(*id).key_address()));
     }
 
-    /// Asks for what it takes to `swap_remove` these ids one after the other, once one more has gone: all of the first, and
-    /// of the others what is needed to ask for more the next time.
+    /// Prefetches for calling `swap_remove` on these ids in turn, after one more removal: everything for the first, and
+    /// for the others the memory that the next prefetch needs.
     pub(crate) fn look_ahead_swaps(&self, [first, second, third]: [u32; 3]) {
         if self.len < LOOK_AHEAD_FROM {
             return;
@@ -209,9 +209,9 @@ impl<M: Member> Numbered<M> {
         removed
     }
 
-    /// Where there are too many holes, takes the highest ids away. Members that have them move into holes: `moves` is told
-    /// the old id and the new one before, while the old one still names the member.
-    pub(crate) fn condense(&mut self, mut moves: impl FnMut(&Numbered<M>, u32, u32)) {
+    /// Retires the highest ids if there are too many holes, moving their members into holes. `moves` is called with the
+    /// old and the new id before each move.
+    pub(crate) fn condense(&mut self, mut moves: impl FnMut(&NumberedMembers<M>, u32, u32)) {
         for _ in 0..CONDENSED_AT_ONCE {
             if self.ids <= IDS_FREE.max(self.len * IDS_PER_MEMBER) {
                 break;
@@ -292,7 +292,7 @@ mod tests {
     }
 
     /// Takes a member out as a sorted set does; the model follows those that move.
-    fn take(members: &mut Numbered<ThinBytes>, model: &mut Model, number: u16) {
+    fn take(members: &mut NumberedMembers<ThinBytes>, model: &mut Model, number: u16) {
         let id = model.remove(&number).unwrap();
         assert_eq!(&*members.vacate(id), &name(number)[..]);
         members.condense(|members, old, new| {
@@ -303,7 +303,7 @@ mod tests {
         });
     }
 
-    fn check(members: &Numbered<ThinBytes>, model: &Model) {
+    fn check(members: &NumberedMembers<ThinBytes>, model: &Model) {
         assert_eq!(members.len(), model.len());
         for (number, id) in model {
             assert_eq!(members.find(&name(*number)), Some(*id));
@@ -317,7 +317,7 @@ mod tests {
         fn members_keep_their_numbers_but_for_moves_that_are_told(
             steps in proptest::collection::vec((0..3u8, 0..2000u16), 1..60),
         ) {
-            let mut members = Numbered::new();
+            let mut members = NumberedMembers::new();
             let mut model = Model::new();
             for (kind, at) in steps {
                 // Runs of additions and removals, so that there are many holes.
@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_scan_meets_all_that_stay_while_others_go_and_come() {
-        let mut members = Numbered::new();
+        let mut members = NumberedMembers::new();
         let mut model = Model::new();
         for number in 0..20_000 {
             model.insert(number, members.push(ThinBytes::new(&name(number))));

@@ -5,9 +5,9 @@
 //!
 //! A member that is due stays until somebody takes it out: a transaction does so before it hands out the set.
 
-use super::deadlines::Deadlines;
+use super::deadlines::MemberExpiries;
 use super::intset::IntSet;
-use super::numbered::Numbered;
+use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::number::parse_i64;
 use crate::packed::{self, Packed, PackedValue};
@@ -16,28 +16,28 @@ use crate::thin::ThinBytes;
 /// A set value.
 #[derive(Clone)]
 pub struct Set {
-    repr: Repr,
+    repr: SetRepr,
 }
 
 #[derive(Clone)]
-enum Repr {
+enum SetRepr {
     Ints(IntSet),
     Packed(Packed),
-    Table(Box<Numbered<ThinBytes>>),
+    Table(Box<NumberedMembers<ThinBytes>>),
     /// Members may expire. Once a set is one of these it stays one.
-    Timed(Box<Timed>),
+    Timed(Box<TimedSet>),
 }
 
-/// Any of the other forms, and when members expire.
+/// A set in any other encoding, with the expiry times of its members.
 #[derive(Clone)]
-struct Timed {
+struct TimedSet {
     members: Set,
-    deadlines: Deadlines,
+    deadlines: MemberExpiries,
 }
 
 impl Default for Set {
     fn default() -> Set {
-        Set { repr: Repr::Ints(IntSet::new()) }
+        Set { repr: SetRepr::Ints(IntSet::new()) }
     }
 }
 
@@ -49,25 +49,25 @@ impl Set {
 
     /// A set of these members. None may be there twice, and the caller has looked at the limits.
     pub fn from_packed(members: Packed) -> Set {
-        Set { repr: Repr::Packed(members) }
+        Set { repr: SetRepr::Packed(members) }
     }
 
     pub(crate) fn from_ints(ints: IntSet) -> Set {
-        Set { repr: Repr::Ints(ints) }
+        Set { repr: SetRepr::Ints(ints) }
     }
 
-    /// The members as they are packed, while they are.
+    /// Returns the packed form, if the set has it.
     pub(crate) fn as_packed(&self) -> Option<&Packed> {
         match &self.repr {
-            Repr::Packed(packed) => Some(packed),
+            SetRepr::Packed(packed) => Some(packed),
             _ => None,
         }
     }
 
-    /// The members as they are stored while all are integers and few.
+    /// Returns the intset, if the set has that encoding.
     pub(crate) fn as_ints(&self) -> Option<&IntSet> {
         match &self.repr {
-            Repr::Ints(ints) => Some(ints),
+            SetRepr::Ints(ints) => Some(ints),
             _ => None,
         }
     }
@@ -75,7 +75,7 @@ impl Set {
     /// The allocation behind the integers.
     pub(crate) fn take_ints(&mut self) -> Option<Vec<u8>> {
         match &mut self.repr {
-            Repr::Ints(ints) => Some(std::mem::replace(ints, IntSet::new()).into_vec()),
+            SetRepr::Ints(ints) => Some(std::mem::replace(ints, IntSet::new()).into_vec()),
             _ => None,
         }
     }
@@ -83,7 +83,7 @@ impl Set {
     /// The packed members for change.
     pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
         match &mut self.repr {
-            Repr::Packed(packed) => Some(packed),
+            SetRepr::Packed(packed) => Some(packed),
             _ => None,
         }
     }
@@ -92,14 +92,14 @@ impl Set {
     #[inline]
     pub fn len(&self) -> usize {
         match &self.repr {
-            Repr::Ints(ints) => ints.len(),
-            Repr::Packed(packed) => packed.len(),
-            Repr::Table(table) => table.len(),
-            Repr::Timed(timed) => timed.members.len(),
+            SetRepr::Ints(ints) => ints.len(),
+            SetRepr::Packed(packed) => packed.len(),
+            SetRepr::Table(table) => table.len(),
+            SetRepr::Timed(timed) => timed.members.len(),
         }
     }
 
-    /// Whether there are no members.
+    /// True if there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -107,10 +107,10 @@ impl Set {
     /// Name that OBJECT ENCODING answers.
     pub fn encoding(&self) -> &'static str {
         match &self.repr {
-            Repr::Ints(_) => "intset",
-            Repr::Packed(_) => "listpack",
-            Repr::Table(_) => "hashtable",
-            Repr::Timed(timed) => timed.members.encoding(),
+            SetRepr::Ints(_) => "intset",
+            SetRepr::Packed(_) => "listpack",
+            SetRepr::Table(_) => "hashtable",
+            SetRepr::Timed(timed) => timed.members.encoding(),
         }
     }
 
@@ -120,38 +120,38 @@ impl Set {
             return;
         }
         self.repr = if parse_i64(first).is_some() && expected <= limits.set_intset_entries {
-            Repr::Ints(IntSet::new())
+            SetRepr::Ints(IntSet::new())
         } else if expected <= limits.set_listpack_entries {
-            Repr::Packed(Packed::new())
+            SetRepr::Packed(Packed::new())
         } else {
-            Repr::Table(Box::new(Numbered::new()))
+            SetRepr::Table(Box::new(NumberedMembers::new()))
         };
     }
 
     /// Asks the processor for the memory that finding these members takes.
     pub fn look_ahead(&self, members: &[&[u8]]) {
         match &self.repr {
-            Repr::Table(table) => table.look_ahead(members),
-            Repr::Timed(timed) => timed.members.look_ahead(members),
-            Repr::Ints(_) | Repr::Packed(_) => {}
+            SetRepr::Table(table) => table.look_ahead(members),
+            SetRepr::Timed(timed) => timed.members.look_ahead(members),
+            SetRepr::Ints(_) | SetRepr::Packed(_) => {}
         }
     }
 
-    /// Whether `member` is in the set.
+    /// True if `member` is in the set.
     #[inline]
     pub fn contains(&self, member: &[u8]) -> bool {
         match &self.repr {
-            Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
-            Repr::Packed(packed) => packed.find(member, 0).is_some(),
-            Repr::Table(table) => table.find(member).is_some(),
-            Repr::Timed(timed) => timed.members.contains(member),
+            SetRepr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.contains(value)),
+            SetRepr::Packed(packed) => packed.find(member, 0).is_some(),
+            SetRepr::Table(table) => table.find(member).is_some(),
+            SetRepr::Timed(timed) => timed.members.contains(member),
         }
     }
 
     /// Adds a member; false if it was there, whose expiry stays.
     pub fn insert(&mut self, member: &[u8], limits: &EncodingLimits) -> bool {
         match &mut self.repr {
-            Repr::Ints(ints) => match parse_i64(member) {
+            SetRepr::Ints(ints) => match parse_i64(member) {
                 Some(value) => {
                     let added = ints.insert(value);
                     if ints.len() > limits.set_intset_entries {
@@ -164,7 +164,7 @@ impl Set {
                     self.insert(member, limits)
                 }
             },
-            Repr::Packed(packed) => {
+            SetRepr::Packed(packed) => {
                 if packed.find(member, 0).is_some() {
                     return false;
                 }
@@ -175,14 +175,14 @@ impl Set {
                 self.become_table();
                 self.insert(member, limits)
             }
-            Repr::Table(table) => table.find_or_push(member, || ThinBytes::new(member)).1,
-            Repr::Timed(timed) => timed.members.insert(member, limits),
+            SetRepr::Table(table) => table.find_or_push(member, || ThinBytes::new(member)).1,
+            SetRepr::Timed(timed) => timed.members.insert(member, limits),
         }
     }
 
     /// Makes integers a listpack or a table that may hold `member`.
     fn leave_ints(&mut self, member: &[u8], limits: &EncodingLimits) {
-        let Repr::Ints(ints) = &self.repr else { return };
+        let SetRepr::Ints(ints) = &self.repr else { return };
         let mut buffer = itoa::Buffer::new();
         let mut digits = |at: usize| ints.get(at).map_or(0, |value| buffer.format(value).len());
         let longest = digits(0).max(digits(ints.len().saturating_sub(1))).max(member.len());
@@ -193,37 +193,37 @@ impl Set {
         for value in ints.iter() {
             packed.push_back(itoa::Buffer::new().format(value).as_bytes());
         }
-        self.repr = Repr::Packed(packed);
+        self.repr = SetRepr::Packed(packed);
     }
 
     fn become_table(&mut self) {
-        let mut table = Box::new(Numbered::new());
+        let mut table = Box::new(NumberedMembers::new());
         let mut buffer = itoa::Buffer::new();
         for member in self.iter() {
             table.push(ThinBytes::new(member.as_bytes(&mut buffer)));
         }
-        self.repr = Repr::Table(table);
+        self.repr = SetRepr::Table(table);
     }
 
     /// Takes a member out; false if it was not there.
     pub fn remove(&mut self, member: &[u8]) -> bool {
         match &mut self.repr {
-            Repr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
-            Repr::Packed(packed) => {
+            SetRepr::Ints(ints) => parse_i64(member).is_some_and(|value| ints.remove(value)),
+            SetRepr::Packed(packed) => {
                 let found = packed.find(member, 0);
                 if let Some(pos) = found {
                     packed.remove_at(pos, 1);
                 }
                 found.is_some()
             }
-            Repr::Table(table) => {
+            SetRepr::Table(table) => {
                 let found = table.find(member);
                 if let Some(id) = found {
                     table.swap_remove(id);
                 }
                 found.is_some()
             }
-            Repr::Timed(timed) => {
+            SetRepr::Timed(timed) => {
                 timed.deadlines.set(member, None);
                 timed.members.remove(member)
             }
@@ -232,7 +232,7 @@ impl Set {
 
     /// Takes out the member at a position below the length.
     pub fn take(&mut self, at: usize) -> Option<Vec<u8>> {
-        if let Repr::Table(table) = &mut self.repr {
+        if let SetRepr::Table(table) = &mut self.repr {
             return (at < table.len()).then(|| table.swap_remove(at as u32).to_vec());
         }
         let member = self.nth(at)?.to_vec();
@@ -242,9 +242,9 @@ impl Set {
 
     /// Asks for the memory that taking out the members at these positions needs, one after the other, once one more has gone.
     pub fn look_ahead_at(&self, next: [usize; 3]) {
-        if let Repr::Timed(timed) = &self.repr {
+        if let SetRepr::Timed(timed) = &self.repr {
             timed.members.look_ahead_at(next);
-        } else if let Repr::Table(table) = &self.repr
+        } else if let SetRepr::Table(table) = &self.repr
             && next.iter().all(|at| *at < table.len())
         {
             table.look_ahead_swaps(next.map(|at| at as u32));
@@ -255,11 +255,11 @@ impl Set {
     /// is a uniformly random member. Source: <https://redis.io/docs/latest/commands/srandmember/>
     pub fn nth(&self, at: usize) -> Option<PackedValue<'_>> {
         match &self.repr {
-            Repr::Ints(ints) => ints.get(at).map(PackedValue::Int),
-            Repr::Packed(packed) => isize::try_from(at).ok().and_then(|at| packed.get(at)),
-            Repr::Table(table) if at < table.len() => Some(PackedValue::Bytes(table.get(at as u32))),
-            Repr::Table(_) => None,
-            Repr::Timed(timed) => timed.members.nth(at),
+            SetRepr::Ints(ints) => ints.get(at).map(PackedValue::Int),
+            SetRepr::Packed(packed) => isize::try_from(at).ok().and_then(|at| packed.get(at)),
+            SetRepr::Table(table) if at < table.len() => Some(PackedValue::Bytes(table.get(at as u32))),
+            SetRepr::Table(_) => None,
+            SetRepr::Timed(timed) => timed.members.nth(at),
         }
     }
 
@@ -267,10 +267,10 @@ impl Set {
     pub fn iter(&self) -> Iter<'_> {
         Iter {
             kind: match &self.repr {
-                Repr::Ints(ints) => Kind::Ints(ints, 0),
-                Repr::Packed(packed) => Kind::Packed(packed.iter()),
-                Repr::Table(table) => Kind::Table(table, 0),
-                Repr::Timed(timed) => return timed.members.iter(),
+                SetRepr::Ints(ints) => SetIterRepr::Ints(ints, 0),
+                SetRepr::Packed(packed) => SetIterRepr::Packed(packed.iter()),
+                SetRepr::Table(table) => SetIterRepr::Table(table, 0),
+                SetRepr::Timed(timed) => return timed.members.iter(),
             },
         }
     }
@@ -279,8 +279,8 @@ impl Set {
     /// are visited whole, tables `count` members at a time; every member that is there all along is visited.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(PackedValue<'_>)) -> u64 {
         match &self.repr {
-            Repr::Table(table) => table.scan(cursor, count, |member| visit(PackedValue::Bytes(member))),
-            Repr::Timed(timed) => timed.members.scan(cursor, count, visit),
+            SetRepr::Table(table) => table.scan(cursor, count, |member| visit(PackedValue::Bytes(member))),
+            SetRepr::Timed(timed) => timed.members.scan(cursor, count, visit),
             _ => {
                 self.iter().for_each(visit);
                 0
@@ -290,7 +290,8 @@ impl Set {
 
     /// Makes a set of nothing but integers an intset, if it is not too large for one, as results of SINTERSTORE and its kin are.
     pub fn compact_ints(&mut self, limits: &EncodingLimits) {
-        if matches!(self.repr, Repr::Ints(_) | Repr::Timed(_)) || self.len() > limits.set_intset_entries {
+        if matches!(self.repr, SetRepr::Ints(_) | SetRepr::Timed(_)) || self.len() > limits.set_intset_entries
+        {
             return;
         }
         let mut ints = IntSet::new();
@@ -299,7 +300,7 @@ impl Set {
             let Some(value) = parse_i64(member.as_bytes(&mut buffer)) else { return };
             ints.insert(value);
         }
-        self.repr = Repr::Ints(ints);
+        self.repr = SetRepr::Ints(ints);
     }
 
     /// Bytes on the heap.
@@ -310,20 +311,20 @@ impl Set {
     /// As `mem_usage`, estimated from this many parts where there are more.
     pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
-            Repr::Ints(ints) => ints.mem_usage(),
-            Repr::Packed(packed) => packed.mem_usage(),
-            Repr::Table(table) => size_of::<Numbered<ThinBytes>>() + table.mem_usage(samples),
-            Repr::Timed(timed) => {
-                size_of::<Timed>() + timed.members.mem_estimate(samples) + timed.deadlines.mem_usage()
+            SetRepr::Ints(ints) => ints.mem_usage(),
+            SetRepr::Packed(packed) => packed.mem_usage(),
+            SetRepr::Table(table) => size_of::<NumberedMembers<ThinBytes>>() + table.mem_usage(samples),
+            SetRepr::Timed(timed) => {
+                size_of::<TimedSet>() + timed.members.mem_estimate(samples) + timed.deadlines.mem_usage()
             }
         }
     }
 
     // --- expiry of members ---------------------------------------------------------------------------------------
 
-    fn deadlines(&self) -> Option<&Deadlines> {
+    fn deadlines(&self) -> Option<&MemberExpiries> {
         match &self.repr {
-            Repr::Timed(timed) => Some(&timed.deadlines),
+            SetRepr::Timed(timed) => Some(&timed.deadlines),
             _ => None,
         }
     }
@@ -340,9 +341,9 @@ impl Set {
         }
         if at.is_some() && self.deadlines().is_none() {
             let members = std::mem::take(self);
-            self.repr = Repr::Timed(Box::new(Timed { members, deadlines: Deadlines::default() }));
+            self.repr = SetRepr::Timed(Box::new(TimedSet { members, deadlines: MemberExpiries::default() }));
         }
-        if let Repr::Timed(timed) = &mut self.repr {
+        if let SetRepr::Timed(timed) = &mut self.repr {
             timed.deadlines.set(member, at);
         }
         true
@@ -350,18 +351,18 @@ impl Set {
 
     /// Members that expire, with their times, the soonest first.
     pub fn expiries(&self) -> impl Iterator<Item = (&[u8], i64)> {
-        self.deadlines().into_iter().flat_map(Deadlines::iter)
+        self.deadlines().into_iter().flat_map(MemberExpiries::iter)
     }
 
     /// The soonest expiry of a member.
     #[inline]
     pub fn next_expiry(&self) -> Option<i64> {
-        self.deadlines().and_then(Deadlines::next)
+        self.deadlines().and_then(MemberExpiries::next)
     }
 
     /// Takes out a member that is due by `now_ms`, the soonest first.
     pub fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
-        let Repr::Timed(timed) = &mut self.repr else { return None };
+        let SetRepr::Timed(timed) = &mut self.repr else { return None };
         let member = timed.deadlines.pop_due(now_ms)?;
         timed.members.remove(&member);
         Some(member)
@@ -374,7 +375,7 @@ impl Set {
     }
 
     pub(crate) fn set_registered(&mut self, at: Option<i64>) {
-        if let Repr::Timed(timed) = &mut self.repr {
+        if let SetRepr::Timed(timed) = &mut self.repr {
             timed.deadlines.registered = at;
         }
     }
@@ -386,17 +387,17 @@ impl std::fmt::Debug for Set {
     }
 }
 
-/// Members of a set.
+/// Iterator over the members of a set.
 #[derive(Clone)]
 pub struct Iter<'s> {
-    kind: Kind<'s>,
+    kind: SetIterRepr<'s>,
 }
 
 #[derive(Clone)]
-enum Kind<'s> {
+enum SetIterRepr<'s> {
     Ints(&'s IntSet, usize),
     Packed(packed::Iter<'s>),
-    Table(&'s Numbered<ThinBytes>, usize),
+    Table(&'s NumberedMembers<ThinBytes>, usize),
 }
 
 impl<'s> Iterator for Iter<'s> {
@@ -405,12 +406,12 @@ impl<'s> Iterator for Iter<'s> {
     #[inline]
     fn next(&mut self) -> Option<PackedValue<'s>> {
         match &mut self.kind {
-            Kind::Ints(ints, at) => {
+            SetIterRepr::Ints(ints, at) => {
                 *at += 1;
                 ints.get(*at - 1).map(PackedValue::Int)
             }
-            Kind::Packed(iter) => iter.next(),
-            Kind::Table(table, at) => {
+            SetIterRepr::Packed(iter) => iter.next(),
+            SetIterRepr::Table(table, at) => {
                 let id = *at;
                 *at += 1;
                 (id < table.len()).then(|| PackedValue::Bytes(table.get(id as u32)))

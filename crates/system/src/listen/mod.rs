@@ -2,7 +2,7 @@
 
 mod reopen;
 
-pub use reopen::{Control, Opened, Places, Reopen, listen_again};
+pub use reopen::{BoundListeners, ListenAddresses, RebindRequest, RebindSender, listen_again};
 
 use redoubt_config::Values;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -60,19 +60,19 @@ pub fn open_tcp(values: &Values, port: u16) -> io::Result<Vec<std::net::TcpListe
 }
 
 /// An address of `bind`, with the port to listen on there.
-pub struct Address {
+pub struct BindAddress {
     /// As the setting calls it.
     name: String,
     at: SocketAddr,
-    /// It may be missing on this machine.
+    /// True if the address may be missing on this machine.
     optional: bool,
 }
 
-impl Address {
-    /// That of an open socket.
-    pub(crate) fn of(socket: &std::net::TcpListener) -> Option<Address> {
+impl BindAddress {
+    /// Returns the address of an open socket.
+    pub(crate) fn of(socket: &std::net::TcpListener) -> Option<BindAddress> {
         let at = socket.local_addr().ok()?;
-        Some(Address { name: at.ip().to_string(), at, optional: false })
+        Some(BindAddress { name: at.ip().to_string(), at, optional: false })
     }
 
     /// Returns the IP address, without the port.
@@ -82,24 +82,24 @@ impl Address {
 }
 
 /// The addresses of `bind`, each with this port. One that starts with `-` is optional. Asks the system for those of names.
-pub fn look_up(values: &Values, port: u16) -> io::Result<Vec<Address>> {
+pub fn look_up(values: &Values, port: u16) -> io::Result<Vec<BindAddress>> {
     look_up_names(&values.bind, port)
 }
 
-fn look_up_names(names: &[String], port: u16) -> io::Result<Vec<Address>> {
+fn look_up_names(names: &[String], port: u16) -> io::Result<Vec<BindAddress>> {
     let address = |bind: &String| {
         let (name, optional) = match bind.strip_prefix('-') {
             Some(name) => (name, true),
             None => (bind.as_str(), false),
         };
         let ip = address_of(name, port).map_err(|error| unbound(name, port, &error))?;
-        Ok(Address { name: name.to_owned(), at: (ip, port).into(), optional })
+        Ok(BindAddress { name: name.to_owned(), at: (ip, port).into(), optional })
     };
     names.iter().map(address).collect()
 }
 
 /// Listens on these addresses, on all or none. Where the first port is 0, all get the one that the system chooses for it.
-pub(crate) fn listen_on(addresses: &[Address], backlog: i32) -> io::Result<Vec<std::net::TcpListener>> {
+pub(crate) fn listen_on(addresses: &[BindAddress], backlog: i32) -> io::Result<Vec<std::net::TcpListener>> {
     let mut listeners = Vec::new();
     let mut chosen = 0;
     for address in addresses {

@@ -1,6 +1,6 @@
 //! Listening on other addresses while the server runs (CONFIG SET bind, port): one thread asks, the control thread does it.
 
-use super::{Address, listen_on, look_up};
+use super::{BindAddress, listen_on, look_up};
 use parking_lot::Mutex;
 use redoubt_config::Values;
 use std::io;
@@ -11,17 +11,17 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Addresses to listen on, names looked up.
-pub struct Places {
-    clients: Vec<Address>,
+pub struct ListenAddresses {
+    clients: Vec<BindAddress>,
     /// Those of the Sentinel API.
-    sentinel: Vec<Address>,
+    sentinel: Vec<BindAddress>,
     /// Those for TLS.
-    tls: Vec<Address>,
+    tls: Vec<BindAddress>,
     backlog: i32,
 }
 
-/// What listens on them.
-pub struct Opened {
+/// The listening sockets for a set of addresses.
+pub struct BoundListeners {
     /// Listeners for clients without TLS.
     pub clients: Vec<TcpListener>,
     /// Listeners of the Sentinel API.
@@ -30,24 +30,30 @@ pub struct Opened {
     pub tls: Vec<TcpListener>,
 }
 
-impl Places {
-    /// Those that the settings name; port 0 means none. Names may take the system long, so not on the control thread.
-    fn look_up(values: &Values) -> io::Result<Places> {
+impl ListenAddresses {
+    /// Resolves the addresses in the settings; port 0 means none. Resolving may be slow, so do not call it on the
+    /// control thread.
+    fn look_up(values: &Values) -> io::Result<ListenAddresses> {
         let at = |port| if port == 0 { Ok(Vec::new()) } else { look_up(values, port) };
         let sentinel = if values.ha.enabled { values.ha.sentinel_port } else { 0 };
         let (clients, sentinel, tls) = (at(values.port)?, at(sentinel)?, at(values.tls.port)?);
-        Ok(Places { clients, sentinel, tls, backlog: values.tcp_backlog })
+        Ok(ListenAddresses { clients, sentinel, tls, backlog: values.tcp_backlog })
     }
 
-    /// Those of open sockets.
-    pub fn of([clients, sentinel, tls]: [&[TcpListener]; 3], backlog: i32) -> Places {
-        let addresses = |sockets: &[TcpListener]| sockets.iter().filter_map(Address::of).collect();
-        Places { clients: addresses(clients), sentinel: addresses(sentinel), tls: addresses(tls), backlog }
+    /// Returns the addresses of open sockets.
+    pub fn of([clients, sentinel, tls]: [&[TcpListener]; 3], backlog: i32) -> ListenAddresses {
+        let addresses = |sockets: &[TcpListener]| sockets.iter().filter_map(BindAddress::of).collect();
+        ListenAddresses {
+            clients: addresses(clients),
+            sentinel: addresses(sentinel),
+            tls: addresses(tls),
+            backlog,
+        }
     }
 
     /// Opens them all, or none.
-    pub fn open(&self) -> io::Result<Opened> {
-        Ok(Opened {
+    pub fn open(&self) -> io::Result<BoundListeners> {
+        Ok(BoundListeners {
             clients: listen_on(&self.clients, self.backlog)?,
             sentinel: listen_on(&self.sentinel, self.backlog)?,
             tls: listen_on(&self.tls, self.backlog)?,
@@ -55,44 +61,44 @@ impl Places {
     }
 }
 
-/// The way to the control thread, once it runs.
+/// Channel for asking the control thread to listen on other addresses, once that thread runs.
 #[derive(Default)]
-pub struct Control(Mutex<Option<UnboundedSender<Reopen>>>);
+pub struct RebindSender(Mutex<Option<UnboundedSender<RebindRequest>>>);
 
-impl Control {
+impl RebindSender {
     /// The control thread runs, and takes requests here.
-    pub fn begin(&self, requests: UnboundedSender<Reopen>) {
+    pub fn begin(&self, requests: UnboundedSender<RebindRequest>) {
         *self.0.lock() = Some(requests);
     }
 
-    /// The way there, if it runs.
-    pub fn get(&self) -> Option<UnboundedSender<Reopen>> {
+    /// Returns the channel, if the control thread runs.
+    pub fn get(&self) -> Option<UnboundedSender<RebindRequest>> {
         self.0.lock().clone()
     }
 }
 
 /// Asks the control thread to listen on other addresses instead of those it listens on.
-pub struct Reopen {
+pub struct RebindRequest {
     /// Empty once the control thread has begun, or whoever asked has given up: only one of the two happens.
-    places: Arc<Mutex<Option<Places>>>,
+    places: Arc<Mutex<Option<ListenAddresses>>>,
     done: Sender<io::Result<()>>,
 }
 
-/// The side of whoever asks.
-struct Asked {
-    places: Arc<Mutex<Option<Places>>>,
+/// The requester's handle for awaiting the result of a rebind.
+struct PendingRebind {
+    places: Arc<Mutex<Option<ListenAddresses>>>,
     outcome: Receiver<io::Result<()>>,
 }
 
-impl Reopen {
-    fn new(places: Places) -> (Reopen, Asked) {
+impl RebindRequest {
+    fn new(places: ListenAddresses) -> (RebindRequest, PendingRebind) {
         let (done, outcome) = channel();
         let places = Arc::new(Mutex::new(Some(places)));
-        (Reopen { places: Arc::clone(&places), done }, Asked { places, outcome })
+        (RebindRequest { places: Arc::clone(&places), done }, PendingRebind { places, outcome })
     }
 
-    /// Begins: from now on it happens. Nothing if nobody waits for it any more.
-    pub fn begin(&self) -> Option<Places> {
+    /// Takes the addresses, after which the request cannot be cancelled. `None` if the requester has given up.
+    pub fn begin(&self) -> Option<ListenAddresses> {
         self.places.lock().take()
     }
 
@@ -103,8 +109,8 @@ impl Reopen {
     }
 }
 
-impl Asked {
-    /// How it went. If the control thread does not begin within `patience`, it never will.
+impl PendingRebind {
+    /// Waits for the result. The request is cancelled if the control thread does not start it within `patience`.
     fn wait(self, patience: Duration) -> io::Result<()> {
         let outcome = self.outcome.recv_timeout(patience).or_else(|_| match self.places.lock().take() {
             Some(_) => Ok(Err(late("the control thread", patience))),
@@ -126,7 +132,7 @@ fn late(who: &str, patience: Duration) -> io::Error {
 /// # Errors
 /// Why it does not; then it never will.
 pub fn listen_again(
-    control: &UnboundedSender<Reopen>,
+    control: &UnboundedSender<RebindRequest>,
     values: &Values,
     patience: Duration,
 ) -> io::Result<()> {
@@ -134,12 +140,12 @@ pub fn listen_again(
     let values = values.clone();
     let look_up = move || {
         // Nobody may wait any more.
-        let _ = found.send(Places::look_up(&values));
+        let _ = found.send(ListenAddresses::look_up(&values));
     };
     std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
     let places =
         places.recv_timeout(patience).map_err(|_| late("looking up a name of 'bind'", patience))??;
-    let (request, asked) = Reopen::new(places);
+    let (request, asked) = RebindRequest::new(places);
     control.send(request).map_err(|_| io::Error::other("the server ends"))?;
     asked.wait(patience)
 }
@@ -151,15 +157,15 @@ mod tests {
 
     const SOON: Duration = Duration::from_millis(20);
 
-    fn places(port: u16) -> Places {
+    fn places(port: u16) -> ListenAddresses {
         let config =
             Config::new().with("port", &port.to_string()).unwrap().with("bind", "127.0.0.1").unwrap();
-        Places::look_up(&config.values()).unwrap()
+        ListenAddresses::look_up(&config.values()).unwrap()
     }
 
     #[test]
     fn what_was_given_up_never_happens() {
-        let (request, asked) = Reopen::new(places(7000));
+        let (request, asked) = RebindRequest::new(places(7000));
         assert_eq!(asked.wait(SOON).unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert!(request.begin().is_none());
     }
@@ -167,7 +173,7 @@ mod tests {
     #[test]
     fn what_has_begun_is_waited_for() {
         for outcome in [Ok(()), Err(io::ErrorKind::AddrInUse.into())] {
-            let (request, asked) = Reopen::new(places(7000));
+            let (request, asked) = RebindRequest::new(places(7000));
             assert!(request.begin().is_some());
             let is_ok = outcome.is_ok();
             let control = std::thread::spawn(move || {
@@ -186,7 +192,7 @@ mod tests {
         assert!(wanted.open().is_err());
         drop(taken);
         let opened = wanted.open().unwrap();
-        let again = Places::of([&opened.clients, &opened.sentinel, &opened.tls], 5);
+        let again = ListenAddresses::of([&opened.clients, &opened.sentinel, &opened.tls], 5);
         assert!(again.open().is_err());
         drop(opened);
         assert_eq!(again.open().unwrap().clients.len(), 1);

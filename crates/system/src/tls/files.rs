@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use x509_cert::der::Decode;
 
-pub(super) type Certificates = Vec<CertificateDer<'static>>;
+pub(super) type CertificateList = Vec<CertificateDer<'static>>;
 
 /// Message where a key needs a password.
 const ENCRYPTED: &str = "the key is encrypted: set tls-key-file-pass";
@@ -24,7 +24,7 @@ pub(super) fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> String {
     format!("the TLS file {} cannot be used: {why}", path.display())
 }
 
-/// When the files were changed last.
+/// Returns the modification times of the certificate and key files.
 pub(super) fn times(values: &TlsValues) -> Vec<Option<SystemTime>> {
     let files = [
         &values.cert_file,
@@ -38,14 +38,14 @@ pub(super) fn times(values: &TlsValues) -> Vec<Option<SystemTime>> {
     files.iter().map(time).collect()
 }
 
-pub(super) fn certificates(path: &Path) -> Result<Certificates, String> {
+pub(super) fn certificates(path: &Path) -> Result<CertificateList, String> {
     let all = CertificateDer::pem_file_iter(path).map_err(|error| unreadable(path, &error))?;
     let all = all.collect::<Result<Vec<_>, _>>().map_err(|error| unreadable(path, &error))?;
     if all.is_empty() { Err(unreadable(path, &"there is no certificate in it")) } else { Ok(all) }
 }
 
 /// The certificates of `tls-ca-cert-file` and `tls-ca-cert-dir`. In the folder there may be other files.
-pub(super) fn authorities(values: &TlsValues) -> Result<Certificates, String> {
+pub(super) fn authorities(values: &TlsValues) -> Result<CertificateList, String> {
     let mut all = match values.ca_file.is_empty() {
         true => Vec::new(),
         false => certificates(Path::new(&values.ca_file))?,

@@ -20,11 +20,11 @@ mod trust;
 pub use names::names;
 pub use outgoing::Encryption;
 pub use peer::PeerSocket;
-pub(crate) use socket::Known;
-pub use socket::{Terms, TlsSocket, UnknownSocket};
+pub(crate) use socket::AcceptedSocket;
+pub use socket::{ListenerTls, MaybeTlsSocket, TlsSocket};
 
 use ciphers::{provider, versions};
-use files::{Certificates, authorities, certificates, key, times, unreadable, validity};
+use files::{CertificateList, authorities, certificates, key, times, unreadable, validity};
 use parking_lot::{Mutex, RwLock};
 use redoubt_clock::unix_ms;
 use redoubt_config::{AuthClients, TlsValues, Values};
@@ -32,7 +32,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
-use sessions::Sessions;
+use sessions::TlsSessionCache;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -48,22 +48,22 @@ pub fn check(values: &Values) -> Result<(), String> {
     if values.has_certificate() { load(values).map(drop) } else { Ok(()) }
 }
 
-/// What new connections are encrypted with.
+/// The server's TLS configurations for new connections.
 #[derive(Default)]
 pub struct Tls {
-    loaded: RwLock<Option<Loaded>>,
+    loaded: RwLock<Option<TlsConfigs>>,
     /// The settings and the times of the files that it was made of.
     source: Mutex<Option<(TlsValues, Vec<Option<SystemTime>>)>>,
 }
 
-struct Loaded {
+struct TlsConfigs {
     /// For clients that come.
     for_clients: Arc<ServerConfig>,
     /// For nodes that come: they always have to show a certificate. None without an authority that could have signed it.
     for_nodes: Option<Arc<ServerConfig>>,
     /// For connections to other servers, if there is an authority that could have signed their certificates.
     to_others: Option<Arc<ClientConfig>>,
-    /// Whether replication with servers outside of the deployment is encrypted, and what nodes of a deployment say to each other.
+    /// Flags for using TLS: in replication with servers outside of the deployment, and between its nodes.
     encrypts: (bool, bool),
     /// Unix seconds between which the certificate, and the first of the authorities, are good.
     good: [Option<(i64, i64)>; 2],
@@ -71,7 +71,7 @@ struct Loaded {
     good_for_others: Option<(i64, i64)>,
 }
 
-impl Loaded {
+impl TlsConfigs {
     /// True if the certificates are in force.
     fn is_good(&self) -> bool {
         let now = unix_ms() / 1000;
@@ -97,7 +97,7 @@ impl Tls {
         {
             let files = [&*values.cert_file, &*values.client_cert_file].join(" ");
             let why = format!("a certificate in {} has expired, or is not in force yet", files.trim());
-            if self.loaded.read().as_ref().is_some_and(Loaded::is_good) {
+            if self.loaded.read().as_ref().is_some_and(TlsConfigs::is_good) {
                 return Err(why);
             }
             tracing::warn!("Clients will refuse encrypted connections: {why}");
@@ -136,22 +136,22 @@ impl Tls {
         }
     }
 
-    /// What connections of clients are encrypted with, if they can be.
+    /// Returns the TLS configuration for client connections, if there is one.
     pub fn for_clients(&self) -> Option<Arc<ServerConfig>> {
         self.loaded.read().as_ref().map(|loaded| Arc::clone(&loaded.for_clients))
     }
 
-    /// What connections of other nodes to the nodes' port may and must be.
-    pub fn for_nodes(&self) -> Terms {
+    /// Returns the TLS rules for incoming connections on the nodes' port.
+    pub fn for_nodes(&self) -> ListenerTls {
         let loaded = self.loaded.read();
         let loaded = loaded.as_ref();
-        Terms {
+        ListenerTls {
             config: loaded.and_then(|loaded| loaded.for_nodes.clone()),
             requires_tls: loaded.is_some_and(|loaded| loaded.encrypts.1),
         }
     }
 
-    /// What the connection to a primary that is no node of this deployment is encrypted with, if it is.
+    /// Returns the TLS configuration for the link to a primary outside of this deployment, if that link uses TLS.
     pub fn to_primary(&self) -> Option<Arc<ClientConfig>> {
         self.loaded.read().as_ref().filter(|loaded| loaded.encrypts.0)?.to_others.clone()
     }
@@ -161,19 +161,19 @@ impl Tls {
         self.loaded.read().as_ref()?.to_others.clone()
     }
 
-    /// What connections to other nodes of the deployment are encrypted with, if they are.
+    /// Returns the TLS configuration for connections to other nodes, if they use TLS.
     pub fn to_nodes(&self) -> Option<Arc<ClientConfig>> {
         self.loaded.read().as_ref().filter(|loaded| loaded.encrypts.1)?.to_others.clone()
     }
 
-    /// For how many seconds the certificate, and the first of the authorities, are good; negative: they are not any more.
+    /// Returns the seconds until the certificate and the first CA certificate expire; negative if they have expired.
     pub fn expire_in(&self, now: i64) -> [Option<i64>; 2] {
         let loaded = self.loaded.read();
         loaded.as_ref().map_or([None; 2], |loaded| loaded.good.map(|good| good.map(|(_, end)| end - now)))
     }
 }
 
-fn load(values: &TlsValues) -> Result<Loaded, String> {
+fn load(values: &TlsValues) -> Result<TlsConfigs, String> {
     if values.cert_file.is_empty() || values.key_file.is_empty() {
         return Err("TLS needs tls-cert-file and tls-key-file".into());
     }
@@ -200,14 +200,14 @@ fn load(values: &TlsValues) -> Result<Loaded, String> {
         true if encrypts == (false, false) => None,
         _ => Some(Arc::new(connector(values, &provider, &to_show, &authorities)?)),
     };
-    Ok(Loaded { for_clients, for_nodes, to_others, encrypts, good, good_for_others })
+    Ok(TlsConfigs { for_clients, for_nodes, to_others, encrypts, good, good_for_others })
 }
 
 const MISMATCH: &str = "tls-cert-file and tls-key-file do not belong together, or cannot be used";
 
 /// A certificate with its chain, and the key that must belong to it.
 fn certified(
-    chain: Certificates,
+    chain: CertificateList,
     (file, password): (&str, &str),
     provider: &CryptoProvider,
 ) -> Result<Arc<SingleCertAndKey>, String> {
@@ -227,7 +227,7 @@ fn acceptor(
     asks: AuthClients,
     provider: &Arc<CryptoProvider>,
     own: &Arc<SingleCertAndKey>,
-    authorities: &Certificates,
+    authorities: &CertificateList,
 ) -> Result<ServerConfig, String> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&versions(&values.protocols)?)
@@ -243,7 +243,7 @@ fn acceptor(
     config.ignore_client_order = values.prefer_server_ciphers;
     config.session_storage = match values.session_cache {
         0 => Arc::new(NoServerSessionStorage {}),
-        most => Arc::new(Sessions::new(most, values.session_seconds)),
+        most => Arc::new(TlsSessionCache::new(most, values.session_seconds)),
     };
     Ok(config)
 }
@@ -252,7 +252,7 @@ fn connector(
     values: &TlsValues,
     provider: &Arc<CryptoProvider>,
     own: &Arc<SingleCertAndKey>,
-    authorities: &Certificates,
+    authorities: &CertificateList,
 ) -> Result<ClientConfig, String> {
     let verifier = ServerVerifier::new(Some(authorities.clone()), provider)?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))

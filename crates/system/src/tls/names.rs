@@ -1,4 +1,4 @@
-//! Whom the certificate of a client names (`tls-auth-clients-user`).
+//! Extracts user names from a client's certificate (`tls-auth-clients-user`).
 
 use redoubt_config::CertificateName;
 use rustls::pki_types::CertificateDer;

@@ -5,31 +5,31 @@ use redoubt_clock::steady_ms;
 use rustls::server::StoresServerSessions;
 use std::collections::{HashMap, VecDeque};
 
-/// The sessions of the last seconds.
+/// Cache of recent TLS sessions, for resumption.
 #[derive(Debug)]
-pub(super) struct Sessions {
+pub(super) struct TlsSessionCache {
     /// So many are kept at most.
     most: usize,
     lives_ms: i64,
-    kept: Mutex<Kept>,
+    kept: Mutex<CachedSessions>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct CachedSessions {
     /// Each session by its id, with the time since when it is known, by `steady_ms`.
     sessions: HashMap<Vec<u8>, (Vec<u8>, i64)>,
     /// The same times, oldest first, also of sessions that are gone.
     ages: VecDeque<(i64, Vec<u8>)>,
 }
 
-impl Sessions {
-    pub(super) fn new(most: usize, seconds: u64) -> Sessions {
+impl TlsSessionCache {
+    pub(super) fn new(most: usize, seconds: u64) -> TlsSessionCache {
         let lives_ms = i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(1000);
-        Sessions { most, lives_ms, kept: Mutex::default() }
+        TlsSessionCache { most, lives_ms, kept: Mutex::default() }
     }
 
     /// Forgets what is too old or too much at `now`.
-    fn forget(&self, kept: &mut Kept, now: i64) {
+    fn forget(&self, kept: &mut CachedSessions, now: i64) {
         while let Some((since, _)) = kept.ages.front()
             && (now - since >= self.lives_ms || kept.ages.len() > self.most)
         {
@@ -56,7 +56,7 @@ impl Sessions {
     }
 }
 
-impl StoresServerSessions for Sessions {
+impl StoresServerSessions for TlsSessionCache {
     fn put(&self, id: Vec<u8>, session: Vec<u8>) -> bool {
         self.put_at(id, session, steady_ms())
     }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn the_newest_sessions_are_kept_for_some_time() {
-        let sessions = Sessions::new(2, 10);
+        let sessions = TlsSessionCache::new(2, 10);
         for (id, now) in [(1, 0), (2, 1000), (3, 2000)] {
             sessions.put_at(vec![id], vec![id], now);
         }

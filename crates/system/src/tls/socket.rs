@@ -12,64 +12,64 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{Accept, Connect, TlsAcceptor, TlsConnector, TlsStream};
 
-/// How an encrypted connection begins: a record of the handshake. No request does.
+/// First byte of a TLS connection: the type of a handshake record. No request begins with it.
 const HANDSHAKE: u8 = 0x16;
 
 /// An encrypted connection. The handshake happens with the first reads and writes.
 pub struct TlsSocket {
-    state: State,
+    state: TlsPhase,
     /// Bytes that were taken, and have yet to leave: only then are they reported as written.
     taken: Option<usize>,
 }
 
-enum State {
+enum TlsPhase {
     Accepting(Accept<TcpStream>),
     Connecting(Connect<TcpStream>),
     Open(TlsStream<TcpStream>),
 }
 
 impl TlsSocket {
-    /// Somebody has connected.
+    /// Wraps an accepted connection as a TLS server.
     pub(crate) fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> TlsSocket {
-        TlsSocket { state: State::Accepting(TlsAcceptor::from(config).accept(stream)), taken: None }
+        TlsSocket { state: TlsPhase::Accepting(TlsAcceptor::from(config).accept(stream)), taken: None }
     }
 
-    /// This server has connected to another.
+    /// Wraps an outgoing connection as a TLS client.
     pub fn connect(stream: TcpStream, config: Arc<ClientConfig>) -> io::Result<TlsSocket> {
         let name = ServerName::from(stream.peer_addr()?.ip());
         Ok(TlsSocket {
-            state: State::Connecting(TlsConnector::from(config).connect(name, stream)),
+            state: TlsPhase::Connecting(TlsConnector::from(config).connect(name, stream)),
             taken: None,
         })
     }
 
     /// The certificate that the other end has shown.
     pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
-        let State::Open(stream) = &self.state else { return None };
+        let TlsPhase::Open(stream) = &self.state else { return None };
         stream.get_ref().1.peer_certificates()?.first()
     }
 
     /// The socket below; none during the handshake.
     pub(crate) fn socket(&self) -> Option<&TcpStream> {
-        let State::Open(stream) = &self.state else { return None };
+        let TlsPhase::Open(stream) = &self.state else { return None };
         Some(stream.get_ref().0)
     }
 
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut TlsStream<TcpStream>>> {
         match &mut self.state {
-            State::Accepting(accept) => {
+            TlsPhase::Accepting(accept) => {
                 let peer = accept.get_ref().and_then(|stream| stream.peer_addr().ok());
                 let accepted = ready!(Pin::new(accept).poll(cx));
-                self.state = State::Open(accepted.inspect_err(|error| tell_refused(peer, error))?.into());
+                self.state = TlsPhase::Open(accepted.inspect_err(|error| tell_refused(peer, error))?.into());
             }
-            State::Connecting(connect) => {
-                self.state = State::Open(ready!(Pin::new(connect).poll(cx))?.into());
+            TlsPhase::Connecting(connect) => {
+                self.state = TlsPhase::Open(ready!(Pin::new(connect).poll(cx))?.into());
             }
-            State::Open(_) => {}
+            TlsPhase::Open(_) => {}
         }
         match &mut self.state {
-            State::Open(stream) => Poll::Ready(Ok(stream)),
-            State::Accepting(_) | State::Connecting(_) => Poll::Pending,
+            TlsPhase::Open(stream) => Poll::Ready(Ok(stream)),
+            TlsPhase::Accepting(_) | TlsPhase::Connecting(_) => Poll::Pending,
         }
     }
 
@@ -112,36 +112,36 @@ fn tell_refused(peer: Option<SocketAddr>, error: &io::Error) {
     tracing::warn!("Error accepting a client connection: {why} (addr={peer})");
 }
 
-/// A connection that somebody has made to a port which takes both kinds: the first byte tells whether it is encrypted.
-pub struct UnknownSocket {
+/// A connection to a port that accepts both plain and TLS traffic. Its first byte shows which it is.
+pub struct MaybeTlsSocket {
     /// None once it is known.
     stream: Option<TcpStream>,
-    terms: Terms,
+    terms: ListenerTls,
 }
 
-/// What a port takes that takes both kinds.
+/// TLS rules of a listener that accepts both plain and TLS connections.
 #[derive(Clone)]
-pub struct Terms {
+pub struct ListenerTls {
     /// None: nothing encrypted.
     pub config: Option<Arc<ServerConfig>>,
-    /// Whether everything must be encrypted.
+    /// True if plain connections are refused.
     pub requires_tls: bool,
 }
 
-/// What it turned out to be.
-pub(crate) enum Known {
+/// An accepted socket, after its first byte has shown whether it uses TLS.
+pub(crate) enum AcceptedSocket {
     Plain(TcpStream),
     Encrypted(Box<TlsSocket>),
 }
 
-impl UnknownSocket {
+impl MaybeTlsSocket {
     /// Wraps a connection whose first byte has not been read yet.
-    pub fn new(stream: TcpStream, terms: Terms) -> UnknownSocket {
-        UnknownSocket { stream: Some(stream), terms }
+    pub fn new(stream: TcpStream, terms: ListenerTls) -> MaybeTlsSocket {
+        MaybeTlsSocket { stream: Some(stream), terms }
     }
 
     /// Waits for the first byte.
-    pub(crate) fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Known>> {
+    pub(crate) fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<AcceptedSocket>> {
         let refused = |why: &str| Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, why)));
         let Some(stream) = &self.stream else { return Poll::Ready(Err(io::ErrorKind::NotConnected.into())) };
         let mut byte = [0];
@@ -150,13 +150,13 @@ impl UnknownSocket {
         let Some(stream) = self.stream.take() else { return Poll::Pending };
         match (is_encrypted, self.terms.config.take()) {
             (true, Some(config)) => {
-                Poll::Ready(Ok(Known::Encrypted(Box::new(TlsSocket::accept(stream, config)))))
+                Poll::Ready(Ok(AcceptedSocket::Encrypted(Box::new(TlsSocket::accept(stream, config)))))
             }
             (true, None) => refused("it uses TLS, for which this server has no certificate or authority"),
             (false, _) if self.terms.requires_tls && count > 0 => {
                 refused("it does not encrypt, and this port takes only connections with TLS")
             }
-            (false, _) => Poll::Ready(Ok(Known::Plain(stream))),
+            (false, _) => Poll::Ready(Ok(AcceptedSocket::Plain(stream))),
         }
     }
 }

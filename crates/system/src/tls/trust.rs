@@ -1,10 +1,10 @@
-//! Which certificates of others are believed: those that OpenSSL believes, and so Redis.
+//! Verification of peers' certificates: accepts those that OpenSSL, and therefore Redis, accepts.
 //!
 //! The library refuses some of them: certificates of version 1, which `openssl x509` makes without extensions, and those of authorities
-//! that servers and clients show themselves, for example one certificate for everything. They are checked here ([`Trust::knows`]) where
+//! that servers and clients show themselves, for example one certificate for everything. They are checked here ([`TrustStore::knows`]) where
 //! an authority of the settings has signed them directly.
 
-use super::files::Certificates;
+use super::files::CertificateList;
 use redoubt_clock::unix_ms;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -41,30 +41,30 @@ const FOR_ANYTHING: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0
 
 /// The authorities, and the means to check what they have signed.
 #[derive(Debug)]
-struct Trust {
-    authorities: Certificates,
+struct TrustStore {
+    authorities: CertificateList,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 /// The parts of a certificate that its signature is about.
-struct Signed<'c> {
+struct SignedParts<'c> {
     text: &'c [u8],
     /// Contents of the algorithm's identifier.
     algorithm: &'c [u8],
     signature: &'c [u8],
 }
 
-impl<'c> Signed<'c> {
-    fn read(certificate: &'c [u8]) -> x509_cert::der::Result<Signed<'c>> {
+impl<'c> SignedParts<'c> {
+    fn read(certificate: &'c [u8]) -> x509_cert::der::Result<SignedParts<'c>> {
         let whole = AnyRef::from_der(certificate)?;
         let mut parts = SliceReader::new(whole.value())?;
         let (text, algorithm) = (parts.tlv_bytes()?, parts.tlv_bytes()?);
         let signature = BitStringRef::decode(&mut parts)?.raw_bytes();
-        Ok(Signed { text, algorithm: AnyRef::from_der(algorithm)?.value(), signature })
+        Ok(SignedParts { text, algorithm: AnyRef::from_der(algorithm)?.value(), signature })
     }
 }
 
-impl Trust {
+impl TrustStore {
     /// Checks that whoever has shown a certificate in TLS 1.3 has its key.
     fn verify_tls13(
         &self,
@@ -105,7 +105,7 @@ impl Trust {
     }
 
     fn has_signed(&self, authority: &CertificateDer<'_>, certificate: &Certificate, shown: &[u8]) -> bool {
-        let (Ok(authority), Ok(signed)) = (Certificate::from_der(authority), Signed::read(shown)) else {
+        let (Ok(authority), Ok(signed)) = (Certificate::from_der(authority), SignedParts::read(shown)) else {
             return false;
         };
         let extensions = authority.tbs_certificate.extensions.as_deref().unwrap_or_default();
@@ -115,7 +115,7 @@ impl Trust {
             .collect();
         authority.tbs_certificate.subject == certificate.tbs_certificate.issuer
             && !extensions.iter().any(|extension| extension.extn_id == NAME_CONSTRAINTS)
-            && Trust::is_signed(&authority, &used, signed.text, signed.signature)
+            && TrustStore::is_signed(&authority, &used, signed.text, signed.signature)
     }
 
     /// Checks that whoever has shown a certificate has its key. The library's own check takes no certificate of version 1.
@@ -128,7 +128,7 @@ impl Trust {
         let algorithms = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme);
         let (_, algorithms) = algorithms.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
         let signer = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-        match Trust::is_signed(&signer, algorithms, message, signature.signature()) {
+        match TrustStore::is_signed(&signer, algorithms, message, signature.signature()) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -161,7 +161,7 @@ fn is_of_refused_kind(error: &Error) -> bool {
 }
 
 /// The store of the authorities that the library needs. Those that it cannot read are left out, unless none is left.
-pub(super) fn roots(authorities: &Certificates) -> Result<Arc<RootCertStore>, String> {
+pub(super) fn roots(authorities: &CertificateList) -> Result<Arc<RootCertStore>, String> {
     let (mut roots, mut refused) = (RootCertStore::empty(), None);
     for authority in authorities {
         if let Err(error) = roots.add(authority.clone()) {
@@ -181,13 +181,13 @@ pub(super) fn roots(authorities: &Certificates) -> Result<Arc<RootCertStore>, St
 pub(super) struct ServerVerifier {
     /// Checks that an authority has signed the certificate; without it every certificate is accepted.
     chain: Option<Arc<WebPkiServerVerifier>>,
-    trust: Trust,
+    trust: TrustStore,
 }
 
 impl ServerVerifier {
     /// A verifier that accepts certificates signed by these authorities; without authorities, all.
     pub(super) fn new(
-        authorities: Option<Certificates>,
+        authorities: Option<CertificateList>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<ServerVerifier, String> {
         let build = |authorities| {
@@ -199,7 +199,7 @@ impl ServerVerifier {
         let algorithms = provider.signature_verification_algorithms;
         Ok(ServerVerifier {
             chain,
-            trust: Trust { authorities: authorities.unwrap_or_default(), algorithms },
+            trust: TrustStore { authorities: authorities.unwrap_or_default(), algorithms },
         })
     }
 }
@@ -253,13 +253,13 @@ impl ServerCertVerifier for ServerVerifier {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     chain: Arc<dyn ClientCertVerifier>,
-    trust: Trust,
+    trust: TrustStore,
 }
 
 impl ClientVerifier {
     /// A verifier that accepts certificates signed by these authorities, and no certificate at all if that is `optional`.
     pub(super) fn new(
-        authorities: &Certificates,
+        authorities: &CertificateList,
         provider: &Arc<CryptoProvider>,
         optional: bool,
     ) -> Result<ClientVerifier, String> {
@@ -268,7 +268,7 @@ impl ClientVerifier {
         let algorithms = provider.signature_verification_algorithms;
         Ok(ClientVerifier {
             chain: builder.build().map_err(|error| error.to_string())?,
-            trust: Trust { authorities: authorities.clone(), algorithms },
+            trust: TrustStore { authorities: authorities.clone(), algorithms },
         })
     }
 }

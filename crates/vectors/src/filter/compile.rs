@@ -1,63 +1,67 @@
 //! Reading expressions: words and signs first, then their order (<https://en.wikipedia.org/wiki/Shunting_yard_algorithm>). Nothing here calls
 //! itself, so no nesting is too deep.
 
-use super::{Operator, Step, SyntaxError};
-use crate::value::Value;
+use super::{FilterOperator, FilterStep, SyntaxError};
+use crate::value::FilterValue;
 
 /// Operators that are signs. Longer ones come first.
-const SIGNS: [(&[u8], Operator); 15] = [
-    (b"**", Operator::Power),
-    (b"==", Operator::Equal),
-    (b"!=", Operator::Different),
-    (b"<=", Operator::AtMost),
-    (b">=", Operator::AtLeast),
-    (b"&&", Operator::And),
-    (b"||", Operator::Or),
-    (b"+", Operator::Plus),
-    (b"-", Operator::Minus),
-    (b"*", Operator::Times),
-    (b"/", Operator::Over),
-    (b"%", Operator::Modulo),
-    (b"<", Operator::Less),
-    (b">", Operator::Greater),
-    (b"!", Operator::Not),
+const SIGNS: [(&[u8], FilterOperator); 15] = [
+    (b"**", FilterOperator::Power),
+    (b"==", FilterOperator::Equal),
+    (b"!=", FilterOperator::Different),
+    (b"<=", FilterOperator::AtMost),
+    (b">=", FilterOperator::AtLeast),
+    (b"&&", FilterOperator::And),
+    (b"||", FilterOperator::Or),
+    (b"+", FilterOperator::Plus),
+    (b"-", FilterOperator::Minus),
+    (b"*", FilterOperator::Times),
+    (b"/", FilterOperator::Over),
+    (b"%", FilterOperator::Modulo),
+    (b"<", FilterOperator::Less),
+    (b">", FilterOperator::Greater),
+    (b"!", FilterOperator::Not),
 ];
 
 /// Operators that are words.
-const WORDS: [(&[u8], Operator); 4] =
-    [(b"and", Operator::And), (b"or", Operator::Or), (b"not", Operator::Not), (b"in", Operator::In)];
+const WORDS: [(&[u8], FilterOperator); 4] = [
+    (b"and", FilterOperator::And),
+    (b"or", FilterOperator::Or),
+    (b"not", FilterOperator::Not),
+    (b"in", FilterOperator::In),
+];
 
-enum Token {
-    Operand(Step),
-    Operator(Operator),
+enum FilterToken {
+    Operand(FilterStep),
+    Operator(FilterOperator),
     Open,
     Close,
 }
 
-/// Steps of an expression, while it is read.
+/// Compiles a FILTER expression of VSIM into steps.
 #[derive(Default)]
 struct Compiler {
-    steps: Vec<Step>,
+    steps: Vec<FilterStep>,
     /// Values that there are after the steps.
     depth: usize,
     /// Operators that wait for their right operand; `None` is an open parenthesis.
-    waiting: Vec<Option<Operator>>,
+    waiting: Vec<Option<FilterOperator>>,
 }
 
 impl Compiler {
-    fn operand(&mut self, step: Step) {
+    fn operand(&mut self, step: FilterStep) {
         self.steps.push(step);
         self.depth += 1;
     }
 
-    fn apply(&mut self, operator: Operator) -> Option<()> {
+    fn apply(&mut self, operator: FilterOperator) -> Option<()> {
         self.depth = (self.depth + 1).checked_sub(operator.operands()).filter(|depth| *depth > 0)?;
-        self.steps.push(Step::Apply(operator));
+        self.steps.push(FilterStep::Apply(operator));
         Some(())
     }
 
     /// Applies the operators that wait, down to one that this condition does not hold for.
-    fn settle(&mut self, goes: impl Fn(Operator) -> bool) -> Option<()> {
+    fn settle(&mut self, goes: impl Fn(FilterOperator) -> bool) -> Option<()> {
         while let Some(Some(operator)) = self.waiting.last().copied()
             && goes(operator)
         {
@@ -67,17 +71,17 @@ impl Compiler {
         Some(())
     }
 
-    fn take(&mut self, token: Token) -> Option<()> {
+    fn take(&mut self, token: FilterToken) -> Option<()> {
         match token {
-            Token::Operand(step) => self.operand(step),
-            Token::Open => self.waiting.push(None),
-            Token::Close => {
+            FilterToken::Operand(step) => self.operand(step),
+            FilterToken::Open => self.waiting.push(None),
+            FilterToken::Close => {
                 self.settle(|_| true)?;
                 self.waiting.pop()?;
             }
-            Token::Operator(operator) => {
+            FilterToken::Operator(operator) => {
                 let level = operator.precedence();
-                let is_right = operator == Operator::Power;
+                let is_right = operator == FilterOperator::Power;
                 self.settle(|other| {
                     other.precedence() > level || (other.precedence() == level && !is_right)
                 })?;
@@ -89,7 +93,7 @@ impl Compiler {
 }
 
 /// The steps of an expression.
-pub(super) fn compile(text: &[u8]) -> Result<Vec<Step>, SyntaxError> {
+pub(super) fn compile(text: &[u8]) -> Result<Vec<FilterStep>, SyntaxError> {
     // A fault at the very end is told with the whole text, and so is one of order.
     let error = |near: &[u8]| SyntaxError { near: if near.is_empty() { text } else { near }.to_vec() };
     let (mut compiler, mut rest, mut is_behind_operand) = (Compiler::default(), text, false);
@@ -99,7 +103,7 @@ pub(super) fn compile(text: &[u8]) -> Result<Vec<Step>, SyntaxError> {
             break;
         }
         let token = token(&mut rest, is_behind_operand).ok_or_else(|| error(rest))?;
-        is_behind_operand = matches!(token, Token::Operand(_) | Token::Close);
+        is_behind_operand = matches!(token, FilterToken::Operand(_) | FilterToken::Close);
         compiler.take(token).ok_or_else(|| error(text))?;
     }
     let is_settled = compiler.settle(|_| true).is_some() && compiler.waiting.is_empty();
@@ -115,37 +119,40 @@ fn cut<'a>(rest: &mut &'a [u8], is_of_kind: impl Fn(u8) -> bool) -> &'a [u8] {
 }
 
 /// The next token. Where there is none `rest` begins behind the fault, or with a character that nothing begins with.
-fn token(rest: &mut &[u8], is_behind_operand: bool) -> Option<Token> {
+fn token(rest: &mut &[u8], is_behind_operand: bool) -> Option<FilterToken> {
     let (first, second) = (*rest.first()?, rest.get(1).copied().unwrap_or(0));
     match first {
-        b'0'..=b'9' => return constant(rest).map(|value| Token::Operand(Step::Constant(value))),
+        b'0'..=b'9' => return constant(rest).map(|value| FilterToken::Operand(FilterStep::Constant(value))),
         b'-' if !is_behind_operand && second.is_ascii_digit() => {
-            return constant(rest).map(|value| Token::Operand(Step::Constant(value)));
+            return constant(rest).map(|value| FilterToken::Operand(FilterStep::Constant(value)));
         }
-        b'\'' | b'"' => return constant(rest).map(|value| Token::Operand(Step::Constant(value))),
-        b'[' => return list(rest).map(|value| Token::Operand(Step::Constant(value))),
+        b'\'' | b'"' => return constant(rest).map(|value| FilterToken::Operand(FilterStep::Constant(value))),
+        b'[' => return list(rest).map(|value| FilterToken::Operand(FilterStep::Constant(value))),
         b'.' => {
             *rest = &rest[1..];
             let name = cut(rest, |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
-            return Some(Token::Operand(Step::Attribute(name.into())));
+            return Some(FilterToken::Operand(FilterStep::Attribute(name.into())));
         }
         b'(' | b')' => {
             *rest = &rest[1..];
-            return Some(if first == b'(' { Token::Open } else { Token::Close });
+            return Some(if first == b'(' { FilterToken::Open } else { FilterToken::Close });
         }
         _ => {}
     }
     if first.is_ascii_alphabetic() {
         let word = cut(rest, |byte| byte.is_ascii_alphabetic());
         if word == b"null" {
-            return Some(Token::Operand(Step::Constant(Value::Null)));
+            return Some(FilterToken::Operand(FilterStep::Constant(FilterValue::Null)));
         }
-        return WORDS.iter().find(|(name, _)| *name == word).map(|(_, operator)| Token::Operator(*operator));
+        return WORDS
+            .iter()
+            .find(|(name, _)| *name == word)
+            .map(|(_, operator)| FilterToken::Operator(*operator));
     }
     match SIGNS.iter().find(|(sign, _)| rest.starts_with(sign)) {
         Some((sign, operator)) => {
             *rest = &rest[sign.len()..];
-            Some(Token::Operator(*operator))
+            Some(FilterToken::Operator(*operator))
         }
         None => {
             cut(rest, |byte| b"+-*/%!()<>=|&".contains(&byte));
@@ -155,13 +162,13 @@ fn token(rest: &mut &[u8], is_behind_operand: bool) -> Option<Token> {
 }
 
 /// A number or a string.
-fn constant(rest: &mut &[u8]) -> Option<Value<'static>> {
+fn constant(rest: &mut &[u8]) -> Option<FilterValue<'static>> {
     let first = *rest.first()?;
     if matches!(first, b'\'' | b'"') {
         *rest = &rest[1..];
         let text = cut(rest, |byte| byte != first);
         *rest = rest.get(1..)?;
-        return Some(Value::Text(text.to_vec().into()));
+        return Some(FilterValue::Text(text.to_vec().into()));
     }
     let (whole, mut before) = (*rest, first);
     *rest = &rest[1..];
@@ -172,11 +179,11 @@ fn constant(rest: &mut &[u8]) -> Option<Value<'static>> {
         (before, *rest) = (byte, &rest[1..]);
     }
     let digits = str::from_utf8(&whole[..whole.len() - rest.len()]).ok()?;
-    digits.parse().ok().map(Value::Number)
+    digits.parse().ok().map(FilterValue::Number)
 }
 
 /// Numbers and strings in brackets.
-fn list(rest: &mut &[u8]) -> Option<Value<'static>> {
+fn list(rest: &mut &[u8]) -> Option<FilterValue<'static>> {
     *rest = rest[1..].trim_ascii_start();
     let mut elements = Vec::new();
     while !rest.is_empty() && !rest.starts_with(b"]") {
@@ -192,5 +199,5 @@ fn list(rest: &mut &[u8]) -> Option<Value<'static>> {
         }
     }
     *rest = rest.get(1..)?;
-    Some(Value::List(elements.into()))
+    Some(FilterValue::List(elements.into()))
 }

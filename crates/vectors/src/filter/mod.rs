@@ -4,14 +4,14 @@
 mod compile;
 
 use crate::attributes::member;
-use crate::value::{Value, is_equal, is_in};
+use crate::value::{FilterValue, is_equal, is_in};
 use std::fmt;
 
-/// An expression in the order in which it is computed: operands first, then what is done to them.
+/// A compiled filter expression over attributes, in postfix order.
 #[derive(Clone, Debug)]
-pub struct Filter(Vec<Step>);
+pub struct Filter(Vec<FilterStep>);
 
-/// Something that an expression cannot have.
+/// A syntax error in a filter expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
     /// The expression from there on.
@@ -27,15 +27,15 @@ impl fmt::Display for SyntaxError {
 impl std::error::Error for SyntaxError {}
 
 #[derive(Clone, Debug)]
-enum Step {
-    Constant(Value<'static>),
+enum FilterStep {
+    Constant(FilterValue<'static>),
     /// The attribute of this name.
     Attribute(Box<[u8]>),
-    Apply(Operator),
+    Apply(FilterOperator),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
+enum FilterOperator {
     Or,
     And,
     Equal,
@@ -68,14 +68,14 @@ impl Filter {
         self.compute(attributes).is_some_and(|value| value.is_true())
     }
 
-    fn compute<'a>(&'a self, attributes: &'a [u8]) -> Option<Value<'a>> {
-        let mut stack: Vec<Value<'a>> = Vec::with_capacity(4);
+    fn compute<'a>(&'a self, attributes: &'a [u8]) -> Option<FilterValue<'a>> {
+        let mut stack: Vec<FilterValue<'a>> = Vec::with_capacity(4);
         for step in &self.0 {
             let value = match step {
-                Step::Constant(value) => value.borrowed(),
-                Step::Attribute(name) => member(attributes, name)?,
-                Step::Apply(Operator::Not) => Value::truth(!stack.pop()?.is_true()),
-                Step::Apply(operator) => {
+                FilterStep::Constant(value) => value.borrowed(),
+                FilterStep::Attribute(name) => member(attributes, name)?,
+                FilterStep::Apply(FilterOperator::Not) => FilterValue::truth(!stack.pop()?.is_true()),
+                FilterStep::Apply(operator) => {
                     let (right, left) = (stack.pop()?, stack.pop()?);
                     operator.apply(&left, &right)
                 }
@@ -86,43 +86,43 @@ impl Filter {
     }
 }
 
-impl Operator {
+impl FilterOperator {
     /// Operators with a higher one are applied first.
     fn precedence(self) -> u8 {
         match self {
-            Operator::Or => 0,
-            Operator::And => 1,
-            Operator::Plus | Operator::Minus => 3,
-            Operator::Times | Operator::Over | Operator::Modulo => 4,
-            Operator::Power => 5,
-            Operator::Not => 6,
+            FilterOperator::Or => 0,
+            FilterOperator::And => 1,
+            FilterOperator::Plus | FilterOperator::Minus => 3,
+            FilterOperator::Times | FilterOperator::Over | FilterOperator::Modulo => 4,
+            FilterOperator::Power => 5,
+            FilterOperator::Not => 6,
             _ => 2,
         }
     }
 
     fn operands(self) -> usize {
-        if self == Operator::Not { 1 } else { 2 }
+        if self == FilterOperator::Not { 1 } else { 2 }
     }
 
-    fn apply<'a>(self, left: &Value<'a>, right: &Value<'a>) -> Value<'a> {
+    fn apply<'a>(self, left: &FilterValue<'a>, right: &FilterValue<'a>) -> FilterValue<'a> {
         let (a, b) = (left.number(), right.number());
         match self {
-            Operator::Or => Value::truth(left.is_true() || right.is_true()),
-            Operator::And => Value::truth(left.is_true() && right.is_true()),
-            Operator::Equal => Value::truth(is_equal(left, right)),
-            Operator::Different => Value::truth(!is_equal(left, right)),
-            Operator::In => Value::truth(is_in(left, right)),
-            Operator::Less => Value::truth(a < b),
-            Operator::AtMost => Value::truth(a <= b),
-            Operator::Greater => Value::truth(a > b),
-            Operator::AtLeast => Value::truth(a >= b),
-            Operator::Plus => Value::Number(a + b),
-            Operator::Minus => Value::Number(a - b),
-            Operator::Times => Value::Number(a * b),
-            Operator::Over => Value::Number(a / b),
-            Operator::Modulo => Value::Number(a % b),
-            Operator::Power => Value::Number(a.powf(b)),
-            Operator::Not => Value::truth(!right.is_true()),
+            FilterOperator::Or => FilterValue::truth(left.is_true() || right.is_true()),
+            FilterOperator::And => FilterValue::truth(left.is_true() && right.is_true()),
+            FilterOperator::Equal => FilterValue::truth(is_equal(left, right)),
+            FilterOperator::Different => FilterValue::truth(!is_equal(left, right)),
+            FilterOperator::In => FilterValue::truth(is_in(left, right)),
+            FilterOperator::Less => FilterValue::truth(a < b),
+            FilterOperator::AtMost => FilterValue::truth(a <= b),
+            FilterOperator::Greater => FilterValue::truth(a > b),
+            FilterOperator::AtLeast => FilterValue::truth(a >= b),
+            FilterOperator::Plus => FilterValue::Number(a + b),
+            FilterOperator::Minus => FilterValue::Number(a - b),
+            FilterOperator::Times => FilterValue::Number(a * b),
+            FilterOperator::Over => FilterValue::Number(a / b),
+            FilterOperator::Modulo => FilterValue::Number(a % b),
+            FilterOperator::Power => FilterValue::Number(a.powf(b)),
+            FilterOperator::Not => FilterValue::truth(!right.is_true()),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Adding elements.
 
-use super::{All, Graph, LEVEL_MAX, Points, Probe};
+use super::{AcceptAll, Graph, LEVEL_MAX, Points, Probe};
 use crate::near::Near;
 
 /// Hashes the name of an element, with the same result on every machine.
@@ -35,7 +35,7 @@ impl Graph {
         let Some(first) = self.descend(probe, level + 1) else { return Vec::new() };
         let (mut near, mut levels) = (vec![first], Vec::new());
         for level in (0..=level.min(self.top())).rev() {
-            near = self.explore(probe, &near, (level, effort), &mut All);
+            near = self.explore(probe, &near, (level, effort), &mut AcceptAll);
             levels.push(Graph::choose(space, &near, self.links));
         }
         levels.reverse();
@@ -62,8 +62,8 @@ impl Graph {
         }
     }
 
-    /// Drops links of an element that has no room for another: those that matter least to searches, and several at once, so that it
-    /// happens rarely. Whoever has few links keeps them if possible.
+    /// Drops the least useful links of an element that has no room for another, several at once so that this is rare.
+    /// Neighbours with few links keep them if possible.
     fn make_room(&mut self, space: &impl Points, element: u32, level: usize) {
         if self.has_room(element, level) {
             return;

@@ -8,7 +8,7 @@ mod remove;
 mod search;
 
 pub use search::Exploration;
-pub(crate) use search::{All, Filtered};
+pub(crate) use search::{AcceptAll, Filtered};
 
 use crate::near::Near;
 use crate::rows::Rows;
@@ -37,7 +37,7 @@ pub(crate) trait Probe {
     fn prefetch(&self, element: u32, bytes: usize);
 }
 
-/// Links between the elements of a set.
+/// The HNSW graph of a vector set.
 #[derive(Clone, Debug)]
 pub(crate) struct Graph {
     /// Links that a new element gets on each level. It may have twice as many on the lowest one.
@@ -148,8 +148,8 @@ impl Graph {
         }
     }
 
-    /// Elements to link to, nearest first, of those in `near`, which are in order. Who is nearer to a chosen one than to the element
-    /// itself comes last: a search gets there by way of that one.
+    /// Chooses the elements to link to from the sorted `near`, nearest first. A candidate nearer to a chosen element
+    /// than to the element itself comes last, since a search reaches it through the chosen one.
     fn choose(space: &impl Points, near: &[Near], most: usize) -> Vec<u32> {
         let (mut chosen, mut others): (Vec<u32>, Vec<u32>) = (Vec::with_capacity(most), Vec::new());
         for candidate in near {

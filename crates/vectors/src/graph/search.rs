@@ -1,4 +1,4 @@
-//! Finding what is near.
+//! Nearest-neighbour search in the HNSW graph.
 
 use super::{Graph, Probe};
 use crate::kernel::prefetch;
@@ -6,8 +6,8 @@ use crate::near::Near;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Says which elements a search is to find.
-pub(crate) trait Judge {
+/// Decides which elements a nearest-neighbor search may return.
+pub(crate) trait SearchFilter {
     /// True if the element may be among the results.
     fn accepts(&mut self, element: u32) -> bool;
 
@@ -18,9 +18,9 @@ pub(crate) trait Judge {
 }
 
 /// Accepts all elements.
-pub(crate) struct All;
+pub(crate) struct AcceptAll;
 
-impl Judge for All {
+impl SearchFilter for AcceptAll {
     #[inline]
     fn accepts(&mut self, _: u32) -> bool {
         true
@@ -33,7 +33,7 @@ pub(crate) struct Filtered<F> {
     pub(crate) left: usize,
 }
 
-impl<F: FnMut(u32) -> bool> Judge for Filtered<F> {
+impl<F: FnMut(u32) -> bool> SearchFilter for Filtered<F> {
     fn accepts(&mut self, element: u32) -> bool {
         self.left = self.left.saturating_sub(1);
         (self.filter)(element)
@@ -61,7 +61,12 @@ pub struct Exploration {
 
 impl Exploration {
     /// Begins a search for the nearest `count` elements.
-    pub(crate) fn new(graph: &Graph, from: &[Near], count: usize, judge: &mut impl Judge) -> Exploration {
+    pub(crate) fn new(
+        graph: &Graph,
+        from: &[Near],
+        count: usize,
+        judge: &mut impl SearchFilter,
+    ) -> Exploration {
         let seen = vec![0; graph.lowest.len().div_ceil(64)];
         let mut search = Exploration { seen, ahead: BinaryHeap::new(), found: BinaryHeap::new(), count };
         for near in from {
@@ -86,7 +91,7 @@ impl Exploration {
     }
 
     #[inline]
-    fn offer(&mut self, near: Near, judge: &mut impl Judge) {
+    fn offer(&mut self, near: Near, judge: &mut impl SearchFilter) {
         if self.is_too_far(near) {
             return;
         }
@@ -104,7 +109,7 @@ impl Exploration {
         &mut self,
         (graph, level): (&Graph, usize),
         probe: &impl Probe,
-        judge: &mut impl Judge,
+        judge: &mut impl SearchFilter,
         mut budget: usize,
     ) -> bool {
         self.seen.resize(graph.lowest.len().div_ceil(64), 0);
@@ -166,7 +171,7 @@ impl Graph {
         probe: &impl Probe,
         from: &[Near],
         (level, count): (usize, usize),
-        judge: &mut impl Judge,
+        judge: &mut impl SearchFilter,
     ) -> Vec<Near> {
         let mut search = Exploration::new(self, from, count, judge);
         search.step((self, level), probe, judge, usize::MAX);
@@ -174,7 +179,12 @@ impl Graph {
     }
 
     /// Returns about the nearest `count` of all elements, nearest first.
-    pub(crate) fn nearest(&self, probe: &impl Probe, count: usize, judge: &mut impl Judge) -> Vec<Near> {
+    pub(crate) fn nearest(
+        &self,
+        probe: &impl Probe,
+        count: usize,
+        judge: &mut impl SearchFilter,
+    ) -> Vec<Near> {
         self.explore(probe, self.descend(probe, 1).as_slice(), (0, count), judge)
     }
 

@@ -6,7 +6,7 @@ use crate::projection::Projection;
 use crate::space::Packed;
 use std::collections::HashMap;
 
-/// An element as files have it.
+/// An element of a vector set as an RDB file stores it, with its graph links.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Element {
     /// Name.
@@ -47,7 +47,7 @@ impl VectorSet {
     }
 }
 
-/// A set that is read from a file, element by element.
+/// Rebuilds a vector set from the elements in an RDB file.
 #[derive(Debug)]
 pub struct Records {
     set: VectorSet,

@@ -2,7 +2,7 @@
 
 use super::{Query, Search};
 use crate::filter::Filter;
-use crate::graph::{All, Filtered, Graph};
+use crate::graph::{AcceptAll, Filtered, Graph};
 use crate::near::Near;
 use crate::rows::Rows;
 use crate::space::Space;
@@ -50,7 +50,7 @@ impl SearchableSet {
     pub fn nearest(&self, query: &Query, search: &Search<'_>) -> Vec<Near> {
         let (probe, effort) = ((&self.space, query), search.effort.max(search.count));
         let mut near = match search.filter {
-            None => self.graph.nearest(&probe, effort, &mut All),
+            None => self.graph.nearest(&probe, effort, &mut AcceptAll),
             Some((filter, left)) => {
                 let mut judge = Filtered { filter: |element| self.accepts(filter, element), left };
                 self.graph.nearest(&probe, effort, &mut judge)

@@ -1,8 +1,8 @@
-//! What the append-only file costs: SET with it, by `appendfsync`.
+//! Benchmark of SET with the append-only file, for each `appendfsync` policy.
 
 use super::SERVER_CORE;
-use super::options::Options;
-use super::report::Table;
+use super::options::BenchOptions;
+use super::report::MarkdownTable;
 use super::server::Contender;
 use super::speed;
 use anyhow::Result;
@@ -20,18 +20,18 @@ const RUNS: &[(&str, f64)] = &[("everysec", 1_000_000.0), ("no", 1_000_000.0), (
 const REST: Duration = Duration::from_millis(50);
 
 /// A folder for one server, removed when dropped.
-struct Folder(PathBuf);
+struct AofBenchDir(PathBuf);
 
-impl Folder {
-    fn new(server: &str, policy: &str) -> Result<Folder> {
+impl AofBenchDir {
+    fn new(server: &str, policy: &str) -> Result<AofBenchDir> {
         let name = format!("redoubt-bench-aof-{server}-{policy}-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&path)?;
-        Ok(Folder(path))
+        Ok(AofBenchDir(path))
     }
 }
 
-impl Drop for Folder {
+impl Drop for AofBenchDir {
     fn drop(&mut self) {
         // Left to the system's tidying if this fails.
         let _ = std::fs::remove_dir_all(&self.0);
@@ -39,14 +39,14 @@ impl Drop for Folder {
 }
 
 /// Measures and prints one table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "SET at -P {PIPELINE} with `appendonly yes`, values of {VALUE_BYTES} bytes, {} keys, median of {}; CPU is that of \
          all threads:\n",
         options.keys, options.repeats
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["appendfsync"], &names);
+    let mut table = MarkdownTable::new(&["appendfsync"], &names);
     for (policy, requests) in RUNS {
         let requests = (requests * options.scale).max(1000.0) as u64;
         let samples = measure(options, contenders, policy, requests)?;
@@ -57,14 +57,14 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 fn measure(
-    options: &Options,
+    options: &BenchOptions,
     contenders: &[Contender],
     policy: &str,
     requests: u64,
-) -> Result<Vec<speed::Samples>> {
+) -> Result<Vec<speed::SpeedSamples>> {
     let mut started = Vec::new();
     for contender in contenders {
-        let folder = Folder::new(contender.name, policy)?;
+        let folder = AofBenchDir::new(contender.name, policy)?;
         let path = folder.0.display().to_string();
         let settings = [
             "--appendonly",
@@ -78,7 +78,8 @@ fn measure(
         ];
         started.push((contender.start_on(SERVER_CORE, &settings)?, folder));
     }
-    let mut samples: Vec<speed::Samples> = started.iter().map(|_| speed::Samples::default()).collect();
+    let mut samples: Vec<speed::SpeedSamples> =
+        started.iter().map(|_| speed::SpeedSamples::default()).collect();
     for repeat in 0..options.repeats {
         for ((server, _), samples) in started.iter().zip(&mut samples) {
             eprintln!("appendfsync {policy}: {} {}/{}", server.name, repeat + 1, options.repeats);

@@ -1,9 +1,9 @@
-//! What saving one big key costs others, and whoever changes it.
+//! Benchmark of the latency that saving one big key causes for its writer and for other clients.
 
-use super::link::Link;
-use super::options::Options;
-use super::persistence::{CORES, Folder, LOOK_EVERY, Stop, key, probe};
-use super::report::{Table, median};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::persistence::{BenchDir, CORES, LOOK_EVERY, StopLoadGuard, key, probe};
+use super::report::{MarkdownTable, median};
 use super::server::Contender;
 use anyhow::{Result, ensure};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,65 +18,65 @@ const TEXT_BYTES: u64 = 256;
 /// Longest string.
 const TEXT_BYTES_MAX: u64 = 500 << 20;
 
-/// One kind of big key.
-struct Shape {
+/// One type of big key in the benchmark of snapshots.
+struct BigKeyCase {
     name: &'static str,
     /// Settings of the server.
     settings: &'static [&'static str],
-    /// How it is saved.
+    /// The command that saves the key.
     save: &'static str,
-    fill: fn(&mut Link, u64) -> Result<()>,
+    fill: fn(&mut BenchClient, u64) -> Result<()>,
     /// A call that changes it.
     change: &'static [&'static str],
 }
 
 const RDB: &[&str] = &["--rdb-version", "12"];
 const COMMANDS: &[&str] = &["--aof-use-rdb-preamble", "no"];
-const SHAPES: &[Shape] = &[
-    Shape {
+const SHAPES: &[BigKeyCase] = &[
+    BigKeyCase {
         name: "list",
         settings: RDB,
         save: "BGSAVE",
         fill: |link, n| fill(link, n, "RPUSH", 1),
         change: &["LPOP", "big"],
     },
-    Shape {
+    BigKeyCase {
         name: "set",
         settings: RDB,
         save: "BGSAVE",
         fill: |link, n| fill(link, n, "SADD", 1),
         change: &["SPOP", "big"],
     },
-    Shape {
+    BigKeyCase {
         name: "sorted set",
         settings: RDB,
         save: "BGSAVE",
         fill: |link, n| fill(link, n, "ZADD", 2),
         change: &["ZPOPMIN", "big"],
     },
-    Shape {
+    BigKeyCase {
         name: "hash",
         settings: RDB,
         save: "BGSAVE",
         fill: |link, n| fill(link, n, "HSET", 2),
         change: &["HSET", "big", "new", "x"],
     },
-    Shape {
+    BigKeyCase {
         name: "hash with expiries",
         settings: RDB,
         save: "BGSAVE",
         fill: timed,
         change: &["HSET", "big", "new", "x"],
     },
-    Shape {
+    BigKeyCase {
         name: "stream",
         settings: RDB,
         save: "BGSAVE",
         fill: stream,
         change: &["XADD", "big", "*", "a", "b"],
     },
-    Shape { name: "string", settings: RDB, save: "BGSAVE", fill: text, change: &["APPEND", "big", "x"] },
-    Shape {
+    BigKeyCase { name: "string", settings: RDB, save: "BGSAVE", fill: text, change: &["APPEND", "big", "x"] },
+    BigKeyCase {
         name: "hash, as commands",
         settings: COMMANDS,
         save: "BGREWRITEAOF",
@@ -85,9 +85,9 @@ const SHAPES: &[Shape] = &[
     },
 ];
 
-/// Milliseconds.
+/// Latencies before and during the save of a big key, in milliseconds.
 #[derive(Clone, Copy, Default)]
-struct Waits {
+struct SaveLatencies {
     /// Of a client that reads other keys, while nothing is saved and while the big key is.
     before: f64,
     others: f64,
@@ -96,7 +96,7 @@ struct Waits {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let elements = ((options.keys as f64 * options.scale) as u64).max(10_000);
     println!(
         "Saving one key of {elements} elements (a string of {} bytes): the longest wait, in milliseconds, of a client that \
@@ -104,15 +104,16 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
         text_bytes(elements),
         options.repeats
     );
-    let mut table = Table::new(&["key"], &["nothing is saved", "others meanwhile", "who changes it"]);
+    let mut table = MarkdownTable::new(&["key"], &["nothing is saved", "others meanwhile", "who changes it"]);
     for shape in SHAPES {
         let mut runs = Vec::new();
         for repeat in 0..options.repeats {
             eprintln!("big {}: {}", shape.name, repeat + 1);
             runs.push(measure(ours, shape, elements)?);
         }
-        let middle =
-            |of: fn(&Waits) -> f64| format!("{:.2}", median(&runs.iter().map(of).collect::<Vec<_>>()));
+        let middle = |of: fn(&SaveLatencies) -> f64| {
+            format!("{:.2}", median(&runs.iter().map(of).collect::<Vec<_>>()))
+        };
         let cells = [middle(|one| one.before), middle(|one| one.others), middle(|one| one.change)];
         table.row(&[shape.name.to_owned()], &cells);
     }
@@ -120,12 +121,12 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
     Ok(())
 }
 
-fn measure(ours: &Contender, shape: &Shape, elements: u64) -> Result<Waits> {
-    let folder = Folder::new("big")?;
+fn measure(ours: &Contender, shape: &BigKeyCase, elements: u64) -> Result<SaveLatencies> {
+    let folder = BenchDir::new("big")?;
     let path = folder.path().display().to_string();
     let settings = [&["--dir", &path, "--io-threads", "2"], shape.settings].concat();
     let server = ours.start_on(CORES, &settings)?;
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     link.fill(SMALL, |number| vec!["SET".into(), key(number), "value".into()])?;
     (shape.fill)(&mut link, elements)?;
     let mut waits = others(&server, shape, &mut link)?;
@@ -138,10 +139,14 @@ fn measure(ours: &Contender, shape: &Shape, elements: u64) -> Result<Waits> {
     Ok(waits)
 }
 
-fn others(server: &super::server::Running, shape: &Shape, link: &mut Link) -> Result<Waits> {
+fn others(
+    server: &super::server::BenchServer,
+    shape: &BigKeyCase,
+    link: &mut BenchClient,
+) -> Result<SaveLatencies> {
     let (stop, saving) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = Stop(&stop);
+        let _stop = StopLoadGuard(&stop);
         let probe = scope.spawn(|| probe(server.port, SMALL, &stop, &saving));
         std::thread::sleep(std::time::Duration::from_secs(1));
         saving.store(true, Relaxed);
@@ -149,12 +154,12 @@ fn others(server: &super::server::Running, shape: &Shape, link: &mut Link) -> Re
         finish(link)?;
         stop.store(true, Relaxed);
         let (before, others) = probe.join().expect("the prober does not panic")?;
-        Ok(Waits { before, others, change: 0.0 })
+        Ok(SaveLatencies { before, others, change: 0.0 })
     })
 }
 
 /// Waits until nothing is saved any more.
-fn finish(link: &mut Link) -> Result<()> {
+fn finish(link: &mut BenchClient) -> Result<()> {
     loop {
         let info = link.call(&["INFO", "persistence"])?;
         if !["rdb_bgsave_in_progress:1", "aof_rewrite_in_progress:1"].iter().any(|field| info.contains(field))
@@ -167,7 +172,7 @@ fn finish(link: &mut Link) -> Result<()> {
     }
 }
 
-fn fill(link: &mut Link, elements: u64, head: &'static str, words: usize) -> Result<()> {
+fn fill(link: &mut BenchClient, elements: u64, head: &'static str, words: usize) -> Result<()> {
     link.fill(elements.div_ceil(AT_ONCE), |call| {
         let numbers = call * AT_ONCE..elements.min((call + 1) * AT_ONCE);
         let element = |number: u64| std::iter::repeat_n(format!("1{number:09}"), words);
@@ -175,7 +180,7 @@ fn fill(link: &mut Link, elements: u64, head: &'static str, words: usize) -> Res
     })
 }
 
-fn timed(link: &mut Link, elements: u64) -> Result<()> {
+fn timed(link: &mut BenchClient, elements: u64) -> Result<()> {
     fill(link, elements, "HSET", 2)?;
     link.fill(elements.div_ceil(AT_ONCE), |call| {
         let numbers = call * AT_ONCE..elements.min((call + 1) * AT_ONCE);
@@ -191,7 +196,7 @@ fn timed(link: &mut Link, elements: u64) -> Result<()> {
     })
 }
 
-fn stream(link: &mut Link, elements: u64) -> Result<()> {
+fn stream(link: &mut BenchClient, elements: u64) -> Result<()> {
     link.fill(elements, |number| {
         ["XADD".to_owned(), "big".into(), "*".into(), "field".into(), number.to_string()].into()
     })
@@ -201,7 +206,7 @@ fn text_bytes(elements: u64) -> u64 {
     (elements * TEXT_BYTES).min(TEXT_BYTES_MAX)
 }
 
-fn text(link: &mut Link, elements: u64) -> Result<()> {
+fn text(link: &mut BenchClient, elements: u64) -> Result<()> {
     // Half of it compresses.
     let piece = |number: u64| format!("{number:016x}{}", "x".repeat(16)).repeat(1 << 12);
     let bytes = piece(0).len() as u64;

@@ -1,9 +1,9 @@
 //! Blocked clients: how soon one of many is woken, and what it costs to register many and let their time run out.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::{Table, median, row};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median, row};
+use super::server::{BenchServer, Contender};
 use super::speed::knows;
 use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const WAITING: usize = 1000;
 /// Numbers of clients whose time runs out together. What one costs must not depend on it.
 const TIMED_OUT: [usize; 2] = [1000, 10_000];
-/// How long the server may take to park all clients.
+/// Timeout for all clients to become blocked.
 const PARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A blocking call on the key of a number, and the call that wakes it.
@@ -49,10 +49,11 @@ fn words(words: &[&str]) -> Vec<String> {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     println!("Blocked clients, median of {}:\n", options.repeats);
-    let mut table = Table::new(&["test"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
+    let mut table =
+        MarkdownTable::new(&["test"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
     for waking in WAKINGS {
         if !knows(&servers[0], waking.command)? {
             eprintln!("{} is skipped: ours does not know it", waking.name);
@@ -91,9 +92,9 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// Microseconds from the sending of each waking call to the reply of the client it wakes.
-fn wake(server: &Running, waking: &Waking) -> Result<Vec<f64>> {
-    let mut waker = Link::open(server.port)?;
-    let mut waiting = (0..WAITING).map(|_| Link::open(server.port)).collect::<Result<Vec<_>>>()?;
+fn wake(server: &BenchServer, waking: &Waking) -> Result<Vec<f64>> {
+    let mut waker = BenchClient::open(server.port)?;
+    let mut waiting = (0..WAITING).map(|_| BenchClient::open(server.port)).collect::<Result<Vec<_>>>()?;
     for (number, link) in waiting.iter_mut().enumerate() {
         link.send(&encoded(&(waking.wait)(number)))?;
     }
@@ -114,8 +115,8 @@ fn wake(server: &Running, waking: &Waking) -> Result<Vec<f64>> {
 }
 
 /// Server CPU per client, microseconds, from sending a call that waits for a second to its reply.
-fn time_out(server: &Running, count: usize) -> Result<f64> {
-    let mut clients = (0..count).map(|_| Link::open(server.port)).collect::<Result<Vec<_>>>()?;
+fn time_out(server: &BenchServer, count: usize) -> Result<f64> {
+    let mut clients = (0..count).map(|_| BenchClient::open(server.port)).collect::<Result<Vec<_>>>()?;
     let before = server.cpu_us()?;
     for (number, client) in clients.iter_mut().enumerate() {
         client.send(&encoded(&words(&["BLPOP", &format!("nothing:{number}"), "1"])))?;
@@ -131,7 +132,7 @@ fn encoded(call: &[String]) -> Vec<u8> {
     bytes
 }
 
-fn wait_parked(link: &mut Link, count: usize) -> Result<()> {
+fn wait_parked(link: &mut BenchClient, count: usize) -> Result<()> {
     let deadline = Instant::now() + PARK_TIMEOUT;
     let wanted = format!("blocked_clients:{count}");
     while !link.call(&["INFO", "clients"])?.lines().any(|line| line.trim() == wanted) {

@@ -1,10 +1,10 @@
 //! CPU time of idle servers, and of a SET in a cluster of three shards with a replica each.
 
-use super::link::Link;
-use super::options::Options;
-use super::report::{Table, median, row};
-use super::resharding::{Folder, eventually, free_port};
-use super::server::{Contender, Running};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median, row};
+use super::resharding::{ClusterDir, eventually, free_port};
+use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
@@ -19,13 +19,13 @@ const TAGS: [&str; 3] = ["b", "c", "a"];
 
 /// Servers whose CPU time is added up.
 struct NodeGroup {
-    nodes: Vec<Running>,
-    _folder: Folder,
+    nodes: Vec<BenchServer>,
+    _folder: ClusterDir,
 }
 
 impl NodeGroup {
     fn start(contender: &Contender, ports: &[u16], settings: &[&str]) -> Result<NodeGroup> {
-        let folder = Folder::new();
+        let folder = ClusterDir::new();
         let start = |port: &u16| {
             let own = folder.0.join(port.to_string());
             std::fs::create_dir_all(&own)?;
@@ -63,7 +63,7 @@ impl NodeGroup {
     fn await_info(&self, texts: &[&str]) -> Result<()> {
         self.nodes.iter().try_for_each(|node| {
             eventually(|| {
-                let info = Link::open(node.port)?.call(&["INFO", "all"])?;
+                let info = BenchClient::open(node.port)?.call(&["INFO", "all"])?;
                 ensure!(texts.iter().any(|text| info.contains(text)), "INFO lacks {texts:?}");
                 Ok(())
             })
@@ -71,11 +71,11 @@ impl NodeGroup {
     }
 
     fn cpu_us(&self) -> Result<f64> {
-        self.nodes.iter().map(Running::cpu_us).sum()
+        self.nodes.iter().map(BenchServer::cpu_us).sum()
     }
 
     /// Returns the CPU time of all nodes for one SET, in microseconds.
-    fn set_us(&self, options: &Options, pipeline: u64) -> Result<f64> {
+    fn set_us(&self, options: &BenchOptions, pipeline: u64) -> Result<f64> {
         let requests = (50_000.0 * (pipeline as f64).sqrt() * options.scale).ceil();
         let load = |port: u16, tag: &str| {
             let keys = options.keys / 3;
@@ -108,9 +108,9 @@ fn has_failover(contender: &Contender) -> bool {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["CPU of all nodes together"], &names);
+    let mut table = MarkdownTable::new(&["CPU of all nodes together"], &names);
     let start =
         |how: fn(&Contender) -> Result<NodeGroup>| contenders.iter().map(how).collect::<Result<Vec<_>>>();
     let single = idle(options, &start(|contender| NodeGroup::start(contender, &free_ports(1)?, &[]))?)?;
@@ -127,7 +127,7 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
     table.row(&["idle, cluster of six".into()], &idle(options, &clusters)?);
     for acks in ["in-sync", "local"] {
         for (cluster, _) in clusters.iter().zip(contenders).filter(|(_, contender)| has_failover(contender)) {
-            Link::open(cluster.nodes[0].port)?.call(&["CONFIG", "SET", "ha-acks", acks])?;
+            BenchClient::open(cluster.nodes[0].port)?.call(&["CONFIG", "SET", "ha-acks", acks])?;
         }
         for pipeline in &options.pipelines {
             let measure = || clusters.iter().map(|cluster| cluster.set_us(options, *pipeline)).collect();
@@ -140,7 +140,7 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// Returns a cell for each group: its share of one core while no client is connected.
-fn idle(options: &Options, groups: &[NodeGroup]) -> Result<Vec<String>> {
+fn idle(options: &BenchOptions, groups: &[NodeGroup]) -> Result<Vec<String>> {
     let used = || groups.iter().map(NodeGroup::cpu_us).collect::<Result<Vec<f64>>>();
     let shares = medians(options, || {
         let (before, began) = (used()?, Instant::now());
@@ -152,7 +152,7 @@ fn idle(options: &Options, groups: &[NodeGroup]) -> Result<Vec<String>> {
 }
 
 /// Repeats a measurement of all contenders, and returns the median of each.
-fn medians(options: &Options, measure: impl Fn() -> Result<Vec<f64>>) -> Result<Vec<f64>> {
+fn medians(options: &BenchOptions, measure: impl Fn() -> Result<Vec<f64>>) -> Result<Vec<f64>> {
     let runs = (0..options.repeats).map(|_| measure()).collect::<Result<Vec<_>>>()?;
     Ok((0..runs[0].len()).map(|at| median(&runs.iter().map(|run| run[at]).collect::<Vec<_>>())).collect())
 }

@@ -1,8 +1,8 @@
 //! Hit ratio of a cache that is too small for all of its keys, under the LRU and LFU policies.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::{Table, median};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median};
 use super::server::Contender;
 use anyhow::Result;
 use fastrand::Rng;
@@ -42,10 +42,10 @@ impl Zipf {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
     println!("Hits of a cache for a quarter of its keys, percent, median of {}:\n", options.repeats);
-    let mut table = Table::new(&["`maxmemory-policy`"], &names);
+    let mut table = MarkdownTable::new(&["`maxmemory-policy`"], &names);
     let zipf = Zipf::new();
     for policy in ["allkeys-lru", "allkeys-lfu"] {
         let mut ratios: Vec<Vec<f64>> = contenders.iter().map(|_| Vec::new()).collect();
@@ -66,7 +66,7 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 fn hit_ratio(contender: &Contender, policy: &str, zipf: &Zipf, seed: u64) -> Result<f64> {
     let server =
         contender.start_on(super::SERVER_CORE, &["--maxmemory", MAXMEMORY, "--maxmemory-policy", policy])?;
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     let mut rng = Rng::with_seed(seed);
     let value = "x".repeat(VALUE);
     let (mut hits, mut asked) = (0, 0);

@@ -1,4 +1,4 @@
-//! A server that does nothing: what the kernel takes of each request, whoever answers it.
+//! A server that does no work, as a baseline for the kernel's cost per request.
 //!
 //! It counts the asterisks of what it reads, or the lines where requests are lines, and sends as many replies of the same
 //! length, in a loop of epoll, one read and one write, on as many threads as it is told. A server that answers each batch
@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, channel};
 const REPLY: &[u8] = b"$16\r\nxxxxxxxxxxxxxxxx\r\n";
 const READ_BYTES: usize = 16 * 1024;
 
-struct Client {
+struct FloorConnection {
     stream: TcpStream,
     /// The byte that stands once in each request; known from the first one on.
     mark: Option<u8>,
@@ -64,14 +64,14 @@ fn after<'a>(arguments: &'a [String], name: &str) -> Option<&'a str> {
 fn work(mut poll: Poll, arrivals: &Receiver<TcpStream>) -> Result<()> {
     let mut events = Events::with_capacity(1024);
     // Where a client stands is its token; the places of those that left are not reused, there are few.
-    let mut clients: Vec<Option<Client>> = Vec::new();
+    let mut clients: Vec<Option<FloorConnection>> = Vec::new();
     let (mut input, mut output) = (vec![0; READ_BYTES], Vec::new());
     loop {
         poll.poll(&mut events, None)?;
         for event in &events {
             // Its first bytes may have come before it did.
             while clients.len() <= event.token().0 {
-                clients.push(Some(Client { stream: arrivals.recv()?, mark: None }));
+                clients.push(Some(FloorConnection { stream: arrivals.recv()?, mark: None }));
             }
             if let Some(client) = &mut clients[event.token().0]
                 && !serve(client, &mut input, &mut output)
@@ -83,7 +83,11 @@ fn work(mut poll: Poll, arrivals: &Receiver<TcpStream>) -> Result<()> {
 }
 
 /// Answers what has come. False when the connection has ended.
-fn serve(Client { stream, mark }: &mut Client, input: &mut [u8], output: &mut Vec<u8>) -> bool {
+fn serve(
+    FloorConnection { stream, mark }: &mut FloorConnection,
+    input: &mut [u8],
+    output: &mut Vec<u8>,
+) -> bool {
     loop {
         let read = match stream.read(input) {
             Ok(read @ 1..) => read,

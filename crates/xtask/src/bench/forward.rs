@@ -1,12 +1,12 @@
-//! What it costs a node to carry a client to the primary, beside HAProxy in front of the same primary.
+//! Benchmark of forwarding clients to the primary, compared with HAProxy in front of the same primary.
 //!
 //! One deployment of three; the load goes through a replica, then through HAProxy in tcp mode. Counted is the CPU time of
 //! whoever is in between. A replica also applies what is written: what the other replica spends meanwhile is taken off.
 
-use super::link::Link;
-use super::options::Options;
-use super::report::{Table, cell, median};
-use super::server::{Contender, Running, cpu_us_of};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, cell, median};
+use super::server::{BenchServer, Contender, cpu_us_of};
 use super::{LOAD_CORE, SERVER_CORE};
 use crate::process::{find_program, output};
 use anyhow::{Context, Result, bail};
@@ -19,13 +19,13 @@ use std::time::{Duration, Instant};
 const CONNECTIONS: &str = "50";
 /// Requests of one measurement at `--scale 1`, by requests in flight per connection.
 const REQUESTS: f64 = 300_000.0;
-/// How long nodes and the proxy may take to come up.
+/// Startup timeout of the nodes and the proxy.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Nodes listen for each other on their client port and this.
 const PEER_PORT_OFFSET: u16 = 10_000;
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let Some(program) = find_program("haproxy") else {
         eprintln!("forward: haproxy is not on this machine (package haproxy)");
         return Ok(());
@@ -34,12 +34,12 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
     let (primary, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| says(node.port, "ha_serving:1"));
     let [primary] = primary[..] else { bail!("not one node serves") };
     let [through, beside] = others[..] else { bail!("a node is missing") };
-    let proxy = Proxy::start(&program, primary.port)?;
+    let proxy = HaproxyProcess::start(&program, primary.port)?;
     println!(
         "CPU of whoever is in between, µs per request, {CONNECTIONS} connections, median of {}:\n",
         options.repeats
     );
-    let mut table = Table::new(&["test", "pipeline"], &["redoubt, through a replica", "haproxy"]);
+    let mut table = MarkdownTable::new(&["test", "pipeline"], &["redoubt, through a replica", "haproxy"]);
     for test in ["get", "set"] {
         for &pipeline in &options.pipelines {
             let factor = (pipeline as f64).sqrt();
@@ -66,7 +66,7 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
 }
 
 /// Starts three nodes and waits until all are in sync.
-fn deployment(ours: &Contender) -> Result<Vec<Running>> {
+fn deployment(ours: &Contender) -> Result<Vec<BenchServer>> {
     let ports = free_ports();
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let peers = peers.join(",");
@@ -94,9 +94,9 @@ fn free_ports() -> Vec<u16> {
     (20_100..22_700).filter(|port| free(*port) && free(port + PEER_PORT_OFFSET)).take(3).collect()
 }
 
-/// Whether INFO ha holds a line.
+/// True if INFO ha contains this line.
 fn says(port: u16, line: &str) -> bool {
-    let info = Link::open(port).and_then(|mut link| link.call(&["INFO", "ha"]));
+    let info = BenchClient::open(port).and_then(|mut link| link.call(&["INFO", "ha"]));
     info.is_ok_and(|info| info.lines().any(|other| other.trim() == line))
 }
 
@@ -119,14 +119,14 @@ fn load(port: u16, test: &str, pipeline: u64, requests: u64) -> Result<()> {
 }
 
 /// HAProxy in front of a server; killed when dropped.
-struct Proxy {
+struct HaproxyProcess {
     child: Child,
     port: u16,
     config: PathBuf,
 }
 
-impl Proxy {
-    fn start(program: &std::path::Path, server: u16) -> Result<Proxy> {
+impl HaproxyProcess {
+    fn start(program: &std::path::Path, server: u16) -> Result<HaproxyProcess> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
         let config = std::env::temp_dir().join(format!("redoubt-bench-haproxy-{port}.cfg"));
         let text = format!(
@@ -137,9 +137,9 @@ impl Proxy {
         let mut command = Command::new("taskset");
         command.args(["-c", SERVER_CORE]).arg(program).arg("-db").arg("-f").arg(&config);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let proxy = Proxy { child, port, config };
+        let proxy = HaproxyProcess { child, port, config };
         let deadline = Instant::now() + PATIENCE;
-        while Link::open(port).and_then(|mut link| link.call(&["PING"])).is_err() {
+        while BenchClient::open(port).and_then(|mut link| link.call(&["PING"])).is_err() {
             if Instant::now() > deadline {
                 bail!("haproxy does not start");
             }
@@ -153,7 +153,7 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
+impl Drop for HaproxyProcess {
     fn drop(&mut self) {
         // It is gone already if this fails.
         let _ = self.child.kill();

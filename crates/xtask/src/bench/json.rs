@@ -1,10 +1,10 @@
 //! JSON documents: bytes for each, and CPU per request.
 
-use super::link::Link;
-use super::memory::{Call, measure};
-use super::options::Options;
-use super::push::{Shape, Workload, compare, words};
-use super::report::{Table, cell};
+use super::link::BenchClient;
+use super::memory::{CallGenerator, measure};
+use super::options::BenchOptions;
+use super::push::{TrafficPattern, Workload, compare, words};
+use super::report::{MarkdownTable, cell};
 use super::server::Contender;
 use anyhow::Result;
 
@@ -36,9 +36,9 @@ fn vector(number: u64) -> String {
     format!("[{}]", numbers.join(","))
 }
 
-/// Prints what documents take. Each kind has a server of its own.
-pub(super) fn memory(options: &Options, contenders: &[Contender]) -> Result<()> {
-    let shapes: [(&str, Call, u64); 3] = [
+/// Prints the memory use of documents. Each kind gets its own server.
+pub(super) fn memory(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+    let shapes: [(&str, CallGenerator, u64); 3] = [
         ("string of 164 bytes", |number| words(&["SET", &key(number), &document(number)]), options.keys),
         (
             "document of 164 bytes",
@@ -53,7 +53,7 @@ pub(super) fn memory(options: &Options, contenders: &[Contender]) -> Result<()> 
     ];
     println!("Bytes per key: resident memory / `used_memory`\n");
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["value", "keys"], &names);
+    let mut table = MarkdownTable::new(&["value", "keys"], &names);
     for (name, call, count) in shapes {
         let mut cells = Vec::new();
         let mut ours = None;
@@ -77,15 +77,15 @@ const WORKLOADS: &[Workload] = &[
 ];
 
 const fn workload(name: &'static str, call: fn(u64) -> Vec<String>) -> Workload {
-    Workload { name, command: name, shape: Shape::Calls(call), prepare, weight: 1.0 }
+    Workload { name, command: name, shape: TrafficPattern::Calls(call), prepare, weight: 1.0 }
 }
 
-fn prepare(link: &mut Link, _: u64) -> Result<()> {
+fn prepare(link: &mut BenchClient, _: u64) -> Result<()> {
     link.fill(DOCUMENTS, |number| words(&["JSON.SET", &key(number), "$", &document(number)]))
 }
 
-/// Prints what requests take.
-pub(super) fn speed(options: &Options, contenders: &[Contender]) -> Result<()> {
+/// Prints the CPU time per request.
+pub(super) fn speed(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     compare(options, "JSON documents", WORKLOADS, &servers)
 }

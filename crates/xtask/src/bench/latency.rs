@@ -1,12 +1,12 @@
-//! How long requests of clients take that share one worker, with slow commands or long pipelines beside them and without.
+//! Benchmark of the latency of clients that share one worker, with and without slow commands or long pipelines.
 //!
 //! All connections are driven by one thread, each of them in a closed loop: the next batch is sent when the last one is
 //! answered whole. `DEBUG SLEEP` is the slow command, which takes every server as long.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::{Table, median, row};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median, row};
+use super::server::{BenchServer, Contender};
 use anyhow::{Context, Result, ensure};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
@@ -16,46 +16,46 @@ use std::time::{Duration, Instant};
 
 /// Connections that read one key again and again.
 const READERS: usize = 20;
-/// How long each case is watched.
+/// Duration of each case.
 const WATCHED: Duration = Duration::from_secs(2);
-/// What a reader asks for.
-const READ: Call = Call { words: &["GET", "key"], reply: "$5\r\nvalue\r\n" };
-const SLEEP: Call = Call { words: &["DEBUG", "SLEEP", "0.001"], reply: "+OK\r\n" };
-/// What is beside the readers, and the requests in flight of each of them.
-const CASES: [(Beside, u64); 8] = [
-    (Beside::sleepers("nothing", 0), 1),
-    (Beside::sleepers("nothing", 0), 16),
-    (Beside::sleepers("1 of 1 ms", 1), 1),
-    (Beside::sleepers("1 of 1 ms", 1), 16),
-    (Beside::sleepers("5 of 1 ms", 5), 1),
-    (Beside::sleepers("5 of 1 ms", 5), 16),
-    (Beside { name: "5 of 16 GETs", count: 5, call: READ, pipeline: 16 }, 1),
-    (Beside { name: "5 of 256 GETs", count: 5, call: READ, pipeline: 256 }, 1),
+/// The readers' request.
+const READ: ExpectedCall = ExpectedCall { words: &["GET", "key"], reply: "$5\r\nvalue\r\n" };
+const SLEEP: ExpectedCall = ExpectedCall { words: &["DEBUG", "SLEEP", "0.001"], reply: "+OK\r\n" };
+/// The background load of each case, and the requests in flight per reader.
+const CASES: [(BackgroundLoad, u64); 8] = [
+    (BackgroundLoad::sleepers("nothing", 0), 1),
+    (BackgroundLoad::sleepers("nothing", 0), 16),
+    (BackgroundLoad::sleepers("1 of 1 ms", 1), 1),
+    (BackgroundLoad::sleepers("1 of 1 ms", 1), 16),
+    (BackgroundLoad::sleepers("5 of 1 ms", 5), 1),
+    (BackgroundLoad::sleepers("5 of 1 ms", 5), 16),
+    (BackgroundLoad { name: "5 of 16 GETs", count: 5, call: READ, pipeline: 16 }, 1),
+    (BackgroundLoad { name: "5 of 256 GETs", count: 5, call: READ, pipeline: 256 }, 1),
 ];
 
 /// A command and the reply to it.
 #[derive(Clone, Copy)]
-struct Call {
+struct ExpectedCall {
     words: &'static [&'static str],
     reply: &'static str,
 }
 
-/// Connections beside the readers, in closed loops too.
+/// Load that other connections put on the server while read latency is measured.
 #[derive(Clone, Copy)]
-struct Beside {
+struct BackgroundLoad {
     name: &'static str,
     count: usize,
-    call: Call,
+    call: ExpectedCall,
     pipeline: u64,
 }
 
-impl Beside {
-    const fn sleepers(name: &'static str, count: usize) -> Beside {
-        Beside { name, count, call: SLEEP, pipeline: 1 }
+impl BackgroundLoad {
+    const fn sleepers(name: &'static str, count: usize) -> BackgroundLoad {
+        BackgroundLoad { name, count, call: SLEEP, pipeline: 1 }
     }
 }
 
-/// A connection in a closed loop.
+/// A benchmark connection that sends its next batch as soon as the last is answered.
 struct Looper {
     stream: TcpStream,
     batch: Vec<u8>,
@@ -68,7 +68,7 @@ struct Looper {
 }
 
 impl Looper {
-    fn open(server: &Running, call: Call, pipeline: u64) -> Result<Looper> {
+    fn open(server: &BenchServer, call: ExpectedCall, pipeline: u64) -> Result<Looper> {
         let stream = std::net::TcpStream::connect(SocketAddr::from((Ipv4Addr::LOCALHOST, server.port)))?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
@@ -110,7 +110,7 @@ impl Looper {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders
         .iter()
         .map(|contender| contender.start_on(super::SERVER_CORE, &["--enable-debug-command", "yes"]))
@@ -120,7 +120,7 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
         options.repeats
     );
     let names: Vec<_> = servers.iter().map(|server| server.name).collect();
-    let mut table = Table::new(&["beside them", "-P"], &names);
+    let mut table = MarkdownTable::new(&["beside them", "-P"], &names);
     for (beside, pipeline) in CASES {
         let mut figures: Vec<(Vec<f64>, Vec<f64>)> = servers.iter().map(|_| Default::default()).collect();
         for _ in 0..options.repeats {
@@ -141,8 +141,8 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// The times of the readers' batches.
-fn watch(server: &Running, beside: Beside, pipeline: u64) -> Result<Vec<f64>> {
-    Link::open(server.port)?.call(&["SET", "key", "value"])?;
+fn watch(server: &BenchServer, beside: BackgroundLoad, pipeline: u64) -> Result<Vec<f64>> {
+    BenchClient::open(server.port)?.call(&["SET", "key", "value"])?;
     let readers = (0..READERS).map(|_| Looper::open(server, READ, pipeline));
     let others = (0..beside.count).map(|_| Looper::open(server, beside.call, beside.pipeline));
     let mut loopers = readers.chain(others).collect::<Result<Vec<_>>>()?;

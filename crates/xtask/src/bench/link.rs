@@ -8,16 +8,16 @@ use std::time::Duration;
 /// Calls sent before their replies are read.
 const BATCH: u64 = 1000;
 
-/// One connection.
-pub(super) struct Link {
+/// A client connection to a server under measurement.
+pub(super) struct BenchClient {
     stream: BufReader<TcpStream>,
 }
 
-impl Link {
-    pub(super) fn open(port: u16) -> Result<Link> {
+impl BenchClient {
+    pub(super) fn open(port: u16) -> Result<BenchClient> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_read_timeout(Some(Duration::from_secs(120)))?;
-        Ok(Link { stream: BufReader::with_capacity(1 << 16, stream) })
+        Ok(BenchClient { stream: BufReader::with_capacity(1 << 16, stream) })
     }
 
     /// One call; its reply as text, without type marks. Errors are errors; of an aggregate only the header is read.

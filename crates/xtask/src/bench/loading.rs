@@ -1,9 +1,9 @@
 //! Loading `dump.rdb` beside the peers: from the start of the process to the first answer on data, and the CPU of that.
 
-use super::link::Link;
-use super::options::Options;
-use super::persistence::{CORES, Folder, VALUE_BYTES, key, value};
-use super::report::{Table, cell, median};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::persistence::{BenchDir, CORES, VALUE_BYTES, key, value};
+use super::report::{MarkdownTable, cell, median};
 use super::server::Contender;
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
@@ -16,26 +16,26 @@ const VERSION: &str = "10";
 /// Elements of a big collection.
 const ELEMENTS: u64 = 10_000;
 /// The newest command that the collections need is of version 2.
-const SHAPES: &[Shape] = &[
-    Shape { name: "strings", head: "SET", elements: 1, words: |number| vec![value(number)] },
-    Shape {
+const SHAPES: &[LoadingCase] = &[
+    LoadingCase { name: "strings", head: "SET", elements: 1, words: |number| vec![value(number)] },
+    LoadingCase {
         name: "hashes",
         head: "HSET",
         elements: ELEMENTS,
         words: |number| vec![member(number), value(number)],
     },
-    Shape { name: "sets", head: "SADD", elements: ELEMENTS, words: |number| vec![member(number)] },
-    Shape {
+    LoadingCase { name: "sets", head: "SADD", elements: ELEMENTS, words: |number| vec![member(number)] },
+    LoadingCase {
         name: "sorted sets",
         head: "ZADD",
         elements: ELEMENTS,
         words: |number| vec![number.to_string(), member(number)],
     },
-    Shape { name: "lists", head: "RPUSH", elements: ELEMENTS, words: |number| vec![value(number)] },
+    LoadingCase { name: "lists", head: "RPUSH", elements: ELEMENTS, words: |number| vec![value(number)] },
 ];
 
-/// Keys of one kind.
-struct Shape {
+/// One dataset of the benchmark of loading: the type and size of its keys.
+struct LoadingCase {
     name: &'static str,
     head: &'static str,
     /// Elements of a key.
@@ -44,8 +44,8 @@ struct Shape {
     words: fn(u64) -> Vec<String>,
 }
 
-/// One load.
-struct Load {
+/// Elapsed and CPU time of loading one file.
+struct LoadTiming {
     seconds: f64,
     cpu_seconds: f64,
 }
@@ -55,7 +55,7 @@ fn member(number: u64) -> String {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "Loading the `dump.rdb` (version {VERSION}, saved by the first) of {} strings of {VALUE_BYTES} bytes, and of big \
          collections of {ELEMENTS} elements each, as many in all; from the start of the process to the answer to DBSIZE, \
@@ -63,19 +63,19 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
         options.keys, options.repeats
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["data", ""], &names);
+    let mut table = MarkdownTable::new(&["data", ""], &names);
     for shape in SHAPES {
-        let folder = Folder::new("loading")?;
+        let folder = BenchDir::new("loading")?;
         let path = folder.path().display().to_string();
         let keys = make(options, &contenders[0], shape, &path)?;
-        let mut runs: Vec<Vec<Load>> = contenders.iter().map(|_| Vec::new()).collect();
+        let mut runs: Vec<Vec<LoadTiming>> = contenders.iter().map(|_| Vec::new()).collect();
         for repeat in 0..options.repeats {
             for (contender, runs) in contenders.iter().zip(&mut runs) {
                 eprintln!("load {}: {} {}", shape.name, repeat + 1, contender.name);
                 runs.push(load(contender, &path, keys)?);
             }
         }
-        let mut row = |unit: &str, of: fn(&Load) -> f64| {
+        let mut row = |unit: &str, of: fn(&LoadTiming) -> f64| {
             let all: Vec<f64> =
                 runs.iter().map(|runs| median(&runs.iter().map(of).collect::<Vec<_>>())).collect();
             let cells = all.iter().enumerate().map(|(index, value)| {
@@ -91,9 +91,9 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// Has a server save the data; returns how many keys there are.
-fn make(options: &Options, contender: &Contender, shape: &Shape, path: &str) -> Result<u64> {
+fn make(options: &BenchOptions, contender: &Contender, shape: &LoadingCase, path: &str) -> Result<u64> {
     let server = contender.start_on(CORES, &["--dir", path, "--rdb-version", VERSION])?;
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     let elements = ((options.keys as f64 * options.scale) as u64).max(shape.elements);
     let keys = elements / shape.elements;
     link.fill(keys, |number| {
@@ -107,17 +107,17 @@ fn make(options: &Options, contender: &Contender, shape: &Shape, path: &str) -> 
 }
 
 /// Starts a server on the folder and waits until everything is there.
-fn load(contender: &Contender, path: &str, keys: u64) -> Result<Load> {
+fn load(contender: &Contender, path: &str, keys: u64) -> Result<LoadTiming> {
     let started = Instant::now();
     let server = contender.begin(CORES, &["--dir", path])?;
     let found = loop {
         ensure!(started.elapsed() < WITHIN, "{} does not load it", contender.name);
-        if let Ok(found) = Link::open(server.port).and_then(|mut link| link.call(&["DBSIZE"])) {
+        if let Ok(found) = BenchClient::open(server.port).and_then(|mut link| link.call(&["DBSIZE"])) {
             break found;
         }
         std::thread::sleep(ASK_EVERY);
     };
     let seconds = started.elapsed().as_secs_f64();
     ensure!(found == format!(":{keys}"), "{} has {found} of {keys} keys", contender.name);
-    Ok(Load { seconds, cpu_seconds: server.cpu_us()? / 1e6 })
+    Ok(LoadTiming { seconds, cpu_seconds: server.cpu_us()? / 1e6 })
 }

@@ -1,51 +1,54 @@
 //! Bytes per key, and per element of big collections.
 
 use super::SERVER_CORE;
-use super::link::Link;
-use super::options::Options;
-use super::persistence::Folder;
-use super::report::{Table, row};
-use super::server::{Contender, Running};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::persistence::BenchDir;
+use super::report::{MarkdownTable, row};
+use super::server::{BenchServer, Contender};
 use anyhow::{Context, Result};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 /// The words of the call for the key or element of a number.
-pub(super) type Call = fn(u64) -> Vec<String>;
+pub(super) type CallGenerator = fn(u64) -> Vec<String>;
 
 /// A way to hold data: its name, and the calls that add each key or element.
-struct Shape(&'static str, &'static [Call]);
+struct MemoryCase(&'static str, &'static [CallGenerator]);
 
-const SHAPES: &[Shape] = &[
-    Shape("string 16/16", &[|number| words(&["SET", &key(number), &value(number)])]),
-    Shape(
+const SHAPES: &[MemoryCase] = &[
+    MemoryCase("string 16/16", &[|number| words(&["SET", &key(number), &value(number)])]),
+    MemoryCase(
         "string 16/16 with TTL",
         &[|number| words(&["SET", &key(number), &value(number), "EX", "1000000"])],
     ),
-    Shape("string 16/100", &[|number| words(&["SET", &key(number), &format!("{number:0>100}x")[1..]])]),
-    Shape("counter", &[|number| words(&["SET", &key(number), &(number + 100_000).to_string()])]),
-    Shape("hash of 2 fields", &[|number| fields(number, 2)]),
-    Shape("hash of 8 fields", &[|number| fields(number, 8)]),
-    Shape(
+    MemoryCase("string 16/100", &[|number| words(&["SET", &key(number), &format!("{number:0>100}x")[1..]])]),
+    MemoryCase("counter", &[|number| words(&["SET", &key(number), &(number + 100_000).to_string()])]),
+    MemoryCase("hash of 2 fields", &[|number| fields(number, 2)]),
+    MemoryCase("hash of 8 fields", &[|number| fields(number, 8)]),
+    MemoryCase(
         "session: hash of 12 fields with TTL",
         &[|number| fields(number, 12), |number| words(&["EXPIRE", &key(number), "1000000"])],
     ),
-    Shape("set of 3", &[|number| words(&["SADD", &key(number), "member:1", "member:2", "member:3"])]),
-    Shape("set of 3 integers", &[|number| words(&["SADD", &key(number), "1001", "1002", "1003"])]),
-    Shape(
+    MemoryCase("set of 3", &[|number| words(&["SADD", &key(number), "member:1", "member:2", "member:3"])]),
+    MemoryCase("set of 3 integers", &[|number| words(&["SADD", &key(number), "1001", "1002", "1003"])]),
+    MemoryCase(
         "sorted set of 3",
         &[|number| words(&["ZADD", &key(number), "1", "member:1", "2", "member:2", "3", "member:3"])],
     ),
-    Shape("list of 3", &[|number| words(&["RPUSH", &key(number), "element1", "element2", "element3"])]),
-    Shape("element of a big hash, 16/16", &[|number| words(&["HSET", "hash", &key(number), &value(number)])]),
-    Shape("member of a big set, 16", &[|number| words(&["SADD", "set", &key(number)])]),
-    Shape(
+    MemoryCase("list of 3", &[|number| words(&["RPUSH", &key(number), "element1", "element2", "element3"])]),
+    MemoryCase(
+        "element of a big hash, 16/16",
+        &[|number| words(&["HSET", "hash", &key(number), &value(number)])],
+    ),
+    MemoryCase("member of a big set, 16", &[|number| words(&["SADD", "set", &key(number)])]),
+    MemoryCase(
         "member of a big sorted set, 16",
         &[|number| words(&["ZADD", "zset", &number.to_string(), &key(number)])],
     ),
-    Shape("element of a big list, 16", &[|number| words(&["RPUSH", "list", &value(number)])]),
-    Shape(
+    MemoryCase("element of a big list, 16", &[|number| words(&["RPUSH", "list", &value(number)])]),
+    MemoryCase(
         "entry of a stream",
         &[|number| words(&["XADD", "stream", &format!("{}-1", number + 1), "field", &number.to_string()])],
     ),
@@ -75,7 +78,7 @@ fn value(number: u64) -> String {
 /// Connections that are counted, each of which has been used once.
 const CLIENTS: u32 = 8000;
 
-/// Growth per element, bytes.
+/// Measured memory per element, in bytes.
 pub(super) struct Growth {
     pub(super) resident: f64,
     pub(super) used: f64,
@@ -91,14 +94,16 @@ impl Growth {
 }
 
 /// Measures and prints the table. Each shape has a server of its own.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "Bytes per key or element, {} of them: resident memory / `used_memory` / the same after a restart\n",
         options.keys
     );
-    let mut table =
-        Table::new(&["shape"], &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>());
-    for Shape(name, calls) in SHAPES {
+    let mut table = MarkdownTable::new(
+        &["shape"],
+        &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
+    );
+    for MemoryCase(name, calls) in SHAPES {
         let mut growths = Vec::new();
         for contender in contenders {
             eprintln!("{name}: {}", contender.name);
@@ -117,8 +122,8 @@ fn cells(growths: &[Growth]) -> Vec<String> {
     row(growths, |growth| growth.resident, Growth::text)
 }
 
-fn per_client(server: &Running) -> Result<Growth> {
-    Link::open(server.port)?.call(&["PING"])?;
+fn per_client(server: &BenchServer) -> Result<Growth> {
+    BenchClient::open(server.port)?.call(&["PING"])?;
     let (resident, used) = (at_rest(server)?, server.used_bytes()?);
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
@@ -136,20 +141,20 @@ fn per_client(server: &Running) -> Result<Growth> {
 }
 
 /// Measures the memory growth per key or element.
-pub(super) fn measure(contender: &Contender, count: u64, calls: &[Call]) -> Result<Growth> {
-    let folder = Folder::new("memory")?;
+pub(super) fn measure(contender: &Contender, count: u64, calls: &[CallGenerator]) -> Result<Growth> {
+    let folder = BenchDir::new("memory")?;
     let settings = ["--dir", folder.path().to_str().context("a path that is text")?];
     let server = contender.start_on(SERVER_CORE, &settings)?;
     // What is needed once, whatever the number of elements: pages of the program, counters of the command.
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     let mut fill = |count| calls.iter().try_for_each(|call| link.fill(count, call));
     fill(count / 1000)?;
-    Link::open(server.port)?.call(&["FLUSHALL"])?;
+    BenchClient::open(server.port)?.call(&["FLUSHALL"])?;
     let (resident, used) = (at_rest(&server)?, server.used_bytes()?);
     fill(count)?;
     let each = |bytes: f64| bytes / count as f64;
     let (resident, grown) = (each(at_rest(&server)? - resident), each(server.used_bytes()? - used));
-    Link::open(server.port)?.call(&["SAVE"])?;
+    BenchClient::open(server.port)?.call(&["SAVE"])?;
     drop(server);
     let server = contender.start_on(SERVER_CORE, &settings)?;
     at_rest(&server)?;
@@ -157,10 +162,10 @@ pub(super) fn measure(contender: &Contender, count: u64, calls: &[Call]) -> Resu
 }
 
 /// Resident memory after the allocator has given back what it keeps for a while.
-fn at_rest(server: &Running) -> Result<f64> {
+fn at_rest(server: &BenchServer) -> Result<f64> {
     // The first call ends what is under way; only what is left then shows what the server needs.
     for _ in 0..2 {
-        Link::open(server.port)?.call(&["MEMORY", "PURGE"])?;
+        BenchClient::open(server.port)?.call(&["MEMORY", "PURGE"])?;
         std::thread::sleep(Duration::from_millis(300));
     }
     server.resident_bytes()

@@ -34,7 +34,7 @@ mod workers;
 
 use crate::process::{cargo, find_program, output, run as run_program, target_dir};
 use anyhow::{Context, Result};
-use options::Options;
+use options::BenchOptions;
 use server::Contender;
 use std::path::PathBuf;
 use std::process::Command;
@@ -51,7 +51,7 @@ const LOAD_CORE: &str = "1";
 /// # Errors
 /// When a program is missing or a server fails.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let options = Options::parse(arguments)?;
+    let options = BenchOptions::parse(arguments)?;
     for program in ["taskset", "redis-benchmark"] {
         find_program(program)
             .with_context(|| format!("{program} is not in PATH (packages util-linux, redis-tools)"))?;
@@ -117,7 +117,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 }
 
 /// Measures what this process makes the load for.
-fn run_from_here(options: &Options, contenders: &[Contender]) -> Result<()> {
+fn run_from_here(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let own = std::process::id().to_string();
     output(Command::new("taskset").args(["-cp", LOAD_CORE, &own]))?;
     if options.latency {
@@ -145,7 +145,7 @@ fn run_from_here(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// Ours first, then the peers that are there.
-fn contenders(options: &Options) -> Result<Vec<Contender>> {
+fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
     let ours = match &options.server {
         Some(path) => path.clone(),
         None => {

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 
-/// What `cargo xtask help` prints for it.
+/// The usage text that `cargo xtask help` prints.
 pub(crate) const USAGE: &str = "\
   bench                         speed and memory beside the peers; a Markdown table on stdout
       --only get,set            these tests of redis-benchmark's default run, or of streams, geo, fields and push
@@ -26,9 +26,9 @@ pub(crate) const USAGE: &str = "\
       --rounds 20               faults of a kind in it
 ";
 
-/// Chosen by the arguments.
+/// Command-line options of `cargo xtask bench`.
 #[derive(Clone, Debug)]
-pub(super) struct Options {
+pub(super) struct BenchOptions {
     pub(super) only: Option<Vec<String>>,
     pub(super) pipelines: Vec<u64>,
     pub(super) sizes: Vec<u64>,
@@ -49,21 +49,21 @@ pub(super) struct Options {
     pub(super) push: bool,
     /// Blocked clients.
     pub(super) blocked: bool,
-    /// What saving costs while clients write.
+    /// True to measure saving under write load.
     pub(super) persistence: bool,
-    /// What replicas cost.
+    /// True to measure replication.
     pub(super) replication: bool,
-    /// How long clients wait that share a worker.
+    /// True to measure the latency of clients that share a worker.
     pub(super) latency: bool,
-    /// What a slow command costs others.
+    /// True to measure the effect of a slow command on other clients.
     pub(super) stall: bool,
-    /// What carrying a client to the primary costs, beside HAProxy.
+    /// True to measure forwarding to the primary, compared with HAProxy.
     pub(super) forward: bool,
-    /// What clients see while slots of a cluster move.
+    /// True to measure the effect of slot migration on clients.
     pub(super) resharding: bool,
     /// CPU time of idle nodes, and of a SET in a cluster.
     pub(super) cluster: bool,
-    /// What more workers cost.
+    /// True to measure the overhead of more workers.
     pub(super) workers: bool,
     /// JSON documents.
     pub(super) json: bool,
@@ -72,16 +72,16 @@ pub(super) struct Options {
     /// Vector sets.
     pub(super) vectors: bool,
     pub(super) search: bool,
-    /// What failover costs.
+    /// True to measure failover.
     pub(super) failover: bool,
-    /// How many faults of a kind.
+    /// Number of faults of each kind.
     pub(super) rounds: usize,
 }
 
-impl Options {
+impl BenchOptions {
     /// Reads the arguments.
-    pub(super) fn parse(arguments: &[String]) -> Result<Options> {
-        let mut options = Options {
+    pub(super) fn parse(arguments: &[String]) -> Result<BenchOptions> {
+        let mut options = BenchOptions {
             only: None,
             pipelines: vec![1, 16, 64],
             sizes: vec![16, 512, 16384],

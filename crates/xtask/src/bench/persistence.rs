@@ -1,9 +1,9 @@
 //! Persistence beside the peers: what saving costs while clients write.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::{Table, cell};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, cell};
+use super::server::{BenchServer, Contender};
 use anyhow::Result;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -19,23 +19,23 @@ const PIPELINE: u64 = 16;
 const WRITES_PER_SECOND: f64 = 100_000.0;
 /// Between two calls of the client whose waiting is measured.
 const PROBE_EVERY: Duration = Duration::from_micros(200);
-/// How long it is measured before the save.
+/// Duration of the baseline measurement before the save.
 const BEFORE: Duration = Duration::from_secs(3);
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     bgsave_under_load(options, contenders)
 }
 
 /// A folder for a server's files, removed when dropped.
-pub(super) struct Folder(PathBuf);
+pub(super) struct BenchDir(PathBuf);
 
-impl Folder {
-    pub(super) fn new(name: &str) -> Result<Folder> {
+impl BenchDir {
+    pub(super) fn new(name: &str) -> Result<BenchDir> {
         let path = std::env::temp_dir().join(format!("redoubt-bench-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path)?;
-        Ok(Folder(path))
+        Ok(BenchDir(path))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -43,14 +43,14 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for BenchDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
-/// What one save cost.
-struct Save {
+/// Duration, memory, latency and write throughput of one save.
+struct SaveCost {
     seconds: f64,
     /// Memory before, and at most during the save, bytes.
     memory: (f64, f64),
@@ -60,7 +60,7 @@ struct Save {
     writes: f64,
 }
 
-fn bgsave_under_load(options: &Options, contenders: &[Contender]) -> Result<()> {
+fn bgsave_under_load(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "BGSAVE of {} keys with values of {VALUE_BYTES} bytes, while {WRITERS} connections SET random ones of them \
          ({WRITES_PER_SECOND} per second at `-P {PIPELINE}`) and another one reads one at a time; both cores. Memory is \
@@ -68,17 +68,18 @@ fn bgsave_under_load(options: &Options, contenders: &[Contender]) -> Result<()> 
         options.keys
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut runs: Vec<Vec<Save>> = contenders.iter().map(|_| Vec::new()).collect();
+    let mut runs: Vec<Vec<SaveCost>> = contenders.iter().map(|_| Vec::new()).collect();
     for repeat in 0..options.repeats {
         for (contender, runs) in contenders.iter().zip(&mut runs) {
             eprintln!("bgsave {}: {}", repeat + 1, contender.name);
             runs.push(save_under_load(options, contender)?);
         }
     }
-    let middle =
-        |runs: &[Save], of: fn(&Save) -> f64| super::report::median(&runs.iter().map(of).collect::<Vec<_>>());
-    let mut table = Table::new(&["", ""], &names);
-    let mut row = |name: &str, unit: &str, of: fn(&Save) -> f64, compared: bool| {
+    let middle = |runs: &[SaveCost], of: fn(&SaveCost) -> f64| {
+        super::report::median(&runs.iter().map(of).collect::<Vec<_>>())
+    };
+    let mut table = MarkdownTable::new(&["", ""], &names);
+    let mut row = |name: &str, unit: &str, of: fn(&SaveCost) -> f64, compared: bool| {
         let all: Vec<f64> = runs.iter().map(|runs| middle(runs, of)).collect();
         let cells = all.iter().enumerate().map(|(index, value)| {
             cell(&format!("{value:.2}"), (compared && index > 0).then(|| all[0] / value))
@@ -95,17 +96,17 @@ fn bgsave_under_load(options: &Options, contenders: &[Contender]) -> Result<()> 
     Ok(())
 }
 
-fn save_under_load(options: &Options, contender: &Contender) -> Result<Save> {
-    let folder = Folder::new(contender.name)?;
+fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<SaveCost> {
+    let folder = BenchDir::new(contender.name)?;
     let path = folder.path().display().to_string();
     let threads: &[&str] = if contender.name == "redoubt" { &["--io-threads", "2"] } else { &[] };
     let settings: Vec<&str> = ["--dir", &path].iter().chain(threads).copied().collect();
     let server = contender.start_on(CORES, &settings)?;
     let keys = options.keys;
-    Link::open(server.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
+    BenchClient::open(server.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
     let (stop, saving) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = Stop(&stop);
+        let _stop = StopLoadGuard(&stop);
         let writers: Vec<_> = (0..WRITERS as u64)
             .map(|writer| {
                 let (stop, saving, port) = (&stop, &saving, server.port);
@@ -115,7 +116,7 @@ fn save_under_load(options: &Options, contender: &Contender) -> Result<Save> {
         let probe = scope.spawn(|| probe(server.port, keys, &stop, &saving));
         let watch = scope.spawn(|| watch(&server, &stop, &saving));
         std::thread::sleep(BEFORE);
-        let mut link = Link::open(server.port)?;
+        let mut link = BenchClient::open(server.port)?;
         saving.store(true, Relaxed);
         let started = Instant::now();
         link.call(&["BGSAVE"])?;
@@ -133,14 +134,14 @@ fn save_under_load(options: &Options, contender: &Contender) -> Result<Save> {
         }
         let status = link.call(&["INFO", "persistence"])?;
         anyhow::ensure!(status.contains("rdb_last_bgsave_status:ok"), "the save failed");
-        Ok(Save { seconds, memory, stall, writes: written as f64 / seconds })
+        Ok(SaveCost { seconds, memory, stall, writes: written as f64 / seconds })
     })
 }
 
-/// Tells the others to stop, however this ends.
-pub(super) struct Stop<'s>(pub(super) &'s AtomicBool);
+/// Stops the other threads when dropped.
+pub(super) struct StopLoadGuard<'s>(pub(super) &'s AtomicBool);
 
-impl Drop for Stop<'_> {
+impl Drop for StopLoadGuard<'_> {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
     }
@@ -164,7 +165,7 @@ pub(super) fn value(number: u64) -> String {
 
 /// Writes random keys at the pace given. The number of calls answered while saving.
 fn write(port: u16, keys: u64, writer: u64, stop: &AtomicBool, saving: &AtomicBool) -> Result<u64> {
-    let mut link = Link::open(port)?;
+    let mut link = BenchClient::open(port)?;
     let pace = Duration::from_secs_f64(WRITERS as f64 * PIPELINE as f64 / WRITES_PER_SECOND);
     let (mut next, mut state, mut answered) = (Instant::now(), writer + 1, 0);
     let (mut bytes, mut bulks) = (Vec::new(), Vec::new());
@@ -191,7 +192,7 @@ fn write(port: u16, keys: u64, writer: u64, stop: &AtomicBool, saving: &AtomicBo
 
 /// Reads a key at a time; the longest wait before and while saving, milliseconds.
 pub(super) fn probe(port: u16, keys: u64, stop: &AtomicBool, saving: &AtomicBool) -> Result<(f64, f64)> {
-    let mut link = Link::open(port)?;
+    let mut link = BenchClient::open(port)?;
     let (mut before, mut meanwhile, mut state) = (Duration::ZERO, Duration::ZERO, 7u64);
     while !stop.load(Relaxed) {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -206,7 +207,7 @@ pub(super) fn probe(port: u16, keys: u64, stop: &AtomicBool, saving: &AtomicBool
 }
 
 /// Memory before saving and at most meanwhile, bytes.
-pub(super) fn watch(server: &Running, stop: &AtomicBool, saving: &AtomicBool) -> Result<(f64, f64)> {
+pub(super) fn watch(server: &BenchServer, stop: &AtomicBool, saving: &AtomicBool) -> Result<(f64, f64)> {
     let (mut before, mut most) = (0.0, 0.0f64);
     while !stop.load(Relaxed) {
         let now = server.proportional_bytes()?;

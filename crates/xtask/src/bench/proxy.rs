@@ -7,24 +7,24 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A link between two servers that can be cut. Its thread ends with the process.
-pub(super) struct Proxy {
+pub(super) struct CuttableProxy {
     pub(super) port: u16,
-    state: Arc<State>,
+    state: Arc<CuttableState>,
 }
 
 #[derive(Default)]
-struct State {
+struct CuttableState {
     cut: AtomicBool,
     /// Both ends of what it passes on.
     open: Mutex<Vec<TcpStream>>,
 }
 
-impl Proxy {
-    /// One that passes connections on to this port.
-    pub(super) fn new(to: u16) -> Result<Proxy> {
+impl CuttableProxy {
+    /// Starts a proxy to this port.
+    pub(super) fn new(to: u16) -> Result<CuttableProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
-        let state = Arc::new(State::default());
+        let state = Arc::new(CuttableState::default());
         let own = Arc::clone(&state);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -34,7 +34,7 @@ impl Proxy {
                 }
             }
         });
-        Ok(Proxy { port, state })
+        Ok(CuttableProxy { port, state })
     }
 
     /// Ends all connections, and takes none for this time.
@@ -48,7 +48,7 @@ impl Proxy {
     }
 }
 
-fn pass(state: &State, from: TcpStream, to: u16) -> Result<()> {
+fn pass(state: &CuttableState, from: TcpStream, to: u16) -> Result<()> {
     let to = TcpStream::connect((Ipv4Addr::LOCALHOST, to))?;
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;

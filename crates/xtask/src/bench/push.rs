@@ -4,10 +4,10 @@
 //! The load comes from this process, in rounds: every connection sends a batch, then every one reads its replies, and
 //! every subscriber its messages. So no server is measured with messages still to be delivered.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::{Table, cell, median};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, cell, median};
+use super::server::{BenchServer, Contender};
 use super::speed::knows;
 use anyhow::Result;
 use std::time::Instant;
@@ -19,8 +19,8 @@ const KEYS: u64 = 1000;
 /// Places in the geo set.
 const PLACES: u64 = 10_000;
 
-/// What the connections of a round do.
-pub(super) enum Shape {
+/// The traffic that the connections of a round send.
+pub(super) enum TrafficPattern {
     /// The call of a number.
     Calls(fn(u64) -> Vec<String>),
     /// XREADGROUP of one new entry, and its XACK.
@@ -29,14 +29,14 @@ pub(super) enum Shape {
     Publish(usize, usize),
 }
 
-/// Requests of one kind.
+/// One workload of the benchmark of push messages.
 pub(super) struct Workload {
     pub(super) name: &'static str,
     /// The command it needs.
     pub(super) command: &'static str,
-    pub(super) shape: Shape,
+    pub(super) shape: TrafficPattern,
     /// Fills an empty server for that many requests.
-    pub(super) prepare: fn(&mut Link, u64) -> Result<()>,
+    pub(super) prepare: fn(&mut BenchClient, u64) -> Result<()>,
     /// Requests relative to the usual number.
     pub(super) weight: f64,
 }
@@ -45,14 +45,16 @@ const WORKLOADS: &[Workload] = &[
     Workload {
         name: "xadd",
         command: "xadd",
-        shape: Shape::Calls(|number| words(&["XADD", &key("stream", number), "*", "field", "value"])),
+        shape: TrafficPattern::Calls(|number| {
+            words(&["XADD", &key("stream", number), "*", "field", "value"])
+        }),
         prepare: |_, _| Ok(()),
         weight: 1.0,
     },
     Workload {
         name: "xreadgroup+xack",
         command: "xreadgroup",
-        shape: Shape::Group,
+        shape: TrafficPattern::Group,
         prepare: |link, requests| {
             link.fill(requests / 2, |_| words(&["XADD", "stream", "*", "field", "value"]))?;
             link.call(&["XGROUP", "CREATE", "stream", "group", "0"]).map(drop)
@@ -62,7 +64,7 @@ const WORKLOADS: &[Workload] = &[
     Workload {
         name: "geosearch",
         command: "geosearch",
-        shape: Shape::Calls(|number| {
+        shape: TrafficPattern::Calls(|number| {
             let (longitude, latitude) = place(number * 7);
             words(&[
                 "GEOSEARCH",
@@ -89,7 +91,7 @@ const WORKLOADS: &[Workload] = &[
     Workload {
         name: "hexpire",
         command: "hexpire",
-        shape: Shape::Calls(|number| {
+        shape: TrafficPattern::Calls(|number| {
             let field = format!("field:{:02}", number / KEYS % 50);
             words(&["HEXPIRE", &key("hash", number), "1000", "FIELDS", "1", &field])
         }),
@@ -112,7 +114,7 @@ const fn publish(name: &'static str, subscribers: usize, others: usize, weight: 
     Workload {
         name,
         command: "publish",
-        shape: Shape::Publish(subscribers, others),
+        shape: TrafficPattern::Publish(subscribers, others),
         prepare: |_, _| Ok(()),
         weight,
     }
@@ -134,27 +136,27 @@ fn place(number: u64) -> (String, String) {
 
 /// Measurements of one server, one entry per repeat.
 #[derive(Default)]
-struct Samples {
+struct PushSamples {
     rate: Vec<f64>,
     cpu_us: Vec<f64>,
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     compare(options, "Streams, geo, field expiry and push", WORKLOADS, &servers)
 }
 
 /// Measures these requests and prints a table.
 pub(super) fn compare(
-    options: &Options,
+    options: &BenchOptions,
     title: &str,
     workloads: &[Workload],
-    servers: &[Running],
+    servers: &[BenchServer],
 ) -> Result<()> {
     println!("{title}, {CONNECTIONS} connections, median of {}:\n", options.repeats);
     let mut table =
-        Table::new(&["test", "-P"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
+        MarkdownTable::new(&["test", "-P"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
     for &pipeline in &options.pipelines {
         for workload in workloads.iter().filter(|workload| chosen(options, workload)) {
             let known = servers.iter().map(|server| knows(server, workload.command));
@@ -163,7 +165,7 @@ pub(super) fn compare(
                 eprintln!("{} is skipped: ours does not know {}", workload.name, workload.command);
                 continue;
             }
-            let mut samples: Vec<Samples> = servers.iter().map(|_| Samples::default()).collect();
+            let mut samples: Vec<PushSamples> = servers.iter().map(|_| PushSamples::default()).collect();
             for _ in 0..options.repeats {
                 for ((server, samples), _) in
                     servers.iter().zip(&mut samples).zip(&known).filter(|(_, known)| **known)
@@ -179,25 +181,26 @@ pub(super) fn compare(
     Ok(())
 }
 
-fn chosen(options: &Options, workload: &Workload) -> bool {
+fn chosen(options: &BenchOptions, workload: &Workload) -> bool {
     options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == workload.name))
 }
 
 fn measure(
     workload: &Workload,
-    server: &Running,
+    server: &BenchServer,
     pipeline: u64,
     scale: f64,
-    samples: &mut Samples,
+    samples: &mut PushSamples,
 ) -> Result<()> {
     let base = if pipeline < 4 { 100_000.0 } else { 400_000.0 };
-    let round = CONNECTIONS as u64 * pipeline * if matches!(workload.shape, Shape::Group) { 2 } else { 1 };
+    let round =
+        CONNECTIONS as u64 * pipeline * if matches!(workload.shape, TrafficPattern::Group) { 2 } else { 1 };
     let rounds = ((base * workload.weight * scale) as u64).div_ceil(round).max(3);
     let requests = rounds * round;
-    let mut main = Link::open(server.port)?;
+    let mut main = BenchClient::open(server.port)?;
     main.call(&["FLUSHALL"])?;
     (workload.prepare)(&mut main, requests)?;
-    let mut load = Load::open(server.port, workload, pipeline)?;
+    let mut load = PushLoad::open(server.port, workload, pipeline)?;
     let before = server.cpu_us()?;
     let started = Instant::now();
     for _ in 0..rounds {
@@ -209,13 +212,13 @@ fn measure(
 }
 
 /// The connections of one measurement.
-struct Load<'w> {
+struct PushLoad<'w> {
     workload: &'w Workload,
     pipeline: u64,
-    senders: Vec<Link>,
-    subscribers: Vec<Link>,
+    senders: Vec<BenchClient>,
+    subscribers: Vec<BenchClient>,
     /// Subscribers of other channels.
-    _others: Vec<Link>,
+    _others: Vec<BenchClient>,
     /// Calls so far.
     number: u64,
     bytes: Vec<u8>,
@@ -227,24 +230,25 @@ const CHANNELS_EACH: usize = 100;
 const CHANNEL: &str = "channel";
 const MESSAGE: &str = "sixteen bytes of";
 
-impl<'w> Load<'w> {
-    fn open(port: u16, workload: &'w Workload, pipeline: u64) -> Result<Load<'w>> {
-        let senders = (0..CONNECTIONS).map(|_| Link::open(port)).collect::<Result<_>>()?;
+impl<'w> PushLoad<'w> {
+    fn open(port: u16, workload: &'w Workload, pipeline: u64) -> Result<PushLoad<'w>> {
+        let senders = (0..CONNECTIONS).map(|_| BenchClient::open(port)).collect::<Result<_>>()?;
         let (count, others) = match workload.shape {
-            Shape::Publish(count, others) => (count, others),
+            TrafficPattern::Publish(count, others) => (count, others),
             _ => (0, 0),
         };
-        let mut subscribers: Vec<Link> = (0..count).map(|_| Link::open(port)).collect::<Result<_>>()?;
+        let mut subscribers: Vec<BenchClient> =
+            (0..count).map(|_| BenchClient::open(port)).collect::<Result<_>>()?;
         let mut bulks = Vec::new();
         for subscriber in &mut subscribers {
             subscribe(subscriber, CHANNEL, &mut bulks)?;
         }
-        let mut elsewhere: Vec<Link> =
-            (0..others.div_ceil(CHANNELS_EACH)).map(|_| Link::open(port)).collect::<Result<_>>()?;
+        let mut elsewhere: Vec<BenchClient> =
+            (0..others.div_ceil(CHANNELS_EACH)).map(|_| BenchClient::open(port)).collect::<Result<_>>()?;
         for number in 0..others {
             subscribe(&mut elsewhere[number / CHANNELS_EACH], &format!("other:{number}"), &mut bulks)?;
         }
-        Ok(Load {
+        Ok(PushLoad {
             workload,
             pipeline,
             senders,
@@ -258,8 +262,8 @@ impl<'w> Load<'w> {
 
     fn round(&mut self) -> Result<()> {
         match self.workload.shape {
-            Shape::Calls(call) => self.exchange(|number, _| call(number)),
-            Shape::Group => {
+            TrafficPattern::Calls(call) => self.exchange(|number, _| call(number)),
+            TrafficPattern::Group => {
                 self.exchange(|_, _| {
                     words(&["XREADGROUP", "GROUP", "group", "me", "COUNT", "1", "STREAMS", "stream", ">"])
                 })?;
@@ -267,7 +271,7 @@ impl<'w> Load<'w> {
                 let ids: Vec<String> = self.bulks.iter().skip(1).step_by(4).cloned().collect();
                 self.exchange(|_, place| words(&["XACK", "stream", "group", &ids[place]]))
             }
-            Shape::Publish(..) => {
+            TrafficPattern::Publish(..) => {
                 self.exchange(|_, _| words(&["PUBLISH", CHANNEL, MESSAGE]))?;
                 let mut frame = Vec::new();
                 encode(&mut frame, &["message", CHANNEL, MESSAGE]);
@@ -300,16 +304,16 @@ impl<'w> Load<'w> {
     }
 }
 
-fn subscribe(link: &mut Link, channel: &str, bulks: &mut Vec<String>) -> Result<()> {
+fn subscribe(link: &mut BenchClient, channel: &str, bulks: &mut Vec<String>) -> Result<()> {
     let mut bytes = Vec::new();
     encode(&mut bytes, &["SUBSCRIBE", channel]);
     link.send(&bytes)?;
     link.reply(bulks)
 }
 
-fn cells(samples: &[Samples]) -> Vec<String> {
+fn cells(samples: &[PushSamples]) -> Vec<String> {
     let ours = median(&samples[0].cpu_us);
-    let text = |(index, samples): (usize, &Samples)| {
+    let text = |(index, samples): (usize, &PushSamples)| {
         if samples.rate.is_empty() {
             return "-".to_string();
         }

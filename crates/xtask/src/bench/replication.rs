@@ -2,12 +2,12 @@
 //!
 //! Both ends are the same program. A section is a function that prints one table; `run` lists them.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::persistence::{CORES, Folder, Stop, key, probe, value, watch};
-use super::report::{Table, cell, median};
-use super::server::{Contender, Running};
-use super::{LOAD_CORE, SERVER_CORE, proxy::Proxy};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::persistence::{BenchDir, CORES, StopLoadGuard, key, probe, value, watch};
+use super::report::{MarkdownTable, cell, median};
+use super::server::{BenchServer, Contender};
+use super::{LOAD_CORE, SERVER_CORE, proxy::CuttableProxy};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
 use std::process::Command;
@@ -18,32 +18,32 @@ use std::time::{Duration, Instant};
 const REQUESTS: f64 = 3_000_000.0;
 /// Keys of a full sync, before `--scale`: with their names and values about 1 GB.
 const FULL_KEYS: f64 = 8_000_000.0;
-/// How long the link is cut.
+/// Duration of the link outage.
 const CUT: Duration = Duration::from_secs(2);
-/// How long a replica may take to catch up.
+/// Timeout for a replica to catch up.
 const PATIENCE: Duration = Duration::from_secs(300);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// Measures and prints the tables.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     under_load(options, contenders)?;
     full_syncs(options, contenders)?;
     cuts(contenders)
 }
 
 /// Figures by contender, of which the tables show medians.
-struct Figures<'c> {
+struct ReplicationResults<'c> {
     names: Vec<&'c str>,
     runs: Vec<Vec<Vec<f64>>>,
 }
 
-impl<'c> Figures<'c> {
+impl<'c> ReplicationResults<'c> {
     fn collect(
         repeats: usize,
         contenders: &'c [Contender],
         what: &str,
         measure: impl Fn(&Contender) -> Result<Vec<f64>>,
-    ) -> Result<Figures<'c>> {
+    ) -> Result<ReplicationResults<'c>> {
         let mut runs = vec![Vec::new(); contenders.len()];
         for repeat in 0..repeats {
             for (contender, runs) in contenders.iter().zip(&mut runs) {
@@ -51,12 +51,12 @@ impl<'c> Figures<'c> {
                 runs.push(measure(contender)?);
             }
         }
-        Ok(Figures { names: contenders.iter().map(|contender| contender.name).collect(), runs })
+        Ok(ReplicationResults { names: contenders.iter().map(|contender| contender.name).collect(), runs })
     }
 
     /// Prints a row for each name and unit; those that are `compared` show what ours is relative to the others.
     fn print(&self, rows: &[(&str, &str, bool)]) {
-        let mut table = Table::new(&["", ""], &self.names);
+        let mut table = MarkdownTable::new(&["", ""], &self.names);
         for (index, (name, unit, compared)) in rows.iter().enumerate() {
             let middle =
                 |runs: &Vec<Vec<f64>>| median(&runs.iter().map(|run| run[index]).collect::<Vec<_>>());
@@ -70,7 +70,7 @@ impl<'c> Figures<'c> {
     }
 }
 
-fn under_load(options: &Options, contenders: &[Contender]) -> Result<()> {
+fn under_load(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let requests = (REQUESTS * options.scale).max(1000.0) as u64;
     println!(
         "One replica, {requests} SET of random ones of {} keys at `-P 16`, 50 connections; the primary on a core of its \
@@ -78,7 +78,7 @@ fn under_load(options: &Options, contenders: &[Contender]) -> Result<()> {
         options.keys,
         LOOK_EVERY.as_millis()
     );
-    let figures = Figures::collect(options.repeats, contenders, "load", |contender| {
+    let figures = ReplicationResults::collect(options.repeats, contenders, "load", |contender| {
         load(contender, requests, options.keys)
     })?;
     figures.print(&[
@@ -93,7 +93,7 @@ fn under_load(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 fn load(contender: &Contender, requests: u64, keys: u64) -> Result<Vec<f64>> {
-    let folder = Folder::new("replicas")?;
+    let folder = BenchDir::new("replicas")?;
     let primary = start(contender, SERVER_CORE, &folder, &[])?;
     let benchmark = || {
         let (port, count, keys) = (primary.port.to_string(), requests.to_string(), keys.to_string());
@@ -110,7 +110,7 @@ fn load(contender: &Contender, requests: u64, keys: u64) -> Result<Vec<f64>> {
     let (on_primary, on_replica) = (primary.cpu_us()?, replica.cpu_us()?);
     let stop = AtomicBool::new(false);
     let (seconds, lags) = std::thread::scope(|scope| -> Result<(f64, Vec<f64>)> {
-        let _stop = Stop(&stop);
+        let _stop = StopLoadGuard(&stop);
         let lags = scope.spawn(|| lags(&primary, &replica, &stop));
         let started = Instant::now();
         benchmark()?;
@@ -129,9 +129,9 @@ fn load(contender: &Contender, requests: u64, keys: u64) -> Result<Vec<f64>> {
     ])
 }
 
-/// How long the replica took each time to get where the primary was, milliseconds.
-fn lags(primary: &Running, replica: &Running, stop: &AtomicBool) -> Result<Vec<f64>> {
-    let (mut here, mut there) = (Link::open(primary.port)?, Link::open(replica.port)?);
+/// Returns samples of the time that the replica takes to reach the primary's offset, in milliseconds.
+fn lags(primary: &BenchServer, replica: &BenchServer, stop: &AtomicBool) -> Result<Vec<f64>> {
+    let (mut here, mut there) = (BenchClient::open(primary.port)?, BenchClient::open(replica.port)?);
     let mut lags = Vec::new();
     while !stop.load(Relaxed) {
         let wanted = offset(&mut here)?;
@@ -145,13 +145,13 @@ fn lags(primary: &Running, replica: &Running, stop: &AtomicBool) -> Result<Vec<f
     Ok(lags)
 }
 
-fn full_syncs(options: &Options, contenders: &[Contender]) -> Result<()> {
+fn full_syncs(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let keys = (FULL_KEYS * options.scale).max(1000.0) as u64;
     println!(
         "Full sync of {keys} keys with values of 100 bytes to one replica, and to three that join at once, with the default \
          settings, while a client reads one key at a time; both cores. Memory is PSS, children included.\n"
     );
-    let figures = Figures::collect(options.repeats, contenders, "full sync", |contender| {
+    let figures = ReplicationResults::collect(options.repeats, contenders, "full sync", |contender| {
         let mut figures = full_sync(contender, keys, 1)?;
         figures.extend(full_sync(contender, keys, 3)?);
         Ok(figures)
@@ -175,13 +175,13 @@ fn full_syncs(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 fn full_sync(contender: &Contender, keys: u64, count: usize) -> Result<Vec<f64>> {
-    let folder = Folder::new("replicas")?;
+    let folder = BenchDir::new("replicas")?;
     let primary = start(contender, CORES, &folder, &[])?;
-    Link::open(primary.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
+    BenchClient::open(primary.port)?.fill(keys, |number| vec!["SET".into(), key(number), value(number)])?;
     let replicas = (0..count).map(|_| start(contender, CORES, &folder, &[])).collect::<Result<Vec<_>>>()?;
     let (stop, syncing) = (AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let _stop = Stop(&stop);
+        let _stop = StopLoadGuard(&stop);
         let probe = scope.spawn(|| probe(primary.port, keys, &stop, &syncing));
         let watch = scope.spawn(|| watch(&primary, &stop, &syncing));
         std::thread::sleep(Duration::from_secs(1));
@@ -200,16 +200,16 @@ fn full_sync(contender: &Contender, keys: u64, count: usize) -> Result<Vec<f64>>
         stop.store(true, Relaxed);
         let stall = probe.join().expect("the prober does not panic")?;
         let memory = watch.join().expect("the watcher does not panic")?;
-        let expected = Link::open(primary.port)?.call(&["DBSIZE"])?;
+        let expected = BenchClient::open(primary.port)?.call(&["DBSIZE"])?;
         for replica in &replicas {
-            let size = Link::open(replica.port)?.call(&["DBSIZE"])?;
+            let size = BenchClient::open(replica.port)?.call(&["DBSIZE"])?;
             anyhow::ensure!(size == expected, "a replica has {size} keys in place of {expected}");
         }
         Ok(vec![seconds, cpu, (memory.1 / memory.0 - 1.0) * 100.0, stall.0, stall.1])
     })
 }
 
-/// What becomes of a replica whose link is cut, by how much is written meanwhile and how long the backlog is.
+/// Measures a replica's recovery from a link outage, by write rate and backlog size.
 fn cuts(contenders: &[Contender]) -> Result<()> {
     println!(
         "A link that is cut for {} s while one connection writes values of 100 bytes at this pace: how the replica goes on, and \
@@ -217,7 +217,7 @@ fn cuts(contenders: &[Contender]) -> Result<()> {
         CUT.as_secs()
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["SET per second", "repl-backlog-size"], &names);
+    let mut table = MarkdownTable::new(&["SET per second", "repl-backlog-size"], &names);
     for (pace, backlog) in [(2_000, "1mb"), (20_000, "16mb"), (50_000, "64mb")] {
         let mut cells = Vec::new();
         for contender in contenders {
@@ -233,21 +233,21 @@ fn cuts(contenders: &[Contender]) -> Result<()> {
 
 fn cut(contender: &Contender, pace: u64, backlog: &str) -> Result<(&'static str, f64)> {
     let settings = ["--repl-diskless-sync-delay", "0", "--repl-backlog-size", backlog];
-    let folder = Folder::new("replicas")?;
+    let folder = BenchDir::new("replicas")?;
     let primary = start(contender, CORES, &folder, &settings)?;
     let replica = start(contender, CORES, &folder, &settings)?;
-    let proxy = Proxy::new(primary.port)?;
+    let proxy = CuttableProxy::new(primary.port)?;
     follow(&replica, proxy.port)?;
     await_equal(&primary, &replica)?;
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let _stop = Stop(&stop);
+        let _stop = StopLoadGuard(&stop);
         let writer = scope.spawn(|| write_at(primary.port, pace, &stop));
         std::thread::sleep(Duration::from_secs(1));
-        let mut here = Link::open(primary.port)?;
+        let mut here = BenchClient::open(primary.port)?;
         let fulls = number(&mut here, "stats", "sync_full")?;
         proxy.cut(CUT);
-        let (started, mut there) = (Instant::now(), Link::open(replica.port)?);
+        let (started, mut there) = (Instant::now(), BenchClient::open(replica.port)?);
         while !there.call(&["INFO", "replication"])?.contains("master_link_status:up")
             || offset(&mut there)? + 100_000 < offset(&mut here)?
         {
@@ -265,7 +265,7 @@ fn cut(contender: &Contender, pace: u64, backlog: &str) -> Result<(&'static str,
 
 fn write_at(port: u16, pace: u64, stop: &AtomicBool) -> Result<()> {
     const TURNS: u64 = 100;
-    let mut link = Link::open(port)?;
+    let mut link = BenchClient::open(port)?;
     let (mut next, mut number, mut bulks) = (Instant::now(), 0, Vec::new());
     while !stop.load(Relaxed) {
         let mut bytes = Vec::new();
@@ -284,19 +284,19 @@ fn write_at(port: u16, pace: u64, stop: &AtomicBool) -> Result<()> {
 }
 
 /// Starts a server with files in a folder that goes with the measurement: replicas of Redis keep what they are sent.
-fn start(contender: &Contender, cores: &str, folder: &Folder, settings: &[&str]) -> Result<Running> {
+fn start(contender: &Contender, cores: &str, folder: &BenchDir, settings: &[&str]) -> Result<BenchServer> {
     let path = folder.path().display().to_string();
     let all: Vec<&str> = ["--dir", path.as_str()].iter().chain(settings).copied().collect();
     contender.start_on(cores, &all)
 }
 
-fn follow(replica: &Running, port: u16) -> Result<()> {
-    Link::open(replica.port)?.call(&["REPLICAOF", "127.0.0.1", &port.to_string()]).map(drop)
+fn follow(replica: &BenchServer, port: u16) -> Result<()> {
+    BenchClient::open(replica.port)?.call(&["REPLICAOF", "127.0.0.1", &port.to_string()]).map(drop)
 }
 
 /// Waits until the replica has everything.
-fn await_equal(primary: &Running, replica: &Running) -> Result<()> {
-    let (mut here, mut there) = (Link::open(primary.port)?, Link::open(replica.port)?);
+fn await_equal(primary: &BenchServer, replica: &BenchServer) -> Result<()> {
+    let (mut here, mut there) = (BenchClient::open(primary.port)?, BenchClient::open(replica.port)?);
     let deadline = Instant::now() + PATIENCE;
     loop {
         let up = there.call(&["INFO", "replication"])?.contains("master_link_status:up");
@@ -310,11 +310,11 @@ fn await_equal(primary: &Running, replica: &Running) -> Result<()> {
     }
 }
 
-fn offset(link: &mut Link) -> Result<u64> {
+fn offset(link: &mut BenchClient) -> Result<u64> {
     number(link, "replication", "master_repl_offset")
 }
 
-fn number(link: &mut Link, section: &str, name: &str) -> Result<u64> {
+fn number(link: &mut BenchClient, section: &str, name: &str) -> Result<u64> {
     let info = link.call(&["INFO", section])?;
     let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     value.with_context(|| format!("no {name}"))?.trim().parse().context("a number")

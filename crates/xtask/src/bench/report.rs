@@ -3,15 +3,15 @@
 use std::fmt;
 
 /// A table with one column per server after the leading ones.
-pub(super) struct Table {
+pub(super) struct MarkdownTable {
     lines: Vec<String>,
 }
 
-impl Table {
-    pub(super) fn new(leading: &[&str], servers: &[&str]) -> Table {
+impl MarkdownTable {
+    pub(super) fn new(leading: &[&str], servers: &[&str]) -> MarkdownTable {
         let titles: Vec<&str> = leading.iter().chain(servers).copied().collect();
         let rule = vec!["---"; titles.len()];
-        Table { lines: vec![format!("| {} |", titles.join(" | ")), format!("|{}|", rule.join("|"))] }
+        MarkdownTable { lines: vec![format!("| {} |", titles.join(" | ")), format!("|{}|", rule.join("|"))] }
     }
 
     pub(super) fn row(&mut self, leading: &[String], cells: &[String]) {
@@ -20,7 +20,7 @@ impl Table {
     }
 }
 
-impl fmt::Display for Table {
+impl fmt::Display for MarkdownTable {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.lines.iter().try_for_each(|line| writeln!(out, "{line}"))
     }

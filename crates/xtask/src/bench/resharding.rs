@@ -1,9 +1,9 @@
-//! What a client sees while a quarter of a cluster's slots moves to another node, and how long that takes.
+//! Benchmark of moving a quarter of a cluster's slots to another node: its duration and its effect on a client.
 
-use super::link::Link;
-use super::options::Options;
-use super::report::Table;
-use super::server::{Contender, Running};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::report::MarkdownTable;
+use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
 use std::fs;
@@ -16,44 +16,44 @@ use std::time::{Duration, Instant};
 const SLOTS: u64 = 16384;
 /// Slots from 0 to here move; the first node has as many again.
 const MOVED: u64 = SLOTS / 4;
-/// How long nodes may take to agree on something.
+/// Timeout for the nodes to agree on a change.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Two nodes that have half of the slots each.
-struct Cluster {
-    nodes: [Running; 2],
+struct BenchCluster {
+    nodes: [BenchServer; 2],
     ids: [String; 2],
-    _folder: Folder,
+    _folder: ClusterDir,
 }
 
 /// The nodes' files, removed at the end.
-pub(super) struct Folder(pub(super) PathBuf);
+pub(super) struct ClusterDir(pub(super) PathBuf);
 
-impl Folder {
+impl ClusterDir {
     /// Returns a new path in the folder of temporary files.
-    pub(super) fn new() -> Folder {
-        Folder(std::env::temp_dir().join(format!("redoubt-bench-{}", fresh())))
+    pub(super) fn new() -> ClusterDir {
+        ClusterDir(std::env::temp_dir().join(format!("redoubt-bench-{}", fresh())))
     }
 }
 
-impl Drop for Folder {
+impl Drop for ClusterDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// How slots are moved.
+/// The method by which slots are moved.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum ReshardMethod {
     /// `redis-cli --cluster reshard`.
     Tool,
     /// CLUSTER MIGRATESLOTS.
     Whole,
 }
 
-/// What a client saw.
+/// A client's counts of calls, redirects and errors, and its highest latency.
 #[derive(Default)]
-struct Seen {
+struct ReshardStats {
     calls: u64,
     redirected: u64,
     errors: u64,
@@ -61,21 +61,25 @@ struct Seen {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "A quarter of {} keys of 64 bytes moves while a client writes them, one after the other:\n",
         options.keys
     );
     let columns = ["seconds", "calls", "longest wait, ms", "redirected", "errors"];
-    let mut table = Table::new(&["server", "moved by"], &columns);
+    let mut table = MarkdownTable::new(&["server", "moved by"], &columns);
     for contender in contenders {
-        for way in [Way::Tool, Way::Whole] {
-            if way == Way::Whole && contender.name.starts_with("redis") {
+        for way in [ReshardMethod::Tool, ReshardMethod::Whole] {
+            if way == ReshardMethod::Whole && contender.name.starts_with("redis") {
                 continue;
             }
             eprintln!("resharding: {}", contender.name);
             let (took, seen) = measure(options, contender, way)?;
-            let name = if way == Way::Tool { "redis-cli --cluster reshard" } else { "CLUSTER MIGRATESLOTS" };
+            let name = if way == ReshardMethod::Tool {
+                "redis-cli --cluster reshard"
+            } else {
+                "CLUSTER MIGRATESLOTS"
+            };
             let cells = [
                 format!("{:.1}", took.as_secs_f64()),
                 seen.calls.to_string(),
@@ -90,8 +94,12 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
     Ok(())
 }
 
-fn measure(options: &Options, contender: &Contender, way: Way) -> Result<(Duration, Seen)> {
-    let mut cluster = Cluster::start(contender)?;
+fn measure(
+    options: &BenchOptions,
+    contender: &Contender,
+    way: ReshardMethod,
+) -> Result<(Duration, ReshardStats)> {
+    let mut cluster = BenchCluster::start(contender)?;
     cluster.fill(options.keys)?;
     let stop = AtomicBool::new(false);
     let ports = cluster.nodes.each_ref().map(|node| node.port);
@@ -108,20 +116,20 @@ fn measure(options: &Options, contender: &Contender, way: Way) -> Result<(Durati
     })
 }
 
-impl Cluster {
-    fn start(contender: &Contender) -> Result<Cluster> {
-        let folder = Folder::new();
-        let start = |core: &str| -> Result<Running> {
+impl BenchCluster {
+    fn start(contender: &Contender) -> Result<BenchCluster> {
+        let folder = ClusterDir::new();
+        let start = |core: &str| -> Result<BenchServer> {
             let own = folder.0.join(core);
             fs::create_dir_all(&own)?;
             let settings =
                 ["--cluster-enabled", "yes", "--dir", own.to_str().context("a path that is text")?];
             let node = contender.start_at(free_port()?, core, &settings)?;
-            eventually(|| Link::open(node.port)?.call(&["PING"]))?;
+            eventually(|| BenchClient::open(node.port)?.call(&["PING"]))?;
             Ok(node)
         };
         let nodes = [start("0")?, start("1")?];
-        let mut links = [Link::open(nodes[0].port)?, Link::open(nodes[1].port)?];
+        let mut links = [BenchClient::open(nodes[0].port)?, BenchClient::open(nodes[1].port)?];
         let half = (SLOTS / 2).to_string();
         let ranges = [["0".to_owned(), (SLOTS / 2 - 1).to_string()], [half, (SLOTS - 1).to_string()]];
         for (link, [first, last]) in links.iter_mut().zip(&ranges) {
@@ -136,13 +144,13 @@ impl Cluster {
             })?;
         }
         let ids = [links[0].call(&["CLUSTER", "MYID"])?, links[1].call(&["CLUSTER", "MYID"])?];
-        Ok(Cluster { nodes, ids, _folder: folder })
+        Ok(BenchCluster { nodes, ids, _folder: folder })
     }
 
     fn fill(&mut self, keys: u64) -> Result<()> {
         for (at, node) in self.nodes.iter().enumerate() {
             let own: Vec<u64> = (0..keys).filter(|key| home(&name(*key)) == at).collect();
-            Link::open(node.port)?.fill(own.len() as u64, |number| {
+            BenchClient::open(node.port)?.fill(own.len() as u64, |number| {
                 vec!["SET".into(), name(own[number as usize]), "x".repeat(64)]
             })?;
         }
@@ -150,9 +158,9 @@ impl Cluster {
     }
 
     /// Moves the first quarter of the slots to the other node.
-    fn reshard(&self, way: Way) -> Result<()> {
+    fn reshard(&self, way: ReshardMethod) -> Result<()> {
         let [from, to] = &self.ids;
-        if way == Way::Tool {
+        if way == ReshardMethod::Tool {
             let address = format!("127.0.0.1:{}", self.nodes[0].port);
             let slots = MOVED.to_string();
             output(
@@ -162,7 +170,7 @@ impl Cluster {
             )?;
             return Ok(());
         }
-        let mut link = Link::open(self.nodes[0].port)?;
+        let mut link = BenchClient::open(self.nodes[0].port)?;
         let last = (MOVED - 1).to_string();
         link.call(&["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", &last, "NODE", to])?;
         loop {
@@ -214,17 +222,17 @@ fn slot(key: &str) -> u64 {
     u64::from(crc16::State::<crc16::XMODEM>::calculate(key.as_bytes())) % SLOTS
 }
 
-/// Which node has the key at the beginning.
+/// Returns the node that owns the key at the start.
 fn home(key: &str) -> usize {
     usize::from(slot(key) >= SLOTS / 2)
 }
 
 /// Writes keys of the slots that move, as a client of a cluster does.
-fn write(ports: [u16; 2], keys: u64, stop: &AtomicBool) -> Result<Seen> {
-    let mut links = [Link::open(ports[0])?, Link::open(ports[1])?];
+fn write(ports: [u16; 2], keys: u64, stop: &AtomicBool) -> Result<ReshardStats> {
+    let mut links = [BenchClient::open(ports[0])?, BenchClient::open(ports[1])?];
     let moving: Vec<String> = (0..keys).map(name).filter(|key| slot(key) < MOVED).collect();
     let mut owners = vec![0; MOVED as usize];
-    let mut seen = Seen::default();
+    let mut seen = ReshardStats::default();
     for key in moving.iter().cycle() {
         if stop.load(Relaxed) {
             break;

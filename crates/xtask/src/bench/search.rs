@@ -1,11 +1,11 @@
 //! Search indexes: CPU per write and per query, bytes per document, recall, and the time from a start to the first answer.
 
 use super::SERVER_CORE;
-use super::link::{Link, encode_bytes};
-use super::options::Options;
-use super::report::{Table, row};
-use super::server::{Contender, Running};
-use super::vectors::{COMPARED, Data, NEAREST, blob};
+use super::link::{BenchClient, encode_bytes};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, row};
+use super::server::{BenchServer, Contender};
+use super::vectors::{COMPARED, NEAREST, VectorDataset, blob};
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ const DOCUMENTS_MAX: u64 = 100_000;
 /// Names and values of the figures of one server.
 type NamedFigures = Vec<(String, f64)>;
 
-fn fill(link: &mut Link, data: &Data) -> Result<()> {
+fn fill(link: &mut BenchClient, data: &VectorDataset) -> Result<()> {
     let (mut rng, mut numbers) = (fastrand::Rng::with_seed(1), 0..);
     for vectors in data.elements.chunks(16) {
         let mut calls = Vec::new();
@@ -35,8 +35,13 @@ fn fill(link: &mut Link, data: &Data) -> Result<()> {
 }
 
 /// Runs a query with each of these vectors. Returns the CPU time of one, and the share of the true neighbours that were found.
-fn search(server: &Running, query: &str, vectors: &[Vec<f32>], truth: &[Vec<usize>]) -> Result<(f64, f64)> {
-    let (mut link, before, mut found) = (Link::open(server.port)?, server.cpu_us()?, 0);
+fn search(
+    server: &BenchServer,
+    query: &str,
+    vectors: &[Vec<f32>],
+    truth: &[Vec<usize>],
+) -> Result<(f64, f64)> {
+    let (mut link, before, mut found) = (BenchClient::open(server.port)?, server.cpu_us()?, 0);
     for (at, vector) in vectors.iter().map(|vector| blob(vector)).enumerate() {
         let (mut call, mut keys) = (Vec::new(), Vec::new());
         let options = "NOCONTENT TIMEOUT 0 DIALECT 2 PARAMS 2 v".split(' ');
@@ -62,13 +67,13 @@ fn search(server: &Running, query: &str, vectors: &[Vec<f32>], truth: &[Vec<usiz
 fn measure(
     contender: &Contender,
     algorithm: &str,
-    data: &Data,
+    data: &VectorDataset,
     truth: &[Vec<usize>],
     folder: &str,
 ) -> Result<NamedFigures> {
     let settings = ["--dir", folder, "--rdbcompression", "no"];
     let server = contender.start_on(SERVER_CORE, &settings)?;
-    let (mut link, count) = (Link::open(server.port)?, data.elements.len() as f64);
+    let (mut link, count) = (BenchClient::open(server.port)?, data.elements.len() as f64);
     let create = format!(
         "FT.CREATE i SCHEMA t TAG n NUMERIC v VECTOR {algorithm} 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE"
     );
@@ -111,8 +116,8 @@ fn measure(
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
-    let data = Data::new(
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+    let data = VectorDataset::new(
         if contenders.len() > 1 { options.keys.min(DOCUMENTS_MAX) } else { options.keys },
         DIMENSIONS,
     );
@@ -121,7 +126,7 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
         "{} hashes with {DIMENSIONS} floats, a tag and a number, CPU time in microseconds:\n",
         data.elements.len()
     );
-    let mut table = Table::new(
+    let mut table = MarkdownTable::new(
         &["index", "figure"],
         &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
     );

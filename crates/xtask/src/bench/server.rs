@@ -1,7 +1,7 @@
 //! A server under measurement: pinned, on a free port, with its CPU time and memory read from /proc.
 
 use super::SERVER_CORE;
-use super::link::Link;
+use super::link::BenchClient;
 use crate::process::output;
 use anyhow::{Context, Result, bail};
 use nix::time::clock_getcpuclockid;
@@ -21,7 +21,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Contender {
     pub(super) name: &'static str,
     pub(super) program: PathBuf,
-    /// What comes before its settings.
+    /// The subcommand that precedes the settings.
     pub(super) command: Option<&'static str>,
 }
 
@@ -30,21 +30,21 @@ impl Contender {
         Contender { name, program, command: None }
     }
 
-    /// What it says about itself.
+    /// Returns the output of `--version`.
     pub(super) fn version(&self) -> Result<String> {
         Ok(output(Command::new(&self.program).arg("--version"))?.trim().to_string())
     }
 
     /// Starts it on the core of all measurements, without persistence.
-    pub(super) fn start(&self) -> Result<Running> {
+    pub(super) fn start(&self) -> Result<BenchServer> {
         self.start_on(SERVER_CORE, &[])
     }
 
     /// Starts it on these cores with further settings, without persistence.
-    pub(super) fn start_on(&self, cores: &str, settings: &[&str]) -> Result<Running> {
+    pub(super) fn start_on(&self, cores: &str, settings: &[&str]) -> Result<BenchServer> {
         let mut running = self.begin(cores, settings)?;
         let deadline = Instant::now() + START_TIMEOUT;
-        while Link::open(running.port).and_then(|mut link| link.call(&["PING"])).is_err() {
+        while BenchClient::open(running.port).and_then(|mut link| link.call(&["PING"])).is_err() {
             if running.child.try_wait()?.is_some() || Instant::now() > deadline {
                 bail!("{} does not start", self.program.display());
             }
@@ -54,13 +54,13 @@ impl Contender {
     }
 
     /// As `start_on`, without waiting until it answers.
-    pub(super) fn begin(&self, cores: &str, settings: &[&str]) -> Result<Running> {
+    pub(super) fn begin(&self, cores: &str, settings: &[&str]) -> Result<BenchServer> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
         self.start_at(port, cores, settings)
     }
 
     /// As `start_on`, on this port.
-    pub(super) fn start_at(&self, port: u16, cores: &str, settings: &[&str]) -> Result<Running> {
+    pub(super) fn start_at(&self, port: u16, cores: &str, settings: &[&str]) -> Result<BenchServer> {
         let mut command = Command::new("taskset");
         command.args(["-c", cores]).arg(&self.program).args(self.command).args(["--port", &port.to_string()]);
         command.args([
@@ -80,24 +80,24 @@ impl Contender {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         let child = command.spawn().with_context(|| self.program.display().to_string())?;
-        Ok(Running { name: self.name, child, port })
+        Ok(BenchServer { name: self.name, child, port })
     }
 }
 
-/// CPU time of all threads of a process so far, as [`Running::cpu_us`].
+/// CPU time of all threads of a process so far, as [`BenchServer::cpu_us`].
 pub(super) fn cpu_us_of(pid: u32) -> Result<f64> {
     let clock = clock_getcpuclockid(Pid::from_raw(pid.try_into()?))?;
     Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
 }
 
 /// A started server, killed when dropped.
-pub(super) struct Running {
+pub(super) struct BenchServer {
     pub(super) name: &'static str,
     pub(super) port: u16,
     child: Child,
 }
 
-impl Running {
+impl BenchServer {
     /// CPU time of all its threads so far, ended ones too, user and system, in microseconds. By the clock of the process, as
     /// `/proc/<pid>/stat` counts in ticks of 10 ms.
     pub(super) fn cpu_us(&self) -> Result<f64> {
@@ -129,14 +129,14 @@ impl Running {
 
     /// `used_memory` of INFO, bytes.
     pub(super) fn used_bytes(&self) -> Result<f64> {
-        let info = Link::open(self.port)?.call(&["INFO", "memory"])?;
+        let info = BenchClient::open(self.port)?.call(&["INFO", "memory"])?;
         let line =
             info.lines().find_map(|line| line.strip_prefix("used_memory:")).context("no used_memory")?;
         Ok(line.trim().parse()?)
     }
 }
 
-impl Drop for Running {
+impl Drop for BenchServer {
     fn drop(&mut self) {
         // It is gone already if this fails.
         let _ = self.child.kill();

@@ -1,10 +1,10 @@
 //! Bloom and cuckoo filters, count-min, top-k and t-digest: CPU per request, and how exact and how large they are.
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::push::{Shape, Workload, compare, words};
-use super::report::{Table, cell};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::push::{TrafficPattern, Workload, compare, words};
+use super::report::{MarkdownTable, cell};
+use super::server::{BenchServer, Contender};
 use anyhow::Result;
 
 /// Items that filters are asked for in vain.
@@ -13,7 +13,7 @@ const ABSENT: u64 = 100_000;
 const TOP: u64 = 50;
 
 /// Makes every sketch, with room for this many items.
-fn make(link: &mut Link, items: u64) -> Result<()> {
+fn make(link: &mut BenchClient, items: u64) -> Result<()> {
     let (items, twice, top) = (items.to_string(), (items * 2).to_string(), TOP.to_string());
     for call in [
         &["BF.RESERVE", "bloom", "0.01", &items][..],
@@ -59,21 +59,21 @@ const WORKLOADS: &[Workload] = &[
 ];
 
 const fn workload(name: &'static str, call: fn(u64) -> Vec<String>) -> Workload {
-    Workload { name, command: name, shape: Shape::Calls(call), prepare: make, weight: 1.0 }
+    Workload { name, command: name, shape: TrafficPattern::Calls(call), prepare: make, weight: 1.0 }
 }
 
 /// Measures and prints the tables.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     compare(options, "Sketches", WORKLOADS, &servers)?;
     println!("Error and bytes (MEMORY USAGE) after {} items:\n", options.keys);
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
-    let mut table = Table::new(&["sketch", "error"], &names);
+    let mut table = MarkdownTable::new(&["sketch", "error"], &names);
     let measured = servers.iter().map(|server| measure(server, options.keys)).collect::<Result<Vec<_>>>()?;
     for (at, (key, meaning)) in SKETCHES.iter().enumerate() {
         let ours = measured[0][at].bytes;
-        let text = |(server, figures): (usize, &Vec<Figures>)| {
-            let Figures { error, bytes } = figures[at];
+        let text = |(server, figures): (usize, &Vec<SketchResults>)| {
+            let SketchResults { error, bytes } = figures[at];
             cell(&format!("{error:.5}, {bytes} bytes"), (server > 0).then(|| ours / bytes))
         };
         let cells: Vec<String> = measured.iter().enumerate().map(text).collect();
@@ -92,14 +92,14 @@ const SKETCHES: [(&str, &str); 5] = [
     ("digest", "mean distance of the quantiles 0.01, 0.1, 0.5, 0.9, 0.99, in percent"),
 ];
 
-struct Figures {
+struct SketchResults {
     error: f64,
     bytes: f64,
 }
 
-fn measure(server: &Running, items: u64) -> Result<Vec<Figures>> {
+fn measure(server: &BenchServer, items: u64) -> Result<Vec<SketchResults>> {
     eprintln!("filling {}", server.name);
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     link.call(&["FLUSHALL"])?;
     make(&mut link, items)?;
     link.fill(items, |number| words(&["BF.ADD", "bloom", &item(number)]))?;
@@ -115,12 +115,12 @@ fn measure(server: &Running, items: u64) -> Result<Vec<Figures>> {
         distance(&mut link, items)?,
     ];
     let with_size = |(error, (key, _)): (f64, &(&str, &str))| {
-        Ok(Figures { error, bytes: link.number(&["MEMORY", "USAGE", key])? })
+        Ok(SketchResults { error, bytes: link.number(&["MEMORY", "USAGE", key])? })
     };
     errors.into_iter().zip(&SKETCHES).map(with_size).collect()
 }
 
-fn wrongly_there(link: &mut Link, command: &str, key: &str, items: u64) -> Result<f64> {
+fn wrongly_there(link: &mut BenchClient, command: &str, key: &str, items: u64) -> Result<f64> {
     let mut found = 0.0;
     for number in items..items + ABSENT {
         found += link.number(&[command, key, &item(number)])?;
@@ -135,7 +135,7 @@ fn counts(items: u64) -> Vec<u64> {
     counts
 }
 
-fn excess(link: &mut Link, items: u64) -> Result<f64> {
+fn excess(link: &mut BenchClient, items: u64) -> Result<f64> {
     let (counts, mut sum) = (counts(items), 0.0);
     for (number, count) in counts.iter().enumerate() {
         sum += link.number(&["CMS.QUERY", "counts", &item(number as u64)])? - *count as f64;
@@ -143,7 +143,7 @@ fn excess(link: &mut Link, items: u64) -> Result<f64> {
     Ok(sum / counts.len() as f64)
 }
 
-fn missing(link: &mut Link, items: u64) -> Result<f64> {
+fn missing(link: &mut BenchClient, items: u64) -> Result<f64> {
     let mut counts: Vec<(usize, u64)> = counts(items).into_iter().enumerate().collect();
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let (mut bytes, mut listed) = (Vec::new(), Vec::new());
@@ -155,7 +155,7 @@ fn missing(link: &mut Link, items: u64) -> Result<f64> {
     Ok(lacks as f64 / TOP as f64)
 }
 
-fn distance(link: &mut Link, items: u64) -> Result<f64> {
+fn distance(link: &mut BenchClient, items: u64) -> Result<f64> {
     let mut values: Vec<f64> = (0..items).map(value).collect();
     values.sort_by(f64::total_cmp);
     let (parts, mut sum) = ([0.01, 0.1, 0.5, 0.9, 0.99], 0.0);

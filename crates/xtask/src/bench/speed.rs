@@ -1,10 +1,10 @@
 //! Throughput and server CPU per request of `redis-benchmark`'s tests.
 
 use super::LOAD_CORE;
-use super::link::Link;
-use super::options::Options;
-use super::report::{Table, median, row};
-use super::server::{Contender, Running};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median, row};
+use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result};
 use std::process::Command;
@@ -83,13 +83,13 @@ const TESTS: &[Test] = &[
 
 /// Measurements of one server: requests per second and CPU microseconds per request, one entry per repeat.
 #[derive(Default)]
-pub(super) struct Samples {
+pub(super) struct SpeedSamples {
     pub(super) rate: Vec<f64>,
     pub(super) cpu_us: Vec<f64>,
 }
 
 /// Measures and prints one table per value size.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     for &size in &options.sizes {
         let keys = options.keys.min(PREFILL_BYTES_MAX / size.max(1));
         let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
@@ -101,8 +101,10 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
             "Values of {size} bytes, {keys} keys, {CONNECTIONS} connections, median of {}:\n",
             options.repeats
         );
-        let mut table =
-            Table::new(&["test", "-P"], &servers.iter().map(|server| server.name).collect::<Vec<_>>());
+        let mut table = MarkdownTable::new(
+            &["test", "-P"],
+            &servers.iter().map(|server| server.name).collect::<Vec<_>>(),
+        );
         for &pipeline in &options.pipelines {
             for test in TESTS.iter().filter(|test| chosen(options, test, size)) {
                 if !knows(&servers[0], test.command)? {
@@ -119,20 +121,20 @@ pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
 }
 
 /// Sizes other than the first matter to the tests that carry values.
-fn chosen(options: &Options, test: &Test, size: u64) -> bool {
+fn chosen(options: &BenchOptions, test: &Test, size: u64) -> bool {
     let wanted = options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == test.name));
     wanted && (size == options.sizes[0] || matches!(test.name, "set" | "get"))
 }
 
 /// Repeats, each of them over all servers in turn.
 fn measure(
-    options: &Options,
-    servers: &[Running],
+    options: &BenchOptions,
+    servers: &[BenchServer],
     test: &Test,
     pipeline: u64,
     size: u64,
     keys: u64,
-) -> Result<Vec<Samples>> {
+) -> Result<Vec<SpeedSamples>> {
     let base = match pipeline {
         0..=3 => 200_000.0,
         4..=31 => 1_000_000.0,
@@ -140,7 +142,7 @@ fn measure(
     };
     let large = if size > 4096 { 0.1 } else { 1.0 };
     let requests = (base * large * test.weight * options.scale).max(1000.0) as u64;
-    let mut samples: Vec<Samples> = servers.iter().map(|_| Samples::default()).collect();
+    let mut samples: Vec<SpeedSamples> = servers.iter().map(|_| SpeedSamples::default()).collect();
     for repeat in 0..options.repeats {
         for (server, samples) in servers.iter().zip(&mut samples) {
             eprintln!(
@@ -163,12 +165,19 @@ fn measure(
 }
 
 /// SET alone, once; requests per second.
-pub(super) fn set(server: &Running, pipeline: u64, size: u64, keys: u64, requests: u64) -> Result<f64> {
+pub(super) fn set(server: &BenchServer, pipeline: u64, size: u64, keys: u64, requests: u64) -> Result<f64> {
     load(server, &test("set", "set"), pipeline, size, keys, requests)
 }
 
 /// Runs redis-benchmark once; requests per second.
-fn load(server: &Running, test: &Test, pipeline: u64, size: u64, keys: u64, requests: u64) -> Result<f64> {
+fn load(
+    server: &BenchServer,
+    test: &Test,
+    pipeline: u64,
+    size: u64,
+    keys: u64,
+    requests: u64,
+) -> Result<f64> {
     let mut command = Command::new("taskset");
     command.args(["-c", LOAD_CORE, "redis-benchmark", "--csv", "-c", CONNECTIONS]);
     for (name, value) in
@@ -177,7 +186,7 @@ fn load(server: &Running, test: &Test, pipeline: u64, size: u64, keys: u64, requ
         command.arg(name).arg(value.to_string());
     }
     if let Some(script) = test.script {
-        let sha = Link::open(server.port)?.call(&["SCRIPT", "LOAD", script])?;
+        let sha = BenchClient::open(server.port)?.call(&["SCRIPT", "LOAD", script])?;
         command.args(["evalsha", sha.trim()]);
     }
     if test.line.is_empty() {
@@ -193,29 +202,29 @@ fn load(server: &Running, test: &Test, pipeline: u64, size: u64, keys: u64, requ
 }
 
 /// The keys that SET and GET meet.
-pub(super) fn prefill_texts(server: &Running, keys: u64, size: u64) -> Result<()> {
+pub(super) fn prefill_texts(server: &BenchServer, keys: u64, size: u64) -> Result<()> {
     let value = "x".repeat(size as usize);
-    Link::open(server.port)?
+    BenchClient::open(server.port)?
         .fill(keys, |number| vec!["SET".into(), format!("key:{number:012}"), value.clone()])
 }
 
 /// The keys that SET, GET and INCR meet, so that they work on a full keyspace from the first request.
-fn prefill(server: &Running, keys: u64, size: u64) -> Result<()> {
+fn prefill(server: &BenchServer, keys: u64, size: u64) -> Result<()> {
     prefill_texts(server, keys, size)?;
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     link.fill(keys, |number| vec!["SET".into(), format!("counter:{number:012}"), "0".into()])?;
     let element = "x".repeat(16);
     link.fill(LIST_LENGTH, |_| vec!["RPUSH".into(), "range".into(), element.clone()])
 }
 
 /// Called bare, a known command answers or complains about its arguments.
-pub(super) fn knows(server: &Running, command: &str) -> Result<bool> {
-    let answer = Link::open(server.port)?.call(&[command]);
+pub(super) fn knows(server: &BenchServer, command: &str) -> Result<bool> {
+    let answer = BenchClient::open(server.port)?.call(&[command]);
     Ok(answer.map_or_else(|error| !error.to_string().contains("unknown command"), |_| true))
 }
 
-pub(super) fn cells(samples: &[Samples]) -> Vec<String> {
-    let cpu = |samples: &Samples| median(&samples.cpu_us);
+pub(super) fn cells(samples: &[SpeedSamples]) -> Vec<String> {
+    let cpu = |samples: &SpeedSamples| median(&samples.cpu_us);
     row(samples, cpu, |samples| {
         format!("{:.0}k/s {:.3} us", median(&samples.rate) / 1000.0, median(&samples.cpu_us))
     })

@@ -1,11 +1,11 @@
-//! What a slow command costs others: PING on another worker, and the control thread.
+//! Benchmark of the delay that a slow command causes for PING on another worker and for the control thread.
 //!
 //! The control thread is asked by connecting beyond `maxclients`: it answers those connections itself.
 
-use super::link::Link;
-use super::options::Options;
-use super::report::Table;
-use super::server::{Contender, Running};
+use super::link::BenchClient;
+use super::options::BenchOptions;
+use super::report::MarkdownTable;
+use super::server::{BenchServer, Contender};
 use anyhow::{Context, Result};
 use std::io::Read;
 use std::net::{Ipv4Addr, TcpStream};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Connections the server accepts.
 const CLIENTS: usize = 8;
-/// How long the idle server is watched for comparison.
+/// Duration of the baseline measurement of the idle server.
 const IDLE: Duration = Duration::from_secs(1);
 /// A PING that takes this long while its neighbour sleeps is on the sleeper's worker.
 const SAME_WORKER: Duration = Duration::from_millis(200);
@@ -42,15 +42,16 @@ impl Latencies {
 }
 
 /// Measures and prints the table, of ours only: the peers have one thread for commands.
-pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let clients = CLIENTS.to_string();
     let server = ours
         .start_on("0,1", &["--io-threads", "2", "--maxclients", &clients, "--enable-debug-command", "yes"])?;
-    Link::open(server.port)?
+    BenchClient::open(server.port)?
         .fill(options.keys, |number| vec!["SET".into(), format!("key:{number:012}"), "value".into()])?;
     println!("Milliseconds, median / longest, {} keys, 2 workers on 2 cores:\n", options.keys);
-    let mut table = Table::new(&["meanwhile", "took, ms"], &["PING on another worker", "control thread"]);
-    let mut slow = Link::open(server.port)?;
+    let mut table =
+        MarkdownTable::new(&["meanwhile", "took, ms"], &["PING on another worker", "control thread"]);
+    let mut slow = BenchClient::open(server.port)?;
     let mut ping = on_another_worker(&server, &mut slow)?;
     let cases: [(&str, &[&str]); 3] =
         [("nothing", &[]), ("KEYS *", &["KEYS", "*"]), ("DEBUG SLEEP 1", &["DEBUG", "SLEEP", "1"])];
@@ -73,8 +74,8 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
 
 /// Probes both while `work` runs.
 fn watched(
-    server: &Running,
-    ping: &mut Link,
+    server: &BenchServer,
+    ping: &mut BenchClient,
     work: impl FnOnce() -> Result<()>,
 ) -> Result<(Latencies, Latencies)> {
     let stop = AtomicBool::new(false);
@@ -99,9 +100,9 @@ fn refused(port: u16) -> Result<()> {
 }
 
 /// Opens connections until the server has its `maxclients`, and returns one that another worker serves.
-fn on_another_worker(server: &Running, slow: &mut Link) -> Result<Link> {
+fn on_another_worker(server: &BenchServer, slow: &mut BenchClient) -> Result<BenchClient> {
     let mut links = Vec::new();
-    while let Ok(mut link) = Link::open(server.port) {
+    while let Ok(mut link) = BenchClient::open(server.port) {
         if link.call(&["PING"]).is_err() {
             break;
         }

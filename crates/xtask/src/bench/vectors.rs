@@ -1,9 +1,9 @@
 //! Vector sets: CPU per insertion and per search, bytes per element, and how many of the nearest elements searches find.
 
-use super::link::{Link, encode_bytes};
-use super::options::Options;
-use super::report::{Table, row};
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode_bytes};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, row};
+use super::server::{BenchServer, Contender};
 use anyhow::Result;
 
 /// Most elements of a set.
@@ -15,8 +15,8 @@ const SEARCHES: usize = 1000;
 pub(super) const COMPARED: usize = 100;
 pub(super) const NEAREST: usize = 10;
 
-/// Vectors made by a seed.
-pub(super) struct Data {
+/// Seeded random vectors to insert and to query in the vector benchmark.
+pub(super) struct VectorDataset {
     pub(super) elements: Vec<Vec<f32>>,
     lengths: Vec<f32>,
     pub(super) sought: Vec<Vec<f32>>,
@@ -26,8 +26,8 @@ fn dot(a: &[f32], b: &[f32]) -> f32 {
     a.iter().zip(b).map(|(a, b)| a * b).sum()
 }
 
-impl Data {
-    pub(super) fn new(count: u64, dimensions: usize) -> Data {
+impl VectorDataset {
+    pub(super) fn new(count: u64, dimensions: usize) -> VectorDataset {
         let rng = &mut fastrand::Rng::with_seed(dimensions as u64);
         let noise =
             |rng: &mut fastrand::Rng| -> Vec<f32> { (0..dimensions).map(|_| rng.f32() - 0.5).collect() };
@@ -38,7 +38,7 @@ impl Data {
         };
         let elements: Vec<Vec<f32>> = (0..count).map(|_| vector(rng)).collect();
         let lengths = elements.iter().map(|element| dot(element, element).sqrt()).collect();
-        Data { elements, lengths, sought: (0..SEARCHES).map(|_| vector(rng)).collect() }
+        VectorDataset { elements, lengths, sought: (0..SEARCHES).map(|_| vector(rng)).collect() }
     }
 
     /// Numbers of the elements that are nearest to this vector.
@@ -51,7 +51,7 @@ impl Data {
     }
 }
 
-struct Figures {
+struct VectorResults {
     insertion_us: f64,
     search_us: f64,
     bytes: f64,
@@ -62,9 +62,14 @@ pub(super) fn blob(vector: &[f32]) -> Vec<u8> {
     vector.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
 
-fn measure(server: &Running, data: &Data, kind: &str, truth: &[Vec<usize>]) -> Result<Figures> {
+fn measure(
+    server: &BenchServer,
+    data: &VectorDataset,
+    kind: &str,
+    truth: &[Vec<usize>],
+) -> Result<VectorResults> {
     eprintln!("{kind}: {}", server.name);
-    let mut link = Link::open(server.port)?;
+    let mut link = BenchClient::open(server.port)?;
     link.call(&["FLUSHALL"])?;
     let (mut bytes, mut names) = (Vec::new(), Vec::new());
     let before = server.cpu_us()?;
@@ -89,7 +94,7 @@ fn measure(server: &Running, data: &Data, kind: &str, truth: &[Vec<usize>]) -> R
     }
     let searched = server.cpu_us()?;
     let count = data.elements.len() as f64;
-    Ok(Figures {
+    Ok(VectorResults {
         insertion_us: (filled - before) / count,
         search_us: (searched - filled) / data.sought.len() as f64,
         bytes: link.number(&["MEMORY", "USAGE", "set", "SAMPLES", "0"])? / count,
@@ -98,20 +103,20 @@ fn measure(server: &Running, data: &Data, kind: &str, truth: &[Vec<usize>]) -> R
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     let servers = contenders.iter().map(Contender::start).collect::<Result<Vec<_>>>()?;
     let count = options.keys.min(ELEMENTS_MAX);
     println!("Vector sets of {count} elements, CPU time in microseconds:\n");
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
-    let mut table = Table::new(&["vectors", "figure"], &names);
+    let mut table = MarkdownTable::new(&["vectors", "figure"], &names);
     for dimensions in [128, 768] {
-        let data = Data::new(count, dimensions);
+        let data = VectorDataset::new(count, dimensions);
         let truth: Vec<Vec<usize>> =
             data.sought.iter().take(COMPARED).map(|sought| data.nearest(sought)).collect();
         for kind in ["Q8", "NOQUANT", "BIN"] {
             let figures = servers.iter().map(|server| measure(server, &data, kind, &truth));
-            let figures = figures.collect::<Result<Vec<Figures>>>()?;
-            let mut add = |name: &str, of: fn(&Figures) -> f64, digits: usize| {
+            let figures = figures.collect::<Result<Vec<VectorResults>>>()?;
+            let mut add = |name: &str, of: fn(&VectorResults) -> f64, digits: usize| {
                 let cells = row(&figures, of, |figures| format!("{:.digits$}", of(figures)));
                 table.row(&[format!("{dimensions} numbers, `{kind}`"), name.to_string()], &cells);
             };

@@ -1,10 +1,10 @@
-//! What more workers cost while one could do the work: CPU time per SET, beside a server that does nothing on as many threads.
+//! Benchmark of the overhead of surplus workers: CPU time per SET, compared with a no-op server on as many threads.
 //!
 //! The workers may use both cores, and the load generator has one of them, so none of them has a core to itself.
 
-use super::options::Options;
-use super::report::{Table, median};
-use super::server::{Contender, Running};
+use super::options::BenchOptions;
+use super::report::{MarkdownTable, median};
+use super::server::{BenchServer, Contender};
 use super::speed::{prefill_texts, set};
 use super::{LOAD_CORE, SERVER_CORE, floor};
 use anyhow::Result;
@@ -15,10 +15,10 @@ const VALUE_BYTES: u64 = 16;
 const COUNTS: [&str; 3] = ["1", "2", "4"];
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     let cores = format!("{SERVER_CORE},{LOAD_CORE}");
     let contenders = [ours.clone(), floor::contender()?];
-    let mut servers: Vec<Running> = Vec::new();
+    let mut servers: Vec<BenchServer> = Vec::new();
     for contender in &contenders {
         for count in COUNTS {
             let server = contender.start_on(&cores, &["--io-threads", count])?;
@@ -27,7 +27,7 @@ pub(super) fn run(options: &Options, ours: &Contender) -> Result<()> {
         }
     }
     println!("CPU per SET by number of workers, microseconds, {} keys:\n", options.keys);
-    let mut table = Table::new(&["server", "-P"], &COUNTS);
+    let mut table = MarkdownTable::new(&["server", "-P"], &COUNTS);
     for &pipeline in &options.pipelines {
         let requests = (if pipeline < 4 { 60_000.0 } else { 300_000.0 } * options.scale).max(1000.0) as u64;
         let mut samples = vec![Vec::new(); servers.len()];

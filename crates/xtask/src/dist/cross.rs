@@ -1,6 +1,6 @@
 //! Building the server for other machines, and for older systems than this one.
 
-use super::program::{Machine, Program};
+use super::program::{Architecture, Program};
 use crate::apt::Apt;
 use crate::needs::environment;
 use crate::process::{output, root, run as run_program, target_dir};
@@ -18,7 +18,7 @@ const PACKAGES: [&str; 2] = ["ziglang==0.17.1", "cargo-zigbuild==0.24.1"];
 ///
 /// # Errors
 /// When it does not compile, or what it needs cannot be had.
-pub(super) fn build(machine: &'static Machine, profile: &str) -> Result<Program> {
+pub(super) fn build(machine: &'static Architecture, profile: &str) -> Result<Program> {
     let mut build = zigbuild("zigbuild", machine, profile)?;
     run_program(build.args(["--package", "redoubt-daemon", "--bin", "redoubt-server"]))?;
     Program::read(&build_folder().join(machine.target()).join(profile).join("redoubt-server"))
@@ -33,7 +33,7 @@ fn build_folder() -> PathBuf {
 ///
 /// # Errors
 /// When one fails.
-pub(super) fn test(machine: &Machine, packages: &[&str], emulator: &str) -> Result<()> {
+pub(super) fn test(machine: &Architecture, packages: &[&str], emulator: &str) -> Result<()> {
     let mut tests = zigbuild("test", machine, "release")?;
     tests.args(packages.iter().flat_map(|package| ["--package", package])).arg("--lib");
     let runner = format!("CARGO_TARGET_{}_RUNNER", machine.target().to_uppercase().replace('-', "_"));
@@ -42,7 +42,7 @@ pub(super) fn test(machine: &Machine, packages: &[&str], emulator: &str) -> Resu
 }
 
 /// A command of cargo-zigbuild for this machine.
-fn zigbuild(command: &str, machine: &Machine, profile: &str) -> Result<Command> {
+fn zigbuild(command: &str, machine: &Architecture, profile: &str) -> Result<Command> {
     let python = environment("zig", "ziglang", &PACKAGES)?;
     let programs = python.parent().context("a folder of programs")?;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -64,7 +64,7 @@ fn zigbuild(command: &str, machine: &Machine, profile: &str) -> Result<Command> 
     Ok(build)
 }
 
-/// Whether the toolchain has Rust's library for this target.
+/// Returns true if the toolchain has Rust's standard library for this target.
 fn has_library(target: &str) -> Result<bool> {
     let mut rustc = Command::new("rustc");
     let folder = output(rustc.args(["--print", "target-libdir", "--target", target]).current_dir(root()))?;

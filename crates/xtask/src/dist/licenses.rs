@@ -1,6 +1,6 @@
-//! The licences of the libraries in the program: whoever passes it on has to pass on their texts.
+//! The licence texts of the program's libraries, which must be distributed with it.
 
-use super::program::{MACHINES, Machine};
+use super::program::{Architecture, MACHINES};
 use crate::process::{cargo, output};
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -12,10 +12,11 @@ use std::path::{Path, PathBuf};
 const BUNDLED: [(&str, &str); 1] = [("tikv-jemalloc-sys", "jemalloc/COPYING")];
 
 /// A crate that the server is made of.
-struct Library {
+struct Dependency {
     name: String,
     folder: PathBuf,
-    /// What its manifest says of its licence, for crates without the text. None for packages in this repository: those without are ours.
+    /// The licence named in the manifest, for crates without a licence text. `None` for packages in this repository,
+    /// where those without a text are ours.
     terms: Option<String>,
 }
 
@@ -25,7 +26,7 @@ struct Library {
 /// When cargo does not know the dependencies.
 pub(super) fn third_party() -> Result<String> {
     let mut texts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for Library { name, folder, terms } in libraries()? {
+    for Dependency { name, folder, terms } in libraries()? {
         let files = files(&name, &folder)?;
         if let (true, Some(terms)) = (files.is_empty(), terms) {
             texts.entry(terms).or_default().insert(name.clone());
@@ -43,8 +44,8 @@ pub(super) fn third_party() -> Result<String> {
 }
 
 /// All crates that the server is made of.
-fn libraries() -> Result<Vec<Library>> {
-    let targets = MACHINES.iter().map(Machine::target);
+fn libraries() -> Result<Vec<Dependency>> {
+    let targets = MACHINES.iter().map(Architecture::target);
     let tree =
         ["tree", "--locked", "--package", "redoubt-daemon", "--edges", "normal,build", "--prefix", "none"];
     let tree =
@@ -62,7 +63,7 @@ fn libraries() -> Result<Vec<Library>> {
         let authors = package["authors"].as_array()?.iter().filter_map(Value::as_str);
         let people = authors.chain(package["repository"].as_str()).collect::<Vec<_>>().join(", ");
         let terms = package["source"].as_str().and(package["license"].as_str());
-        Some(Library { name, folder, terms: terms.map(|terms| format!("{terms}, by {people}")) })
+        Some(Dependency { name, folder, terms: terms.map(|terms| format!("{terms}, by {people}")) })
     };
     Ok(packages.iter().filter_map(library).collect())
 }

@@ -11,7 +11,7 @@ mod wheel;
 
 use crate::process::{output, root, run as run_program, target_dir};
 use anyhow::{Context, Result, bail};
-use program::{MACHINES, Machine, Program};
+use program::{Architecture, MACHINES, Program};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -36,7 +36,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// # Errors
 /// When a program cannot be built, or a tool that packs is missing.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
-    let (mut machines, mut servers, mut out): (Vec<&Machine>, Vec<&String>, _) =
+    let (mut machines, mut servers, mut out): (Vec<&Architecture>, Vec<&String>, _) =
         (MACHINES.iter().collect(), Vec::new(), target_dir().join("packages"));
     let mut profile = "dist";
     let mut rest = arguments.iter();
@@ -112,7 +112,7 @@ fn copy_licenses(to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Where `run` has put the licences of the libraries.
+/// Returns the path at which `run` has put the libraries' licences.
 fn third_party() -> PathBuf {
     target_dir().join("staging/licenses").join(THIRD_PARTY)
 }

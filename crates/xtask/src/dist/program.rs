@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// A processor, by the names that the packages' systems have for it.
 #[derive(Debug)]
-pub(super) struct Machine {
+pub(super) struct Architecture {
     /// Of Linux, Rust and Python.
     pub(super) name: &'static str,
     pub(super) node: &'static str,
@@ -15,21 +15,22 @@ pub(super) struct Machine {
     elf: &'static str,
 }
 
-impl Machine {
-    /// Rust's name for it.
+impl Architecture {
+    /// Returns the Rust target triple.
     pub(super) fn target(&self) -> String {
         format!("{}-unknown-linux-gnu", self.name)
     }
 }
 
-pub(super) const ARM64: Machine = Machine { name: "aarch64", node: "arm64", elf: "AArch64" };
+pub(super) const ARM64: Architecture = Architecture { name: "aarch64", node: "arm64", elf: "AArch64" };
 
-pub(super) const MACHINES: [Machine; 2] = [Machine { name: "x86_64", node: "x64", elf: "X86-64" }, ARM64];
+pub(super) const MACHINES: [Architecture; 2] =
+    [Architecture { name: "x86_64", node: "x64", elf: "X86-64" }, ARM64];
 
-/// A server for one machine.
+/// A built server executable for one CPU architecture.
 pub(super) struct Program {
     pub(super) path: PathBuf,
-    pub(super) machine: &'static Machine,
+    pub(super) machine: &'static Architecture,
     /// The oldest glibc that it runs on: 17 is 2.17.
     pub(super) glibc: u32,
 }

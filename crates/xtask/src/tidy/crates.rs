@@ -1,4 +1,4 @@
-//! Which crate may depend on which.
+//! Checks the allowed dependencies between crates.
 
 use crate::process::{cargo, output};
 use anyhow::{Context, Result};

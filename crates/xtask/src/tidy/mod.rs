@@ -2,6 +2,7 @@
 
 mod crates;
 mod modules;
+mod names;
 mod source;
 mod texts;
 
@@ -25,12 +26,16 @@ pub(crate) fn run() -> Result<()> {
 
 fn check(root: &Path) -> Result<Vec<String>> {
     let (mut offences, mut texts) = (Vec::new(), texts::Texts::default());
+    let mut types = names::TypeIndex::default();
     for path in rust_files(root)? {
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
         offences.extend(source::check(&name, &text));
         offences.extend(texts.check(&name, &text));
+        offences.extend(names::check_comments(&name, &text));
+        types.add(&name, &text);
     }
+    offences.extend(types.offences());
     offences.extend(crates::check()?);
     offences.extend(modules::check(root)?);
     if !root.join("Cargo.lock").exists() {

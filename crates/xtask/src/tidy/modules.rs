@@ -1,4 +1,4 @@
-//! Which module may import which: nowhere in a circle, and within the server only downwards.
+//! Checks imports between modules: no cycles, and within the server only downwards.
 
 use super::source::is_test;
 use anyhow::{Context, Result};
@@ -22,20 +22,20 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// The words of a path. That of a module begins at the root of its crate.
-type Words = Vec<String>;
+type ModulePath = Vec<String>;
 
-/// What a module imports, and what it hands on.
+/// A module's imports and re-exports.
 #[derive(Default)]
 struct Module {
     /// Absolute paths.
-    uses: BTreeSet<Words>,
+    uses: BTreeSet<ModulePath>,
     /// A name here, and the absolute path of what it stands for.
-    exports: BTreeMap<String, Words>,
+    exports: BTreeMap<String, ModulePath>,
 }
 
 /// The modules of a crate, without those of its tests.
 #[derive(Default)]
-struct Tree(BTreeMap<Words, Module>);
+struct ModuleTree(BTreeMap<ModulePath, Module>);
 
 /// Modules below one parent that import each other: who imports whom, and one import that shows it.
 type Siblings<'t> = BTreeMap<&'t str, BTreeMap<&'t str, String>>;
@@ -57,8 +57,8 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
             if !file.exists() {
                 continue;
             }
-            let mut tree = Tree::default();
-            tree.read(&file, file.parent().context("a file has a folder")?, Words::new())?;
+            let mut tree = ModuleTree::default();
+            tree.read(&file, file.parent().context("a file has a folder")?, ModulePath::new())?;
             let floors = if name == SERVER { FLOORS } else { &[] };
             offences.extend(tree.offences(floors).into_iter().map(|offence| format!("{name}: {offence}")));
         }
@@ -66,9 +66,9 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>> {
     Ok(offences)
 }
 
-impl Tree {
+impl ModuleTree {
     /// Reads a module, whose children are in `folder`, and all below it.
-    fn read(&mut self, file: &Path, folder: &Path, module: Words) -> Result<()> {
+    fn read(&mut self, file: &Path, folder: &Path, module: ModulePath) -> Result<()> {
         let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
         let parsed = syn::parse_file(&text).with_context(|| file.display().to_string())?;
         let below = self.add(&module, &parsed.items);
@@ -82,7 +82,7 @@ impl Tree {
     }
 
     /// Takes in what a module consists of. Returns the names of its modules that have files of their own.
-    fn add(&mut self, module: &Words, items: &[Item]) -> Vec<String> {
+    fn add(&mut self, module: &ModulePath, items: &[Item]) -> Vec<String> {
         let mut files = Vec::new();
         self.0.entry(module.clone()).or_default();
         let mut children = Vec::new();
@@ -98,13 +98,13 @@ impl Tree {
                 None => files.push(name),
             }
         }
-        let mut found = Imports { module, children: &children, result: Module::default() };
+        let mut found = ImportCollector { module, children: &children, result: Module::default() };
         items.iter().for_each(|item| found.visit_item(item));
         self.0.insert(module.clone(), found.result);
         files
     }
 
-    /// The module that a path leads to, through what others hand on.
+    /// Resolves a path to its module, following re-exports.
     fn resolve<'t>(&'t self, path: &[String], steps: usize) -> &'t [String] {
         let known = (0..=path.len()).rev().find_map(|len| self.0.get_key_value(&path[..len]));
         let Some((module, content)) = known else { return &[] };
@@ -193,15 +193,15 @@ fn circle<'t>(siblings: &Siblings<'t>) -> Option<Vec<(&'t str, &'t str)>> {
 }
 
 /// Gathers the imports of one module.
-struct Imports<'a> {
-    module: &'a Words,
+struct ImportCollector<'a> {
+    module: &'a ModulePath,
     children: &'a [String],
     result: Module,
 }
 
-impl Imports<'_> {
+impl ImportCollector<'_> {
     /// The path from the crate's root, of what is in this crate.
-    fn absolute(&self, words: &[String]) -> Option<Words> {
+    fn absolute(&self, words: &[String]) -> Option<ModulePath> {
         let first = words.first()?;
         let ups = words.iter().take_while(|word| *word == "super").count();
         let (base, rest) = match &**first {
@@ -218,7 +218,7 @@ impl Imports<'_> {
         self.result.uses.extend(self.absolute(words));
     }
 
-    fn import_tree(&mut self, before: &mut Words, tree: &UseTree, hands_on: bool) {
+    fn import_tree(&mut self, before: &mut ModulePath, tree: &UseTree, hands_on: bool) {
         let (word, name) = match tree {
             UseTree::Path(path) => {
                 before.push(path.ident.to_string());
@@ -245,7 +245,7 @@ impl Imports<'_> {
     }
 }
 
-impl<'ast> Visit<'ast> for Imports<'_> {
+impl<'ast> Visit<'ast> for ImportCollector<'_> {
     /// The modules in this one are looked at by themselves.
     fn visit_item_mod(&mut self, _: &'ast ItemMod) {}
 
@@ -270,23 +270,23 @@ impl<'ast> Visit<'ast> for Imports<'_> {
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
         if !is_test(&item.attrs) {
             let hands_on = !matches!(item.vis, Visibility::Inherited);
-            self.import_tree(&mut Words::new(), &item.tree, hands_on);
+            self.import_tree(&mut ModulePath::new(), &item.tree, hands_on);
         }
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        let words: Words = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
+        let words: ModulePath = path.segments.iter().map(|segment| segment.ident.to_string()).collect();
         if words.len() > 1 {
             self.import(&words);
         }
         visit::visit_path(self, path);
     }
 
-    /// What a macro is called with is no syntax yet: words with `::` between them are paths.
+    /// Scans a macro's unparsed tokens for paths: words joined by `::`.
     fn visit_macro(&mut self, item: &'ast Macro) {
         let text = item.tokens.to_string().replace(" :: ", "::");
         for word in text.split(|byte: char| !(byte.is_alphanumeric() || byte == '_' || byte == ':')) {
-            let words: Words = word.split("::").map(str::to_owned).collect();
+            let words: ModulePath = word.split("::").map(str::to_owned).collect();
             if words.len() > 1 {
                 self.import(&words);
             }
@@ -300,10 +300,10 @@ mod tests {
     use super::*;
 
     /// A crate of modules without modules in them.
-    fn tree(modules: &[(&str, &str)]) -> Tree {
+    fn tree(modules: &[(&str, &str)]) -> ModuleTree {
         let root: String = modules.iter().map(|(name, text)| format!("mod {name} {{ {text} }}\n")).collect();
-        let mut tree = Tree::default();
-        tree.add(&Words::new(), &syn::parse_file(&root).unwrap().items);
+        let mut tree = ModuleTree::default();
+        tree.add(&ModulePath::new(), &syn::parse_file(&root).unwrap().items);
         tree
     }
 

@@ -43,7 +43,7 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/vectors/src/kernel.rs",
 ];
 
-/// Where state is shared: a struct has either no field that other modules see, or no other ones.
+/// Folders with shared state, where a struct's fields must be all visible to other modules or all private.
 const GUARDED: &[&str] = &[
     "crates/engine/src/",
     "crates/system/src/",
@@ -64,7 +64,7 @@ const OPEN_FIELDS_ALLOWED: &[&str] = &[
     "Ha",
     "Memory",
     "Output",
-    "Relay",
+    "Forwarder",
     "Replicated",
     "Scripts",
     "Sentinel",
@@ -87,7 +87,7 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     }
     match syn::parse_file(text) {
         Ok(file) => {
-            let mut visitor = Rules { name, offences };
+            let mut visitor = SourceChecker { name, offences };
             visitor.visit_file(&file);
             visitor.offences
         }
@@ -98,17 +98,17 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     }
 }
 
-/// Whether a function only puts a struct together: it is as long as that has fields.
+/// True if a function's body is a single struct literal, whose length follows from the fields.
 fn is_record(block: &Block) -> bool {
     matches!(&block.stmts[..], [Stmt::Expr(Expr::Struct(_), None)])
 }
 
-struct Rules<'a> {
+struct SourceChecker<'a> {
     name: &'a str,
     offences: Vec<String>,
 }
 
-impl Rules<'_> {
+impl SourceChecker<'_> {
     fn add(&mut self, line: usize, what: &str) {
         self.offences.push(format!("{}:{line}: {what}", self.name));
     }
@@ -132,7 +132,7 @@ impl Rules<'_> {
     }
 }
 
-impl<'ast> Visit<'ast> for Rules<'_> {
+impl<'ast> Visit<'ast> for SourceChecker<'_> {
     fn visit_item_fn(&mut self, item: &'ast ItemFn) {
         self.function(&item.attrs, &item.sig, &item.block);
         visit::visit_item_fn(self, item);

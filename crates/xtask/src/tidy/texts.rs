@@ -1,11 +1,11 @@
-//! An error text that clients see stands in one place: whoever changes it changes it everywhere.
+//! Checks that each error text that clients see is defined in one place only.
 
 use super::source::is_test;
 use std::collections::BTreeMap;
 use syn::visit::{self, Visit};
 use syn::{Attribute, ItemFn, ItemMod, LitStr};
 
-/// Where commands are answered.
+/// Folders whose code replies to commands.
 const FOLDERS: &[&str] = &[
     "crates/commands/src/",
     "crates/engine/src/",
@@ -45,7 +45,7 @@ impl Texts {
 #[derive(Default)]
 struct Literals(Vec<(usize, String)>);
 
-/// Whether this is an error's whole text: its code, then words, and nothing to be filled in.
+/// True if this is a complete error text: a code, then words, with no placeholders.
 fn is_error(text: &str) -> bool {
     let Some((code, rest)) = text.split_once(' ') else { return false };
     code.len() >= 3

@@ -1,6 +1,6 @@
 //! A client of an application: one connection of redis-rs, which goes where it is sent, and to another node when one fails.
 
-use super::world::{Phase, World};
+use super::world::{AppContext, RoundPhase};
 use crate::outcome;
 use fastrand::Rng;
 use redis::{Cmd, Connection, FromRedisValue, RedisError, RedisResult, Value};
@@ -22,18 +22,18 @@ static NEXT: AtomicU64 = AtomicU64::new(1);
 
 /// A call that was not answered, or with an error.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct AppCallError {
     /// True if the error promises that nothing was done.
     pub is_refusal: bool,
     /// The error.
     pub text: String,
 }
 
-impl Failure {
-    fn new(error: &RedisError) -> Failure {
+impl AppCallError {
+    fn new(error: &RedisError) -> AppCallError {
         let code = error.code().unwrap_or_default();
         let is_refusal = outcome::is_refusal(code) || code == "EXECABORT";
-        Failure { is_refusal, text: error.to_string() }
+        AppCallError { is_refusal, text: error.to_string() }
     }
 
     /// True if the error has this code.
@@ -42,31 +42,31 @@ impl Failure {
     }
 }
 
-/// A client.
-pub struct Client {
+/// An application's client, which follows redirects and switches nodes on failure.
+pub struct AppClient {
     /// No other client has it.
     pub id: u64,
     /// State that all clients share.
-    pub world: Arc<World>,
+    pub world: Arc<AppContext>,
     /// Source of the client's random choices.
     pub rng: Rng,
     to: SocketAddr,
     connection: Option<Connection>,
 }
 
-impl Client {
-    /// One that begins at any node.
-    pub fn new(world: &Arc<World>) -> Client {
+impl AppClient {
+    /// Creates a client that starts at any node.
+    pub fn new(world: &Arc<AppContext>) -> AppClient {
         let mut rng = Rng::new();
         let to = world.addresses[rng.usize(0..world.addresses.len())];
-        Client { id: NEXT.fetch_add(1, Relaxed), world: Arc::clone(world), rng, to, connection: None }
+        AppClient { id: NEXT.fetch_add(1, Relaxed), world: Arc::clone(world), rng, to, connection: None }
     }
 
     /// Runs a command.
     ///
     /// # Errors
     /// As `run`.
-    pub fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, Failure> {
+    pub fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, AppCallError> {
         self.run(|connection| command.query(connection))
     }
 
@@ -74,7 +74,7 @@ impl Client {
     ///
     /// # Errors
     /// As `run`.
-    pub fn transaction<T: FromRedisValue>(&mut self, commands: &[Cmd]) -> Result<T, Failure> {
+    pub fn transaction<T: FromRedisValue>(&mut self, commands: &[Cmd]) -> Result<T, AppCallError> {
         let mut pipe = redis::pipe();
         pipe.cmd("MULTI");
         for command in commands {
@@ -94,7 +94,7 @@ impl Client {
     ///
     /// # Errors
     /// When it does not answer, or with an error. The next call goes to another node if this one cannot be used.
-    pub fn run<T>(&mut self, ask: impl Fn(&mut Connection) -> RedisResult<T>) -> Result<T, Failure> {
+    pub fn run<T>(&mut self, ask: impl Fn(&mut Connection) -> RedisResult<T>) -> Result<T, AppCallError> {
         for _ in 0..MOVES {
             let error = match ask(self.connection()?) {
                 Ok(answer) => {
@@ -108,7 +108,7 @@ impl Client {
             self.hang_up();
             self.to = node;
         }
-        Err(Failure { is_refusal: true, text: "sent from node to node".into() })
+        Err(AppCallError { is_refusal: true, text: "sent from node to node".into() })
     }
 
     /// Closes the connection, whatever it waits for.
@@ -126,7 +126,7 @@ impl Client {
     ///
     /// # Errors
     /// When the node does not accept it.
-    pub fn another(&mut self) -> Result<Connection, Failure> {
+    pub fn another(&mut self) -> Result<Connection, AppCallError> {
         connect(&self.world, self.to).map_err(|error| self.failed(&error))
     }
 
@@ -135,12 +135,12 @@ impl Client {
         std::thread::sleep(Duration::from_micros(self.rng.u64(500..=most_ms * 1000)));
     }
 
-    fn connection(&mut self) -> Result<&mut Connection, Failure> {
+    fn connection(&mut self) -> Result<&mut Connection, AppCallError> {
         if self.connection.is_none() {
             match connect(&self.world, self.to) {
                 Ok(connection) => self.connection = Some(connection),
                 Err(error) => {
-                    let failure = Failure { is_refusal: true, ..self.failed(&error) };
+                    let failure = AppCallError { is_refusal: true, ..self.failed(&error) };
                     return Err(failure);
                 }
             }
@@ -148,9 +148,9 @@ impl Client {
         Ok(self.connection.as_mut().expect("it was made"))
     }
 
-    fn failed(&mut self, error: &RedisError) -> Failure {
+    fn failed(&mut self, error: &RedisError) -> AppCallError {
         self.world.failures.fetch_add(1, Relaxed);
-        let failure = Failure::new(error);
+        let failure = AppCallError::new(error);
         // Who is refused tries elsewhere sooner or later: the node may know of no primary.
         if error.code().is_none() || (failure.is_refusal && self.rng.u8(0..8) == 0) {
             self.go_elsewhere();
@@ -159,17 +159,17 @@ impl Client {
     }
 }
 
-impl World {
+impl AppContext {
     /// Starts clients that repeat this work until `last` is over, each with a connection of its own. A failure is followed by a short
     /// pause, as in all libraries.
-    pub fn start<W>(self: &Arc<World>, count: usize, last: Phase, work: W)
+    pub fn start<W>(self: &Arc<AppContext>, count: usize, last: RoundPhase, work: W)
     where
-        W: Fn(&mut Client) -> Result<(), Failure> + Clone + Send + 'static,
+        W: Fn(&mut AppClient) -> Result<(), AppCallError> + Clone + Send + 'static,
     {
         for _ in 0..count {
             let (world, work) = (Arc::clone(self), work.clone());
             let client = std::thread::spawn(move || {
-                let mut client = Client::new(&world);
+                let mut client = AppClient::new(&world);
                 while world.is_in(last) {
                     if work(&mut client).is_err() {
                         std::thread::sleep(RETRY);
@@ -182,7 +182,7 @@ impl World {
 }
 
 /// Connects and logs in.
-fn connect(world: &World, to: SocketAddr) -> RedisResult<Connection> {
+fn connect(world: &AppContext, to: SocketAddr) -> RedisResult<Connection> {
     let login = world.login();
     let client = redis::Client::open(format!("redis://{}:{}@{to}", login.user, login.password))?;
     let connection = client.get_connection_with_timeout(CONNECT)?;

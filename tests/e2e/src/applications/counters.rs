@@ -2,7 +2,7 @@
 //!
 //! What users count: both counters are equal, whenever anybody looks, and no order that was confirmed is missing from them.
 
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::{Script, cmd};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ for i = 1, ARGV[1] do sum = sum + i end
 return {a, redis.call('INCR', KEYS[2])}";
 
 #[derive(Default)]
-struct Pair {
+struct CounterPair {
     keys: [String; 2],
     /// The highest count that was confirmed.
     highest: AtomicU64,
@@ -26,35 +26,39 @@ struct Pair {
     possible: AtomicU64,
 }
 
-/// The application.
-struct Counters(Arc<[Pair; PAIRS]>);
+/// Test application that changes pairs of counters together.
+struct CountersApp(Arc<[CounterPair; PAIRS]>);
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// Never.
-pub(super) fn start(world: &Arc<World>) -> Started {
-    let pair = |number| Pair {
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
+    let pair = |number| CounterPair {
         keys: ["customer", "warehouse"].map(|name| format!("{{orders:{number}}}:{name}")),
-        ..Pair::default()
+        ..CounterPair::default()
     };
-    let pairs: Arc<[Pair; PAIRS]> = Arc::new(std::array::from_fn(pair));
+    let pairs: Arc<[CounterPair; PAIRS]> = Arc::new(std::array::from_fn(pair));
     for how in [script, transaction, function] {
         let pairs = Arc::clone(&pairs);
-        world.start(1, Phase::Open, move |client| order(client, &pairs, how));
+        world.start(1, RoundPhase::Open, move |client| order(client, &pairs, how));
     }
     let seen = Arc::clone(&pairs);
-    world.start(2, Phase::Closing, move |client| {
+    world.start(2, RoundPhase::Closing, move |client| {
         client.work(10);
         let pair = &seen[client.rng.usize(0..PAIRS)];
         look(client, pair).map(drop)
     });
-    Ok(Some(Box::new(Counters(pairs))))
+    Ok(Some(Box::new(CountersApp(pairs))))
 }
 
-type How = fn(&mut Client, &Pair) -> Result<(u64, u64), Failure>;
+type CounterMethod = fn(&mut AppClient, &CounterPair) -> Result<(u64, u64), AppCallError>;
 
-fn order(client: &mut Client, pairs: &[Pair; PAIRS], how: How) -> Result<(), Failure> {
+fn order(
+    client: &mut AppClient,
+    pairs: &[CounterPair; PAIRS],
+    how: CounterMethod,
+) -> Result<(), AppCallError> {
     client.work(8);
     let pair = &pairs[client.rng.usize(0..PAIRS)];
     pair.possible.fetch_add(1, SeqCst);
@@ -76,20 +80,20 @@ fn order(client: &mut Client, pairs: &[Pair; PAIRS], how: How) -> Result<(), Fai
 }
 
 /// Some orders take long.
-fn work(client: &mut Client) -> u32 {
+fn work(client: &mut AppClient) -> u32 {
     if client.rng.u8(0..4) == 0 { 100_000 } else { 100 }
 }
 
-fn script(client: &mut Client, pair: &Pair) -> Result<(u64, u64), Failure> {
+fn script(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
     let (script, work) = (Script::new(BOTH), work(client));
     client.run(|connection| script.key(&pair.keys[0]).key(&pair.keys[1]).arg(work).invoke(connection))
 }
 
-fn transaction(client: &mut Client, pair: &Pair) -> Result<(u64, u64), Failure> {
+fn transaction(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
     client.transaction(&pair.keys.each_ref().map(|key| cmd("INCR").arg(key).to_owned()))
 }
 
-fn function(client: &mut Client, pair: &Pair) -> Result<(u64, u64), Failure> {
+fn function(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
     let work = work(client);
     let counted = client.call(cmd("FCALL").arg("order").arg(2).arg(&pair.keys).arg(work));
     if let Err(failure) = &counted
@@ -106,7 +110,7 @@ fn function(client: &mut Client, pair: &Pair) -> Result<(u64, u64), Failure> {
 }
 
 /// Both counts, which are compared.
-fn look(client: &mut Client, pair: &Pair) -> Result<u64, Failure> {
+fn look(client: &mut AppClient, pair: &CounterPair) -> Result<u64, AppCallError> {
     let confirmed = pair.highest.load(SeqCst);
     let counts: Vec<Option<u64>> = client.call(cmd("MGET").arg(&pair.keys))?;
     let [one, other] = [0, 1].map(|place| counts.get(place).copied().flatten().unwrap_or(0));
@@ -119,12 +123,12 @@ fn look(client: &mut Client, pair: &Pair) -> Result<u64, Failure> {
     Ok(one)
 }
 
-impl Application for Counters {
-    fn left(&self, _: &mut Client) -> Result<u64, Failure> {
+impl Application for CountersApp {
+    fn left(&self, _: &mut AppClient) -> Result<u64, AppCallError> {
         Ok(0)
     }
 
-    fn wrong(&self, client: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, client: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         let mut wrong = Vec::new();
         for pair in self.0.iter() {
             let (count, possible) = (look(client, pair)?, pair.possible.load(SeqCst));

@@ -3,7 +3,7 @@
 //! Users find in both all that was accepted.
 
 use super::tasks::Tasks;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::cmd;
 use std::collections::BTreeSet;
@@ -16,40 +16,40 @@ const POSTS: &str = "{feed}:posts";
 const OLD: Range<u64> = 1_000_000_000..1_000_200_000;
 const PART: u64 = 10_000;
 
-/// The application.
-struct Feeds(Arc<Tasks>);
+/// Test application that keeps adding to large follower sets and feed lists.
+struct FeedsApp(Arc<Tasks>);
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// When the old entries are not taken.
-pub(super) fn start(world: &Arc<World>) -> Started {
-    let mut client = Client::new(world);
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
+    let mut client = AppClient::new(world);
     for first in OLD.step_by(PART as usize) {
         let part: Vec<u64> = (first..first + PART).collect();
         add(&mut client, &part).map_err(|failure| anyhow::anyhow!("{failure:?}"))?;
     }
     let tasks: Arc<Tasks> = Arc::default();
     let new = Arc::clone(&tasks);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(2);
         new.hand_in(|task| add(client, &[task]))
     });
-    Ok(Some(Box::new(Feeds(tasks))))
+    Ok(Some(Box::new(FeedsApp(tasks))))
 }
 
-fn add(client: &mut Client, entries: &[u64]) -> Result<(), Failure> {
+fn add(client: &mut AppClient, entries: &[u64]) -> Result<(), AppCallError> {
     let both =
         [("SADD", FOLLOWERS), ("RPUSH", POSTS)].map(|(name, key)| cmd(name).arg(key).arg(entries).to_owned());
     client.transaction::<(u64, u64)>(&both).map(drop)
 }
 
-impl Application for Feeds {
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+impl Application for FeedsApp {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         Ok(self.0.undone(client, FOLLOWERS)?.len() as u64)
     }
 
-    fn wrong(&self, client: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, client: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         let followers: BTreeSet<u64> = client.call(cmd("SMEMBERS").arg(FOLLOWERS))?;
         let posts: BTreeSet<u64> = client.call(cmd("LRANGE").arg(POSTS).arg(0).arg(-1))?;
         let mut wrong = Vec::new();

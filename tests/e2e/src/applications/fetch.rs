@@ -5,7 +5,7 @@
 
 use super::tasks::{GONE, Tasks, come_and_go, now};
 use super::world::lock;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::{Cmd, Script, cmd};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -31,26 +31,26 @@ static RESCUE: LazyLock<Script> = LazyLock::new(|| {
 });
 
 /// Lists of workers that have hung up, and when they did.
-type Gone = Mutex<Vec<(String, u64)>>;
+type AbandonedLists = Mutex<Vec<(String, u64)>>;
 
-/// The application.
-struct Fetch(Arc<Tasks>);
+/// Test application whose workers fetch jobs reliably with BLMOVE.
+struct FetchApp(Arc<Tasks>);
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// Never.
-pub(super) fn start(world: &Arc<World>) -> Started {
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let tasks: Arc<Tasks> = Arc::default();
     let new = Arc::clone(&tasks);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(6);
         new.hand_in(|task| client.call::<u64>(cmd("LPUSH").arg(QUEUE).arg(format!("{task}:{}", now()))))
     });
-    world.start(2, Phase::Closing, fetch);
-    let gone: Arc<Gone> = Arc::default();
+    world.start(2, RoundPhase::Closing, fetch);
+    let gone: Arc<AbandonedLists> = Arc::default();
     let left = Arc::clone(&gone);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(100);
         // It goes to where the queue is.
         client.call::<u64>(cmd("LLEN").arg(QUEUE))?;
@@ -59,9 +59,9 @@ pub(super) fn start(world: &Arc<World>) -> Started {
         lock(&gone).extend(lists.map(|list| (list, time)));
         Ok(())
     });
-    world.start(1, Phase::Closing, move |client| rescue(client, &left));
-    world.start(1, Phase::Open, wake);
-    Ok(Some(Box::new(Fetch(tasks))))
+    world.start(1, RoundPhase::Closing, move |client| rescue(client, &left));
+    world.start(1, RoundPhase::Open, wake);
+    Ok(Some(Box::new(FetchApp(tasks))))
 }
 
 /// Waits for a job, for so many seconds.
@@ -70,13 +70,13 @@ fn wait(list: &str, time: &str) -> Cmd {
 }
 
 /// Wakes all who wait, and there is nothing for them: a job is added and taken back.
-fn wake(client: &mut Client) -> Result<(), Failure> {
+fn wake(client: &mut AppClient) -> Result<(), AppCallError> {
     client.work(2);
     let pair = [cmd("LPUSH").arg(QUEUE).arg("0:0").to_owned(), cmd("LPOP").arg(QUEUE).to_owned()];
     client.transaction::<Vec<redis::Value>>(&pair).map(drop)
 }
 
-fn fetch(client: &mut Client) -> Result<(), Failure> {
+fn fetch(client: &mut AppClient) -> Result<(), AppCallError> {
     let own = format!("{QUEUE}:of:{}", client.id);
     // Something may be left of the last time.
     let mut job: Option<String> = client.call(cmd("LINDEX").arg(&own).arg(0))?;
@@ -91,7 +91,7 @@ fn fetch(client: &mut Client) -> Result<(), Failure> {
 }
 
 /// Looks after the lists of those that are gone for long.
-fn rescue(client: &mut Client, gone: &Gone) -> Result<(), Failure> {
+fn rescue(client: &mut AppClient, gone: &AbandonedLists) -> Result<(), AppCallError> {
     client.work(200);
     let now = now();
     let lists: Vec<(String, u64)> =
@@ -119,12 +119,12 @@ fn rescue(client: &mut Client, gone: &Gone) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Application for Fetch {
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+impl Application for FetchApp {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         Ok(self.0.undone(client, DONE)?.len() as u64)
     }
 
-    fn wrong(&self, _: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, _: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         Ok(Vec::new())
     }
 }

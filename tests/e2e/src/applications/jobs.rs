@@ -4,14 +4,14 @@
 //! What users count: each job is waiting, reserved or done, at any moment; and in the end each job that was accepted is done.
 
 use super::tasks::{Tasks, now};
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::{FromRedisValue, Script};
 use std::sync::{Arc, LazyLock};
 
 /// All jobs ever, those that wait, those that are reserved by the time at which they are given to somebody else, those done.
 const KEYS: [&str; 4] = ["{jobs}:all", "{jobs}:waiting", "{jobs}:reserved", "{jobs}:done"];
-/// How long a worker may take, milliseconds.
+/// Time allowed to a worker for one job, in milliseconds.
 const LEASE: u64 = 1000;
 
 /// Adds a job, once.
@@ -47,7 +47,7 @@ static RESCUE: LazyLock<Script> = LazyLock::new(|| {
         return #late",
     )
 });
-/// How many jobs there are, and how many of them are anywhere.
+/// Script that counts all jobs, and the jobs in each state.
 static COUNT: LazyLock<Script> = LazyLock::new(|| {
     Script::new(
         "return {redis.call('SCARD', KEYS[1]), redis.call('LLEN', KEYS[2]),
@@ -55,33 +55,33 @@ static COUNT: LazyLock<Script> = LazyLock::new(|| {
     )
 });
 
-/// The application.
-struct Jobs(Arc<Tasks>);
+/// Test application that runs a job queue with scripts, in the style of Sidekiq.
+struct JobsApp(Arc<Tasks>);
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// Never.
-pub(super) fn start(world: &Arc<World>) -> Started {
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let tasks: Arc<Tasks> = Arc::default();
     let new = Arc::clone(&tasks);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(6);
         new.hand_in(|job| run::<u64>(client, &ADD, job))
     });
-    world.start(3, Phase::Closing, work);
-    world.start(1, Phase::Closing, |client| {
+    world.start(3, RoundPhase::Closing, work);
+    world.start(1, RoundPhase::Closing, |client| {
         client.work(200);
         run::<u64>(client, &RESCUE, now()).map(drop)
     });
-    world.start(1, Phase::Closing, |client| {
+    world.start(1, RoundPhase::Closing, |client| {
         client.work(20);
         count(client).map(drop)
     });
-    Ok(Some(Box::new(Jobs(tasks))))
+    Ok(Some(Box::new(JobsApp(tasks))))
 }
 
-fn run<T: FromRedisValue>(client: &mut Client, script: &Script, argument: u64) -> Result<T, Failure> {
+fn run<T: FromRedisValue>(client: &mut AppClient, script: &Script, argument: u64) -> Result<T, AppCallError> {
     client.run(|connection| {
         let mut call = script.arg(argument);
         for key in KEYS {
@@ -91,7 +91,7 @@ fn run<T: FromRedisValue>(client: &mut Client, script: &Script, argument: u64) -
     })
 }
 
-fn work(client: &mut Client) -> Result<(), Failure> {
+fn work(client: &mut AppClient) -> Result<(), AppCallError> {
     let reserved: Option<u64> = run(client, &RESERVE, now() + LEASE)?;
     client.work(10);
     let Some(job) = reserved else { return Ok(()) };
@@ -102,8 +102,8 @@ fn work(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How many jobs are not done.
-fn count(client: &mut Client) -> Result<u64, Failure> {
+/// Returns the number of unfinished jobs.
+fn count(client: &mut AppClient) -> Result<u64, AppCallError> {
     let (all, waiting, reserved, done): (u64, u64, u64, u64) = run(client, &COUNT, 0)?;
     if waiting + reserved + done != all {
         client.world.violated(format!(
@@ -113,12 +113,12 @@ fn count(client: &mut Client) -> Result<u64, Failure> {
     Ok(all - done.min(all))
 }
 
-impl Application for Jobs {
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+impl Application for JobsApp {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         count(client)
     }
 
-    fn wrong(&self, client: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, client: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         let lost = self.0.undone(client, KEYS[3])?;
         Ok(if lost.is_empty() {
             Vec::new()

@@ -3,7 +3,7 @@
 //! complain. `cargo xtask torture` provides Node, Python and the packages.
 
 use super::world::lock;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::{Context, Result};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -11,19 +11,19 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 /// The last count: how many jobs are left, and what is known of them.
-type Left = Arc<Mutex<(u64, String)>>;
+type RemainingJobs = Arc<Mutex<(u64, String)>>;
 
-/// A library's program.
-struct Library {
+/// Test application that runs a job queue library of another language in a child process.
+struct LibraryApp {
     program: Mutex<Child>,
-    left: Left,
+    left: RemainingJobs,
 }
 
 /// Starts BullMQ. Each job that was accepted is in one of the queue's states at any moment, and completed in the end.
 ///
 /// # Errors
 /// When the program cannot be started.
-pub(super) fn bullmq(world: &Arc<World>) -> Started {
+pub(super) fn bullmq(world: &Arc<AppContext>) -> StartedApp {
     start(world, "REDOUBT_NODE", "node/bullmq.js")
 }
 
@@ -31,12 +31,12 @@ pub(super) fn bullmq(world: &Arc<World>) -> Started {
 ///
 /// # Errors
 /// When the program cannot be started.
-pub(super) fn celery(world: &Arc<World>) -> Started {
+pub(super) fn celery(world: &Arc<AppContext>) -> StartedApp {
     // It knows nothing of clusters.
     if world.is_simple { start(world, "REDOUBT_PYTHON", "python/tasks.py") } else { Ok(None) }
 }
 
-fn start(world: &Arc<World>, interpreter: &str, script: &str) -> Started {
+fn start(world: &Arc<AppContext>, interpreter: &str, script: &str) -> StartedApp {
     let Some(interpreter) = std::env::var_os(interpreter) else {
         eprintln!("skipped {script}: {interpreter} is not set; `cargo xtask torture` sets it where it can");
         return Ok(None);
@@ -50,13 +50,13 @@ fn start(world: &Arc<World>, interpreter: &str, script: &str) -> Started {
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut program = command.spawn().with_context(|| format!("running {command:?}"))?;
     let output = program.stdout.take().context("a pipe")?;
-    let left: Left = Arc::new(Mutex::new((1, format!("{script} has not counted yet"))));
+    let left: RemainingJobs = Arc::new(Mutex::new((1, format!("{script} has not counted yet"))));
     let (listening, counted) = (Arc::clone(world), Arc::clone(&left));
     std::thread::spawn(move || listen(output, &listening, &counted));
-    Ok(Some(Box::new(Library { program: Mutex::new(program), left })))
+    Ok(Some(Box::new(LibraryApp { program: Mutex::new(program), left })))
 }
 
-fn listen(output: ChildStdout, world: &World, left: &Left) {
+fn listen(output: ChildStdout, world: &AppContext, left: &RemainingJobs) {
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
         match word {
@@ -67,24 +67,24 @@ fn listen(output: ChildStdout, world: &World, left: &Left) {
             _ => world.violated(line),
         }
     }
-    if world.is_in(Phase::Open) {
+    if world.is_in(RoundPhase::Open) {
         world.violated("the program ended by itself");
     }
 }
 
-impl Application for Library {
-    fn left(&self, _: &mut Client) -> Result<u64, Failure> {
+impl Application for LibraryApp {
+    fn left(&self, _: &mut AppClient) -> Result<u64, AppCallError> {
         drop(lock(&self.program).stdin.take());
         Ok(lock(&self.left).0)
     }
 
-    fn wrong(&self, _: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, _: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         let (count, text) = lock(&self.left).clone();
         Ok(if count > 0 { vec![text] } else { Vec::new() })
     }
 }
 
-impl Drop for Library {
+impl Drop for LibraryApp {
     fn drop(&mut self) {
         let mut program = lock(&self.program);
         // It may have ended, which is the aim.

@@ -3,7 +3,7 @@
 //! What users count: nobody gets more than the limit, and whoever had it gets more when the time is over.
 
 use super::world::lock;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::Script;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -14,7 +14,7 @@ const USERS: usize = 3;
 const LIMIT: usize = 5;
 /// ... in this time, milliseconds.
 const SPAN: u64 = 400;
-/// What clocks of different threads may differ by, milliseconds.
+/// Tolerated clock difference between threads, in milliseconds.
 const SLACK: u64 = 100;
 
 /// Counts a request since the first one; how many there were, and when the count begins again.
@@ -38,28 +38,28 @@ static SLIDING: LazyLock<Script> = LazyLock::new(|| {
     )
 });
 
-/// When requests were allowed, by user.
+/// The times at which requests were allowed, by user.
 type Allowed = Arc<Mutex<[Vec<u64>; USERS]>>;
 
-/// The application.
-struct Limits;
+/// Test application that runs rate limiters.
+struct RateLimitApp;
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// Never.
-pub(super) fn start(world: &Arc<World>) -> Started {
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let allowed: Allowed = Arc::default();
-    world.start(2, Phase::Open, fixed);
-    world.start(2, Phase::Open, move |client| sliding(client, &allowed));
-    Ok(Some(Box::new(Limits)))
+    world.start(2, RoundPhase::Open, fixed);
+    world.start(2, RoundPhase::Open, move |client| sliding(client, &allowed));
+    Ok(Some(Box::new(RateLimitApp)))
 }
 
 fn key(kind: &str, user: usize) -> String {
     format!("{{user:{user}}}:{kind}")
 }
 
-fn fixed(client: &mut Client) -> Result<(), Failure> {
+fn fixed(client: &mut AppClient) -> Result<(), AppCallError> {
     client.work(20);
     let key = key("fixed", client.rng.usize(0..USERS));
     let (count, left): (u64, i64) = client.run(|connection| FIXED.key(&key).arg(SPAN).invoke(connection))?;
@@ -69,7 +69,7 @@ fn fixed(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-fn sliding(client: &mut Client, allowed: &Allowed) -> Result<(), Failure> {
+fn sliding(client: &mut AppClient, allowed: &Allowed) -> Result<(), AppCallError> {
     client.work(20);
     let (user, request) = (client.rng.usize(0..USERS), client.rng.u64(..));
     let key = key("sliding", user);
@@ -90,14 +90,14 @@ fn sliding(client: &mut Client, allowed: &Allowed) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Application for Limits {
+impl Application for RateLimitApp {
     /// Counts that have not run out.
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         let keys = (0..USERS).flat_map(|user| ["fixed", "sliding"].map(|kind| key(kind, user)));
         keys.map(|key| client.call::<u64>(redis::cmd("EXISTS").arg(key))).sum()
     }
 
-    fn wrong(&self, _: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, _: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         Ok(Vec::new())
     }
 }

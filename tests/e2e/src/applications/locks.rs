@@ -3,7 +3,7 @@
 //! What users count: nobody gets a lock while somebody else has it, and a lock whose owner is gone is free again when its time is over.
 
 use super::world::lock;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::{Script, cmd};
 use std::sync::{Arc, LazyLock, Mutex};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// So many locks, each in a slot of its own.
 const LOCKS: usize = 3;
-/// How long a lock is held if nobody gives it back.
+/// Time to live of a lock that is not released.
 const TIME: Duration = Duration::from_millis(500);
 /// Servers count whole milliseconds: a lock may end so much earlier.
 const DRIFT: Duration = Duration::from_millis(2);
@@ -32,32 +32,32 @@ static RELEASE: LazyLock<Script> = LazyLock::new(|| {
 });
 
 /// A time in which a lock is held for certain.
-struct Hold {
+struct LockInterval {
     owner: u64,
     from: Instant,
     until: Instant,
 }
 
-type Holds = Arc<Mutex<[Vec<Hold>; LOCKS]>>;
+type LockIntervals = Arc<Mutex<[Vec<LockInterval>; LOCKS]>>;
 
-/// The application.
-struct Locks;
+/// Test application that takes and releases distributed locks.
+struct LocksApp;
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// Never.
-pub(super) fn start(world: &Arc<World>) -> Started {
-    let holds: Holds = Arc::default();
-    world.start(4, Phase::Open, move |client| take(client, &holds));
-    Ok(Some(Box::new(Locks)))
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
+    let holds: LockIntervals = Arc::default();
+    world.start(4, RoundPhase::Open, move |client| take(client, &holds));
+    Ok(Some(Box::new(LocksApp)))
 }
 
 fn name(number: usize) -> String {
     format!("{{lock:{number}}}")
 }
 
-fn take(client: &mut Client, holds: &Holds) -> Result<(), Failure> {
+fn take(client: &mut AppClient, holds: &LockIntervals) -> Result<(), AppCallError> {
     client.work(10);
     let (number, owner) = (client.rng.usize(0..LOCKS), client.rng.u64(..));
     let (key, time) = (name(number), TIME.as_millis() as u64);
@@ -81,7 +81,7 @@ fn take(client: &mut Client, holds: &Holds) -> Result<(), Failure> {
             .violated(format!("{key} was given to {owner}, and {} has it for {left:?} more", other.owner));
     }
     all[number].retain(|hold| asked < hold.until);
-    all[number].push(Hold { owner, from: answered, until: asked + TIME - DRIFT });
+    all[number].push(LockInterval { owner, from: answered, until: asked + TIME - DRIFT });
     drop(all);
     client.work(20);
     // Some owners crash.
@@ -94,8 +94,8 @@ fn take(client: &mut Client, holds: &Holds) -> Result<(), Failure> {
     client.run(|connection| RELEASE.key(&key).arg(owner).invoke::<u8>(connection)).map(drop)
 }
 
-/// How long a lock is taken, milliseconds; 0 if it is free.
-fn look(client: &mut Client, key: &str) -> Result<u64, Failure> {
+/// Returns a lock's remaining time to live in milliseconds; 0 if it is free.
+fn look(client: &mut AppClient, key: &str) -> Result<u64, AppCallError> {
     let left: i64 = client.call(cmd("PTTL").arg(key))?;
     if left == -1 {
         client.world.violated(format!("{key} is taken for ever"));
@@ -103,12 +103,12 @@ fn look(client: &mut Client, key: &str) -> Result<u64, Failure> {
     Ok(left.max(0) as u64)
 }
 
-impl Application for Locks {
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+impl Application for LocksApp {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         (0..LOCKS).map(|number| look(client, &name(number))).sum()
     }
 
-    fn wrong(&self, _: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, _: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         Ok(Vec::new())
     }
 }

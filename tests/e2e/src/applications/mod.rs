@@ -12,8 +12,8 @@ mod streams;
 mod tasks;
 mod world;
 
-pub use client::{Client, Failure};
-pub use world::{Login, Phase, World};
+pub use client::{AppCallError, AppClient};
+pub use world::{AppContext, AppLogin, RoundPhase};
 
 use anyhow::{Context, Result};
 use std::sync::Arc;
@@ -24,39 +24,39 @@ pub trait Application: Send {
     ///
     /// # Errors
     /// When the server cannot be asked.
-    fn left(&self, client: &mut Client) -> Result<u64, Failure>;
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError>;
 
     /// Returns the faults that users find when all work is finished.
     ///
     /// # Errors
     /// When the server cannot be asked.
-    fn wrong(&self, client: &mut Client) -> Result<Vec<String>, Failure>;
+    fn wrong(&self, client: &mut AppClient) -> Result<Vec<String>, AppCallError>;
 }
 
 /// An application that has begun; none where what it needs is missing.
-type Started = Result<Option<Box<dyn Application>>>;
+type StartedApp = Result<Option<Box<dyn Application>>>;
 
 /// A kind of application.
 #[derive(Debug)]
-pub struct Kind {
+pub struct AppKind {
     /// Name on the command line.
     pub name: &'static str,
     /// True if the application needs programs and libraries of other languages.
     pub is_foreign: bool,
-    pub(crate) start: fn(&Arc<World>) -> Started,
+    pub(crate) start: fn(&Arc<AppContext>) -> StartedApp,
 }
 
 /// All applications.
-pub static ALL: [Kind; 9] = [
-    Kind { name: "counters", is_foreign: false, start: counters::start },
-    Kind { name: "jobs", is_foreign: false, start: jobs::start },
-    Kind { name: "fetch", is_foreign: false, start: fetch::start },
-    Kind { name: "feeds", is_foreign: false, start: feeds::start },
-    Kind { name: "streams", is_foreign: false, start: streams::start },
-    Kind { name: "locks", is_foreign: false, start: locks::start },
-    Kind { name: "limits", is_foreign: false, start: limits::start },
-    Kind { name: "bullmq", is_foreign: true, start: library::bullmq },
-    Kind { name: "celery", is_foreign: true, start: library::celery },
+pub static ALL: [AppKind; 9] = [
+    AppKind { name: "counters", is_foreign: false, start: counters::start },
+    AppKind { name: "jobs", is_foreign: false, start: jobs::start },
+    AppKind { name: "fetch", is_foreign: false, start: fetch::start },
+    AppKind { name: "feeds", is_foreign: false, start: feeds::start },
+    AppKind { name: "streams", is_foreign: false, start: streams::start },
+    AppKind { name: "locks", is_foreign: false, start: locks::start },
+    AppKind { name: "limits", is_foreign: false, start: limits::start },
+    AppKind { name: "bullmq", is_foreign: true, start: library::bullmq },
+    AppKind { name: "celery", is_foreign: true, start: library::celery },
 ];
 
 /// The tags in the names of their keys: each stands for a slot.
@@ -69,7 +69,7 @@ pub const TAGS: [&str; 14] = [
 ///
 /// # Errors
 /// When there is none.
-pub fn find(name: &str) -> Result<&'static Kind> {
+pub fn find(name: &str) -> Result<&'static AppKind> {
     let names: Vec<&str> = ALL.iter().map(|kind| kind.name).collect();
     let found = ALL.iter().find(|kind| kind.name == name);
     found.with_context(|| format!("there is no application {name:?}, but {}", names.join(", ")))

@@ -4,7 +4,7 @@
 
 use super::tasks::{GONE, Tasks, come_and_go};
 use super::world::lock;
-use super::{Application, Client, Failure, Phase, Started, World};
+use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::Result;
 use redis::{Cmd, cmd};
 use std::collections::BTreeMap;
@@ -19,32 +19,32 @@ const IDLE: u64 = 2000;
 const CROWD: usize = 8;
 
 /// An entry: its id, fields and values.
-type Entry = (String, Vec<String>);
+type RawStreamEntry = (String, Vec<String>);
 
-/// The application.
-struct Streams(Arc<Tasks>);
+/// Test application whose workers read a stream through a consumer group.
+struct StreamsApp(Arc<Tasks>);
 
-/// Starts it.
+/// Starts the application's clients.
 ///
 /// # Errors
 /// When the group cannot be made.
-pub(super) fn start(world: &Arc<World>) -> Started {
+pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let mut create = cmd("XGROUP");
     create.arg("CREATE").arg(STREAM).arg(GROUP).arg("0").arg("MKSTREAM");
-    let made = Client::new(world).call::<String>(&create);
+    let made = AppClient::new(world).call::<String>(&create);
     anyhow::ensure!(made.is_ok(), "the group cannot be made: {made:?}");
     let tasks: Arc<Tasks> = Arc::default();
     let new = Arc::clone(&tasks);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(6);
         new.hand_in(|task| client.call::<String>(cmd("XADD").arg(STREAM).arg("*").arg("task").arg(task)))
     });
-    world.start(2, Phase::Closing, read);
-    world.start(1, Phase::Closing, claim);
+    world.start(2, RoundPhase::Closing, read);
+    world.start(1, RoundPhase::Closing, claim);
     // Who they were, and when they hung up.
     let gone: Arc<Mutex<BTreeMap<String, u64>>> = Arc::default();
     let seen = Arc::clone(&gone);
-    world.start(1, Phase::Open, move |client| {
+    world.start(1, RoundPhase::Open, move |client| {
         client.work(100);
         // It goes to where the stream is.
         client.call::<u64>(cmd("XLEN").arg(STREAM))?;
@@ -53,9 +53,9 @@ pub(super) fn start(world: &Arc<World>) -> Started {
         lock(&gone).extend(names.map(|name| (name, left)));
         Ok(())
     });
-    world.start(1, Phase::Closing, move |client| look(client, &seen));
-    world.start(1, Phase::Open, wake);
-    Ok(Some(Box::new(Streams(tasks))))
+    world.start(1, RoundPhase::Closing, move |client| look(client, &seen));
+    world.start(1, RoundPhase::Open, wake);
+    Ok(Some(Box::new(StreamsApp(tasks))))
 }
 
 /// Waits for new entries, for so many milliseconds.
@@ -66,16 +66,16 @@ fn wait(name: &str, time: u64) -> Cmd {
 }
 
 /// Wakes all who wait, and there is nothing for them: another group comes and goes.
-fn wake(client: &mut Client) -> Result<(), Failure> {
+fn wake(client: &mut AppClient) -> Result<(), AppCallError> {
     client.work(2);
     let group = |verb: &str| cmd("XGROUP").arg(verb).arg(STREAM).arg("passing").to_owned();
     let pair = [group("CREATE").arg("$").to_owned(), group("DESTROY")];
     client.transaction::<Vec<redis::Value>>(&pair).map(drop)
 }
 
-fn read(client: &mut Client) -> Result<(), Failure> {
+fn read(client: &mut AppClient) -> Result<(), AppCallError> {
     let name = format!("reader:{}", client.id);
-    let read = client.call::<Option<Vec<(String, Vec<Entry>)>>>(&wait(&name, 200));
+    let read = client.call::<Option<Vec<(String, Vec<RawStreamEntry>)>>>(&wait(&name, 200));
     if let Err(failure) = &read
         && failure.says("NOGROUP")
     {
@@ -86,7 +86,7 @@ fn read(client: &mut Client) -> Result<(), Failure> {
 }
 
 /// Takes over what others have had for too long.
-fn claim(client: &mut Client) -> Result<(), Failure> {
+fn claim(client: &mut AppClient) -> Result<(), AppCallError> {
     client.work(300);
     let mut claim = cmd("XAUTOCLAIM");
     claim
@@ -97,11 +97,11 @@ fn claim(client: &mut Client) -> Result<(), Failure> {
         .arg("0-0")
         .arg("COUNT")
         .arg(50);
-    let (_, entries, _): (String, Vec<Entry>, Vec<String>) = client.call(&claim)?;
+    let (_, entries, _): (String, Vec<RawStreamEntry>, Vec<String>) = client.call(&claim)?;
     handle(client, entries)
 }
 
-fn handle(client: &mut Client, entries: Vec<Entry>) -> Result<(), Failure> {
+fn handle(client: &mut AppClient, entries: Vec<RawStreamEntry>) -> Result<(), AppCallError> {
     for (id, fields) in entries {
         client.work(4);
         let task = fields.get(1).cloned().unwrap_or_default();
@@ -113,7 +113,7 @@ fn handle(client: &mut Client, entries: Vec<Entry>) -> Result<(), Failure> {
 }
 
 /// Looks for entries that were given to who had gone.
-fn look(client: &mut Client, gone: &Mutex<BTreeMap<String, u64>>) -> Result<(), Failure> {
+fn look(client: &mut AppClient, gone: &Mutex<BTreeMap<String, u64>>) -> Result<(), AppCallError> {
     client.work(400);
     let mut pending = cmd("XPENDING");
     pending.arg(STREAM).arg(GROUP).arg("-").arg("+").arg(1000);
@@ -131,15 +131,15 @@ fn look(client: &mut Client, gone: &Mutex<BTreeMap<String, u64>>) -> Result<(), 
     Ok(())
 }
 
-impl Application for Streams {
-    fn left(&self, client: &mut Client) -> Result<u64, Failure> {
+impl Application for StreamsApp {
+    fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
         let mut pending = cmd("XPENDING");
         let pending: Vec<redis::Value> =
             client.call(pending.arg(STREAM).arg(GROUP).arg("-").arg("+").arg(1000))?;
         Ok((pending.len() + self.0.undone(client, DONE)?.len()) as u64)
     }
 
-    fn wrong(&self, _: &mut Client) -> Result<Vec<String>, Failure> {
+    fn wrong(&self, _: &mut AppClient) -> Result<Vec<String>, AppCallError> {
         Ok(Vec::new())
     }
 }

@@ -1,7 +1,7 @@
 //! Numbered tasks that users hand in, and that must all be done; and workers that come and go.
 
 use super::world::lock;
-use super::{Client, Failure};
+use super::{AppCallError, AppClient};
 use redis::{Cmd, cmd};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -28,7 +28,10 @@ impl Tasks {
     ///
     /// # Errors
     /// The errors of `add`.
-    pub(super) fn hand_in<T>(&self, add: impl FnOnce(u64) -> Result<T, Failure>) -> Result<(), Failure> {
+    pub(super) fn hand_in<T>(
+        &self,
+        add: impl FnOnce(u64) -> Result<T, AppCallError>,
+    ) -> Result<(), AppCallError> {
         let task = self.last.load(SeqCst) + 1;
         add(task)?;
         lock(&self.accepted).insert(task);
@@ -40,7 +43,7 @@ impl Tasks {
     ///
     /// # Errors
     /// When the server does not say.
-    pub(super) fn undone(&self, client: &mut Client, key: &str) -> Result<Vec<u64>, Failure> {
+    pub(super) fn undone(&self, client: &mut AppClient, key: &str) -> Result<Vec<u64>, AppCallError> {
         let done: BTreeSet<u64> = client.call(cmd("SMEMBERS").arg(key))?;
         Ok(lock(&self.accepted).difference(&done).copied().collect())
     }
@@ -48,7 +51,7 @@ impl Tasks {
 
 /// Workers that connect, send a call that waits for work, and hang up a moment later, as when a new version is rolled out. Some may not
 /// come to that. Returns when all had hung up, milliseconds.
-pub(super) fn come_and_go(client: &mut Client, calls: &[Cmd]) -> u64 {
+pub(super) fn come_and_go(client: &mut AppClient, calls: &[Cmd]) -> u64 {
     let mut connections = Vec::new();
     for call in calls {
         let Ok(mut connection) = client.another() else { break };

@@ -13,7 +13,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Phase of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
+pub enum RoundPhase {
     /// Users ask for work.
     Open,
     /// The applications finish the work that they have.
@@ -24,7 +24,7 @@ pub enum Phase {
 
 /// A user and a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Login {
+pub struct AppLogin {
     /// The user.
     pub user: String,
     /// The password.
@@ -33,7 +33,7 @@ pub struct Login {
 
 /// State that the applications of a round share.
 #[derive(Debug)]
-pub struct World {
+pub struct AppContext {
     /// Addresses of the nodes.
     pub addresses: Vec<SocketAddr>,
     /// True if each node takes all commands, so that plain clients can be used.
@@ -42,23 +42,23 @@ pub struct World {
     pub calls: AtomicU64,
     /// Calls that failed.
     pub failures: AtomicU64,
-    login: Mutex<Login>,
+    login: Mutex<AppLogin>,
     phase: AtomicU8,
     wrong: Mutex<Vec<String>>,
     clients: Mutex<Vec<JoinHandle<()>>>,
     begun: Instant,
 }
 
-impl World {
+impl AppContext {
     /// One whose users begin to ask for work.
-    pub fn new(addresses: Vec<SocketAddr>, is_simple: bool, login: Login) -> Arc<World> {
-        Arc::new(World {
+    pub fn new(addresses: Vec<SocketAddr>, is_simple: bool, login: AppLogin) -> Arc<AppContext> {
+        Arc::new(AppContext {
             addresses,
             is_simple,
             calls: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             login: Mutex::new(login),
-            phase: AtomicU8::new(Phase::Open as u8),
+            phase: AtomicU8::new(RoundPhase::Open as u8),
             wrong: Mutex::default(),
             clients: Mutex::default(),
             begun: Instant::now(),
@@ -66,26 +66,26 @@ impl World {
     }
 
     /// True until the round has gone beyond this phase.
-    pub fn is_in(&self, phase: Phase) -> bool {
+    pub fn is_in(&self, phase: RoundPhase) -> bool {
         self.phase.load(SeqCst) <= phase as u8
     }
 
     /// Goes on to a phase.
-    pub fn enter(&self, phase: Phase) {
+    pub fn enter(&self, phase: RoundPhase) {
         self.phase.store(phase as u8, SeqCst);
     }
 
     /// Changes the login for new connections.
-    pub fn set_login(&self, login: Login) {
+    pub fn set_login(&self, login: AppLogin) {
         *lock(&self.login) = login;
     }
 
     /// Returns the login for new connections.
-    pub fn login(&self) -> Login {
+    pub fn login(&self) -> AppLogin {
         lock(&self.login).clone()
     }
 
-    /// Notes something that users would complain of.
+    /// Records a violation of an application's guarantees.
     pub fn violated(&self, what: impl Into<String>) {
         let what = format!("{:.3} s after the start: {}", self.begun.elapsed().as_secs_f64(), what.into());
         lock(&self.wrong).push(what);
@@ -106,7 +106,7 @@ impl World {
     /// # Panics
     /// When one of them did.
     pub fn end(&self) {
-        self.enter(Phase::Over);
+        self.enter(RoundPhase::Over);
         let clients = std::mem::take(&mut *lock(&self.clients));
         for client in clients {
             client.join().expect("a client does not panic");

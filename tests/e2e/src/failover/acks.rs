@@ -1,6 +1,6 @@
-//! What waiting for the in-sync replicas costs: throughput with `ha-acks in-sync` and with `local`.
+//! Compares throughput under `ha-acks in-sync` and `local`.
 
-use crate::deployment::{Deployment, Options};
+use crate::deployment::{E2eDeployment, E2eOptions};
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
 
@@ -9,9 +9,9 @@ const REPEATS: usize = 5;
 const REQUESTS: usize = 1_000_000;
 
 /// Measures and prints.
-pub(super) fn run(options: &Options) -> Result<()> {
-    let start = |acks| -> Result<Deployment> {
-        Deployment::start(&options.clone().with("ha-acks", acks))?.context("a deployment on loopback")
+pub(super) fn run(options: &E2eOptions) -> Result<()> {
+    let start = |acks| -> Result<E2eDeployment> {
+        E2eDeployment::start(&options.clone().with("ha-acks", acks))?.context("a deployment on loopback")
     };
     let mut modes = [("local", start("local")?, Vec::new()), ("in-sync", start("in-sync")?, Vec::new())];
     for _ in 0..REPEATS {

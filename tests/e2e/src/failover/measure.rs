@@ -1,14 +1,14 @@
 //! Faults under load, one after the other, and what each cost.
 
-use crate::checker::{self, Final};
+use crate::checker::{self, FinalData};
 use crate::clock;
-use crate::deployment::{Deployment, Options, PATIENCE};
-use crate::heavy::{Heavy, value};
-use crate::history::{History, Outcome, Record};
-use crate::link::Link;
-use crate::load::{Aim, Load, LoadOptions};
-use crate::network::{Place, Wire};
-use crate::waiting::{self, Waiting};
+use crate::deployment::{E2eDeployment, E2eOptions, PATIENCE};
+use crate::heavy::{HeavyLoad, value};
+use crate::history::{ClientHistory, RequestOutcome, RequestRecord};
+use crate::link::E2eConnection;
+use crate::load::{ClientLoad, ClientTarget, LoadOptions};
+use crate::network::{NetworkSite, PortGroup};
+use crate::waiting::{self, WaitingWriters};
 use anyhow::{Context, Result};
 use std::fmt;
 use std::time::Duration;
@@ -25,17 +25,18 @@ const FULL_SYNC: Duration = Duration::from_secs(600);
 /// Before a fault, and after all is well again.
 const CALM: Duration = Duration::from_millis(700);
 
-/// A node was about to end or not yet back; what its own clients saw then is no fault of the deployment.
+/// An interval in which a node was stopping or down. Errors of its own clients then do not count against the
+/// deployment.
 #[derive(Clone, Copy, Debug)]
-struct Away {
+struct Downtime {
     node: usize,
     from: u64,
     to: u64,
 }
 
-/// What one fault cost.
+/// The impact of one fault: write gap, lost writes, overlap of primaries and client errors.
 #[derive(Clone, Debug, Default)]
-struct Cost {
+struct FaultCost {
     gap: u64,
     lost: usize,
     /// Two primaries acknowledging, nanoseconds.
@@ -43,24 +44,24 @@ struct Cost {
     errors: usize,
 }
 
-/// What faults of one kind cost.
+/// The measured impacts of all faults of one kind.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub(super) struct FaultCosts {
     name: String,
-    costs: Vec<Cost>,
+    costs: Vec<FaultCost>,
 }
 
-impl Row {
+impl FaultCosts {
     pub(super) const HEAD: &'static str = "\
 | fault | rounds | writes resume after, median | worst | acknowledged writes lost | two primaries acknowledging | \
 errors at clients of nodes that stayed |\n|---|---|---|---|---|---|---|";
 }
 
-impl fmt::Display for Row {
+impl fmt::Display for FaultCosts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut gaps: Vec<u64> = self.costs.iter().map(|cost| cost.gap).collect();
         gaps.sort_unstable();
-        let sum = |of: fn(&Cost) -> usize| self.costs.iter().map(of).sum::<usize>();
+        let sum = |of: fn(&FaultCost) -> usize| self.costs.iter().map(of).sum::<usize>();
         let overlap = self.costs.iter().map(|cost| cost.overlap).max().unwrap_or(0);
         write!(
             f,
@@ -77,33 +78,32 @@ impl fmt::Display for Row {
 }
 
 /// A deployment that faults are measured on.
-pub(super) struct Bench {
+pub(super) struct FailoverBench {
     /// Clients that write large values. They end first.
-    heavy: Option<Heavy>,
-    deployment: Deployment,
-    away: Vec<Away>,
+    heavy: Option<HeavyLoad>,
+    deployment: E2eDeployment,
+    away: Vec<Downtime>,
 }
 
-impl Bench {
-    pub(super) fn start(options: &Options) -> Result<Bench> {
-        let deployment = match Deployment::start(options)? {
+impl FailoverBench {
+    pub(super) fn start(options: &E2eOptions) -> Result<FailoverBench> {
+        let deployment = match E2eDeployment::start(options)? {
             Some(deployment) => deployment,
-            None => {
-                Deployment::start(&Options { cuttable: false, ..options.clone() })?.context("loopback")?
-            }
+            None => E2eDeployment::start(&E2eOptions { cuttable: false, ..options.clone() })?
+                .context("loopback")?,
         };
-        Ok(Bench { deployment, heavy: None, away: Vec::new() })
+        Ok(FailoverBench { deployment, heavy: None, away: Vec::new() })
     }
 
     /// Writes so many values of a megabyte, and starts clients that go on writing such values.
     pub(super) fn fill(&mut self, megabytes: usize) -> Result<()> {
         let (primary, value) = (self.deployment.wait_ready()?, value(MEGABYTE));
-        let mut link = Link::connect(self.deployment.nodes[primary].address, PATIENCE)?;
+        let mut link = E2eConnection::connect(self.deployment.nodes[primary].address, PATIENCE)?;
         for key in 0..megabytes {
             let reply = link.call(&[&b"SET"[..], format!("data:{key}").as_bytes(), &value], PATIENCE)?;
             anyhow::ensure!(!reply.is_error(), "{reply}");
         }
-        self.heavy = Some(Heavy::start(&self.deployment.addresses(), HEAVY_CLIENTS, MEGABYTE));
+        self.heavy = Some(HeavyLoad::start(&self.deployment.addresses(), HEAVY_CLIENTS, MEGABYTE));
         Ok(())
     }
 
@@ -116,23 +116,23 @@ impl Bench {
         &mut self,
         name: &str,
         rounds: usize,
-        strike: fn(&mut Bench, usize) -> Result<()>,
-    ) -> Result<Row> {
+        strike: fn(&mut FailoverBench, usize) -> Result<()>,
+    ) -> Result<FaultCosts> {
         let mut costs = Vec::new();
         for round in 0..rounds {
             let cost = self.once(strike).with_context(|| format!("{name}, round {round}"))?;
             eprintln!("{name}: {:.0} ms, {} lost, {} errors", clock::ms(cost.gap), cost.lost, cost.errors);
             costs.push(cost);
         }
-        Ok(Row { name: name.into(), costs })
+        Ok(FaultCosts { name: name.into(), costs })
     }
 
-    fn once(&mut self, strike: fn(&mut Bench, usize) -> Result<()>) -> Result<Cost> {
+    fn once(&mut self, strike: fn(&mut FailoverBench, usize) -> Result<()>) -> Result<FaultCost> {
         let primary = self.deployment.wait_ready()?;
         // Half of the clients are plain ones, through any node.
-        let clients = [Aim::Primary, Aim::Any].repeat(CLIENTS / 2);
+        let clients = [ClientTarget::Primary, ClientTarget::Any].repeat(CLIENTS / 2);
         let options = LoadOptions { clients, plain: true, ..LoadOptions::default() };
-        let load = Load::start(&self.deployment.addresses(), &options);
+        let load = ClientLoad::start(&self.deployment.addresses(), &options);
         self.away.clear();
         let struck = load.wait_acked(100, PATIENCE).and_then(|()| {
             std::thread::sleep(CALM);
@@ -148,7 +148,7 @@ impl Bench {
             Err(error) => return self.fail(&history, error),
         };
         let now_primary = self.deployment.wait_ready()?;
-        let data = Final::read(self.deployment.nodes[now_primary].address, &history)?;
+        let data = FinalData::read(self.deployment.nodes[now_primary].address, &history)?;
         let wrong = checker::check(&history, &data);
         if !wrong.is_empty() {
             eprintln!("{}", wrong.join("\n"));
@@ -157,7 +157,7 @@ impl Bench {
         let errors = history.records.iter().filter(|record| self.is_an_error(record)).inspect(|record| {
             eprintln!("  {record:?}");
         });
-        Ok(Cost {
+        Ok(FaultCost {
             errors: errors.count(),
             gap: history.longest_gap(from, clock::now()),
             lost: checker::count_lost(&history, &data),
@@ -165,24 +165,24 @@ impl Bench {
         })
     }
 
-    fn fail<T>(&mut self, history: &History, error: anyhow::Error) -> Result<T> {
+    fn fail<T>(&mut self, history: &ClientHistory, error: anyhow::Error) -> Result<T> {
         self.keep(history)?;
         Err(error)
     }
 
-    fn keep(&mut self, history: &History) -> Result<()> {
+    fn keep(&mut self, history: &ClientHistory) -> Result<()> {
         self.deployment.keep = true;
         history.save(&self.deployment.dir.join("history.txt"))
     }
 
-    /// Whether a plain client of a node that was there all the time had no good answer.
-    fn is_an_error(&self, record: &Record) -> bool {
+    /// True if a plain client of a node that stayed up got no successful reply.
+    fn is_an_error(&self, record: &RequestRecord) -> bool {
         let given_up = record.note.as_deref() == Some("given up");
         let of_away = self.away.iter().any(|away| {
             away.node == usize::from(record.node) && record.returned >= away.from && record.invoked <= away.to
         });
         let is_plain = record.worker % 2 == 1 && usize::from(record.worker) < CLIENTS;
-        record.outcome != Outcome::Acked && is_plain && !given_up && !of_away
+        record.outcome != RequestOutcome::Acked && is_plain && !given_up && !of_away
     }
 
     pub(super) fn kill(&mut self, node: usize) -> Result<()> {
@@ -197,17 +197,17 @@ impl Bench {
             self.deployment.nodes[node].stop()?;
             return self.come_back(node, from, |bench| bench.deployment.nodes[node].cont());
         }
-        self.deployment.network.isolate(&[Place::Node(node)])?;
+        self.deployment.network.isolate(&[NetworkSite::Node(node)])?;
         self.come_back(node, from, |bench| bench.deployment.network.heal())
     }
 
-    /// Its streams to the replicas vanish, one after the other, and nothing else does. Clients that wait for as long as it
-    /// takes are told the truth.
+    /// Cuts only the node's replication streams, one after the other. Clients without a timeout must get truthful
+    /// replies.
     pub(super) fn starve(&mut self, node: usize) -> Result<()> {
         let (from, nodes) = (clock::now(), self.deployment.nodes.len());
-        let mut waiting = Waiting::default();
+        let mut waiting = WaitingWriters::default();
         for other in (0..nodes).filter(|other| *other != node) {
-            self.deployment.network.cut_wire(node, other, Wire::Clients)?;
+            self.deployment.network.cut_wire(node, other, PortGroup::Clients)?;
             waiting.send(self.deployment.nodes[node].address, WAITING)?;
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -244,17 +244,17 @@ impl Bench {
         &mut self,
         node: usize,
         from: u64,
-        undo: impl FnOnce(&mut Bench) -> Result<()>,
+        undo: impl FnOnce(&mut FailoverBench) -> Result<()>,
     ) -> Result<()> {
         self.deployment.wait_other_primary(node)?;
         std::thread::sleep(CALM);
         undo(self)?;
-        let is_complete = |all: &Deployment| {
+        let is_complete = |all: &E2eDeployment| {
             (all.facts(all.primary()?)?.number("ha_in_sync") == all.nodes.len() as u64).then_some(())
         };
         self.deployment.until("the node has copied the data", FULL_SYNC, is_complete)?;
         self.deployment.wait_ready()?;
-        self.away.push(Away { node, from, to: clock::now() });
+        self.away.push(Downtime { node, from, to: clock::now() });
         Ok(())
     }
 }

@@ -1,16 +1,16 @@
-//! How long clients wait when a primary fails or hands over, and what they lose: a table.
+//! Prints a table of client wait times and lost writes when a primary fails or hands over.
 
 mod acks;
 mod measure;
 
-use crate::deployment::Options;
+use crate::deployment::E2eOptions;
 use anyhow::Result;
-use measure::{Bench, Row};
+use measure::{FailoverBench, FaultCosts};
 use std::path::PathBuf;
 
-/// What is measured.
+/// Options of the failover benchmark.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct FailoverBenchOptions {
     /// The server.
     pub program: Option<PathBuf>,
     /// Faults of each kind. Rolling restarts and long pauses are a fifth as many.
@@ -21,27 +21,27 @@ pub struct Settings {
 ///
 /// # Errors
 /// When a deployment does not come back, or a promise was broken.
-pub fn run(settings: &Settings) -> Result<()> {
-    let options = Options { program: settings.program.clone(), ..Options::default() };
+pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
+    let options = E2eOptions { program: settings.program.clone(), ..E2eOptions::default() };
     let cuttable = rustix::process::geteuid().is_root();
     let few = settings.rounds.div_ceil(5);
     let mut rows = Vec::new();
     {
-        let mut bench = Bench::start(&Options { cuttable, ..options.clone() })?;
-        rows.push(bench.measure("kill -9 of the primary", settings.rounds, Bench::kill)?);
+        let mut bench = FailoverBench::start(&E2eOptions { cuttable, ..options.clone() })?;
+        rows.push(bench.measure("kill -9 of the primary", settings.rounds, FailoverBench::kill)?);
         let silence = if bench.can_cut() {
             "silence of the primary (packets vanish)"
         } else {
             "SIGSTOP of the primary"
         };
-        rows.push(bench.measure(silence, settings.rounds, Bench::silence)?);
+        rows.push(bench.measure(silence, settings.rounds, FailoverBench::silence)?);
         if bench.can_cut() {
             let name = "streams to the replicas vanish, all else arrives";
-            rows.push(bench.measure(name, settings.rounds, Bench::starve)?);
+            rows.push(bench.measure(name, settings.rounds, FailoverBench::starve)?);
         }
-        rows.push(bench.measure("SIGSTOP of the primary for 10 s", few, Bench::suspend)?);
-        rows.push(bench.measure("SIGTERM of the primary", settings.rounds, Bench::terminate)?);
-        rows.push(bench.measure("rolling restart of all", few, Bench::roll)?);
+        rows.push(bench.measure("SIGSTOP of the primary for 10 s", few, FailoverBench::suspend)?);
+        rows.push(bench.measure("SIGTERM of the primary", settings.rounds, FailoverBench::terminate)?);
+        rows.push(bench.measure("rolling restart of all", few, FailoverBench::roll)?);
     }
     for (size, megabytes) in [("300 MB", 300), ("5 GB", 5_000_000_000 >> 20)] {
         // Three copies, and the streams between them.
@@ -49,13 +49,13 @@ pub fn run(settings: &Settings) -> Result<()> {
             eprintln!("skipped: too little free memory for three nodes with {size}");
             continue;
         }
-        let mut bench = Bench::start(&options)?;
+        let mut bench = FailoverBench::start(&options)?;
         bench.fill(megabytes)?;
         let name = format!("kill -9 of the primary, with {size} of data and writes of 1 MB all the time");
-        rows.push(bench.measure(&name, few, Bench::kill)?);
-        rows.push(bench.measure("the same with SIGTERM", few, Bench::terminate)?);
+        rows.push(bench.measure(&name, few, FailoverBench::kill)?);
+        rows.push(bench.measure("the same with SIGTERM", few, FailoverBench::terminate)?);
     }
-    println!("{}", Row::HEAD);
+    println!("{}", FaultCosts::HEAD);
     for row in &rows {
         println!("{row}");
     }

@@ -6,17 +6,17 @@ mod rounds;
 mod trouble;
 
 pub use nodes::judge;
-pub use rounds::{Plan, run as run_applications};
+pub use rounds::{RoundPlan, run as run_applications};
 pub use trouble::Trouble;
 
-use crate::applications::{self, Kind};
+use crate::applications::{self, AppKind};
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Options of a run.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct TortureOptions {
     /// For how long; at least one round.
     pub time: Duration,
     /// The first round's seed; every further one has the next.
@@ -30,12 +30,12 @@ pub struct Settings {
     /// Subject of all rounds; none: all in turn.
     pub subject: Option<Subject>,
     /// The applications of a round.
-    pub applications: Vec<&'static Kind>,
+    pub applications: Vec<&'static AppKind>,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for TortureOptions {
+    fn default() -> TortureOptions {
+        TortureOptions {
             time: Duration::from_secs(60),
             seed: 0,
             program: None,
@@ -80,7 +80,7 @@ impl Subject {
 ///
 /// # Errors
 /// At the first violation: what was violated, and where logs and history are.
-pub fn run(settings: &Settings) -> Result<()> {
+pub fn run(settings: &TortureOptions) -> Result<()> {
     let end = Instant::now() + settings.time;
     let mut seed = settings.seed;
     loop {
@@ -88,7 +88,7 @@ pub fn run(settings: &Settings) -> Result<()> {
         let subject = settings.subject.unwrap_or_else(|| Subject::of(seed));
         let done = match subject {
             Subject::Nodes => nodes::round(settings, seed),
-            _ => rounds::run(&Plan::random(settings, seed, subject == Subject::Cluster)),
+            _ => rounds::run(&RoundPlan::random(settings, seed, subject == Subject::Cluster)),
         };
         let done = done.with_context(|| format!("seed {seed}"))?;
         println!("seed {seed}: {done} ({:.1} s)", begun.elapsed().as_secs_f64());

@@ -1,22 +1,22 @@
 //! Random faults of nodes, disks and links at random times, while clients read and write; every request is noted and judged.
 
-use super::Settings;
-use crate::checker::{self, Final};
+use super::TortureOptions;
+use crate::checker::{self, FinalData};
 use crate::clock;
-use crate::deployment::{DISK_MEGABYTES, Deployment, Options, PATIENCE};
+use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE};
 use crate::disk::SmallDisk;
-use crate::heavy::Heavy;
-use crate::link::Link;
-use crate::load::{Load, LoadOptions};
-use crate::network::Place;
+use crate::heavy::HeavyLoad;
+use crate::link::E2eConnection;
+use crate::load::{ClientLoad, LoadOptions};
+use crate::network::NetworkSite;
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Something that goes wrong.
+/// A fault of a node, disk or link that the torture test injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+enum NodeFault {
     Kill(usize),
     /// Killed, and its disk is lost.
     Lose(usize),
@@ -30,7 +30,7 @@ enum Fault {
     Part(usize),
     /// Half the clients' world: this node and the clients on one side.
     PartWithClients(usize),
-    /// What the first says does not reach the second.
+    /// Packets from the first node to the second are dropped.
     Deafen(usize, usize),
     /// FAILOVER, asked of any node.
     HandOver(usize),
@@ -46,7 +46,7 @@ enum Fault {
     Operate(usize, &'static str),
 }
 
-/// What operators do while all goes on.
+/// Commands that operators run during the test.
 const WORK: [&str; 7] = [
     "BGSAVE",
     "BGREWRITEAOF",
@@ -59,35 +59,45 @@ const WORK: [&str; 7] = [
 /// The same, where nobody relies on files.
 const WORK_ON_FILES: [&str; 2] = ["CONFIG SET appendonly yes", "CONFIG SET appendonly no"];
 
-impl Fault {
-    /// Whether a copy may be gone for good.
+impl NodeFault {
+    /// True if the fault may destroy a copy of the data.
     fn costs_a_copy(self, durable: bool) -> bool {
         match self {
-            Fault::Lose(_) | Fault::Forget(_) => true,
-            Fault::Kill(_) | Fault::Terminate(_) => !durable,
+            NodeFault::Lose(_) | NodeFault::Forget(_) => true,
+            NodeFault::Kill(_) | NodeFault::Terminate(_) => !durable,
             _ => false,
         }
     }
 
-    fn choose(rng: &mut Rng, primary: usize, deployment: &Deployment, durable: bool) -> Fault {
+    fn choose(rng: &mut Rng, primary: usize, deployment: &E2eDeployment, durable: bool) -> NodeFault {
         let count = deployment.nodes.len();
         let node = if rng.u8(0..10) < 6 { primary } else { rng.usize(0..count) };
         let other = (node + rng.usize(1..count)) % count;
-        let crashes = [Fault::Kill(node), Fault::Lose(node), Fault::Terminate(node), Fault::Suspend(node)];
+        let crashes = [
+            NodeFault::Kill(node),
+            NodeFault::Lose(node),
+            NodeFault::Terminate(node),
+            NodeFault::Suspend(node),
+        ];
         let mut faults =
-            [&crashes[..], &[Fault::Suspend(node), Fault::HandOver(rng.usize(0..count))]].concat();
+            [&crashes[..], &[NodeFault::Suspend(node), NodeFault::HandOver(rng.usize(0..count))]].concat();
         if durable {
-            faults.extend([Fault::KillMajority(node), Fault::KillAll, Fault::Kill(node)]);
+            faults.extend([NodeFault::KillMajority(node), NodeFault::KillAll, NodeFault::Kill(node)]);
         }
-        faults.extend([Fault::Hang(node, rng.u64(200..6000)), Fault::Forget(node)]);
+        faults.extend([NodeFault::Hang(node, rng.u64(200..6000)), NodeFault::Forget(node)]);
         let work = [&WORK[..], if durable { &[] } else { &WORK_ON_FILES }].concat();
-        faults.extend((0..3).map(|_| Fault::Operate(rng.usize(0..count), work[rng.usize(0..work.len())])));
+        faults
+            .extend((0..3).map(|_| NodeFault::Operate(rng.usize(0..count), work[rng.usize(0..work.len())])));
         if !deployment.disks.is_empty() {
-            faults.extend([Fault::Fill(node), Fault::Fill(node), Fault::Freeze(node)]);
+            faults.extend([NodeFault::Fill(node), NodeFault::Fill(node), NodeFault::Freeze(node)]);
         }
         if deployment.network.can_cut() {
-            faults.extend([Fault::Silence(node), Fault::Part(node), Fault::PartWithClients(node)]);
-            faults.extend([Fault::Deafen(node, other), Fault::Deafen(other, node)]);
+            faults.extend([
+                NodeFault::Silence(node),
+                NodeFault::Part(node),
+                NodeFault::PartWithClients(node),
+            ]);
+            faults.extend([NodeFault::Deafen(node, other), NodeFault::Deafen(other, node)]);
         }
         faults[rng.usize(0..faults.len())]
     }
@@ -97,14 +107,14 @@ impl Fault {
 ///
 /// # Errors
 /// When something was violated: what, and where logs and history are.
-pub(super) fn round(settings: &Settings, seed: u64) -> Result<String> {
+pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
     let mut rng = Rng::with_seed(seed);
     let count = if rng.u8(0..4) == 0 { 5 } else { 3 };
     let is_root = rustix::process::geteuid().is_root();
     // Large values would fill the small disks by themselves.
     let heavy = (rng.u8(0..3) == 0).then(|| 1 << rng.u32(16..26));
     let readers = if rng.u8(0..4) == 0 { rng.usize(1..count) } else { 0 };
-    let options = Options {
+    let options = E2eOptions {
         program: settings.program.clone(),
         nodes: count,
         founders: count,
@@ -130,14 +140,14 @@ pub(super) fn round(settings: &Settings, seed: u64) -> Result<String> {
             false => "in memory",
         }
     );
-    let deployment = match Deployment::start(&options)? {
+    let deployment = match E2eDeployment::start(&options)? {
         Some(deployment) => Some(deployment),
-        None => Deployment::start(&Options { cuttable: false, disk: None, ..options.clone() })?,
+        None => E2eDeployment::start(&E2eOptions { cuttable: false, disk: None, ..options.clone() })?,
     };
     let mut round = Round { deployment: deployment.context("a deployment")?, rng, durable: options.durable };
     round.set_readers(readers);
-    let load = Load::start(&round.deployment.addresses(), &LoadOptions::default());
-    let heavy = heavy.map(|bytes| Heavy::start(&round.deployment.addresses(), 2, bytes));
+    let load = ClientLoad::start(&round.deployment.addresses(), &LoadOptions::default());
+    let heavy = heavy.map(|bytes| HeavyLoad::start(&round.deployment.addresses(), 2, bytes));
     let begun = clock::now();
     let struck = round.strike(settings.faults);
     let healed = struck.and_then(|()| round.heal());
@@ -160,7 +170,7 @@ pub(super) fn round(settings: &Settings, seed: u64) -> Result<String> {
 }
 
 struct Round {
-    deployment: Deployment,
+    deployment: E2eDeployment,
     rng: Rng,
     durable: bool,
 }
@@ -178,7 +188,7 @@ impl Round {
         for _ in 0..count {
             self.pause(100, 1500);
             let primary = self.deployment.primary().unwrap_or(0);
-            let fault = Fault::choose(&mut self.rng, primary, &self.deployment, self.durable);
+            let fault = NodeFault::choose(&mut self.rng, primary, &self.deployment, self.durable);
             if fault.costs_a_copy(self.durable) {
                 // With one copy fewer nothing may be lost, if all have everything.
                 self.heal()?;
@@ -198,52 +208,53 @@ impl Round {
         std::thread::sleep(Duration::from_millis(self.rng.u64(min_ms..max_ms)));
     }
 
-    fn begin(&mut self, fault: Fault) -> Result<()> {
+    fn begin(&mut self, fault: NodeFault) -> Result<()> {
         let all = &mut self.deployment;
         let count = all.nodes.len();
-        let others =
-            |node: usize| (0..count).filter(|other| *other != node).map(Place::Node).collect::<Vec<_>>();
+        let others = |node: usize| {
+            (0..count).filter(|other| *other != node).map(NetworkSite::Node).collect::<Vec<_>>()
+        };
         match fault {
-            Fault::Kill(node) => self.kill(&[node]),
-            Fault::Lose(node) => self.kill(&[node]).and_then(|()| self.deployment.nodes[node].empty()),
-            Fault::KillMajority(node) => {
+            NodeFault::Kill(node) => self.kill(&[node]),
+            NodeFault::Lose(node) => self.kill(&[node]).and_then(|()| self.deployment.nodes[node].empty()),
+            NodeFault::KillMajority(node) => {
                 self.kill(&(0..=count / 2).map(|n| (node + n) % count).collect::<Vec<_>>())
             }
-            Fault::KillAll => self.kill(&(0..count).collect::<Vec<_>>()),
-            Fault::Terminate(node) if all.nodes[node].is_up() => {
+            NodeFault::KillAll => self.kill(&(0..count).collect::<Vec<_>>()),
+            NodeFault::Terminate(node) if all.nodes[node].is_up() => {
                 all.disks.iter().for_each(SmallDisk::thaw);
                 all.nodes[node].term()?;
                 all.nodes[node].wait_exit(PATIENCE).map(drop)
             }
-            Fault::Suspend(node) if all.nodes[node].is_up() => all.nodes[node].stop(),
-            Fault::Terminate(_) | Fault::Suspend(_) => Ok(()),
-            Fault::Silence(node) => all.network.isolate(&[Place::Node(node)]),
-            Fault::Part(node) => {
+            NodeFault::Suspend(node) if all.nodes[node].is_up() => all.nodes[node].stop(),
+            NodeFault::Terminate(_) | NodeFault::Suspend(_) => Ok(()),
+            NodeFault::Silence(node) => all.network.isolate(&[NetworkSite::Node(node)]),
+            NodeFault::Part(node) => {
                 let cut = |other| {
-                    all.network.cut(Place::Node(node), other)?;
-                    all.network.cut(other, Place::Node(node))
+                    all.network.cut(NetworkSite::Node(node), other)?;
+                    all.network.cut(other, NetworkSite::Node(node))
                 };
                 others(node).into_iter().try_for_each(cut)
             }
-            Fault::PartWithClients(node) => all.network.isolate(&others(node)),
-            Fault::Deafen(from, to) => all.network.cut(Place::Node(from), Place::Node(to)),
-            Fault::Fill(node) | Fault::Freeze(node) => {
+            NodeFault::PartWithClients(node) => all.network.isolate(&others(node)),
+            NodeFault::Deafen(from, to) => all.network.cut(NetworkSite::Node(from), NetworkSite::Node(to)),
+            NodeFault::Fill(node) | NodeFault::Freeze(node) => {
                 // It may be frozen still, and that would hold up this process too.
                 all.disks[node].thaw();
-                if fault == Fault::Fill(node) { all.disks[node].fill() } else { all.disks[node].freeze() }
+                if fault == NodeFault::Fill(node) { all.disks[node].fill() } else { all.disks[node].freeze() }
             }
-            Fault::Forget(node) => self.forget(node),
-            Fault::Hang(node, time) => {
+            NodeFault::Forget(node) => self.forget(node),
+            NodeFault::Hang(node, time) => {
                 // Who cannot be reached hangs already, as it were.
                 drop(all.hang(node, Duration::from_millis(time)));
                 Ok(())
             }
-            Fault::HandOver(node) => {
+            NodeFault::HandOver(node) => {
                 // Refused where there is nobody to hand over to.
                 self.say(node, "FAILOVER");
                 Ok(())
             }
-            Fault::Operate(node, line) => {
+            NodeFault::Operate(node, line) => {
                 self.say(node, line);
                 Ok(())
             }
@@ -254,7 +265,7 @@ impl Round {
     fn say(&self, node: usize, line: &str) {
         let words: Vec<String> = line.split(' ').map(|word| word.replace('|', " ")).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let link = Link::connect(self.deployment.nodes[node].address, Duration::from_millis(200));
+        let link = E2eConnection::connect(self.deployment.nodes[node].address, Duration::from_millis(200));
         let _ = link.and_then(|mut link| link.call(&words, Duration::from_secs(1)));
     }
 
@@ -271,7 +282,7 @@ impl Round {
         self.deployment.until("a dead node is forgotten", PATIENCE, |all| {
             let asked = (0..all.nodes.len()).find(|other| all.nodes[*other].is_up())?;
             let limit = Duration::from_secs(1);
-            let mut link = Link::connect(all.nodes[asked].address, limit).ok()?;
+            let mut link = E2eConnection::connect(all.nodes[asked].address, limit).ok()?;
             let reply = link.call(&["CLUSTER", "FORGET", facts.node()], limit).ok()?;
             (!reply.is_error()).then_some(())
         })
@@ -314,7 +325,7 @@ impl Round {
         self.deployment.wait_ready().map(drop)
     }
 
-    fn judge(&mut self, history: &crate::history::History) -> Result<()> {
+    fn judge(&mut self, history: &crate::history::ClientHistory) -> Result<()> {
         let wrong = judge(&mut self.deployment, history)?;
         if !wrong.is_empty() {
             bail!("violated:\n{}\n{}", wrong.join("\n"), self.deployment.state());
@@ -327,9 +338,9 @@ impl Round {
 ///
 /// # Errors
 /// When nodes do not come to hold the same.
-pub fn judge(deployment: &mut Deployment, history: &crate::history::History) -> Result<Vec<String>> {
+pub fn judge(deployment: &mut E2eDeployment, history: &crate::history::ClientHistory) -> Result<Vec<String>> {
     let primary = deployment.wait_ready()?;
-    let data = Final::read(deployment.nodes[primary].address, history)?;
+    let data = FinalData::read(deployment.nodes[primary].address, history)?;
     let wrong = checker::check(history, &data);
     if !wrong.is_empty() {
         return Ok(wrong);
@@ -338,9 +349,9 @@ pub fn judge(deployment: &mut Deployment, history: &crate::history::History) -> 
         (0..deployment.nodes.len()).filter(|node| deployment.nodes[*node].is_running()).collect();
     for node in there {
         deployment.until(&format!("node {node} has what the primary has"), PATIENCE, |all| {
-            let held = Final::read_local(all.nodes[node].address, history).ok()?;
+            let held = FinalData::read_local(all.nodes[node].address, history).ok()?;
             // A request without an answer may be executed yet, however late: a link may have held it up.
-            let data = Final::read(all.nodes[primary].address, history).ok()?;
+            let data = FinalData::read(all.nodes[primary].address, history).ok()?;
             held.agrees(&data).then_some(())
         })?;
     }

@@ -1,10 +1,10 @@
 //! An operator who moves the applications' slots to and fro all the time, whatever else happens.
 
-use crate::applications::{Client, Failure, TAGS};
+use crate::applications::{AppCallError, AppClient, TAGS};
 use redis::cmd;
 
 /// Moves a slot to any node. Nodes refuse it that are no primaries, or have the slot.
-pub(super) fn move_slot(client: &mut Client) -> Result<(), Failure> {
+pub(super) fn move_slot(client: &mut AppClient) -> Result<(), AppCallError> {
     client.go_elsewhere();
     let tag = TAGS[client.rng.usize(0..TAGS.len())];
     let slot: u16 = client.call(cmd("CLUSTER").arg("KEYSLOT").arg(tag))?;

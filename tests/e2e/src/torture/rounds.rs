@@ -1,10 +1,10 @@
 //! A round of applications: servers, applications that go on whatever happens, and their judgement.
 
-use super::trouble::{self, Scene, Trouble};
-use super::{Settings, operator};
-use crate::applications::{Application, Client, Kind, Phase, World};
+use super::trouble::{self, FaultInjector, Trouble};
+use super::{TortureOptions, operator};
+use crate::applications::{AppClient, AppContext, AppKind, Application, RoundPhase};
 use crate::clock;
-use crate::deployment::{Deployment, Options};
+use crate::deployment::{E2eDeployment, E2eOptions};
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
 use std::cell::Cell;
@@ -20,24 +20,24 @@ const LOOK: Duration = Duration::from_millis(100);
 /// The setting with which all nodes of a cluster take all commands.
 const FORWARDS: (&str, &str) = ("ha-route", "forward");
 
-/// Parts of a round.
+/// Configuration of a round: deployment, applications, faults and seed.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct RoundPlan {
     /// The servers.
-    pub options: Options,
+    pub options: E2eOptions,
     /// The applications.
-    pub applications: Vec<&'static Kind>,
+    pub applications: Vec<&'static AppKind>,
     /// Troubles, one after the other.
     pub troubles: Vec<Trouble>,
     /// Chooses nodes and times.
     pub seed: u64,
 }
 
-impl Plan {
+impl RoundPlan {
     /// The round of a seed.
-    pub(super) fn random(settings: &Settings, seed: u64, is_cluster: bool) -> Plan {
+    pub(super) fn random(settings: &TortureOptions, seed: u64, is_cluster: bool) -> RoundPlan {
         let mut rng = Rng::with_seed(seed);
-        let mut options = if is_cluster { Options::cluster(3) } else { Options::default() };
+        let mut options = if is_cluster { E2eOptions::cluster(3) } else { E2eOptions::default() };
         options.program.clone_from(&settings.program);
         if rng.bool() {
             options = options.with("appendonly", "yes").with("appendfsync", "everysec");
@@ -50,7 +50,7 @@ impl Plan {
             count => settings.troubles[number % count],
         };
         let troubles = (0..settings.faults).map(choose).collect();
-        Plan { options, applications: settings.applications.clone(), troubles, seed }
+        RoundPlan { options, applications: settings.applications.clone(), troubles, seed }
     }
 }
 
@@ -58,16 +58,16 @@ impl Plan {
 ///
 /// # Errors
 /// When an application finds something wrong, or servers do not recover.
-pub fn run(plan: &Plan) -> Result<String> {
+pub fn run(plan: &RoundPlan) -> Result<String> {
     let is_cluster = plan.options.shards > 0;
     let names: Vec<&str> = plan.applications.iter().map(|kind| kind.name).collect();
     println!("seed {}: {}, {}", plan.seed, plan.options.describe(), names.join(", "));
     let options = plan.options.clone();
     // Snapshots that fail are no trouble to who saves none, and other programs want the processors too.
     let options = options.with("save", "3600 1000000").with("ha-node-timeout", "2000");
-    let mut deployment = Deployment::start(&options)?.context("servers")?;
+    let mut deployment = E2eDeployment::start(&options)?.context("servers")?;
     let is_simple = !is_cluster || options.settings.contains(&(FORWARDS.0.into(), FORWARDS.1.into()));
-    let world = World::new(deployment.addresses(), is_simple, trouble::hire(&mut deployment)?);
+    let world = AppContext::new(deployment.addresses(), is_simple, trouble::hire(&mut deployment)?);
     // They end when the world has.
     let mut running = Vec::new();
     let gaps = watch_writes(&world);
@@ -89,11 +89,11 @@ pub fn run(plan: &Plan) -> Result<String> {
 
 /// Starts a writer for each third of the slots. Returns the longest time between two acknowledged writes of one of them, in
 /// nanoseconds. That includes troubles during which writes must be refused.
-fn watch_writes(world: &Arc<World>) -> Arc<AtomicU64> {
+fn watch_writes(world: &Arc<AppContext>) -> Arc<AtomicU64> {
     let longest = Arc::new(AtomicU64::new(0));
     for key in ["{a}:probe", "{b}:probe", "{c}:probe"] {
         let (longest, last) = (Arc::clone(&longest), Cell::new(clock::now()));
-        world.start(1, Phase::Open, move |client| {
+        world.start(1, RoundPhase::Open, move |client| {
             client.work(20);
             let written = client.call::<()>(redis::cmd("SET").arg(key).arg(1));
             longest.fetch_max(clock::now() - last.get(), Relaxed);
@@ -103,17 +103,26 @@ fn watch_writes(world: &Arc<World>) -> Arc<AtomicU64> {
     longest
 }
 
-type Running = Vec<(&'static str, Box<dyn Application>)>;
+type RunningApps = Vec<(&'static str, Box<dyn Application>)>;
 
-fn work(plan: &Plan, deployment: &mut Deployment, world: &Arc<World>, running: &mut Running) -> Result<()> {
+fn work(
+    plan: &RoundPlan,
+    deployment: &mut E2eDeployment,
+    world: &Arc<AppContext>,
+    running: &mut RunningApps,
+) -> Result<()> {
     for kind in &plan.applications {
         running.extend((kind.start)(world)?.map(|application| (kind.name, application)));
     }
     if plan.options.shards > 0 {
-        world.start(1, Phase::Open, operator::move_slot);
+        world.start(1, RoundPhase::Open, operator::move_slot);
     }
-    let mut scene =
-        Scene { deployment, world, rng: Rng::with_seed(plan.seed), is_cluster: plan.options.shards > 0 };
+    let mut scene = FaultInjector {
+        deployment,
+        world,
+        rng: Rng::with_seed(plan.seed),
+        is_cluster: plan.options.shards > 0,
+    };
     for trouble in &plan.troubles {
         scene.pause(100, 1000);
         println!("  {trouble:?}");
@@ -123,13 +132,13 @@ fn work(plan: &Plan, deployment: &mut Deployment, world: &Arc<World>, running: &
         }
     }
     scene.recover()?;
-    world.enter(Phase::Closing);
+    world.enter(RoundPhase::Closing);
     running.iter().try_for_each(|(name, application)| finish(name, &**application, world))
 }
 
 /// Waits until nothing is left of what the users of an application have asked for, and hears what they find wrong.
-fn finish(name: &str, application: &dyn Application, world: &Arc<World>) -> Result<()> {
-    let (mut client, end) = (Client::new(world), Instant::now() + FINISH);
+fn finish(name: &str, application: &dyn Application, world: &Arc<AppContext>) -> Result<()> {
+    let (mut client, end) = (AppClient::new(world), Instant::now() + FINISH);
     let mut left = None;
     while left != Some(0) && Instant::now() < end && world.wrong().is_empty() {
         left = application.left(&mut client).ok();

@@ -1,14 +1,14 @@
 //! Trouble that applications live through. Each kind is over when it returns, and everybody is back.
 
-use crate::applications::{Login, TAGS, World};
-use crate::deployment::{Deployment, PATIENCE};
+use crate::applications::{AppContext, AppLogin, TAGS};
+use crate::deployment::{E2eDeployment, PATIENCE};
 use anyhow::{Context, Result};
 use fastrand::Rng;
 use std::fs;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-/// A kind of trouble.
+/// A kind of fault that applications must survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// More memory is used than allowed, again and again.
@@ -81,10 +81,10 @@ impl Trouble {
     }
 }
 
-/// Servers and their applications in a round.
-pub(super) struct Scene<'a> {
-    pub(super) deployment: &'a mut Deployment,
-    pub(super) world: &'a World,
+/// Injects faults into the servers of a round while its applications run.
+pub(super) struct FaultInjector<'a> {
+    pub(super) deployment: &'a mut E2eDeployment,
+    pub(super) world: &'a AppContext,
     pub(super) rng: Rng,
     pub(super) is_cluster: bool,
 }
@@ -93,8 +93,8 @@ pub(super) struct Scene<'a> {
 ///
 /// # Errors
 /// When no node does it.
-pub(super) fn hire(deployment: &mut Deployment) -> Result<Login> {
-    let login = Login { user: USER.into(), password: format!("{:016x}", fastrand::u64(..)) };
+pub(super) fn hire(deployment: &mut E2eDeployment) -> Result<AppLogin> {
+    let login = AppLogin { user: USER.into(), password: format!("{:016x}", fastrand::u64(..)) };
     let password = format!(">{}", login.password);
     tell(deployment, &["ACL", "SETUSER", USER, "on", &password, "~*", "&*", "+@all"])?;
     deployment.until("all nodes know the new user", PATIENCE, |all| {
@@ -104,16 +104,16 @@ pub(super) fn hire(deployment: &mut Deployment) -> Result<Login> {
     Ok(login)
 }
 
-/// Says something to any node, until one has done it.
-fn tell(deployment: &mut Deployment, words: &[&str]) -> Result<()> {
+/// Sends a command to the nodes until one has executed it.
+fn tell(deployment: &mut E2eDeployment, words: &[&str]) -> Result<()> {
     deployment.until(&words.join(" "), PATIENCE, |all| {
         let does = |node| all.ask(node, words).is_some_and(|reply| !reply.is_error());
         (0..all.nodes.len()).any(does).then_some(())
     })
 }
 
-impl Scene<'_> {
-    /// Has something happen, and waits until it is over.
+impl FaultInjector<'_> {
+    /// Injects a fault and waits until it is over.
     ///
     /// # Errors
     /// When servers do not recover from it.
@@ -122,7 +122,7 @@ impl Scene<'_> {
             Trouble::MemoryFills => self.flap(20, |scene, is_bad| {
                 tell(scene.deployment, &["CONFIG", "SET", "maxmemory", if is_bad { "1mb" } else { "0" }])
             }),
-            Trouble::SavesFail => self.flap(20, Scene::obstruct).and_then(|()| self.save()),
+            Trouble::SavesFail => self.flap(20, FaultInjector::obstruct).and_then(|()| self.save()),
             Trouble::ReplicaDies => self.kill(false),
             Trouble::PrimaryDies => self.kill(true),
             Trouble::HandOver => self.hand_over(),

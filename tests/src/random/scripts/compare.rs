@@ -1,16 +1,16 @@
 //! Runs one script on two servers and says where they differ.
 
-use super::{ARGS, KEYS, Script, Way};
-use crate::client::{Client, REPLY_TIMEOUT, encode};
+use super::{ARGS, KEYS, RandomScript, ScriptInvocation};
+use crate::client::{REPLY_TIMEOUT, TestClient, encode};
 use crate::random::state;
-use crate::server::Server;
+use crate::server::TestServer;
 use crate::wait::{field, until};
 use crate::words;
 use anyhow::{Context, Result, ensure};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-/// What the keys hold when a script begins.
+/// Commands that fill the keys before each script.
 const FILL: [&str; 8] = [
     "FLUSHALL SYNC",
     "MSET str hello num 10",
@@ -22,12 +22,12 @@ const FILL: [&str; 8] = [
     "SELECT 0",
 ];
 
-/// What marks a place in the stream to replicas.
+/// The command that marks a position in the replication stream.
 const MARK: [&str; 3] = ["SET", "mark", "here"];
 
 /// The calls that run a script.
 #[must_use]
-pub fn calls(script: &Script) -> Vec<Vec<Vec<u8>>> {
+pub fn calls(script: &RandomScript) -> Vec<Vec<Vec<u8>>> {
     let text = script.text();
     let with = |words: &[&str]| -> Vec<Vec<u8>> {
         let count = KEYS.len().to_string();
@@ -42,28 +42,30 @@ pub fn calls(script: &Script) -> Vec<Vec<Vec<u8>>> {
         alone(&["FUNCTION", "LOAD", "REPLACE", &code])
     };
     match script.way {
-        Way::Eval => vec![with(&["EVAL", &text])],
-        Way::ReadOnly => vec![with(&["EVAL_RO", &text])],
-        Way::Flags(flags) => vec![with(&["EVAL", &format!("#!lua{flags}\n{text}")])],
-        Way::Sha => vec![alone(&["SCRIPT", "LOAD", &text]), with(&["EVALSHA"])],
-        Way::Function => vec![library(""), with(&["FCALL", "f"])],
-        Way::ReadOnlyFunction => vec![library("flags={'no-writes'}, "), with(&["FCALL_RO", "f"])],
+        ScriptInvocation::Eval => vec![with(&["EVAL", &text])],
+        ScriptInvocation::ReadOnly => vec![with(&["EVAL_RO", &text])],
+        ScriptInvocation::Flags(flags) => vec![with(&["EVAL", &format!("#!lua{flags}\n{text}")])],
+        ScriptInvocation::Sha => vec![alone(&["SCRIPT", "LOAD", &text]), with(&["EVALSHA"])],
+        ScriptInvocation::Function => vec![library(""), with(&["FCALL", "f"])],
+        ScriptInvocation::ReadOnlyFunction => {
+            vec![library("flags={'no-writes'}, "), with(&["FCALL_RO", "f"])]
+        }
     }
 }
 
 /// A connection whose replies are texts: scripts answer what no decoder takes, and each byte counts.
-struct Raw {
+struct RawConnection {
     stream: TcpStream,
     buffer: Vec<u8>,
 }
 
-impl Raw {
+impl RawConnection {
     fn call(&mut self, words: &[Vec<u8>]) -> Result<String> {
         self.stream.write_all(&encode(words))?;
         self.next()
     }
 
-    /// What comes next: a reply, or a command if this follows a primary.
+    /// Reads the next reply, or the next command of a replication stream.
     fn next(&mut self) -> Result<String> {
         loop {
             let mut rest = &self.buffer[..];
@@ -98,11 +100,11 @@ impl Raw {
     }
 }
 
-fn connect(server: &Server) -> Result<Raw> {
+fn connect(server: &TestServer) -> Result<RawConnection> {
     let stream = TcpStream::connect(server.address())?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     stream.set_nodelay(true)?;
-    Ok(Raw { stream, buffer: Vec::new() })
+    Ok(RawConnection { stream, buffer: Vec::new() })
 }
 
 /// The next reply, if it is whole. Members of sets and maps are in order: that of Lua's tables is nobody's business.
@@ -137,31 +139,31 @@ fn shown(rest: &mut &[u8]) -> Option<String> {
 }
 
 /// Connections to one server: in RESP2 and RESP3, and one that looks at the keys.
-pub struct Side {
-    raw: [Raw; 2],
-    looking: Client,
-    /// What a replica gets.
-    stream: Option<Raw>,
+pub struct ScriptTarget {
+    raw: [RawConnection; 2],
+    looking: TestClient,
+    /// The connection that receives the replication stream.
+    stream: Option<RawConnection>,
 }
 
-impl Side {
+impl ScriptTarget {
     /// New ones.
     ///
     /// # Errors
     /// When the server does not answer.
-    pub fn new(server: &Server) -> Result<Side> {
-        let looking = Client::connect(server.address())?;
-        let mut side = Side { raw: [connect(server)?, connect(server)?], looking, stream: None };
+    pub fn new(server: &TestServer) -> Result<ScriptTarget> {
+        let looking = TestClient::connect(server.address())?;
+        let mut side = ScriptTarget { raw: [connect(server)?, connect(server)?], looking, stream: None };
         side.raw[1].call(&[b"HELLO".to_vec(), b"3".to_vec()])?;
         Ok(side)
     }
 
-    /// New ones, and one that gets what a replica gets.
+    /// Opens the connections, including one for the replication stream.
     ///
     /// # Errors
     /// When the server does not answer.
-    pub fn following(server: &Server) -> Result<Side> {
-        let mut side = Side::new(server)?;
+    pub fn following(server: &TestServer) -> Result<ScriptTarget> {
+        let mut side = ScriptTarget::new(server)?;
         let mut stream = connect(server)?;
         stream.stream.write_all(b"PSYNC ? -1\r\n")?;
         // What is written now is in the stream, and not only in the snapshot.
@@ -197,7 +199,7 @@ impl Side {
     }
 
     /// Runs a script on fresh data. The last answer is that of the script, unless it could not be loaded.
-    fn run(&mut self, script: &Script) -> Result<String> {
+    fn run(&mut self, script: &RandomScript) -> Result<String> {
         for line in FILL {
             self.looking.send(&words::split(line).expect("these have no open quotes"))?;
         }
@@ -226,7 +228,11 @@ impl Side {
 ///
 /// # Errors
 /// When a server stops answering.
-pub fn difference(ours: &mut Side, reference: &mut Side, script: &Script) -> Result<Option<String>> {
+pub fn difference(
+    ours: &mut ScriptTarget,
+    reference: &mut ScriptTarget,
+    script: &RandomScript,
+) -> Result<Option<String>> {
     let (left, right) = (ours.run(script)?, reference.run(script)?);
     let effects = (ours.effects()?, reference.effects()?);
     let what = if left != right {

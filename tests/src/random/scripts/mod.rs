@@ -13,9 +13,9 @@ const DEPTH_MAX: u32 = 4;
 /// Lines before the last one.
 const LINES_MAX: usize = 5;
 
-/// What scripts find as KEYS, and what those hold: see `compare::FILL`.
+/// The KEYS of every script; `compare::FILL` gives their values.
 pub const KEYS: [&str; 8] = ["str", "num", "list", "ints", "zset", "hash", "stream", "none"];
-/// What they find as ARGV.
+/// The ARGV of every script.
 pub const ARGS: [&str; 3] = ["a1", "7", ""];
 
 /// Tells values apart that a reply would not: fractions, numbers in texts, tables with holes.
@@ -28,9 +28,9 @@ const SHOW: &str = "local function show(v, d) d = d or 0 \
     for i, k in ipairs(keys) do keys[i] = show(k, d + 1) .. '=' .. show(v[k], d + 1) end \
     return '{' .. table.concat(keys, ' ') .. '}' end";
 
-/// How a script is run.
+/// The command with which a script is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum ScriptInvocation {
     /// EVAL.
     Eval,
     /// SCRIPT LOAD and EVALSHA.
@@ -45,35 +45,35 @@ pub enum Way {
     ReadOnlyFunction,
 }
 
-const WAYS: [Way; 12] = [
-    Way::Eval,
-    Way::Eval,
-    Way::Eval,
-    Way::Eval,
-    Way::Eval,
-    Way::Sha,
-    Way::Flags(""),
-    Way::Flags(" flags=no-writes"),
-    Way::Flags(" flags=allow-oom,allow-stale"),
-    Way::ReadOnly,
-    Way::Function,
-    Way::ReadOnlyFunction,
+const WAYS: [ScriptInvocation; 12] = [
+    ScriptInvocation::Eval,
+    ScriptInvocation::Eval,
+    ScriptInvocation::Eval,
+    ScriptInvocation::Eval,
+    ScriptInvocation::Eval,
+    ScriptInvocation::Sha,
+    ScriptInvocation::Flags(""),
+    ScriptInvocation::Flags(" flags=no-writes"),
+    ScriptInvocation::Flags(" flags=allow-oom,allow-stale"),
+    ScriptInvocation::ReadOnly,
+    ScriptInvocation::Function,
+    ScriptInvocation::ReadOnlyFunction,
 ];
 
 /// A piece of Lua: a template of the grammar and what stands in its holes.
 #[derive(Clone, Debug, PartialEq)]
-struct Node {
+struct LuaFragment {
     class: &'static str,
     template: &'static str,
-    holes: Vec<Node>,
+    holes: Vec<LuaFragment>,
 }
 
 /// A template's texts, and the classes of the holes between them.
-type Parts = (Vec<&'static str>, Vec<&'static str>);
+type TemplateParts = (Vec<&'static str>, Vec<&'static str>);
 
 /// Templates of a class with and without holes.
 struct Choices {
-    all: Vec<(&'static str, Parts)>,
+    all: Vec<(&'static str, TemplateParts)>,
     leaves: Vec<&'static str>,
 }
 
@@ -99,7 +99,7 @@ static GRAMMAR: LazyLock<HashMap<&'static str, Choices>> = LazyLock::new(|| {
 });
 
 /// Takes a template apart at its `$class`.
-fn parts(template: &'static str) -> Parts {
+fn parts(template: &'static str) -> TemplateParts {
     let mut pieces = template.split('$');
     let mut texts = vec![pieces.next().unwrap_or_default()];
     let mut holes = Vec::new();
@@ -115,16 +115,16 @@ fn choices(class: &str) -> &'static Choices {
     GRAMMAR.get(class).unwrap_or_else(|| panic!("the grammar has no class {class}"))
 }
 
-impl Node {
-    fn grow(class: &'static str, depth: u32, rng: &mut TestRng) -> Node {
+impl LuaFragment {
+    fn grow(class: &'static str, depth: u32, rng: &mut TestRng) -> LuaFragment {
         let choices = choices(class);
         if depth == 0 && !choices.leaves.is_empty() {
             let template = choices.leaves[rng.random_range(0..choices.leaves.len())];
-            return Node { class, template, holes: Vec::new() };
+            return LuaFragment { class, template, holes: Vec::new() };
         }
         let (template, (_, holes)) = &choices.all[rng.random_range(0..choices.all.len())];
-        let holes = holes.iter().map(|hole| Node::grow(hole, depth.saturating_sub(1), rng)).collect();
-        Node { class, template, holes }
+        let holes = holes.iter().map(|hole| LuaFragment::grow(hole, depth.saturating_sub(1), rng)).collect();
+        LuaFragment { class, template, holes }
     }
 
     fn write(&self, out: &mut String) {
@@ -137,24 +137,25 @@ impl Node {
     }
 
     /// This one with a smaller piece somewhere: a piece of the same class from within, or one without holes.
-    fn smaller(&self) -> Vec<Node> {
-        let mut all: Vec<Node> = Vec::new();
+    fn smaller(&self) -> Vec<LuaFragment> {
+        let mut all: Vec<LuaFragment> = Vec::new();
         self.within(self.class, &mut all);
         if !self.holes.is_empty() {
-            let leaf = |template: &&'static str| Node { class: self.class, template, holes: Vec::new() };
+            let leaf =
+                |template: &&'static str| LuaFragment { class: self.class, template, holes: Vec::new() };
             all.extend(choices(self.class).leaves.iter().take(4).map(leaf));
         }
         for (at, hole) in self.holes.iter().enumerate() {
             for smaller in hole.smaller() {
                 let mut holes = self.holes.clone();
                 holes[at] = smaller;
-                all.push(Node { holes, ..*self });
+                all.push(LuaFragment { holes, ..*self });
             }
         }
         all
     }
 
-    fn within(&self, class: &str, found: &mut Vec<Node>) {
+    fn within(&self, class: &str, found: &mut Vec<LuaFragment>) {
         for hole in &self.holes {
             if hole.class == class {
                 found.push(hole.clone());
@@ -167,27 +168,27 @@ impl Node {
 
 /// A random script and how it is run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Script {
-    /// How it is run.
-    pub way: Way,
+pub struct RandomScript {
+    /// The command with which the script is run.
+    pub way: ScriptInvocation,
     /// On a connection in RESP3.
     pub resp3: bool,
     /// Commands name keys as KEYS[...], and not by their names.
     declared: bool,
-    lines: Vec<Node>,
+    lines: Vec<LuaFragment>,
 }
 
-impl Script {
-    fn grow(first: &'static str, rng: &mut TestRng) -> Script {
-        let mut lines: Vec<Node> =
-            (0..rng.random_range(0..=LINES_MAX)).map(|_| Node::grow(first, DEPTH_MAX, rng)).collect();
+impl RandomScript {
+    fn grow(first: &'static str, rng: &mut TestRng) -> RandomScript {
+        let mut lines: Vec<LuaFragment> =
+            (0..rng.random_range(0..=LINES_MAX)).map(|_| LuaFragment::grow(first, DEPTH_MAX, rng)).collect();
         let last = if first == "write" { first } else { "last" };
-        lines.push(Node::grow(last, DEPTH_MAX, rng));
+        lines.push(LuaFragment::grow(last, DEPTH_MAX, rng));
         let way = WAYS[rng.random_range(0..WAYS.len())];
-        Script { way, resp3: rng.random(), declared: rng.random(), lines }
+        RandomScript { way, resp3: rng.random(), declared: rng.random(), lines }
     }
 
-    /// Its text, without what its way puts around it.
+    /// Returns the script's body, without the wrapper that its invocation adds.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
@@ -212,22 +213,22 @@ impl Script {
         before + text.trim_end()
     }
 
-    fn smaller(&self) -> Vec<Script> {
+    fn smaller(&self) -> Vec<RandomScript> {
         let mut all = Vec::new();
         for at in 0..self.lines.len() - 1 {
             let mut lines = self.lines.clone();
             lines.remove(at);
-            all.push(Script { lines, ..self.clone() });
+            all.push(RandomScript { lines, ..self.clone() });
         }
-        all.push(Script { way: Way::Eval, ..self.clone() });
-        all.push(Script { resp3: false, ..self.clone() });
-        all.push(Script { declared: false, ..self.clone() });
+        all.push(RandomScript { way: ScriptInvocation::Eval, ..self.clone() });
+        all.push(RandomScript { resp3: false, ..self.clone() });
+        all.push(RandomScript { declared: false, ..self.clone() });
         all.retain(|smaller| smaller != self);
         for (at, line) in self.lines.iter().enumerate() {
             for smaller in line.smaller() {
                 let mut lines = self.lines.clone();
                 lines[at] = smaller;
-                all.push(Script { lines, ..self.clone() });
+                all.push(RandomScript { lines, ..self.clone() });
             }
         }
         all
@@ -236,14 +237,14 @@ impl Script {
 
 /// Scripts whose lines are of a class of the grammar.
 #[derive(Clone, Copy, Debug)]
-pub struct Scripts(pub &'static str);
+pub struct ScriptStrategy(pub &'static str);
 
-impl Strategy for Scripts {
+impl Strategy for ScriptStrategy {
     type Tree = Shrinking;
-    type Value = Script;
+    type Value = RandomScript;
 
     fn new_tree(&self, runner: &mut TestRunner) -> NewTree<Self> {
-        let now = Script::grow(self.0, runner.rng());
+        let now = RandomScript::grow(self.0, runner.rng());
         Ok(Shrinking { now, failed: None, tries: Vec::new().into_iter() })
     }
 }
@@ -251,16 +252,16 @@ impl Strategy for Scripts {
 /// A script that fails, on its way to a small one.
 #[derive(Clone, Debug)]
 pub struct Shrinking {
-    now: Script,
+    now: RandomScript,
     /// The smallest that is known to fail, while `now` is a try.
-    failed: Option<Script>,
-    tries: std::vec::IntoIter<Script>,
+    failed: Option<RandomScript>,
+    tries: std::vec::IntoIter<RandomScript>,
 }
 
 impl ValueTree for Shrinking {
-    type Value = Script;
+    type Value = RandomScript;
 
-    fn current(&self) -> Script {
+    fn current(&self) -> RandomScript {
         self.now.clone()
     }
 

@@ -8,65 +8,65 @@ use crate::number::parse_f64;
 use redoubt_resp::{DoubleBuffer, Reply};
 use redoubt_store::packed::{Needle, PackedValue};
 
-/// A number as an element has it.
+/// The numeric value of an array element, for aggregation.
 #[derive(Clone, Copy)]
-enum Number {
+enum ElementNumber {
     Int(i64),
     Float(f64),
 }
 
-impl Number {
+impl ElementNumber {
     /// The number that an element is, if it is one.
-    fn of(value: PackedValue<'_>) -> Option<Number> {
+    fn of(value: PackedValue<'_>) -> Option<ElementNumber> {
         match value {
-            PackedValue::Int(number) => Some(Number::Int(number)),
+            PackedValue::Int(number) => Some(ElementNumber::Int(number)),
             PackedValue::Bytes(text) => match crate::number::parse_i64(text) {
-                Some(number) => Some(Number::Int(number)),
-                None => parse_f64(text).map(Number::Float),
+                Some(number) => Some(ElementNumber::Int(number)),
+                None => parse_f64(text).map(ElementNumber::Float),
             },
         }
     }
 
     fn float(self) -> f64 {
         match self {
-            Number::Int(number) => number as f64,
-            Number::Float(number) => number,
+            ElementNumber::Int(number) => number as f64,
+            ElementNumber::Float(number) => number,
         }
     }
 
     /// Cuts off what is behind the point; `None` if the rest does not fit 64 bits.
     fn whole(self) -> Option<i64> {
         match self {
-            Number::Int(number) => Some(number),
-            Number::Float(number) => i64::try_from(number as i128).ok(),
+            ElementNumber::Int(number) => Some(number),
+            ElementNumber::Float(number) => i64::try_from(number as i128).ok(),
         }
     }
 
     /// The sum, exact as long as both are integers and it is one.
-    fn plus(self, other: Number) -> Number {
-        if let (Number::Int(one), Number::Int(other)) = (self, other)
+    fn plus(self, other: ElementNumber) -> ElementNumber {
+        if let (ElementNumber::Int(one), ElementNumber::Int(other)) = (self, other)
             && let Some(sum) = one.checked_add(other)
         {
-            return Number::Int(sum);
+            return ElementNumber::Int(sum);
         }
-        Number::Float(self.float() + other.float())
+        ElementNumber::Float(self.float() + other.float())
     }
 
     fn reply(self, reply: &mut Reply<'_>) {
         match self {
-            Number::Int(number) => reply.bulk_int(number),
-            Number::Float(number) => reply.bulk(DoubleBuffer::new().format(number).as_bytes()),
+            ElementNumber::Int(number) => reply.bulk_int(number),
+            ElementNumber::Float(number) => reply.bulk(DoubleBuffer::new().format(number).as_bytes()),
         }
     }
 }
 
-/// Combines two numbers of a range.
-type Fold = fn(Number, Number) -> Number;
-/// Combines two integers of a range.
+/// Function that combines two numbers when a range of an array is aggregated.
+type Fold = fn(ElementNumber, ElementNumber) -> ElementNumber;
+/// Function that combines two integers when a range of an array is aggregated.
 type IntFold = fn(i64, i64) -> i64;
 
 const FOLDS: [(&str, Fold); 3] = [
-    ("SUM", Number::plus),
+    ("SUM", ElementNumber::plus),
     ("MIN", |least, next| if next.float() < least.float() { next } else { least }),
     ("MAX", |greatest, next| if next.float() > greatest.float() { next } else { greatest }),
 ];
@@ -116,12 +116,12 @@ pub fn arop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             reply_u64(reply, values.filter(|value| wanted.matches(*value)).count() as u64);
         }
         ArrayOperation::Used => reply_u64(reply, values.count() as u64),
-        ArrayOperation::Numbers(fold) => match values.filter_map(Number::of).reduce(fold) {
+        ArrayOperation::Numbers(fold) => match values.filter_map(ElementNumber::of).reduce(fold) {
             Some(number) => number.reply(reply),
             None => reply.null(),
         },
         ArrayOperation::Integers(fold) => {
-            match values.filter_map(|value| Number::of(value)?.whole()).reduce(fold) {
+            match values.filter_map(|value| ElementNumber::of(value)?.whole()).reduce(fold) {
                 Some(number) => reply.int(number),
                 None => reply.null(),
             }

@@ -12,29 +12,33 @@ use regex::bytes::{Regex, RegexBuilder};
 /// Most bytes of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// Kinds of conditions.
+/// Kind of an ARGREP predicate.
 #[derive(Clone, Copy)]
-enum Kind {
+enum PredicateKind {
     Exact,
     Match,
     Glob,
     Re,
 }
 
-const KINDS: [(&str, Kind); 4] =
-    [("EXACT", Kind::Exact), ("MATCH", Kind::Match), ("GLOB", Kind::Glob), ("RE", Kind::Re)];
+const KINDS: [(&str, PredicateKind); 4] = [
+    ("EXACT", PredicateKind::Exact),
+    ("MATCH", PredicateKind::Match),
+    ("GLOB", PredicateKind::Glob),
+    ("RE", PredicateKind::Re),
+];
 
-/// Something that the text of an element must meet.
-enum Condition<'a> {
+/// Condition on the text of an element in ARGREP.
+enum GrepPredicate<'a> {
     Exact(&'a [u8]),
     Glob(&'a [u8]),
     Pattern(Regex),
 }
 
-/// Conditions and options of a call.
+/// Parsed predicates and options of ARGREP.
 #[derive(Default)]
-struct Search<'a> {
-    conditions: Vec<(Kind, &'a [u8])>,
+struct GrepOptions<'a> {
+    conditions: Vec<(PredicateKind, &'a [u8])>,
     /// True if all conditions must be met, not one of them.
     all: bool,
     limit: Option<usize>,
@@ -42,10 +46,10 @@ struct Search<'a> {
     ignores_case: bool,
 }
 
-impl<'a> Search<'a> {
+impl<'a> GrepOptions<'a> {
     /// Reads conditions and options, which may come in any order.
-    fn parse(cursor: &mut Cursor<'a>) -> Result<Search<'a>, CommandError> {
-        let mut search = Search::default();
+    fn parse(cursor: &mut Cursor<'a>) -> Result<GrepOptions<'a>, CommandError> {
+        let mut search = GrepOptions::default();
         while !cursor.is_done() {
             if let Some((_, kind)) = KINDS.iter().find(|(name, _)| cursor.token(name)) {
                 search.conditions.push((*kind, cursor.word()?));
@@ -64,32 +68,34 @@ impl<'a> Search<'a> {
         if search.conditions.is_empty() { Err(CommandError::Syntax) } else { Ok(search) }
     }
 
-    fn condition(&self, kind: Kind, text: &'a [u8]) -> Result<Condition<'a>, CommandError> {
+    fn condition(&self, kind: PredicateKind, text: &'a [u8]) -> Result<GrepPredicate<'a>, CommandError> {
         let compile = |pattern: &str| {
             let builder = &mut RegexBuilder::new(pattern);
             builder.case_insensitive(self.ignores_case).size_limit(PATTERN_BYTES_MAX).build()
         };
         let compiled = match kind {
-            Kind::Exact => return Ok(Condition::Exact(text)),
-            Kind::Glob => return Ok(Condition::Glob(text)),
+            PredicateKind::Exact => return Ok(GrepPredicate::Exact(text)),
+            PredicateKind::Glob => return Ok(GrepPredicate::Glob(text)),
             // Any bytes, each by its number.
-            Kind::Match => {
+            PredicateKind::Match => {
                 let bytes = text.iter().map(|byte| format!("\\x{byte:02x}"));
                 compile(&format!("(?-u:{})", bytes.collect::<String>()))
             }
-            Kind::Re if text.is_empty() => return Err(CommandError::text("ERR regular expression is empty")),
-            Kind::Re => compile(std::str::from_utf8(text).map_err(|_| BAD_PATTERN)?),
+            PredicateKind::Re if text.is_empty() => {
+                return Err(CommandError::text("ERR regular expression is empty"));
+            }
+            PredicateKind::Re => compile(std::str::from_utf8(text).map_err(|_| BAD_PATTERN)?),
         };
-        compiled.map(Condition::Pattern).map_err(|_| BAD_PATTERN)
+        compiled.map(GrepPredicate::Pattern).map_err(|_| BAD_PATTERN)
     }
 
-    fn is_met(&self, condition: &Condition<'_>, text: &[u8]) -> bool {
+    fn is_met(&self, condition: &GrepPredicate<'_>, text: &[u8]) -> bool {
         match condition {
-            Condition::Exact(wanted) if self.ignores_case => text.eq_ignore_ascii_case(wanted),
-            Condition::Exact(wanted) => text == *wanted,
-            Condition::Glob(pattern) if self.ignores_case => glob::matches_nocase(pattern, text),
-            Condition::Glob(pattern) => glob::matches(pattern, text),
-            Condition::Pattern(pattern) => pattern.is_match(text),
+            GrepPredicate::Exact(wanted) if self.ignores_case => text.eq_ignore_ascii_case(wanted),
+            GrepPredicate::Exact(wanted) => text == *wanted,
+            GrepPredicate::Glob(pattern) if self.ignores_case => glob::matches_nocase(pattern, text),
+            GrepPredicate::Glob(pattern) => glob::matches(pattern, text),
+            GrepPredicate::Pattern(pattern) => pattern.is_match(text),
         }
     }
 }
@@ -110,7 +116,7 @@ fn end(word: &[u8]) -> Result<Option<u64>, CommandError> {
 /// [AND | OR | LIMIT limit | WITHVALUES | NOCASE] [...]. <https://redis.io/docs/latest/commands/argrep/>
 pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let ends = [end(args.get(2))?, end(args.get(3))?];
-    let search = Search::parse(&mut args.cursor(4))?;
+    let search = GrepOptions::parse(&mut args.cursor(4))?;
     let conditions = search.conditions.iter().map(|(kind, text)| search.condition(*kind, text));
     let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
     let key = ctx.key(args.get(1));

@@ -9,17 +9,17 @@ use redoubt_resp::Reply;
 use redoubt_store::types::bitmap::{FieldType, Overflow};
 use redoubt_store::{Class, Str};
 
-/// One operation of a call.
+/// One GET, SET or INCRBY of a BITFIELD call.
 #[derive(Clone, Copy)]
-struct Operation {
-    action: Action,
+struct BitfieldOp {
+    action: BitfieldAction,
     field: FieldType,
     /// First bit.
     offset: usize,
 }
 
 #[derive(Clone, Copy)]
-enum Action {
+enum BitfieldAction {
     Get,
     Set(i64, Overflow),
     IncrBy(i64, Overflow),
@@ -28,7 +28,8 @@ enum Action {
 /// BITFIELD key [GET type offset | [OVERFLOW WRAP|SAT|FAIL] SET type offset value | INCRBY ...] ...
 pub fn bitfield(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let operations = parse(ctx, args)?;
-    let end = operations.iter().filter(|op| !matches!(op.action, Action::Get)).map(Operation::end).max();
+    let end =
+        operations.iter().filter(|op| !matches!(op.action, BitfieldAction::Get)).map(BitfieldOp::end).max();
     let Some(end) = end else { return read(ctx, args, &operations, reply) };
     let key = ctx.key(args.get(1));
     let (changes, grown) = change(ctx, &key, end.div_ceil(8), |bytes, grown| {
@@ -63,7 +64,7 @@ pub fn bitfield_ro(
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     let operations = parse(ctx, args)?;
-    if operations.iter().any(|operation| !matches!(operation.action, Action::Get)) {
+    if operations.iter().any(|operation| !matches!(operation.action, BitfieldAction::Get)) {
         return Err(CommandError::BitfieldRoOnlyGet);
     }
     read(ctx, args, &operations, reply)
@@ -72,7 +73,7 @@ pub fn bitfield_ro(
 fn read(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
-    operations: &[Operation],
+    operations: &[BitfieldOp],
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     let key = ctx.key(args.get(1));
@@ -84,7 +85,7 @@ fn read(
     Ok(())
 }
 
-fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<Vec<Operation>, CommandError> {
+fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<Vec<BitfieldOp>, CommandError> {
     let mut operations = Vec::new();
     let mut overflow = Overflow::Wrap;
     let mut cursor = args.cursor(2);
@@ -92,13 +93,21 @@ fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<Vec<Operation>, CommandEr
         let words = cursor.remaining();
         if words >= 3 && cursor.token("GET") {
             let (field, offset) = place(ctx, &mut cursor)?;
-            operations.push(Operation { action: Action::Get, field, offset });
+            operations.push(BitfieldOp { action: BitfieldAction::Get, field, offset });
         } else if words >= 4 && cursor.token("SET") {
             let (field, offset) = place(ctx, &mut cursor)?;
-            operations.push(Operation { action: Action::Set(cursor.int()?, overflow), field, offset });
+            operations.push(BitfieldOp {
+                action: BitfieldAction::Set(cursor.int()?, overflow),
+                field,
+                offset,
+            });
         } else if words >= 4 && cursor.token("INCRBY") {
             let (field, offset) = place(ctx, &mut cursor)?;
-            operations.push(Operation { action: Action::IncrBy(cursor.int()?, overflow), field, offset });
+            operations.push(BitfieldOp {
+                action: BitfieldAction::IncrBy(cursor.int()?, overflow),
+                field,
+                offset,
+            });
         } else if words >= 2 && cursor.token("OVERFLOW") {
             overflow = read_overflow(cursor.word()?)?;
         } else {
@@ -136,7 +145,7 @@ fn field_type(word: &[u8]) -> Option<FieldType> {
     (1..=if signed { 64 } else { 63 }).contains(&bits).then_some(FieldType { signed, bits })
 }
 
-impl Operation {
+impl BitfieldOp {
     /// Bit behind the field.
     fn end(&self) -> usize {
         self.offset + self.field.bits as usize
@@ -146,9 +155,11 @@ impl Operation {
     fn run(&self, bytes: &mut [u8]) -> (Option<i64>, bool) {
         let before = self.field.read(bytes, self.offset);
         let (after, answers_before) = match self.action {
-            Action::Get => return (Some(before), false),
-            Action::Set(value, overflow) => (self.field.fit(value, overflow), true),
-            Action::IncrBy(increment, overflow) => (self.field.add(before, increment, overflow), false),
+            BitfieldAction::Get => return (Some(before), false),
+            BitfieldAction::Set(value, overflow) => (self.field.fit(value, overflow), true),
+            BitfieldAction::IncrBy(increment, overflow) => {
+                (self.field.add(before, increment, overflow), false)
+            }
         };
         let Some(after) = after else { return (None, false) };
         self.field.write(bytes, self.offset, after);

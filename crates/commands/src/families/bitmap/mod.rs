@@ -76,9 +76,9 @@ pub fn getbit(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// A range as the client wrote it.
+/// Range argument of BITCOUNT or BITPOS, in bytes or bits, as the client gave it.
 #[derive(Clone, Copy)]
-struct Span {
+struct BitRange {
     start: i64,
     /// The last position, if one was given.
     end: Option<i64>,
@@ -86,16 +86,16 @@ struct Span {
     bits: bool,
 }
 
-/// Which argument of a range is read first.
+/// The order in which the end and the unit of a range are parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
+enum RangeParseOrder {
     EndFirst,
     UnitFirst,
 }
 
-impl Span {
+impl BitRange {
     /// Reads `[start [end [BYTE|BIT]]]` from argument `first` on.
-    fn parse(args: &Args<'_>, first: usize, order: Order) -> Result<Span, CommandError> {
+    fn parse(args: &Args<'_>, first: usize, order: RangeParseOrder) -> Result<BitRange, CommandError> {
         let given = args.len() - first;
         if given > 3 {
             return Err(CommandError::Syntax);
@@ -106,9 +106,9 @@ impl Span {
         let unknown_unit = given == 3 && !bits && !args.is(first + 2, "BYTE");
         match end {
             // Of two mistakes BITPOS reports the unit, BITCOUNT the end.
-            Some(Err(error)) if order == Order::EndFirst || !unknown_unit => Err(error),
+            Some(Err(error)) if order == RangeParseOrder::EndFirst || !unknown_unit => Err(error),
             _ if unknown_unit => Err(CommandError::Syntax),
-            end => Ok(Span { start, end: end.transpose()?, bits }),
+            end => Ok(BitRange { start, end: end.transpose()?, bits }),
         }
     }
 
@@ -127,7 +127,7 @@ pub fn bitcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     if args.len() == 3 {
         return Err(CommandError::Syntax);
     }
-    let span = Span::parse(args, 2, Order::EndFirst)?;
+    let span = BitRange::parse(args, 2, RangeParseOrder::EndFirst)?;
     let key = ctx.key(args.get(1));
     let mut digits = itoa::Buffer::new();
     let string = ctx.string(&key)?.unwrap_or(Str::Bytes(b""));
@@ -148,7 +148,7 @@ pub fn bitpos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         1 => true,
         _ => return Err(CommandError::BadBitArgument),
     };
-    let span = Span::parse(args, 3, Order::UnitFirst)?;
+    let span = BitRange::parse(args, 3, RangeParseOrder::UnitFirst)?;
     let key = ctx.key(args.get(1));
     let mut digits = itoa::Buffer::new();
     let Some(string) = ctx.string(&key)? else {

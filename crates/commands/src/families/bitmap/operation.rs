@@ -9,7 +9,7 @@ use redoubt_store::{Class, Value, ValueRef};
 
 /// Operation that BITOP applies to the bits of its sources.
 #[derive(Clone, Copy)]
-enum Combination {
+enum BitopKind {
     /// One after the other.
     Fold(Operation),
     /// The first one and the union of the others, byte by byte.
@@ -18,15 +18,15 @@ enum Combination {
     One,
 }
 
-const COMBINATIONS: [(&str, Combination); 8] = [
-    ("AND", Combination::Fold(Operation::And)),
-    ("OR", Combination::Fold(Operation::Or)),
-    ("XOR", Combination::Fold(Operation::Xor)),
-    ("NOT", Combination::Fold(Operation::Not)),
-    ("DIFF", Combination::Split(|first, others| first & !others)),
-    ("DIFF1", Combination::Split(|first, others| !first & others)),
-    ("ANDOR", Combination::Split(|first, others| first & others)),
-    ("ONE", Combination::One),
+const COMBINATIONS: [(&str, BitopKind); 8] = [
+    ("AND", BitopKind::Fold(Operation::And)),
+    ("OR", BitopKind::Fold(Operation::Or)),
+    ("XOR", BitopKind::Fold(Operation::Xor)),
+    ("NOT", BitopKind::Fold(Operation::Not)),
+    ("DIFF", BitopKind::Split(|first, others| first & !others)),
+    ("DIFF1", BitopKind::Split(|first, others| !first & others)),
+    ("ANDOR", BitopKind::Split(|first, others| first & others)),
+    ("ONE", BitopKind::One),
 ];
 
 /// BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destkey key [key ...].
@@ -42,9 +42,9 @@ pub fn bitop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     if len > 0 {
         let result = combine(ctx, combination, sources, len);
         match combination {
-            Combination::Fold(_) => ctx.txn.effect(args.words()),
+            BitopKind::Fold(_) => ctx.txn.effect(args.words()),
             // Redis before 8.2 does not know the others.
-            Combination::Split(_) | Combination::One => {
+            BitopKind::Split(_) | BitopKind::One => {
                 ctx.txn.effect(&[b"SET", destination.bytes, &result]);
             }
         }
@@ -58,12 +58,12 @@ pub fn bitop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     Ok(())
 }
 
-fn combination(args: &Args<'_>) -> Result<Combination, CommandError> {
+fn combination(args: &Args<'_>) -> Result<BitopKind, CommandError> {
     let found = COMBINATIONS.iter().find(|(name, _)| args.is(1, name));
     let (name, combination) = found.ok_or(CommandError::Syntax)?;
     match combination {
-        Combination::Fold(Operation::Not) if args.len() != 4 => Err(CommandError::BitopNotOneSource),
-        Combination::Split(_) if args.len() < 5 => Err(CommandError::owned(format!(
+        BitopKind::Fold(Operation::Not) if args.len() != 4 => Err(CommandError::BitopNotOneSource),
+        BitopKind::Split(_) if args.len() < 5 => Err(CommandError::owned(format!(
             "ERR BITOP {name} must be called with at least two source keys."
         ))),
         combination => Ok(*combination),
@@ -71,16 +71,16 @@ fn combination(args: &Args<'_>) -> Result<Combination, CommandError> {
 }
 
 /// The outcome over strings (or missing keys) already looked up, the longest of `len` bytes.
-fn combine(ctx: &Context<'_>, combination: Combination, sources: &[&[u8]], len: usize) -> Vec<u8> {
+fn combine(ctx: &Context<'_>, combination: BitopKind, sources: &[&[u8]], len: usize) -> Vec<u8> {
     match combination {
-        Combination::Fold(operation) => fold(ctx, operation, sources, len),
-        Combination::Split(join) => {
+        BitopKind::Fold(operation) => fold(ctx, operation, sources, len),
+        BitopKind::Split(join) => {
             let mut result = fold(ctx, Operation::Or, &sources[..1], len);
             let others = fold(ctx, Operation::Or, &sources[1..], len);
             result.iter_mut().zip(others).for_each(|(byte, other)| *byte = join(*byte, other));
             result
         }
-        Combination::One => {
+        BitopKind::One => {
             let mut digits = vec![itoa::Buffer::new(); sources.len()];
             let sources = sources.iter().zip(&mut digits).map(|(bytes, digits)| source(ctx, bytes, digits));
             bitmap::exactly_one(sources, len)

@@ -32,8 +32,7 @@ pub fn flushall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     Ok(())
 }
 
-/// Whether the memory is to be given back before the reply leaves. `lazyfree-lazy-user-flush` says so for a call that
-/// does not.
+/// Returns true if memory must be freed before the reply. Without SYNC or ASYNC, `lazyfree-lazy-user-flush` decides.
 fn frees_now(ctx: &Context<'_>, args: &Args<'_>) -> Result<bool, CommandError> {
     match args.len() {
         1 => Ok(!ctx.settings.lazy_user_flush),

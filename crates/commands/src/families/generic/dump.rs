@@ -23,16 +23,16 @@ pub fn dump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
 
 /// Options of RESTORE.
 #[derive(Default)]
-struct Options {
+struct RestoreArgs {
     replace: bool,
     absolute: bool,
     idle_seconds: Option<u64>,
     frequency: Option<u8>,
 }
 
-impl Options {
-    fn parse(args: &Args<'_>) -> Result<Options, CommandError> {
-        let mut options = Options::default();
+impl RestoreArgs {
+    fn parse(args: &Args<'_>) -> Result<RestoreArgs, CommandError> {
+        let mut options = RestoreArgs::default();
         let mut cursor = args.cursor(4);
         while !cursor.is_done() {
             // Each excludes the other, and both want a number.
@@ -60,7 +60,7 @@ impl Options {
 /// RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency].
 /// <https://redis.io/docs/latest/commands/restore/>
 pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let options = Options::parse(args)?;
+    let options = RestoreArgs::parse(args)?;
     let key = ctx.key(args.get(1));
     if !options.replace && ctx.txn.contains(&key) {
         return Err(CommandError::BUSY_KEY);
@@ -98,7 +98,7 @@ pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// What is restored has expired already: what it would have replaced goes.
+/// Deletes the key that an already expired RESTORE would have replaced.
 fn forget(ctx: &mut Context<'_>, key: &Key<'_>) {
     if ctx.txn.unlink_key(key) {
         ctx.txn.effect(&[b"DEL", key.bytes]);
@@ -107,7 +107,7 @@ fn forget(ctx: &mut Context<'_>, key: &Key<'_>) {
 }
 
 /// The call with an absolute expiry.
-fn log(ctx: &mut Context<'_>, args: &Args<'_>, expire_ms: Option<i64>, options: &Options) {
+fn log(ctx: &mut Context<'_>, args: &Args<'_>, expire_ms: Option<i64>, options: &RestoreArgs) {
     let (mut at, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
     let at = at.format(expire_ms.unwrap_or(0)).as_bytes();
     let mut words = vec![&b"RESTORE"[..], args.get(1), at, args.get(3), b"REPLACE", b"ABSTTL"];

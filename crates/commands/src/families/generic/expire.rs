@@ -7,9 +7,9 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key, Lazy};
 
-/// How a command gives a time.
+/// Time format of an EXPIRE variant: seconds or milliseconds, relative or absolute.
 #[derive(Clone, Copy)]
-struct Unit {
+struct ExpireUnit {
     /// The command, for its error.
     command: &'static str,
     /// Milliseconds per unit.
@@ -20,27 +20,27 @@ struct Unit {
 
 /// EXPIRE key seconds [NX|XX|GT|LT]. <https://redis.io/docs/latest/commands/expire/>
 pub fn expire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_expiry(ctx, args, reply, Unit { command: "expire", factor: 1000, relative: true })
+    set_expiry(ctx, args, reply, ExpireUnit { command: "expire", factor: 1000, relative: true })
 }
 
 /// PEXPIRE key milliseconds [NX|XX|GT|LT]. <https://redis.io/docs/latest/commands/pexpire/>
 pub fn pexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_expiry(ctx, args, reply, Unit { command: "pexpire", factor: 1, relative: true })
+    set_expiry(ctx, args, reply, ExpireUnit { command: "pexpire", factor: 1, relative: true })
 }
 
 /// EXPIREAT key unix-seconds [NX|XX|GT|LT]. <https://redis.io/docs/latest/commands/expireat/>
 pub fn expireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_expiry(ctx, args, reply, Unit { command: "expireat", factor: 1000, relative: false })
+    set_expiry(ctx, args, reply, ExpireUnit { command: "expireat", factor: 1000, relative: false })
 }
 
 /// PEXPIREAT key unix-milliseconds [NX|XX|GT|LT]. <https://redis.io/docs/latest/commands/pexpireat/>
 pub fn pexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_expiry(ctx, args, reply, Unit { command: "pexpireat", factor: 1, relative: false })
+    set_expiry(ctx, args, reply, ExpireUnit { command: "pexpireat", factor: 1, relative: false })
 }
 
-/// When an expiry may be set, by the one there is.
+/// The NX, XX, GT and LT conditions on a key's existing expiry.
 #[derive(Default)]
-struct Condition {
+struct ExpireCondition {
     /// Only if there is none.
     nx: bool,
     /// Only if there is one.
@@ -51,9 +51,9 @@ struct Condition {
     lt: bool,
 }
 
-impl Condition {
-    fn parse(args: &Args<'_>) -> Result<Condition, CommandError> {
-        let mut condition = Condition::default();
+impl ExpireCondition {
+    fn parse(args: &Args<'_>) -> Result<ExpireCondition, CommandError> {
+        let mut condition = ExpireCondition::default();
         for word in args.rest(3) {
             let flag = match word.to_ascii_uppercase().as_slice() {
                 b"NX" => &mut condition.nx,
@@ -89,9 +89,9 @@ fn set_expiry(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-    unit: Unit,
+    unit: ExpireUnit,
 ) -> Result<(), CommandError> {
-    let condition = Condition::parse(args)?;
+    let condition = ExpireCondition::parse(args)?;
     let base = if unit.relative { ctx.now_ms() } else { 0 };
     let at = args.int(2)?.checked_mul(unit.factor).and_then(|time| time.checked_add(base));
     let at = at.ok_or(CommandError::InvalidExpire(unit.command))?;

@@ -44,7 +44,7 @@ fn db_index(ctx: &Context<'_>, number: i32) -> Result<usize, CommandError> {
     usize::try_from(number).ok().filter(exists).ok_or(CommandError::BAD_DB)
 }
 
-/// Whether the key exists; counts a hit or a miss, but no access. A miss is an event.
+/// True if the key exists. Counts a hit or a miss but no access; a miss emits an event.
 fn look_up(ctx: &mut Context<'_>, key: &Key<'_>) -> bool {
     let found = look_up_silently(ctx, key);
     if !found {
@@ -53,7 +53,7 @@ fn look_up(ctx: &mut Context<'_>, key: &Key<'_>) -> bool {
     found
 }
 
-/// As `look_up`, without an event.
+/// True if the key exists. Like `look_up`, but publishes no event.
 fn look_up_silently(ctx: &mut Context<'_>, key: &Key<'_>) -> bool {
     let found = ctx.txn.contains(key);
     if found {

@@ -3,7 +3,7 @@
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::scan::{self, Beside, ScanOptions};
+use crate::families::scan::{self, ExtraScanOption, ScanOptions};
 use redoubt_resp::Reply;
 use redoubt_store::{ValueRef, glob};
 
@@ -28,7 +28,7 @@ pub fn keys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
 /// <https://redis.io/docs/latest/commands/scan/>
 pub fn scan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let cursor = scan::cursor(args.get(1))?;
-    let options = ScanOptions::parse(args.cursor(2), Beside::Type)?;
+    let options = ScanOptions::parse(args.cursor(2), ExtraScanOption::Type)?;
     let mut found: Vec<Box<[u8]>> = Vec::new();
     let visit = |key: &[u8], value: ValueRef<'_>| {
         let typed = options.kind.is_none_or(|kind| value.type_name().as_bytes().eq_ignore_ascii_case(kind));

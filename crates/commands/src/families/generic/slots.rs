@@ -1,4 +1,4 @@
-//! What CLUSTER tells of the keys in one hash slot.
+//! CLUSTER subcommands that count and list the keys of one hash slot.
 
 use crate::args::Args;
 use crate::context::Context;

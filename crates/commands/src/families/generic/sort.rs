@@ -13,7 +13,7 @@ use std::ops::Range;
 
 /// SORT key [BY pattern] [LIMIT offset count] [GET pattern...] [ASC|DESC] [ALPHA] [STORE destination].
 pub fn sort(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let options = Options::parse(args, true)?;
+    let options = SortOptions::parse(args, true)?;
     let rows = run(ctx, args.get(1), &options)?;
     match options.store {
         None => answer(&rows, reply),
@@ -24,7 +24,7 @@ pub fn sort(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
 
 /// SORT_RO: as SORT, without STORE.
 pub fn sort_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let options = Options::parse(args, false)?;
+    let options = SortOptions::parse(args, false)?;
     let rows = run(ctx, args.get(1), &options)?;
     answer(&rows, reply);
     Ok(())
@@ -33,14 +33,14 @@ pub fn sort_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 /// Returns the number of elements that a call of SORT visits.
 pub(crate) fn sort_work(args: &Args<'_>, sizes: &[usize]) -> usize {
     let len = sizes.first().copied().unwrap_or(0);
-    match Options::parse(args, true) {
+    match SortOptions::parse(args, true) {
         Ok(options) if options.unsorted() && options.store.is_none() => options.window(len).end,
         _ => len,
     }
 }
 
 #[derive(Default)]
-struct Options<'a> {
+struct SortOptions<'a> {
     by: Option<&'a [u8]>,
     get: Vec<&'a [u8]>,
     /// First element answered, and how many at most.
@@ -50,9 +50,9 @@ struct Options<'a> {
     store: Option<&'a [u8]>,
 }
 
-impl<'a> Options<'a> {
-    fn parse(args: &Args<'a>, may_store: bool) -> Result<Options<'a>, CommandError> {
-        let mut options = Options::default();
+impl<'a> SortOptions<'a> {
+    fn parse(args: &Args<'a>, may_store: bool) -> Result<SortOptions<'a>, CommandError> {
+        let mut options = SortOptions::default();
         let mut cursor = args.cursor(2);
         while !cursor.is_done() {
             if cursor.token("ASC") {
@@ -76,7 +76,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Whether BY names no element-dependent key: the elements keep their order.
+    /// True if the BY pattern has no `*`, so the elements keep their order.
     fn unsorted(&self) -> bool {
         self.by.is_some_and(|pattern| !pattern.contains(&b'*'))
     }
@@ -100,7 +100,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// What an element is sorted by.
+/// The sort key of an element.
 enum Weight {
     Number(f64),
     /// Text; a missing one comes first.
@@ -110,9 +110,9 @@ enum Weight {
 }
 
 /// The sorted, cut and looked-up values; a missing one is `None`.
-type Rows = Vec<Option<Vec<u8>>>;
+type SortedValues = Vec<Option<Vec<u8>>>;
 
-/// Whether the keys that a pattern forms may be in other slots than the key itself, and so on other servers.
+/// True if a pattern may form keys in other slots than that of `key`, and so on other servers.
 fn leaves_slot(ctx: &Context<'_>, key: &[u8], pattern: &[u8]) -> bool {
     if !ctx.settings.in_cluster || pattern == b"#" {
         return false;
@@ -123,7 +123,7 @@ fn leaves_slot(ctx: &Context<'_>, key: &[u8], pattern: &[u8]) -> bool {
     !is_certain || slot_of(fixed) != ctx.key(key).slot
 }
 
-fn run(ctx: &mut Context<'_>, name: &[u8], options: &Options<'_>) -> Result<Rows, CommandError> {
+fn run(ctx: &mut Context<'_>, name: &[u8], options: &SortOptions<'_>) -> Result<SortedValues, CommandError> {
     let looks_up = options.by.filter(|_| !options.unsorted());
     if looks_up.is_some_and(|pattern| leaves_slot(ctx, name, pattern)) {
         return Err(CommandError::text(
@@ -147,7 +147,7 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &Options<'_>) -> Result<Rows
         let window = options.window(elements.len());
         elements = elements.drain(window).collect();
     }
-    let mut rows = Rows::new();
+    let mut rows = SortedValues::new();
     for element in elements {
         if options.get.is_empty() {
             rows.push(Some(element));
@@ -161,7 +161,11 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &Options<'_>) -> Result<Rows
 }
 
 /// Returns the elements to sort; without a need to sort, those to answer, in their order.
-fn elements(ctx: &mut Context<'_>, name: &[u8], options: &Options<'_>) -> Result<Vec<Vec<u8>>, CommandError> {
+fn elements(
+    ctx: &mut Context<'_>,
+    name: &[u8],
+    options: &SortOptions<'_>,
+) -> Result<Vec<Vec<u8>>, CommandError> {
     let key = ctx.key(name);
     let mut elements: Vec<Vec<u8>> = match ctx.txn.get(&key) {
         None => Vec::new(),
@@ -193,7 +197,7 @@ fn elements(ctx: &mut Context<'_>, name: &[u8], options: &Options<'_>) -> Result
 fn sorted(
     ctx: &mut Context<'_>,
     elements: Vec<Vec<u8>>,
-    options: &Options<'_>,
+    options: &SortOptions<'_>,
 ) -> Result<Vec<Vec<u8>>, CommandError> {
     let mut weighted = Vec::with_capacity(elements.len());
     for element in elements {
@@ -207,7 +211,7 @@ fn sorted(
     Ok(weighted.into_iter().map(|(_, element)| element).collect())
 }
 
-fn weight(ctx: &mut Context<'_>, element: &[u8], options: &Options<'_>) -> Result<Weight, CommandError> {
+fn weight(ctx: &mut Context<'_>, element: &[u8], options: &SortOptions<'_>) -> Result<Weight, CommandError> {
     let text = options.by.map(|pattern| value_at(ctx, pattern, element));
     if options.alpha {
         return Ok(text.map_or(Weight::Own, Weight::Text));
@@ -255,7 +259,7 @@ fn value_at(ctx: &mut Context<'_>, pattern: &[u8], element: &[u8]) -> Option<Vec
     }
 }
 
-fn answer(rows: &Rows, reply: &mut Reply<'_>) {
+fn answer(rows: &SortedValues, reply: &mut Reply<'_>) {
     reply.array(rows.len());
     for row in rows {
         match row {
@@ -266,7 +270,7 @@ fn answer(rows: &Rows, reply: &mut Reply<'_>) {
 }
 
 /// Stores the rows as a list, missing values as empty texts; no rows remove the destination.
-fn store(ctx: &mut Context<'_>, destination: &[u8], rows: &Rows, reply: &mut Reply<'_>) {
+fn store(ctx: &mut Context<'_>, destination: &[u8], rows: &SortedValues, reply: &mut Reply<'_>) {
     let key = ctx.key(destination);
     if rows.is_empty() {
         if ctx.txn.remove(&key) {

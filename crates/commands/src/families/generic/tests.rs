@@ -1,10 +1,10 @@
-//! Generic handlers on the handlers' bench.
+//! Tests of the handlers of generic commands.
 
-use crate::testing::Bench;
+use crate::testing::HandlerFixture;
 use redoubt_store::{Expiry, Hash, List, Set, Value};
 
-fn bench(strings: &[(&str, &str)]) -> Bench {
-    let bench = Bench::new();
+fn bench(strings: &[(&str, &str)]) -> HandlerFixture {
+    let bench = HandlerFixture::new();
     bench.with(|txn| {
         for (name, text) in strings {
             let key = txn.key(name.as_bytes());
@@ -14,20 +14,20 @@ fn bench(strings: &[(&str, &str)]) -> Bench {
     bench
 }
 
-fn put(bench: &Bench, name: &str, value: Value) {
+fn put(bench: &HandlerFixture, name: &str, value: Value) {
     bench.with(|txn| {
         let key = txn.key(name.as_bytes());
         txn.insert(&key, value, None);
     });
 }
 
-fn list(bench: &Bench, elements: &[&str]) -> Value {
+fn list(bench: &HandlerFixture, elements: &[&str]) -> Value {
     let mut list = List::new();
     elements.iter().for_each(|element| list.push_back(element.as_bytes(), &bench.settings.encoding));
     Value::List(list)
 }
 
-fn text(bench: &Bench, name: &str) -> Option<String> {
+fn text(bench: &HandlerFixture, name: &str) -> Option<String> {
     bench.with(|txn| {
         let key = txn.key(name.as_bytes());
         match txn.get(&key) {
@@ -114,7 +114,7 @@ fn an_expiry_in_the_past_removes_the_key() {
 #[test]
 fn scan_walks_everything_once() {
     let names: Vec<String> = (0..300).map(|n| format!("key:{n}")).collect();
-    let bench = Bench::new();
+    let bench = HandlerFixture::new();
     bench.with(|txn| {
         for name in &names {
             let key = txn.key(name.as_bytes());

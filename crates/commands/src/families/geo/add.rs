@@ -1,6 +1,6 @@
 //! GEOADD.
 
-use super::{Done, point};
+use super::{HandlerResult, point};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -9,7 +9,7 @@ use redoubt_resp::Reply;
 use smallvec::SmallVec;
 
 /// GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]
-pub fn geoadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn geoadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut options = AddOptions::default();
     let mut first = 2;
     while first < args.len() {

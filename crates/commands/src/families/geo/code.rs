@@ -33,20 +33,20 @@ pub(super) struct Point {
 }
 
 impl Point {
-    /// Whether it can be held.
+    /// True if the coordinates are within the range that a geohash can encode.
     pub(super) fn is_valid(self) -> bool {
         self.longitude.abs() <= LONGITUDE_MAX && self.latitude.abs() <= LATITUDE_MAX
     }
 
-    /// The score it is stored under.
+    /// Returns the point's geohash as a sorted set score.
     pub(super) fn score(self) -> f64 {
-        Code::of(self, LATITUDE_MAX, STEP_MAX).bits as f64
+        GeohashCell::of(self, LATITUDE_MAX, STEP_MAX).bits as f64
     }
 
     /// The place a score stands for: the middle of its cell.
     #[inline]
     pub(super) fn of_score(score: f64) -> Point {
-        let area = Code { bits: score as u64, step: STEP_MAX }.area();
+        let area = GeohashCell { bits: score as u64, step: STEP_MAX }.area();
         let longitude = (area.west + area.east) / 2.0;
         let latitude = (area.south + area.north) / 2.0;
         Point {
@@ -58,7 +58,7 @@ impl Point {
 
 /// Leading bits of a geohash: `step` bits per coordinate, latitude in the even ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Code {
+pub(super) struct GeohashCell {
     pub(super) bits: u64,
     pub(super) step: u32,
 }
@@ -97,16 +97,16 @@ fn gather(bits: u64) -> u32 {
     (bits | bits >> 16) as u32
 }
 
-impl Code {
+impl GeohashCell {
     /// The cell of a point in a map of latitudes up to `latitude_max`.
-    pub(super) fn of(point: Point, latitude_max: f64, step: u32) -> Code {
+    pub(super) fn of(point: Point, latitude_max: f64, step: u32) -> GeohashCell {
         let cells = (1u64 << step) as f64;
         let latitude = (point.latitude + latitude_max) / (latitude_max + latitude_max) * cells;
         let longitude = (point.longitude + LONGITUDE_MAX) / (LONGITUDE_MAX + LONGITUDE_MAX) * cells;
-        Code { bits: spread(latitude as u32) | spread(longitude as u32) << 1, step }
+        GeohashCell { bits: spread(latitude as u32) | spread(longitude as u32) << 1, step }
     }
 
-    /// What the cell covers.
+    /// Returns the rectangle that the cell covers.
     #[inline]
     pub(super) fn area(self) -> Area {
         let cells = (1u64 << self.step) as f64;
@@ -122,7 +122,7 @@ impl Code {
     }
 
     /// The cell so many columns east and rows north (each -1, 0 or 1), around the world if need be.
-    pub(super) fn neighbour(self, east: i32, north: i32) -> Code {
+    pub(super) fn neighbour(self, east: i32, north: i32) -> GeohashCell {
         let shift = 64 - self.step * 2;
         let (even, odd) = (EVEN >> shift, ODD >> shift);
         // Adding to one coordinate while the bits of the other are all set carries across them.
@@ -131,7 +131,7 @@ impl Code {
             1 => (self.bits & own).wrapping_add(other + 1) & (own >> shift),
             _ => (self.bits & own | other).wrapping_sub(other + 1) & (own >> shift),
         };
-        Code { bits: moved(ODD, even, east) | moved(EVEN, odd, north), step: self.step }
+        GeohashCell { bits: moved(ODD, even, east) | moved(EVEN, odd, north), step: self.step }
     }
 
     /// Lowest score of the cell, and the lowest beyond it.
@@ -148,16 +148,16 @@ pub(super) fn latitude_distance(a: f64, b: f64) -> f64 {
 
 /// Distances from one point, whose trigonometry is done once.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct DistanceOrigin {
     longitude: f64,
     latitude: f64,
     cosine: f64,
 }
 
-impl Origin {
-    pub(super) fn new(point: Point) -> Origin {
+impl DistanceOrigin {
+    pub(super) fn new(point: Point) -> DistanceOrigin {
         let latitude = radians(point.latitude);
-        Origin { longitude: radians(point.longitude), latitude, cosine: latitude.cos() }
+        DistanceOrigin { longitude: radians(point.longitude), latitude, cosine: latitude.cos() }
     }
 
     /// Distance to a point along the great circle, meters.
@@ -176,7 +176,7 @@ impl Origin {
 
 /// Distance of two points, meters.
 pub(super) fn distance(from: Point, to: Point) -> f64 {
-    Origin::new(from).distance(to)
+    DistanceOrigin::new(from).distance(to)
 }
 
 #[cfg(test)]
@@ -219,14 +219,14 @@ mod tests {
 
     #[test]
     fn neighbours_surround_a_cell_and_the_world() {
-        let cell = Code::of(point(10.0, 20.0), LATITUDE_MAX, 10);
+        let cell = GeohashCell::of(point(10.0, 20.0), LATITUDE_MAX, 10);
         let area = cell.area();
         assert_eq!(cell.neighbour(1, 0).area().west, area.east);
         assert_eq!(cell.neighbour(-1, 0).area().east, area.west);
         assert_eq!(cell.neighbour(0, 1).area().south, area.north);
         assert_eq!(cell.neighbour(0, -1).area().north, area.south);
         assert_eq!(cell.neighbour(1, 1).neighbour(-1, -1), cell);
-        let last = Code::of(point(179.99, 0.0), LATITUDE_MAX, 10);
+        let last = GeohashCell::of(point(179.99, 0.0), LATITUDE_MAX, 10);
         assert_eq!(last.neighbour(1, 0).area().west, -180.0);
     }
 }

@@ -15,12 +15,10 @@ pub use search::{
     georadius, georadius_ro, georadiusbymember, georadiusbymember_ro, geosearch, geosearchstore,
 };
 
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::number::parse_f64;
 use code::Point;
 use redoubt_resp::Reply;
-
-type Done = Result<(), CommandError>;
 
 /// Reads longitude and latitude.
 fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {

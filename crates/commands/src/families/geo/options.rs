@@ -1,8 +1,8 @@
-//! What the searching commands ask for.
+//! Options of the geo search commands.
 
 use super::code::Point;
 use super::polygon::Polygon;
-use super::shape::{Extent, Shape};
+use super::shape::{Extent, GeoShape};
 use super::{point, unit};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
@@ -10,9 +10,9 @@ use crate::error::CommandError;
 use crate::number::parse_f64;
 use redoubt_store::{Key, SortedSet};
 
-/// Which command is asking.
+/// The geo search command being parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SearchKind {
+pub(super) enum GeoSearchKind {
     Search,
     SearchStore,
     Radius,
@@ -21,54 +21,54 @@ pub(super) enum SearchKind {
     RadiusByMemberReadOnly,
 }
 
-impl SearchKind {
+impl GeoSearchKind {
     fn is_search(self) -> bool {
-        matches!(self, SearchKind::Search | SearchKind::SearchStore)
+        matches!(self, GeoSearchKind::Search | GeoSearchKind::SearchStore)
     }
 
-    /// Whether STORE and STOREDIST are options.
+    /// True if the command accepts STORE and STOREDIST.
     fn may_store(self) -> bool {
-        matches!(self, SearchKind::Radius | SearchKind::RadiusByMember)
+        matches!(self, GeoSearchKind::Radius | GeoSearchKind::RadiusByMember)
     }
 
     /// Position of the key that is searched.
     pub(super) fn source(self) -> usize {
-        if self == SearchKind::SearchStore { 2 } else { 1 }
+        if self == GeoSearchKind::SearchStore { 2 } else { 1 }
     }
 }
 
-/// Order of the answer.
+/// Sort order, by distance, of the results of a geo search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum GeoOrder {
     /// As found.
     None,
     Ascending,
     Descending,
 }
 
-/// A search.
+/// Parsed arguments of a geo search.
 #[derive(Debug)]
-pub(super) struct Query<'a> {
+pub(super) struct GeoQuery<'a> {
     /// Nothing when the key is missing.
-    pub(super) shape: Option<Shape>,
+    pub(super) shape: Option<GeoShape>,
     /// Meters of the unit distances are answered in.
     pub(super) meters: f64,
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
     pub(super) with_point: bool,
-    pub(super) order: Order,
+    pub(super) order: GeoOrder,
     /// Most points answered, 0 for all.
     pub(super) count: usize,
     /// The first `count` points found will do.
     pub(super) any: bool,
-    /// Where the result goes, if not to the client.
+    /// The key in which the result is stored, if any.
     pub(super) destination: Option<&'a [u8]>,
     pub(super) store_distance: bool,
 }
 
-/// What is known of the shape while words are read.
+/// The arguments of the search area that have been parsed so far.
 #[derive(Default)]
-struct Parts {
+struct ShapeArgs {
     centre: Option<Point>,
     from_member: bool,
     from_point: bool,
@@ -79,7 +79,7 @@ struct Parts {
     polygon: Option<Polygon>,
 }
 
-impl Parts {
+impl ShapeArgs {
     fn is_empty(&self) -> bool {
         !(self.from_member || self.from_point || self.by_radius || self.by_box || self.polygon.is_some())
     }
@@ -130,28 +130,28 @@ fn place(set: Option<&SortedSet>, member: &[u8]) -> Result<Option<Point>, Comman
     }
 }
 
-impl<'a> Query<'a> {
+impl<'a> GeoQuery<'a> {
     /// Reads a call. The key is looked up first: words are judged by what it holds.
     pub(super) fn parse(
-        kind: SearchKind,
+        kind: GeoSearchKind,
         ctx: &mut Context<'_>,
         key: &Key<'_>,
         args: &Args<'a>,
-    ) -> Result<Query<'a>, CommandError> {
+    ) -> Result<GeoQuery<'a>, CommandError> {
         let set = ctx.sorted_set(key)?;
-        let mut query = Query {
+        let mut query = GeoQuery {
             shape: None,
             meters: 1.0,
             with_distance: false,
             with_hash: false,
             with_point: false,
-            order: Order::None,
+            order: GeoOrder::None,
             count: 0,
             any: false,
-            destination: (kind == SearchKind::SearchStore).then(|| args.get(1)),
+            destination: (kind == GeoSearchKind::SearchStore).then(|| args.get(1)),
             store_distance: false,
         };
-        let mut parts = Parts::default();
+        let mut parts = ShapeArgs::default();
         let mut words = query.leading(kind, args, set, &mut parts)?;
         while !words.is_done() {
             let known = query.option(kind, &mut words)?
@@ -162,8 +162,8 @@ impl<'a> Query<'a> {
         }
         query.check(kind, args, &parts)?;
         query.shape = match parts.polygon {
-            Some(polygon) => Some(Shape::of_polygon(polygon)),
-            None => parts.centre.zip(parts.extent).map(|(centre, extent)| Shape::new(centre, extent)),
+            Some(polygon) => Some(GeoShape::of_polygon(polygon)),
+            None => parts.centre.zip(parts.extent).map(|(centre, extent)| GeoShape::new(centre, extent)),
         };
         Ok(query)
     }
@@ -171,18 +171,18 @@ impl<'a> Query<'a> {
     /// The words in fixed places; the options follow.
     fn leading(
         &mut self,
-        kind: SearchKind,
+        kind: GeoSearchKind,
         args: &Args<'a>,
         set: Option<&SortedSet>,
-        parts: &mut Parts,
+        parts: &mut ShapeArgs,
     ) -> Result<Cursor<'a>, CommandError> {
         let first = match kind {
-            SearchKind::Search | SearchKind::SearchStore => return Ok(args.cursor(kind.source() + 1)),
-            SearchKind::Radius | SearchKind::RadiusReadOnly => {
+            GeoSearchKind::Search | GeoSearchKind::SearchStore => return Ok(args.cursor(kind.source() + 1)),
+            GeoSearchKind::Radius | GeoSearchKind::RadiusReadOnly => {
                 parts.centre = Some(point(args.get(2), args.get(3))?);
                 4
             }
-            SearchKind::RadiusByMember | SearchKind::RadiusByMemberReadOnly => {
+            GeoSearchKind::RadiusByMember | GeoSearchKind::RadiusByMemberReadOnly => {
                 parts.centre = place(set, args.get(2))?;
                 if set.is_none() {
                     // As in Redis the distance is not looked at then.
@@ -196,8 +196,8 @@ impl<'a> Query<'a> {
         Ok(args.cursor(first + 2))
     }
 
-    /// Takes an option that does not tell the shape. False if the next word is none.
-    fn option(&mut self, kind: SearchKind, words: &mut Cursor<'a>) -> Result<bool, CommandError> {
+    /// Parses an option that does not describe the search area. Returns false if the next word is not one.
+    fn option(&mut self, kind: GeoSearchKind, words: &mut Cursor<'a>) -> Result<bool, CommandError> {
         if words.token("withdist") {
             self.with_distance = true;
         } else if words.token("withhash") {
@@ -207,9 +207,9 @@ impl<'a> Query<'a> {
         } else if words.token("any") {
             self.any = true;
         } else if words.token("asc") {
-            self.order = Order::Ascending;
+            self.order = GeoOrder::Ascending;
         } else if words.token("desc") {
-            self.order = Order::Descending;
+            self.order = GeoOrder::Descending;
         } else if words.remaining() > 1 && words.token("count") {
             let count = words.int()?;
             if count <= 0 {
@@ -220,7 +220,7 @@ impl<'a> Query<'a> {
             (self.destination, self.store_distance) = (Some(words.word()?), false);
         } else if kind.may_store() && words.remaining() > 1 && words.token("storedist") {
             (self.destination, self.store_distance) = (Some(words.word()?), true);
-        } else if kind == SearchKind::SearchStore && words.token("storedist") {
+        } else if kind == GeoSearchKind::SearchStore && words.token("storedist") {
             self.store_distance = true;
         } else {
             return Ok(false);
@@ -228,12 +228,12 @@ impl<'a> Query<'a> {
         Ok(true)
     }
 
-    /// Takes an option that tells centre or extent. False if the next word is none.
+    /// Parses an option that gives the centre or extent. Returns false if the next word is not one.
     fn part(
         &mut self,
         set: Option<&SortedSet>,
         words: &mut Cursor<'a>,
-        parts: &mut Parts,
+        parts: &mut ShapeArgs,
     ) -> Result<bool, CommandError> {
         let left = words.remaining();
         if parts.polygon.is_some() {
@@ -261,12 +261,15 @@ impl<'a> Query<'a> {
         Ok(true)
     }
 
-    /// Options that do not go together, and those that must be there.
-    fn check(&mut self, kind: SearchKind, args: &Args<'_>, parts: &Parts) -> Result<(), CommandError> {
+    /// Checks for conflicting and missing options.
+    fn check(&mut self, kind: GeoSearchKind, args: &Args<'_>, parts: &ShapeArgs) -> Result<(), CommandError> {
         let name = || String::from_utf8_lossy(args.get(0));
         if self.destination.is_some() && (self.with_distance || self.with_hash || self.with_point) {
-            let what =
-                if kind == SearchKind::SearchStore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
+            let what = if kind == GeoSearchKind::SearchStore {
+                "GEOSEARCHSTORE"
+            } else {
+                "STORE option in GEORADIUS"
+            };
             return Err(CommandError::owned(format!(
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             )));
@@ -288,8 +291,8 @@ impl<'a> Query<'a> {
             return Err(CommandError::text("ERR the ANY argument requires COUNT argument"));
         }
         // A count without an order means the nearest.
-        if self.count > 0 && self.order == Order::None && !self.any {
-            self.order = Order::Ascending;
+        if self.count > 0 && self.order == GeoOrder::None && !self.any {
+            self.order = GeoOrder::Ascending;
         }
         Ok(())
     }

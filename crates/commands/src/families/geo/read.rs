@@ -1,14 +1,14 @@
 //! GEODIST, GEOHASH, GEOPOS.
 
-use super::code::{Code, Point, STEP_MAX, distance};
-use super::{Done, unit, write_distance, write_point};
+use super::code::{GeohashCell, Point, STEP_MAX, distance};
+use super::{HandlerResult, unit, write_distance, write_point};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
 
 /// GEODIST key member1 member2 [M | KM | FT | MI]
-pub fn geodist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn geodist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let meters = match args.len() {
         4 => 1.0,
         5 => unit(args.get(4))?,
@@ -25,7 +25,7 @@ pub fn geodist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 }
 
 /// GEOHASH key [member ...]: the usual text, 11 characters. Latitudes there go up to 90 degrees.
-pub fn geohash(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn geohash(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
     let key = ctx.key(args.get(1));
     let set = ctx.sorted_set(&key)?;
@@ -35,7 +35,7 @@ pub fn geohash(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
             reply.null();
             continue;
         };
-        let code = Code::of(Point::of_score(score), 90.0, STEP_MAX);
+        let code = GeohashCell::of(Point::of_score(score), 90.0, STEP_MAX);
         // 52 bits make ten characters; the last one is always 0.
         let mut text = [ALPHABET[0]; 11];
         for (place, character) in text[..10].iter_mut().enumerate() {
@@ -47,7 +47,7 @@ pub fn geohash(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 }
 
 /// GEOPOS key [member ...]
-pub fn geopos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn geopos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let set = ctx.sorted_set(&key)?;
     reply.array(args.len() - 2);

@@ -1,9 +1,9 @@
 //! GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS commands.
 
 use super::code::Point;
-use super::options::{Order, Query, SearchKind};
-use super::shape::Shape;
-use super::{Done, write_distance, write_point};
+use super::options::{GeoOrder, GeoQuery, GeoSearchKind};
+use super::shape::GeoShape;
+use super::{HandlerResult, write_distance, write_point};
 use crate::args::Args;
 use crate::context::Context;
 use crate::families::generic::log_protection;
@@ -14,37 +14,37 @@ use redoubt_store::{Key, MemberRef, SortedSet};
 
 /// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit
 /// [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
-pub fn geosearch(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::Search, ctx, args, reply)
+pub fn geosearch(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::Search, ctx, args, reply)
 }
 
 /// GEOSEARCHSTORE destination source, then as GEOSEARCH, with STOREDIST.
-pub fn geosearchstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::SearchStore, ctx, args, reply)
+pub fn geosearchstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::SearchStore, ctx, args, reply)
 }
 
 /// GEORADIUS key longitude latitude radius unit, options as GEOSEARCH, [STORE key | STOREDIST key]
-pub fn georadius(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::Radius, ctx, args, reply)
+pub fn georadius(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::Radius, ctx, args, reply)
 }
 
 /// GEORADIUS_RO: as GEORADIUS without STORE.
-pub fn georadius_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::RadiusReadOnly, ctx, args, reply)
+pub fn georadius_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::RadiusReadOnly, ctx, args, reply)
 }
 
 /// GEORADIUSBYMEMBER key member radius unit, options as GEORADIUS.
-pub fn georadiusbymember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::RadiusByMember, ctx, args, reply)
+pub fn georadiusbymember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::RadiusByMember, ctx, args, reply)
 }
 
 /// GEORADIUSBYMEMBER_RO: as GEORADIUSBYMEMBER without STORE.
-pub fn georadiusbymember_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    run(SearchKind::RadiusByMemberReadOnly, ctx, args, reply)
+pub fn georadiusbymember_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    run(GeoSearchKind::RadiusByMemberReadOnly, ctx, args, reply)
 }
 
-/// A member inside the shape.
-struct Found<'s> {
+/// A member that a geo search has found, with its distance from the centre.
+struct GeoMatch<'s> {
     member: MemberRef<'s>,
     score: f64,
     /// From the centre, meters.
@@ -53,7 +53,7 @@ struct Found<'s> {
 
 /// The members inside the shape, cell by cell, in ascending order of score within each; no more than `limit` if that
 /// is not 0.
-fn find<'s>(set: &'s SortedSet, shape: &Shape, limit: usize) -> Vec<Found<'s>> {
+fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize) -> Vec<GeoMatch<'s>> {
     let mut found = Vec::new();
     let walks = set.by_score();
     for cell in shape.cells() {
@@ -63,7 +63,7 @@ fn find<'s>(set: &'s SortedSet, shape: &Shape, limit: usize) -> Vec<Found<'s>> {
                 break;
             }
             if let Some(distance) = shape.distance_within(Point::of_score(score)) {
-                found.push(Found { member, score, distance });
+                found.push(GeoMatch { member, score, distance });
                 if found.len() == limit {
                     return found;
                 }
@@ -74,19 +74,19 @@ fn find<'s>(set: &'s SortedSet, shape: &Shape, limit: usize) -> Vec<Found<'s>> {
 }
 
 /// Brings the result into its order and to its length.
-fn arrange(found: &mut Vec<Found<'_>>, query: &Query<'_>) {
+fn arrange(found: &mut Vec<GeoMatch<'_>>, query: &GeoQuery<'_>) {
     let wanted = if query.count == 0 { found.len() } else { query.count.min(found.len()) };
     match query.order {
-        Order::None => {}
-        Order::Ascending => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
-        Order::Descending => found.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
+        GeoOrder::None => {}
+        GeoOrder::Ascending => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
+        GeoOrder::Descending => found.sort_by(|a, b| b.distance.total_cmp(&a.distance)),
     }
     found.truncate(wanted);
 }
 
-fn run(kind: SearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+fn run(kind: GeoSearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(kind.source()));
-    let query = Query::parse(kind, ctx, &key, args)?;
+    let query = GeoQuery::parse(kind, ctx, &key, args)?;
     let set = ctx.sorted_set_view(&key)?;
     let mut found = match (set, &query.shape) {
         (Some(set), Some(shape)) => find(set, shape, if query.any { query.count } else { 0 }),
@@ -99,10 +99,10 @@ fn run(kind: SearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Rep
     };
     let result = to_set(&found, &query, ctx);
     let destination = ctx.key(destination);
-    if kind == SearchKind::SearchStore {
+    if kind == GeoSearchKind::SearchStore {
         log(ctx, args, &query, &destination, &result);
     }
-    let event = if kind == SearchKind::SearchStore { "geosearchstore" } else { "georadiusstore" };
+    let event = if kind == GeoSearchKind::SearchStore { "geosearchstore" } else { "georadiusstore" };
     // Redis counts the members here.
     ctx.txn.counters.dirty += result.len().saturating_sub(1) as u64;
     store(ctx, &destination, result, event, reply);
@@ -110,11 +110,17 @@ fn run(kind: SearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Rep
 }
 
 /// Logs what GEOSEARCHSTORE does: as it was called, but polygons, which Redis does not know, as the members found.
-fn log(ctx: &mut Context<'_>, args: &Args<'_>, query: &Query<'_>, destination: &Key<'_>, result: &SortedSet) {
+fn log(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    query: &GeoQuery<'_>,
+    destination: &Key<'_>,
+    result: &SortedSet,
+) {
     if !ctx.txn.effects.is_enabled() || result.is_empty() && !ctx.txn.contains(destination) {
         return;
     }
-    if !query.shape.as_ref().is_some_and(Shape::is_polygon) {
+    if !query.shape.as_ref().is_some_and(GeoShape::is_polygon) {
         return ctx.txn.effect(args.words());
     }
     ctx.txn.effect(&[b"DEL", destination.bytes]);
@@ -126,7 +132,7 @@ fn log(ctx: &mut Context<'_>, args: &Args<'_>, query: &Query<'_>, destination: &
     }
 }
 
-fn answer(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply<'_>) {
+fn answer(found: &[GeoMatch<'_>], query: &GeoQuery<'_>, reply: &mut Reply<'_>) {
     let extras =
         usize::from(query.with_distance) + usize::from(query.with_hash) + usize::from(query.with_point);
     reply.array(found.len());
@@ -148,7 +154,7 @@ fn answer(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply<'_>) {
 }
 
 /// The result as a sorted set, by score or by distance.
-fn to_set(found: &[Found<'_>], query: &Query<'_>, ctx: &Context<'_>) -> SortedSet {
+fn to_set(found: &[GeoMatch<'_>], query: &GeoQuery<'_>, ctx: &Context<'_>) -> SortedSet {
     let limits = &ctx.settings.encoding;
     let mut result = SortedSet::new();
     let longest = found.iter().map(|one| one.member.get().len()).max().unwrap_or(0);

@@ -4,7 +4,8 @@
 //! those of its eight neighbours that the shape may reach.
 
 use super::code::{
-    Area, Code, EARTH_RADIUS, LATITUDE_MAX, Origin, Point, STEP_MAX, degrees, latitude_distance, radians,
+    Area, DistanceOrigin, EARTH_RADIUS, GeohashCell, LATITUDE_MAX, Point, STEP_MAX, degrees,
+    latitude_distance, radians,
 };
 use super::polygon::Polygon;
 use std::f64::consts::FRAC_PI_2;
@@ -14,7 +15,7 @@ const MERCATOR_MAX: f64 = 20037726.37;
 /// By how much a quick test errs on the safe side, relative and in radians: far above what rounding makes.
 const MARGIN: f64 = 1e-9;
 
-/// Extent of a shape, in meters.
+/// Size of a geo search area in meters: a radius, or width and height.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Extent {
     /// A circle of this radius.
@@ -23,11 +24,11 @@ pub(super) enum Extent {
     Box(f64, f64),
 }
 
-/// A shape around a centre.
+/// The area of a geo search: a circle or box around a centre.
 #[derive(Clone, Debug)]
-pub(super) struct Shape {
+pub(super) struct GeoShape {
     centre: Point,
-    origin: Origin,
+    origin: DistanceOrigin,
     extent: Extent,
     /// No point of the shape is further from the centre in latitude or longitude, radians.
     latitude_reach: f64,
@@ -54,9 +55,9 @@ fn box_reach(latitude: f64, half_height: f64, half_width: f64) -> f64 {
     if sine >= 1.0 { f64::INFINITY } else { 2.0 * sine.asin() * (1.0 + MARGIN) + MARGIN }
 }
 
-impl Shape {
+impl GeoShape {
     /// A shape around a centre.
-    pub(super) fn new(centre: Point, extent: Extent) -> Shape {
+    pub(super) fn new(centre: Point, extent: Extent) -> GeoShape {
         let latitude = radians(centre.latitude);
         let (latitude_reach, longitude_reach) = match extent {
             Extent::Circle(radius) => {
@@ -68,9 +69,9 @@ impl Shape {
                 (height, box_reach(latitude, height, width))
             }
         };
-        Shape {
+        GeoShape {
             centre,
-            origin: Origin::new(centre),
+            origin: DistanceOrigin::new(centre),
             extent,
             latitude_reach: latitude_reach * (1.0 + MARGIN) + MARGIN,
             longitude_reach,
@@ -79,10 +80,10 @@ impl Shape {
     }
 
     /// A shape with corners. Distances are measured from the mean of these.
-    pub(super) fn of_polygon(polygon: Polygon) -> Shape {
+    pub(super) fn of_polygon(polygon: Polygon) -> GeoShape {
         let (centre, width, height) = polygon.surroundings();
-        let origin = Origin::new(polygon.centre());
-        Shape { origin, polygon: Some(polygon), ..Shape::new(centre, Extent::Box(width, height)) }
+        let origin = DistanceOrigin::new(polygon.centre());
+        GeoShape { origin, polygon: Some(polygon), ..GeoShape::new(centre, Extent::Box(width, height)) }
     }
 
     /// True for a BYPOLYGON search.
@@ -113,13 +114,13 @@ impl Shape {
                     return None;
                 }
                 let abreast = Point { longitude: self.centre.longitude, latitude: point.latitude };
-                let aside = Origin::new(point).distance(abreast);
+                let aside = DistanceOrigin::new(point).distance(abreast);
                 (aside <= width / 2.0).then(|| self.origin.distance(point))
             }
         }
     }
 
-    /// Whether a point is outside for sure, without trigonometry.
+    /// True if a quick test without trigonometry shows the point to be outside.
     #[inline]
     fn is_far(&self, point: Point) -> bool {
         if radians(point.latitude - self.centre.latitude).abs() > self.latitude_reach {
@@ -171,12 +172,12 @@ impl Shape {
     }
 
     /// The cells that together cover the shape, in the order they are searched. At most nine.
-    pub(super) fn cells(&self) -> impl Iterator<Item = Code> {
+    pub(super) fn cells(&self) -> impl Iterator<Item = GeohashCell> {
         let bounds = self.bounds();
         let step = self.step();
-        let mut centre = Code::of(self.centre, LATITUDE_MAX, step);
+        let mut centre = GeohashCell::of(self.centre, LATITUDE_MAX, step);
         if step > 1 && !neighbours_cover(centre, &bounds) {
-            centre = Code::of(self.centre, LATITUDE_MAX, step - 1);
+            centre = GeohashCell::of(self.centre, LATITUDE_MAX, step - 1);
         }
         let area = centre.area();
         // In a map of few cells every neighbour counts.
@@ -208,8 +209,8 @@ impl Shape {
     }
 }
 
-/// Whether a cell and its neighbours reach beyond the bounds on every side.
-fn neighbours_cover(cell: Code, bounds: &Area) -> bool {
+/// True if a cell and its neighbours cover the bounds on every side.
+fn neighbours_cover(cell: GeohashCell, bounds: &Area) -> bool {
     cell.neighbour(0, 1).area().north >= bounds.north
         && cell.neighbour(0, -1).area().south <= bounds.south
         && cell.neighbour(1, 0).area().east >= bounds.east
@@ -230,8 +231,8 @@ mod tests {
             let near = random(1.0).abs().powi(6);
             let radius = random(20_100_000.0).abs() * near;
             let shape = match random(1.0) > 0.0 {
-                true => Shape::new(centre, Extent::Circle(radius)),
-                false => Shape::new(centre, Extent::Box(radius, random(20_000_000.0).abs() * near)),
+                true => GeoShape::new(centre, Extent::Circle(radius)),
+                false => GeoShape::new(centre, Extent::Box(radius, random(20_000_000.0).abs() * near)),
             };
             let angle = degrees(radius / EARTH_RADIUS);
             let longitude = centre.longitude + random(1.2 * angle / radians(centre.latitude).cos());
@@ -252,7 +253,7 @@ mod tests {
             let (longitude, latitude, size) = (random(150.0), random(75.0), random(3.0).abs());
             let mut near =
                 || Point { longitude: longitude + random(3.0 * size), latitude: latitude + random(size) };
-            let shape = Shape::of_polygon(Polygon::new((0..5).map(|_| near()).collect()));
+            let shape = GeoShape::of_polygon(Polygon::new((0..5).map(|_| near()).collect()));
             let point = near();
             if shape.distance_within(point).is_none() {
                 continue;
@@ -275,7 +276,7 @@ mod tests {
         for _ in 0..20_000 {
             let centre = Point { longitude: random(150.0), latitude: random(60.0) };
             let radius = random(1_000_000.0).abs();
-            let shape = Shape::new(centre, Extent::Circle(radius));
+            let shape = GeoShape::new(centre, Extent::Circle(radius));
             let angle = degrees(radius / EARTH_RADIUS);
             let point = Point {
                 longitude: centre.longitude + random(angle),

@@ -2,7 +2,7 @@
 
 use super::code::{Point, distance};
 use super::*;
-use crate::testing::Bench;
+use crate::testing::HandlerFixture;
 use std::collections::BTreeSet;
 
 fn distance_text(distance: f64) -> String {
@@ -42,7 +42,7 @@ fn members(reply: &str) -> BTreeSet<String> {
 
 #[test]
 fn a_search_finds_what_a_look_at_every_member_finds() {
-    let bench = Bench::new();
+    let bench = HandlerFixture::new();
     let mut rng = fastrand::Rng::with_seed(6);
     let mut points = Vec::new();
     for number in 0..400 {

@@ -3,24 +3,22 @@
 use super::lifetime::log_expiry;
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::number::LongDouble;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::{Class, EncodingLimits, Hash, Key, Value};
 use std::borrow::Cow;
 
-type Outcome = Result<(), CommandError>;
-
 /// HSET key field value [field value ...]
-pub(crate) fn hset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let added = set_pairs(ctx, args, "hset")?;
     reply.int(added as i64);
     Ok(())
 }
 
 /// HMSET key field value [field value ...]
-pub(crate) fn hmset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hmset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     set_pairs(ctx, args, "hmset")?;
     reply.ok();
     Ok(())
@@ -62,7 +60,7 @@ pub(super) fn change<R>(
 }
 
 /// HSETNX key field value
-pub(crate) fn hsetnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hsetnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
     let (field, value) = (args.get(2), args.get(3));
@@ -77,7 +75,7 @@ pub(crate) fn hsetnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// HDEL key field [field ...]
-pub(crate) fn hdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let (gone, empty) = match ctx.hash_mut(&key)? {
         Some(hash) => (args.rest(2).iter().filter(|field| hash.remove(field)).count(), hash.is_empty()),
@@ -95,7 +93,7 @@ pub(crate) fn hdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// HINCRBY key field increment
-pub(crate) fn hincrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hincrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let increment = args.int(3)?;
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
@@ -114,7 +112,7 @@ pub(crate) fn hincrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 }
 
 /// HINCRBYFLOAT key field increment; logged as the setting of the sum.
-pub(crate) fn hincrbyfloat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hincrbyfloat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let increment = LongDouble::parse(args.get(3)).ok_or(CommandError::NotAFloat)?;
     if matches!(increment, LongDouble::Infinite(_)) {
         return Err(CommandError::text("ERR value is NaN or Infinity"));
@@ -143,7 +141,7 @@ pub(crate) fn hincrbyfloat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut R
     Ok(())
 }
 
-/// What `read` makes of the value of a field; a field that is due is taken out first.
+/// Applies `read` to the value of a field. An expired field is removed first.
 #[inline]
 fn text_of<R>(
     ctx: &mut Context<'_>,

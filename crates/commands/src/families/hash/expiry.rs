@@ -1,32 +1,30 @@
 //! HEXPIRE and its kin, HTTL and its kin, HPERSIST: expiry of single fields.
 
-use super::lifetime::{self, Unit, code};
+use super::lifetime::{self, FieldTtlUnit, code};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
-use crate::families::part_expiry::{Condition, to_seconds};
+use crate::error::{CommandError, HandlerResult};
+use crate::families::part_expiry::{FieldTtlCondition, to_seconds};
 use redoubt_resp::Reply;
 
-type Outcome = Result<(), CommandError>;
-
 /// HEXPIRE key seconds [NX | XX | GT | LT] FIELDS count field [field ...]
-pub(crate) fn hexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "hexpire", Unit::SECONDS)
+pub(crate) fn hexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "hexpire", FieldTtlUnit::SECONDS)
 }
 
 /// HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS count field [field ...]
-pub(crate) fn hpexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "hpexpire", Unit::MILLISECONDS)
+pub(crate) fn hpexpire(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "hpexpire", FieldTtlUnit::MILLISECONDS)
 }
 
 /// HEXPIREAT key unix-seconds [NX | XX | GT | LT] FIELDS count field [field ...]
-pub(crate) fn hexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "hexpireat", Unit::AT_SECONDS)
+pub(crate) fn hexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "hexpireat", FieldTtlUnit::AT_SECONDS)
 }
 
 /// HPEXPIREAT key unix-milliseconds [NX | XX | GT | LT] FIELDS count field [field ...]
-pub(crate) fn hpexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    expire(ctx, args, reply, "hpexpireat", Unit::AT_MILLISECONDS)
+pub(crate) fn hpexpireat(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    expire(ctx, args, reply, "hpexpireat", FieldTtlUnit::AT_MILLISECONDS)
 }
 
 fn expire(
@@ -34,8 +32,8 @@ fn expire(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
     command: &'static str,
-    unit: Unit,
-) -> Outcome {
+    unit: FieldTtlUnit,
+) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let (at, condition, fields) = match parse(ctx, args, command, unit) {
         Ok(parsed) => parsed,
@@ -55,35 +53,35 @@ fn parse<'a>(
     ctx: &Context<'_>,
     args: &Args<'a>,
     command: &'static str,
-    unit: Unit,
-) -> Result<(i64, Condition, &'a [&'a [u8]]), CommandError> {
+    unit: FieldTtlUnit,
+) -> Result<(i64, FieldTtlCondition, &'a [&'a [u8]]), CommandError> {
     const BAD_COUNT: CommandError = CommandError::text("ERR Parameter `numFields` should be greater than 0");
     let at = unit.read(ctx, args, 2, command)?;
-    let condition = Condition::named(args.get(3));
+    let condition = FieldTtlCondition::named(args.get(3));
     let first = if condition.is_some() { 4 } else { 3 };
     let fields = lifetime::fields_or(args, first, command, BAD_COUNT)?;
-    Ok((at, condition.unwrap_or(Condition::Always), fields))
+    Ok((at, condition.unwrap_or(FieldTtlCondition::Always), fields))
 }
 
 /// HTTL key FIELDS count field [field ...]: seconds left, rounded up; -1 without expiry, -2 without field.
-pub(crate) fn httl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn httl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let now_ms = ctx.now_ms();
     answer_expiries(ctx, args, reply, "httl", |at| to_seconds(at - now_ms))
 }
 
 /// HPTTL key FIELDS count field [field ...]: milliseconds left.
-pub(crate) fn hpttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hpttl(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let now_ms = ctx.now_ms();
     answer_expiries(ctx, args, reply, "hpttl", |at| at - now_ms)
 }
 
 /// HEXPIRETIME key FIELDS count field [field ...]: Unix time in seconds, rounded up.
-pub(crate) fn hexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     answer_expiries(ctx, args, reply, "hexpiretime", to_seconds)
 }
 
 /// HPEXPIRETIME key FIELDS count field [field ...]: Unix time in milliseconds.
-pub(crate) fn hpexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hpexpiretime(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     answer_expiries(ctx, args, reply, "hpexpiretime", |at| at)
 }
 
@@ -93,7 +91,7 @@ fn answer_expiries(
     reply: &mut Reply<'_>,
     command: &'static str,
     show: impl Fn(i64) -> i64,
-) -> Outcome {
+) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
     let fields = lifetime::fields(args, 2, command)?;
@@ -110,7 +108,7 @@ fn answer_expiries(
 }
 
 /// HPERSIST key FIELDS count field [field ...]
-pub(crate) fn hpersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hpersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.hash_mut(&key)?;
     let fields = lifetime::fields(args, 2, "hpersist")?;

@@ -3,8 +3,8 @@
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::part_expiry::{self, Listed};
-pub(super) use crate::families::part_expiry::{Unit, code};
+use crate::families::part_expiry::{self, FieldListSyntax};
+pub(super) use crate::families::part_expiry::{FieldTtlUnit, code};
 use redoubt_store::{Class, Key};
 use smallvec::SmallVec;
 
@@ -29,7 +29,7 @@ pub(super) fn fields_or<'a>(
     command: &'static str,
     bad_count: CommandError,
 ) -> Result<&'a [&'a [u8]], CommandError> {
-    let listed = Listed {
+    let listed = FieldListSyntax {
         word: "FIELDS",
         missing: NO_FIELDS,
         bad_count,

@@ -4,7 +4,7 @@ use super::write;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::members::Repeats;
+use crate::families::members::RepeatLimit;
 use hashbrown::HashSet;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
@@ -40,7 +40,7 @@ pub(crate) fn hrandfield(
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     let mut writer = PairWriter { values, reply };
     if count < 0 {
-        let repeats = Repeats::new(settings, count.unsigned_abs(), writer.reply)?;
+        let repeats = RepeatLimit::new(settings, count.unsigned_abs(), writer.reply)?;
         writer.header(wanted);
         for pair in std::iter::repeat_with(|| hash.random(&mut rng)).flatten().take(wanted) {
             if !repeats.go_on(writer.reply)? {

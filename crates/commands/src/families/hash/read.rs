@@ -3,14 +3,12 @@
 use super::write;
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
-use crate::families::scan::{self, Beside, ScanOptions, ScanStep};
+use crate::error::{CommandError, HandlerResult};
+use crate::families::scan::{self, ExtraScanOption, ScanOptions, ScanStep};
 use redoubt_resp::Reply;
 
-type Outcome = Result<(), CommandError>;
-
 /// HGET key field
-pub(crate) fn hget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key, field) = (ctx.judged_ms(), ctx.key(args.get(1)), args.get(2));
     let Some(hash) = ctx.hash(&key)? else {
         reply.null();
@@ -29,7 +27,7 @@ pub(crate) fn hget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// HMGET key field [field ...]
-pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
     reply.array(args.len() - 2);
@@ -50,7 +48,7 @@ pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 }
 
 /// HGETALL key
-pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
     reply.map(hash.map_or(0, |hash| hash.live_len(now_ms)));
@@ -64,7 +62,7 @@ pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 }
 
 /// HKEYS key
-pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
@@ -75,7 +73,7 @@ pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 }
 
 /// HVALS key
-pub(crate) fn hvals(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hvals(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let hash = ctx.hash(&key)?;
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
@@ -86,7 +84,7 @@ pub(crate) fn hvals(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 }
 
 /// HLEN key: as in Redis, fields that are due count until they are taken out.
-pub(crate) fn hlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let len = ctx.hash(&key)?.map_or(0, |hash| hash.len());
     reply.int(len as i64);
@@ -94,14 +92,14 @@ pub(crate) fn hlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// HEXISTS key field
-pub(crate) fn hexists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hexists(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let len = value_len(ctx, args)?;
     reply.int(i64::from(len.is_some()));
     Ok(())
 }
 
 /// HSTRLEN key field
-pub(crate) fn hstrlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hstrlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let len = value_len(ctx, args)?;
     reply.int(len.unwrap_or(0) as i64);
     Ok(())
@@ -119,14 +117,14 @@ fn value_len(ctx: &mut Context<'_>, args: &Args<'_>) -> Result<Option<usize>, Co
 }
 
 /// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]
-pub(crate) fn hscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let cursor = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     let Some(hash) = ctx.hash(&key)? else {
         scan::empty(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args.cursor(3), Beside::NoValues)?;
+    let options = ScanOptions::parse(args.cursor(3), ExtraScanOption::NoValues)?;
     options.run(cursor, reply, |cursor, reply| {
         let mut step = ScanStep::default();
         step.cursor = hash.scan(cursor, now_ms, |field, value| {

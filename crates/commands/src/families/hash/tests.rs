@@ -1,6 +1,6 @@
 //! Conversions between encodings as commands cause them, and random fields of large hashes.
 
-use crate::testing::Bench;
+use crate::testing::HandlerFixture;
 use std::collections::BTreeSet;
 
 const LISTPACK: &str = "$8|listpack|";
@@ -8,7 +8,7 @@ const HASHTABLE: &str = "$9|hashtable|";
 
 #[test]
 fn encodings_change_where_redis_changes_them() {
-    let mut bench = Bench::new();
+    let mut bench = HandlerFixture::new();
     bench.settings.encoding.hash_listpack_entries = 3;
     bench.settings.encoding.hash_listpack_value = 5;
     bench.check(&[
@@ -37,7 +37,7 @@ fn encodings_change_where_redis_changes_them() {
 
 #[test]
 fn random_fields_of_a_table_differ_when_asked_to() {
-    let bench = Bench::new();
+    let bench = HandlerFixture::new();
     for number in 0..1000 {
         bench.run(&format!("HSET h field{number} {number}"));
     }
@@ -52,7 +52,7 @@ fn random_fields_of_a_table_differ_when_asked_to() {
 
 #[test]
 fn hscan_visits_all_of_a_table_in_parts() {
-    let bench = Bench::new();
+    let bench = HandlerFixture::new();
     for number in 0..1000 {
         bench.run(&format!("HSET h field{number} {number}"));
     }

@@ -1,20 +1,18 @@
 //! HGETDEL, HGETEX, HSETEX: fields read or set together with their expiry.
 
 use super::edit::{change, insert_pairs};
-use super::lifetime::{self, Unit};
+use super::lifetime::{self, FieldTtlUnit};
 use super::write;
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::{Class, EncodingLimits, Hash, Key, ValueRef};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-type Outcome = Result<(), CommandError>;
-
-/// Takes those of the fields out that are due; wrong type if the key holds no hash.
-fn expire_due(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> Outcome {
+/// Removes the expired ones among `fields`. Fails if the key holds another type.
+fn expire_due(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> HandlerResult {
     let now_ms = ctx.judged_ms();
     if ctx.hash_mut(key)?.is_some_and(|hash| hash.has_due(now_ms)) {
         ctx.txn.expire_fields(key, fields);
@@ -23,7 +21,7 @@ fn expire_due(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> Outcome
 }
 
 /// HGETDEL key FIELDS count field [field ...]
-pub(crate) fn hgetdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hgetdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.hash_mut(&key)?;
     let fields = lifetime::fields(args, 2, "hgetdel")?;
@@ -32,7 +30,7 @@ pub(crate) fn hgetdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 }
 
 /// Answers the values of the fields and removes them.
-fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Reply<'_>) -> Outcome {
+fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Reply<'_>) -> HandlerResult {
     let now_ms = ctx.judged_ms();
     reply.array(fields.len());
     let Some(hash) = ctx.hash_mut(key)? else {
@@ -59,8 +57,8 @@ fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Repl
     Ok(())
 }
 
-/// What HGETEX does to the expiry.
-enum Change {
+/// The change that HGETEX makes to the expiry.
+enum HgetexExpiry {
     Nothing,
     Persist,
     At(i64),
@@ -68,23 +66,23 @@ enum Change {
 
 /// HGETEX key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]
 /// FIELDS count field [field ...]
-pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
     ctx.hash_mut(&key)?;
-    let (change, first) = match Unit::named(args.get(2)) {
-        Some(unit) => (Change::At(unit.read(ctx, args, 3, "hgetex")?), 4),
-        None if args.is(2, "PERSIST") => (Change::Persist, 3),
-        None => (Change::Nothing, 2),
+    let (change, first) = match FieldTtlUnit::named(args.get(2)) {
+        Some(unit) => (HgetexExpiry::At(unit.read(ctx, args, 3, "hgetex")?), 4),
+        None if args.is(2, "PERSIST") => (HgetexExpiry::Persist, 3),
+        None => (HgetexExpiry::Nothing, 2),
     };
     let fields = lifetime::fields(args, first, "hgetex")?;
     expire_due(ctx, &key, fields)?;
     // As in Redis the option alone changes the encoding.
-    if !matches!(change, Change::Nothing)
+    if !matches!(change, HgetexExpiry::Nothing)
         && let Some(hash) = ctx.hash_mut(&key)?
     {
         hash.make_timed();
     }
-    if matches!(change, Change::At(at) if at <= now_ms) {
+    if matches!(change, HgetexExpiry::At(at) if at <= now_ms) {
         return take(ctx, &key, fields, reply);
     }
     let hash = ctx.hash_mut(&key)?;
@@ -96,36 +94,36 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         }
     }
     match change {
-        Change::Nothing => Ok(()),
-        Change::Persist => {
+        HgetexExpiry::Nothing => Ok(()),
+        HgetexExpiry::Persist => {
             let fields = lifetime::persist(ctx, &key, fields, |_| ())?;
             // Counted by field here, in Redis too.
             ctx.txn.counters.dirty += fields.saturating_sub(1) as u64;
             Ok(())
         }
-        Change::At(at) => lifetime::expire(ctx, &key, fields, at, |_| true, |_| ()),
+        HgetexExpiry::At(at) => lifetime::expire(ctx, &key, fields, at, |_| true, |_| ()),
     }
 }
 
 /// Options of HSETEX.
 #[derive(Default)]
-struct Setting {
+struct HsetexOptions {
     only_new: bool,
     only_existing: bool,
     keep: bool,
     at: Option<i64>,
 }
 
-impl Setting {
+impl HsetexOptions {
     /// Reads the options; also the position of FIELDS.
-    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(Setting, usize), CommandError> {
-        let mut setting = Setting::default();
+    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(HsetexOptions, usize), CommandError> {
+        let mut setting = HsetexOptions::default();
         let mut at = 2;
         while at < args.len() {
             if args.is(at, "FIELDS") {
                 return Ok((setting, at));
             }
-            let unit = Unit::named(args.get(at));
+            let unit = FieldTtlUnit::named(args.get(at));
             if args.is(at, "FNX") || args.is(at, "FXX") {
                 if setting.only_new || setting.only_existing {
                     return Err(CommandError::text("ERR Only one of FXX or FNX arguments can be specified"));
@@ -153,7 +151,7 @@ impl Setting {
         Err(CommandError::WrongArity(Cow::Borrowed("hsetex")))
     }
 
-    /// Whether the fields there are admit it.
+    /// Returns true if the existing fields satisfy the FNX or FXX condition.
     fn allows(&self, ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> Result<bool, CommandError> {
         if !self.only_new && !self.only_existing {
             return Ok(true);
@@ -186,7 +184,7 @@ impl Setting {
     }
 
     /// Logs what was done in the words of redis 7.4, which lacks HSETEX. HSET takes the expiry off.
-    fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>, pairs: &[&[u8]]) -> Outcome {
+    fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>, pairs: &[&[u8]]) -> HandlerResult {
         if !ctx.txn.effects.is_enabled() {
             return Ok(());
         }
@@ -222,8 +220,8 @@ fn pairs<'a>(args: &Args<'a>, at: usize) -> Result<&'a [&'a [u8]], CommandError>
 
 /// HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// FIELDS count field value [field value ...]
-pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (setting, first) = Setting::parse(ctx, args)?;
+pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (setting, first) = HsetexOptions::parse(ctx, args)?;
     let pairs = pairs(args, first)?;
     let key = ctx.key(args.get(1));
     if !matches!(ctx.txn.peek(&key), None | Some(ValueRef::Hash(_))) {

@@ -1,8 +1,8 @@
 //! Commands on the arrays of a document.
 
-use super::change::Call;
-use super::get::Shape;
-use super::read::{Errors, measure};
+use super::change::PathUpdate;
+use super::get::JsonReplyFormat;
+use super::read::{PathErrors, measure};
 use super::reply::{int, wrong_type};
 use super::{ROOT, at_most, no_path, path, shown, value, whole_value};
 use crate::args::Args;
@@ -28,7 +28,7 @@ fn clamp(index: i64, len: usize) -> usize {
 pub fn arrappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
     let added: Vec<Document> = args.rest(3).iter().map(|word| value(word)).collect::<Result<_, _>>()?;
-    let call = Call { key, path: &path, event: "json.arrappend", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.arrappend", words: Some(args.words()) };
     let outcome = call.run(ctx, |node| {
         let change = |from| Change::Splice { from, removed: 0, added: &added };
         Ok(node.array().map(|array| (change(array.len()), (array.len() + added.len()) as i64)))
@@ -42,7 +42,7 @@ pub fn arrappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 pub fn arrinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (key, path, index) = (ctx.key(args.get(1)), path(args.get(2))?, integer(args.get(3))?);
     let added: Vec<Document> = args.rest(4).iter().map(|word| value(word)).collect::<Result<_, _>>()?;
-    let call = Call { key, path: &path, event: "json.arrinsert", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.arrinsert", words: Some(args.words()) };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let len = array.len() as i64;
@@ -59,7 +59,7 @@ pub fn arrinsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 pub fn arrtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
     let (start, stop) = (integer(args.get(3))?, integer(args.get(4))?);
-    let call = Call { key, path: &path, event: "json.arrtrim", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.arrtrim", words: Some(args.words()) };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let last = array.len().saturating_sub(1);
@@ -72,9 +72,9 @@ pub fn arrtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 
 /// JSON.ARRPOP key [FORMAT format] [path [index]]. <https://redis.io/docs/latest/commands/json.arrpop/>
 pub fn arrpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (mut cursor, mut shape) = (args.cursor(2), Shape::Text);
+    let (mut cursor, mut shape) = (args.cursor(2), JsonReplyFormat::Text);
     if cursor.remaining() > 1 && cursor.token("FORMAT") {
-        shape = Shape::read(&mut cursor, "STRINGS", reply.is_resp3())?;
+        shape = JsonReplyFormat::read(&mut cursor, "STRINGS", reply.is_resp3())?;
     }
     // Whoever follows the log has no use for the answer, and speaks RESP2.
     let words = [&args.words()[..2], args.rest(cursor.position())].concat();
@@ -85,10 +85,10 @@ pub fn arrpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         return Err(CommandError::WrongArity("json.arrpop".into()));
     }
     let (key, path) = (ctx.key(args.get(1)), path(word)?);
-    if path.is_legacy() && shape != Shape::Text {
+    if path.is_legacy() && shape != JsonReplyFormat::Text {
         return Err(CommandError::text("Legacy paths are supported only with FORMAT STRINGS"));
     }
-    let call = Call { key, path: &path, event: "json.arrpop", words: Some(&words) };
+    let call = PathUpdate { key, path: &path, event: "json.arrpop", words: Some(&words) };
     let outcome = call.run(ctx, |node| {
         let Some(array) = node.array() else { return Ok(None) };
         let from = clamp(index, array.len()).min(array.len().saturating_sub(1));
@@ -103,7 +103,7 @@ pub fn arrpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         || no_path(&shown(word), NOT_AN_ARRAY),
         |reply, popped| match popped {
             None => reply.null(),
-            Some(popped) if shape == Shape::Text => reply.bulk(&popped.root().to_text()),
+            Some(popped) if shape == JsonReplyFormat::Text => reply.bulk(&popped.root().to_text()),
             Some(popped) => shape.write(reply, popped.root()),
         },
     )
@@ -123,7 +123,7 @@ pub fn arrindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         let mut range = array.iter().enumerate().take(end).skip(start);
         Some(range.find(|(_, element)| same(*element, wanted.root())).map_or(-1, |(at, _)| at as i64))
     };
-    let errors = Errors {
+    let errors = PathErrors {
         no_key: no_path(&String::from_utf8_lossy(args.get(2)), ""),
         or_null: false,
         no_value: Some(no_path(&shown(args.get(2)), "")),

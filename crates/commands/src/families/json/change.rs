@@ -1,9 +1,9 @@
 //! Changes of all values that a path finds, and the commands that remove, empty, switch and extend them.
 
-use super::effects::{Routes, outermost};
+use super::effects::{ChangedPaths, outermost};
 use super::reply::{each, int, wrong_type};
 use super::{
-    NO_KEY, ROOT, Refusal, at_most, document, document_mut, find, no_path, path, shown, whole_value,
+    JsonUpdateError, NO_KEY, ROOT, at_most, document, document_mut, find, no_path, path, shown, whole_value,
     word_or_root,
 };
 use crate::args::Args;
@@ -15,12 +15,12 @@ use redoubt_store::{Class, Key};
 use std::borrow::Cow;
 
 /// Result of applying a change to all values that a path matches.
-pub(super) struct Outcome<T> {
+pub(super) struct PathResults<T> {
     /// For each value that the path finds, what the command answers; `None` where it does not fit.
     pub(super) values: Vec<Option<T>>,
 }
 
-impl<T> Outcome<T> {
+impl<T> PathResults<T> {
     /// Answers with all values to a path that begins with `$`, with the last one to any other.
     pub(super) fn answer(
         self,
@@ -43,8 +43,8 @@ impl<T> Outcome<T> {
     }
 }
 
-/// A call that changes what its path finds.
-pub(super) struct Call<'a, 'p> {
+/// A call that changes the JSON values that its path matches.
+pub(super) struct PathUpdate<'a, 'p> {
     pub(super) key: Key<'a>,
     pub(super) path: &'a Path<'p>,
     /// Name of the keyspace event.
@@ -53,33 +53,33 @@ pub(super) struct Call<'a, 'p> {
     pub(super) words: Option<&'a [&'a [u8]]>,
 }
 
-impl Call<'_, '_> {
+impl PathUpdate<'_, '_> {
     /// Asks `decide` what to do with each value that the path finds, and what to answer, and does it.
     pub(super) fn run<'v, T>(
         &self,
         ctx: &mut Context<'_>,
         mut decide: impl FnMut(Node<'_>) -> Result<Option<(Change<'v>, T)>, CommandError>,
-    ) -> Result<Outcome<T>, CommandError> {
+    ) -> Result<PathResults<T>, CommandError> {
         let is_logged = ctx.txn.effects.is_enabled();
         let document = document_mut(ctx, &self.key)?.ok_or(NO_KEY)?;
         let places = find(self.path, document.root())?;
         let verbatim = self.words.filter(|_| self.path.is_definite());
-        let routes = Routes::new(is_logged && verbatim.is_none(), document.root(), &places);
+        let routes = ChangedPaths::new(is_logged && verbatim.is_none(), document.root(), &places);
         let mut values = Vec::with_capacity(places.len());
-        let changed = document.change(&places, |node| -> Result<Change<'v>, Refusal> {
+        let changed = document.change(&places, |node| -> Result<Change<'v>, JsonUpdateError> {
             let decided = node.map(&mut decide).transpose()?.flatten();
             let (change, value) = decided.unzip();
             values.push(value);
             Ok(change.unwrap_or(Change::Keep))
         });
-        if changed.map_err(|Refusal(error)| error)? {
+        if changed.map_err(|JsonUpdateError(error)| error)? {
             ctx.txn.changed(&self.key, Class::Module, self.event);
             match verbatim {
                 Some(words) => ctx.txn.effect(words),
                 None => routes.tell(ctx, &self.key),
             }
         }
-        Ok(Outcome { values })
+        Ok(PathResults { values })
     }
 }
 
@@ -103,9 +103,10 @@ pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     } else {
         let is_logged = ctx.txn.effects.is_enabled() && !path.is_definite();
         let document = document_mut(ctx, &key)?.ok_or(NO_KEY)?;
-        routes = is_logged.then(|| Routes::new(true, document.root(), &places));
-        let removed = document.change(&places, |_| -> Result<Change<'_>, Refusal> { Ok(Change::Remove) });
-        removed.map_err(|Refusal(error)| error)?;
+        routes = is_logged.then(|| ChangedPaths::new(true, document.root(), &places));
+        let removed =
+            document.change(&places, |_| -> Result<Change<'_>, JsonUpdateError> { Ok(Change::Remove) });
+        removed.map_err(|JsonUpdateError(error)| error)?;
     }
     ctx.txn.changed(&key, Class::Module, "json.del");
     match routes {
@@ -120,7 +121,7 @@ pub fn del(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
 pub fn clear(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     at_most(args, 3)?;
     let (key, path) = (ctx.key(args.get(1)), path(word_or_root(args, 2))?);
-    let call = Call { key, path: &path, event: "json.clear", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.clear", words: Some(args.words()) };
     let empty_array = whole_value(b"[]")?.into_bytes();
     let empty_object = whole_value(b"{}")?.into_bytes();
     let outcome = call.run(ctx, |node| {
@@ -144,7 +145,7 @@ pub fn clear(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 /// JSON.TOGGLE key path. <https://redis.io/docs/latest/commands/json.toggle/>
 pub fn toggle(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (key, path) = (ctx.key(args.get(1)), path(args.get(2))?);
-    let call = Call { key, path: &path, event: "json.toggle", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.toggle", words: Some(args.words()) };
     let outcome = call.run(ctx, |node| {
         let View::Bool(value) = node.view() else { return Ok(None) };
         let text: &[u8] = if value { b"false" } else { b"true" };
@@ -163,7 +164,7 @@ pub fn strappend(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
     let (word, added) = if args.len() == 4 { (args.get(2), args.get(3)) } else { (ROOT, args.get(2)) };
     let (key, path, added) = (ctx.key(args.get(1)), path(word)?, whole_value(added)?);
     let limit = ctx.settings.bulk_len_max;
-    let call = Call { key, path: &path, event: "json.strappend", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.strappend", words: Some(args.words()) };
     let outcome = call.run(ctx, |node| {
         let Some(text) = node.string() else { return Ok(None) };
         let added = added.root();

@@ -9,19 +9,19 @@ use redoubt_store::json::{Node, Path, Place};
 /// Values that are told one by one. Where there are more, the log has the whole document.
 const ROUTES_MAX: usize = 64;
 
-/// Ways to values that a call is about to change.
-pub(super) struct Routes(Option<Vec<String>>);
+/// Paths to the values that a call is about to change, for the replication log.
+pub(super) struct ChangedPaths(Option<Vec<String>>);
 
-impl Routes {
-    /// The ways to these places; nothing while nobody listens.
-    pub(super) fn new(is_enabled: bool, root: Node<'_>, places: &[Place]) -> Routes {
+impl ChangedPaths {
+    /// Computes the paths to these positions, unless logging is off.
+    pub(super) fn new(is_enabled: bool, root: Node<'_>, places: &[Place]) -> ChangedPaths {
         if !is_enabled || places.len() > ROUTES_MAX {
-            return Routes(None);
+            return ChangedPaths(None);
         }
-        Routes(places.iter().map(|place| root.other(*place).route()).collect())
+        ChangedPaths(places.iter().map(|place| root.other(*place).route()).collect())
     }
 
-    /// Tells what the values are now.
+    /// Logs the current value at each path.
     pub(super) fn tell(self, ctx: &mut Context<'_>, key: &Key<'_>) {
         if !ctx.txn.effects.is_enabled() {
             return;
@@ -39,7 +39,7 @@ impl Routes {
         }
     }
 
-    /// Tells that the values have gone.
+    /// Logs the removal of the values at these paths.
     pub(super) fn tell_removed(self, ctx: &mut Context<'_>, key: &Key<'_>) {
         let Some(routes) = self.0 else { return self.tell(ctx, key) };
         // From the last to the first: the numbers of those before stay as they are.
@@ -49,7 +49,7 @@ impl Routes {
     }
 }
 
-/// The text of the value at the end of a way, if it is still there.
+/// Returns the text of the value at a path, if it still exists.
 fn text(root: Node<'_>, route: &str) -> Option<Vec<u8>> {
     let places = Path::parse(route.as_bytes()).ok()?.find(root).ok()?;
     Some(root.other(*places.first()?).to_text())

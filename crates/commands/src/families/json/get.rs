@@ -9,7 +9,7 @@ use redoubt_store::json::{Document, Format, Node, Path, Printer, View, write_str
 
 /// Form of the reply to JSON.GET and JSON.MGET.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum JsonReplyFormat {
     /// As one text.
     Text,
     /// As values of RESP3, arrays and objects as text.
@@ -18,10 +18,18 @@ pub(super) enum Shape {
     Deep,
 }
 
-impl Shape {
+impl JsonReplyFormat {
     /// Reads what follows FORMAT.
-    pub(super) fn read(cursor: &mut Cursor<'_>, text: &str, is_resp3: bool) -> Result<Shape, CommandError> {
-        let shape = [(text, Shape::Text), ("EXPAND1", Shape::Shallow), ("EXPAND", Shape::Deep)];
+    pub(super) fn read(
+        cursor: &mut Cursor<'_>,
+        text: &str,
+        is_resp3: bool,
+    ) -> Result<JsonReplyFormat, CommandError> {
+        let shape = [
+            (text, JsonReplyFormat::Text),
+            ("EXPAND1", JsonReplyFormat::Shallow),
+            ("EXPAND", JsonReplyFormat::Deep),
+        ];
         let found = shape.into_iter().find(|(name, _)| cursor.token(name)).map(|(_, shape)| shape);
         match found {
             _ if !is_resp3 => Err(NO_FORMAT),
@@ -36,12 +44,12 @@ impl Shape {
             View::Null => reply.null(),
             View::Bool(value) => reply.boolean(value),
             View::Number(number) => super::reply::reply_number(reply, number),
-            View::String(text) if self == Shape::Deep => reply.bulk(text),
-            View::Array(array) if self == Shape::Deep => {
+            View::String(text) if self == JsonReplyFormat::Deep => reply.bulk(text),
+            View::Array(array) if self == JsonReplyFormat::Deep => {
                 reply.array(array.len());
                 array.iter().for_each(|element| self.write(reply, element));
             }
-            View::Object(object) if self == Shape::Deep => {
+            View::Object(object) if self == JsonReplyFormat::Deep => {
                 reply.map(object.len());
                 for (name, value) in object.iter() {
                     reply.bulk(name);
@@ -68,14 +76,14 @@ fn found<'d>(
     })
 }
 
-/// A text in the making, which has a limit.
-struct Text<'s> {
+/// Builds the text of a JSON reply, up to a size limit.
+struct JsonTextWriter<'s> {
     out: Vec<u8>,
     format: Format<'s>,
     limit: usize,
 }
 
-impl Text<'_> {
+impl JsonTextWriter<'_> {
     fn value(&mut self, node: Node<'_>, level: usize) -> Result<(), CommandError> {
         let more = Printer::new(node.place(), level).write(node, &self.format, &mut self.out, self.limit);
         if more { Err(CommandError::StringTooLong) } else { Ok(()) }
@@ -132,7 +140,7 @@ impl Text<'_> {
 /// JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path ...].
 /// <https://redis.io/docs/latest/commands/json.get/>
 pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (mut format, mut shape, mut words) = (Format::default(), Shape::Text, Vec::new());
+    let (mut format, mut shape, mut words) = (Format::default(), JsonReplyFormat::Text, Vec::new());
     let mut cursor = args.cursor(2);
     let arity = |_| CommandError::WrongArity("json.get".into());
     while !cursor.is_done() {
@@ -146,7 +154,7 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
             if cursor.is_done() && reply.is_resp3() {
                 return Err(CommandError::WrongArity("json.get".into()));
             }
-            shape = Shape::read(&mut cursor, "STRING", reply.is_resp3())?;
+            shape = JsonReplyFormat::read(&mut cursor, "STRING", reply.is_resp3())?;
         } else if !cursor.token("NOESCAPE") {
             words.push(cursor.word()?);
         }
@@ -160,7 +168,7 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
         reply.null();
         return Ok(());
     };
-    if shape != Shape::Text {
+    if shape != JsonReplyFormat::Text {
         reply.array(words.len());
         for word in &words {
             let mut made = Vec::new();
@@ -170,7 +178,7 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
         }
         return Ok(());
     }
-    let mut text = Text { out: Vec::new(), format, limit };
+    let mut text = JsonTextWriter { out: Vec::new(), format, limit };
     if let [word] = words[..] {
         one(&mut text, root, word, &any_path(word)?)?;
     } else {
@@ -182,7 +190,12 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
 }
 
 /// Writes what one path has found.
-fn one(text: &mut Text<'_>, root: Node<'_>, word: &[u8], path: &Path<'_>) -> Result<(), CommandError> {
+fn one(
+    text: &mut JsonTextWriter<'_>,
+    root: Node<'_>,
+    word: &[u8],
+    path: &Path<'_>,
+) -> Result<(), CommandError> {
     let mut made = Vec::new();
     let nodes = found(path, root, &mut made)?;
     match nodes.first() {
@@ -202,7 +215,7 @@ pub fn mget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
         let key = ctx.key(key);
         // What goes wrong with a key is null for that key alone.
         let root = document(ctx, &key).ok().flatten();
-        let mut text = Text { out: Vec::new(), format: Format::default(), limit };
+        let mut text = JsonTextWriter { out: Vec::new(), format: Format::default(), limit };
         match path.as_ref().zip(root).map(|(path, root)| one(&mut text, root, word, path)) {
             Some(Ok(())) => reply.bulk(&text.out),
             _ => reply.null(),

@@ -83,19 +83,19 @@ fn whole_value(word: &[u8]) -> Result<Document, CommandError> {
     Document::parse_whole(word).map_err(|error| CommandError::owned(format!("ERR {error}")))
 }
 
-/// Why a document does not change.
+/// The error that prevents a change to a document.
 #[derive(Debug)]
-struct Refusal(CommandError);
+struct JsonUpdateError(CommandError);
 
-impl From<TooLarge> for Refusal {
-    fn from(reason: TooLarge) -> Refusal {
-        Refusal(CommandError::owned(format!("ERR {reason}")))
+impl From<TooLarge> for JsonUpdateError {
+    fn from(reason: TooLarge) -> JsonUpdateError {
+        JsonUpdateError(CommandError::owned(format!("ERR {reason}")))
     }
 }
 
-impl From<CommandError> for Refusal {
-    fn from(error: CommandError) -> Refusal {
-        Refusal(error)
+impl From<CommandError> for JsonUpdateError {
+    fn from(error: CommandError) -> JsonUpdateError {
+        JsonUpdateError(error)
     }
 }
 

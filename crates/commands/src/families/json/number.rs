@@ -1,6 +1,6 @@
 //! Arithmetic on the numbers of a document.
 
-use super::change::Call;
+use super::change::PathUpdate;
 use super::reply::{each, reply_number};
 use super::{no_path, path, shown, whole_value};
 use crate::args::Args;
@@ -35,7 +35,7 @@ fn calculate(
     let operand = whole_value(args.get(3))?;
     let operand = operand.root().number().ok_or(CommandError::text("bad input number"))?;
     // Another machine may round otherwise, and other servers go beyond 64 bits in their own way: the log has the result.
-    let call = Call { key, path: &path, event, words: None };
+    let call = PathUpdate { key, path: &path, event, words: None };
     let outcome = call.run(ctx, |node| {
         let Some(number) = node.number() else { return Ok(None) };
         let result = operation(number, operand).ok_or(CommandError::text("ERR result is not a number"))?;

@@ -9,7 +9,7 @@ use redoubt_resp::Reply;
 use redoubt_store::json::{Kind, Node, View};
 
 /// Errors of a read command whose path matches no usable value.
-pub(super) struct Errors<'e> {
+pub(super) struct PathErrors<'e> {
     /// Of a missing key.
     pub(super) no_key: CommandError,
     /// A missing key is null for a path of the old kind.
@@ -20,14 +20,14 @@ pub(super) struct Errors<'e> {
     pub(super) other_type: &'e dyn Fn(Node<'_>) -> CommandError,
 }
 
-/// Answers with something of each value that the path finds, where it has that.
+/// Replies with one property of each matched value that has it.
 pub(super) fn measure<T>(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
     measure: impl Fn(Node<'_>) -> Option<T>,
     write: impl Fn(&mut Reply<'_>, &T),
-    errors: Errors<'_>,
+    errors: PathErrors<'_>,
 ) -> Result<(), CommandError> {
     let (key, path) = (ctx.key(args.get(1)), path(word_or_root(args, 2))?);
     let Some(root) = document(ctx, &key)? else {
@@ -56,7 +56,7 @@ pub(super) fn measure<T>(
 pub fn strlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     at_most(args, 3)?;
     let len = |node: Node<'_>| node.string().map(|text| text.len() as i64);
-    let errors = Errors {
+    let errors = PathErrors {
         no_key: NO_KEY,
         or_null: true,
         no_value: Some(no_path(&shown(word_or_root(args, 2)), "")),
@@ -69,7 +69,7 @@ pub fn strlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 pub fn objlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     at_most(args, 3)?;
     let len = |node: Node<'_>| node.object().map(|object| object.len() as i64);
-    let errors = Errors {
+    let errors = PathErrors {
         no_key: no_path(&shown(word_or_root(args, 2)), " or not an object"),
         or_null: true,
         no_value: None,
@@ -94,7 +94,7 @@ pub fn objkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         reply,
         names,
         write,
-        Errors { no_key: NO_KEY, or_null: true, no_value: None, other_type: &other_type },
+        PathErrors { no_key: NO_KEY, or_null: true, no_value: None, other_type: &other_type },
     )
 }
 
@@ -105,8 +105,12 @@ pub fn arrlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     let word = String::from_utf8_lossy(word_or_root(args, 2));
     let len = |node: Node<'_>| node.array().map(|array| array.len() as i64);
     let other_type = |_: Node<'_>| no_path(&word, " or not an array");
-    let errors =
-        Errors { no_key: NO_KEY, or_null: true, no_value: Some(no_path(&word, "")), other_type: &other_type };
+    let errors = PathErrors {
+        no_key: NO_KEY,
+        or_null: true,
+        no_value: Some(no_path(&word, "")),
+        other_type: &other_type,
+    };
     measure(ctx, args, reply, len, int, errors)
 }
 

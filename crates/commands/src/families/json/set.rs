@@ -1,7 +1,7 @@
 //! JSON.SET, JSON.MSET and JSON.MERGE.
 
-use super::change::Call;
-use super::{Refusal, document, document_mut, find, path, value};
+use super::change::PathUpdate;
+use super::{JsonUpdateError, document, document_mut, find, path, value};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -17,7 +17,7 @@ const UNCLEAR: CommandError = CommandError::text("Err wrong static path");
 
 /// NX and XX options of JSON.SET.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Only {
+enum JsonSetCondition {
     Any,
     Missing,
     Existing,
@@ -25,13 +25,13 @@ enum Only {
 
 /// JSON.SET key path value [NX | XX] [FPHA type] [FORMAT format]. <https://redis.io/docs/latest/commands/json.set/>
 pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (mut only, mut float) = (Only::Any, None);
+    let (mut only, mut float) = (JsonSetCondition::Any, None);
     let mut cursor = args.cursor(4);
     while !cursor.is_done() {
-        if only == Only::Any && cursor.token("NX") {
-            only = Only::Missing;
-        } else if only == Only::Any && cursor.token("XX") {
-            only = Only::Existing;
+        if only == JsonSetCondition::Any && cursor.token("NX") {
+            only = JsonSetCondition::Missing;
+        } else if only == JsonSetCondition::Any && cursor.token("XX") {
+            only = JsonSetCondition::Existing;
         } else if float.is_none() && cursor.token("FPHA") {
             float = Float::ALL.into_iter().find(|float| cursor.token(float.name()));
             float.ok_or(CommandError::Syntax)?;
@@ -54,7 +54,7 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     // Not everybody knows all options: the log has what came of them.
     let rounded = float.map(|_| value.root().to_text());
     let words = [args.get(0), args.get(1), args.get(2), rounded.as_deref().unwrap_or(args.get(3))];
-    let call = Call { key, path: &path, event: "json.set", words: Some(&words) };
+    let call = PathUpdate { key, path: &path, event: "json.set", words: Some(&words) };
     match put(ctx, &call, &value, only)? {
         true => reply.ok(),
         false => reply.null(),
@@ -65,17 +65,17 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
 /// Puts a value to all places that the path finds, or to the one that it leads to. False if there is none.
 fn put(
     ctx: &mut Context<'_>,
-    call: &Call<'_, '_>,
+    call: &PathUpdate<'_, '_>,
     value: &Document,
-    only: Only,
+    only: JsonSetCondition,
 ) -> Result<bool, CommandError> {
     let (key, path) = (&call.key, call.path);
     let exists = document(ctx, key)?.is_some();
     if !exists || path.is_root() {
-        if !exists && !path.is_root() && only != Only::Existing {
+        if !exists && !path.is_root() && only != JsonSetCondition::Existing {
             return Err(NO_ROOT);
         }
-        if only == if exists { Only::Missing } else { Only::Existing } {
+        if only == if exists { JsonSetCondition::Missing } else { JsonSetCondition::Existing } {
             return Ok(false);
         }
         match document_mut(ctx, key)? {
@@ -89,20 +89,24 @@ fn put(
     let packed = value.root().document_bytes();
     let root = document(ctx, key)?.expect("it was there just now");
     if !find(path, root)?.is_empty() {
-        if only == Only::Missing {
+        if only == JsonSetCondition::Missing {
             return if path.is_definite() { Ok(false) } else { Err(UNCLEAR) };
         }
         call.run(ctx, |_| Ok(Some((Change::Put(Cow::Borrowed(packed)), ()))))?;
         return Ok(true);
     }
-    if only == Only::Existing {
+    if only == JsonSetCondition::Existing {
         return Ok(false);
     }
     add(ctx, call, Cow::Borrowed(packed))
 }
 
 /// Adds the member that a path leads to, which is not there yet. False if there is no object for it.
-fn add(ctx: &mut Context<'_>, call: &Call<'_, '_>, packed: Cow<'_, [u8]>) -> Result<bool, CommandError> {
+fn add(
+    ctx: &mut Context<'_>,
+    call: &PathUpdate<'_, '_>,
+    packed: Cow<'_, [u8]>,
+) -> Result<bool, CommandError> {
     let document = document_mut(ctx, &call.key)?.expect("the caller has seen it");
     let (parent, name) = match call.path.missing(document.root()) {
         Missing::Member(parent, name) => (parent, name),
@@ -111,15 +115,15 @@ fn add(ctx: &mut Context<'_>, call: &Call<'_, '_>, packed: Cow<'_, [u8]>) -> Res
         Missing::Unclear => return Err(UNCLEAR),
     };
     let member = Change::Member(name, packed);
-    let added = document.change(&[parent], |_| -> Result<Change<'_>, Refusal> { Ok(member.clone()) });
-    added.map_err(|Refusal(error)| error)?;
+    let added = document.change(&[parent], |_| -> Result<Change<'_>, JsonUpdateError> { Ok(member.clone()) });
+    added.map_err(|JsonUpdateError(error)| error)?;
     ctx.txn.changed(&call.key, Class::Module, call.event);
     log(ctx, call);
     Ok(true)
 }
 
 /// Tells the log of a call that leads to one value.
-fn log(ctx: &mut Context<'_>, call: &Call<'_, '_>) {
+fn log(ctx: &mut Context<'_>, call: &PathUpdate<'_, '_>) {
     ctx.txn.effect(call.words.expect("calls that put values have words for the log"));
 }
 
@@ -139,8 +143,8 @@ pub fn mset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     }
     for ((key, path, value), [name, word, text]) in values.iter().zip(triples) {
         let words: [&[u8]; 4] = [b"JSON.SET", name, word, text];
-        let call = Call { key: *key, path, event: "json.mset", words: Some(&words) };
-        put(ctx, &call, value, Only::Any)?;
+        let call = PathUpdate { key: *key, path, event: "json.mset", words: Some(&words) };
+        put(ctx, &call, value, JsonSetCondition::Any)?;
     }
     reply.ok();
     Ok(())
@@ -162,9 +166,9 @@ fn check(path: &Path<'_>, root: Option<Node<'_>>) -> Result<(), CommandError> {
 /// JSON.MERGE key path value. <https://redis.io/docs/latest/commands/json.merge/>
 pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (key, path, patch) = (ctx.key(args.get(1)), path(args.get(2))?, value(args.get(3))?);
-    let call = Call { key, path: &path, event: "json.merge", words: Some(args.words()) };
+    let call = PathUpdate { key, path: &path, event: "json.merge", words: Some(args.words()) };
     let Some(root) = document(ctx, &key)? else {
-        put(ctx, &call, &patch, Only::Any)?;
+        put(ctx, &call, &patch, JsonSetCondition::Any)?;
         reply.ok();
         return Ok(());
     };

@@ -1,38 +1,42 @@
 //! Commands that change one list.
 
-use super::{End, part, pop_many, removed, write};
+use super::{ListEnd, part, pop_many, removed, write};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::packed::Needle;
 use redoubt_store::{Class, List, Value};
 use std::borrow::Cow;
 
-type Outcome = Result<(), CommandError>;
-
 /// LPUSH key element [element ...]
-pub(crate) fn lpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    push(ctx, args, reply, End::Left, true)
+pub(crate) fn lpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    push(ctx, args, reply, ListEnd::Left, true)
 }
 
 /// RPUSH key element [element ...]
-pub(crate) fn rpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    push(ctx, args, reply, End::Right, true)
+pub(crate) fn rpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    push(ctx, args, reply, ListEnd::Right, true)
 }
 
 /// LPUSHX key element [element ...]
-pub(crate) fn lpushx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    push(ctx, args, reply, End::Left, false)
+pub(crate) fn lpushx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    push(ctx, args, reply, ListEnd::Left, false)
 }
 
 /// RPUSHX key element [element ...]
-pub(crate) fn rpushx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    push(ctx, args, reply, End::Right, false)
+pub(crate) fn rpushx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    push(ctx, args, reply, ListEnd::Right, false)
 }
 
 #[inline]
-fn push(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>, end: End, create: bool) -> Outcome {
+fn push(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+    end: ListEnd,
+    create: bool,
+) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
     let elements = args.rest(2);
@@ -60,13 +64,13 @@ fn push(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>, end: End,
 }
 
 /// LPOP key [count]
-pub(crate) fn lpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    pop(ctx, args, reply, End::Left, "lpop")
+pub(crate) fn lpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    pop(ctx, args, reply, ListEnd::Left, "lpop")
 }
 
 /// RPOP key [count]
-pub(crate) fn rpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    pop(ctx, args, reply, End::Right, "rpop")
+pub(crate) fn rpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    pop(ctx, args, reply, ListEnd::Right, "rpop")
 }
 
 #[inline]
@@ -74,9 +78,9 @@ fn pop(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-    end: End,
+    end: ListEnd,
     name: &'static str,
-) -> Outcome {
+) -> HandlerResult {
     let count = match args.len() {
         2 => None,
         3 => {
@@ -114,7 +118,7 @@ fn pop(
 }
 
 /// LSET key index element
-pub(crate) fn lset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn lset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
     let list = ctx.list_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
@@ -128,7 +132,7 @@ pub(crate) fn lset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// LINSERT key BEFORE | AFTER pivot element
-pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let after = match (args.is(2, "before"), args.is(2, "after")) {
         (true, _) => 0,
         (_, true) => 1,
@@ -153,7 +157,7 @@ pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 }
 
 /// LREM key count element
-pub(crate) fn lrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn lrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = args.int(2)?;
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;
@@ -169,7 +173,7 @@ pub(crate) fn lrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// LTRIM key start stop
-pub(crate) fn ltrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn ltrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (start, stop) = (args.int(2)?, args.int(3)?);
     let key = ctx.key(args.get(1));
     let limits = &ctx.settings.encoding;

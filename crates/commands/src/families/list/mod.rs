@@ -18,18 +18,18 @@ use redoubt_store::{Class, EncodingLimits, Key, List};
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum ListEnd {
     Left,
     Right,
 }
 
-impl End {
+impl ListEnd {
     /// LEFT or RIGHT, any case.
-    fn parse(word: &[u8]) -> Result<End, CommandError> {
+    fn parse(word: &[u8]) -> Result<ListEnd, CommandError> {
         if word.eq_ignore_ascii_case(b"left") {
-            Ok(End::Left)
+            Ok(ListEnd::Left)
         } else if word.eq_ignore_ascii_case(b"right") {
-            Ok(End::Right)
+            Ok(ListEnd::Right)
         } else {
             Err(CommandError::Syntax)
         }
@@ -37,66 +37,66 @@ impl End {
 
     fn word(self) -> &'static [u8] {
         match self {
-            End::Left => b"LEFT",
-            End::Right => b"RIGHT",
+            ListEnd::Left => b"LEFT",
+            ListEnd::Right => b"RIGHT",
         }
     }
 
     /// The command that pops here.
     fn pop_command(self) -> &'static [u8] {
         match self {
-            End::Left => b"LPOP",
-            End::Right => b"RPOP",
+            ListEnd::Left => b"LPOP",
+            ListEnd::Right => b"RPOP",
         }
     }
 
     /// The command that pushes here.
     fn push_command(self) -> &'static [u8] {
         match self {
-            End::Left => b"LPUSH",
-            End::Right => b"RPUSH",
+            ListEnd::Left => b"LPUSH",
+            ListEnd::Right => b"RPUSH",
         }
     }
 
-    fn other(self) -> End {
+    fn other(self) -> ListEnd {
         match self {
-            End::Left => End::Right,
-            End::Right => End::Left,
+            ListEnd::Left => ListEnd::Right,
+            ListEnd::Right => ListEnd::Left,
         }
     }
 
     fn push_event(self) -> &'static str {
         match self {
-            End::Left => "lpush",
-            End::Right => "rpush",
+            ListEnd::Left => "lpush",
+            ListEnd::Right => "rpush",
         }
     }
 
     fn pop_event(self) -> &'static str {
         match self {
-            End::Left => "lpop",
-            End::Right => "rpop",
+            ListEnd::Left => "lpop",
+            ListEnd::Right => "rpop",
         }
     }
 
     fn peek(self, list: &List) -> Option<PackedValue<'_>> {
         match self {
-            End::Left => list.front(),
-            End::Right => list.back(),
+            ListEnd::Left => list.front(),
+            ListEnd::Right => list.back(),
         }
     }
 
     fn remove(self, list: &mut List, count: usize, limits: &EncodingLimits) {
         match self {
-            End::Left => list.remove_front(count, limits),
-            End::Right => list.remove_back(count, limits),
+            ListEnd::Left => list.remove_front(count, limits),
+            ListEnd::Right => list.remove_back(count, limits),
         }
     }
 
     fn extend(self, list: &mut List, texts: &[&[u8]], limits: &EncodingLimits) {
         match self {
-            End::Left => list.extend_front(texts, limits),
-            End::Right => list.extend_back(texts, limits),
+            ListEnd::Left => list.extend_front(texts, limits),
+            ListEnd::Right => list.extend_back(texts, limits),
         }
     }
 }
@@ -113,7 +113,7 @@ fn write(reply: &mut Reply<'_>, value: PackedValue<'_>) {
 /// Writes up to `count` elements from one end as an array, and removes them.
 fn pop_many(
     list: &mut List,
-    end: End,
+    end: ListEnd,
     count: usize,
     limits: &EncodingLimits,
     reply: &mut Reply<'_>,
@@ -121,8 +121,8 @@ fn pop_many(
     let count = count.min(list.len());
     reply.array(count);
     match end {
-        End::Left => list.range(0, count).for_each(|value| write(reply, value)),
-        End::Right => list.range(list.len() - count, count).rev().for_each(|value| write(reply, value)),
+        ListEnd::Left => list.range(0, count).for_each(|value| write(reply, value)),
+        ListEnd::Right => list.range(list.len() - count, count).rev().for_each(|value| write(reply, value)),
     }
     end.remove(list, count, limits);
     count

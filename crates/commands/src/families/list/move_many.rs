@@ -1,19 +1,17 @@
 //! LMOVEM and BLMOVEM: several elements at once. <https://redis.io/docs/latest/commands/lmovem/>
 
-use super::{End, removed};
+use super::{ListEnd, removed};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::families::blocking;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key};
 
-type Outcome = Result<(), CommandError>;
-
 /// Parsed arguments of LMOVEM and BLMOVEM.
-struct Request {
-    from: End,
-    to: End,
+struct LmovemArgs {
+    from: ListEnd,
+    to: ListEnd,
     count: usize,
     /// All of them or none.
     exactly: bool,
@@ -21,9 +19,9 @@ struct Request {
     in_bulk: bool,
 }
 
-impl Request {
-    fn parse(from: End, to: End, words: &mut Cursor<'_>) -> Result<Request, CommandError> {
-        let mut request = Request { from, to, count: 1, exactly: false, in_bulk: false };
+impl LmovemArgs {
+    fn parse(from: ListEnd, to: ListEnd, words: &mut Cursor<'_>) -> Result<LmovemArgs, CommandError> {
+        let mut request = LmovemArgs { from, to, count: 1, exactly: false, in_bulk: false };
         if words.is_done() {
             return Ok(request);
         }
@@ -57,14 +55,14 @@ impl Request {
         }
         let count = self.count.min(len);
         let Some(list) = ctx.list_mut(&source)? else { return Ok(false) };
-        let start = if self.from == End::Left { 0 } else { len - count };
+        let start = if self.from == ListEnd::Left { 0 } else { len - count };
         let mut elements: Vec<Vec<u8>> = list.range(start, count).map(|value| value.to_vec()).collect();
         if !self.in_bulk && self.from == self.to {
             elements.reverse();
         }
         // `extend` pushes one after the other.
         let mut pushed: Vec<&[u8]> = elements.iter().map(Vec::as_slice).collect();
-        if self.to == End::Left {
+        if self.to == ListEnd::Left {
             pushed.reverse();
         }
         if source.bytes == target.bytes {
@@ -100,20 +98,20 @@ impl Request {
     }
 }
 
-fn log_pop(ctx: &mut Context<'_>, key: &Key<'_>, end: End, count: usize) {
+fn log_pop(ctx: &mut Context<'_>, key: &Key<'_>, end: ListEnd, count: usize) {
     ctx.txn.effect(&[end.pop_command(), key.bytes, itoa::Buffer::new().format(count).as_bytes()]);
 }
 
-fn log_push(ctx: &mut Context<'_>, key: &Key<'_>, end: End, elements: &[&[u8]]) {
+fn log_push(ctx: &mut Context<'_>, key: &Key<'_>, end: ListEnd, elements: &[&[u8]]) {
     if ctx.txn.effects.is_enabled() {
         ctx.txn.effect(&[&[end.push_command(), key.bytes], elements].concat());
     }
 }
 
 /// LMOVEM source destination LEFT | RIGHT LEFT | RIGHT [COUNT count | EXACTLY exactly OBO | BULK]
-pub(crate) fn lmovem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (from, to) = (End::parse(args.get(3))?, End::parse(args.get(4))?);
-    let request = Request::parse(from, to, &mut args.cursor(5))?;
+pub(crate) fn lmovem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (from, to) = (ListEnd::parse(args.get(3))?, ListEnd::parse(args.get(4))?);
+    let request = LmovemArgs::parse(from, to, &mut args.cursor(5))?;
     if !request.run(ctx, args, reply)? {
         reply.null_array();
     }
@@ -121,10 +119,10 @@ pub(crate) fn lmovem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// BLMOVEM source destination LEFT | RIGHT LEFT | RIGHT timeout [COUNT count | EXACTLY exactly OBO | BULK]
-pub(crate) fn blmovem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (from, to) = (End::parse(args.get(3))?, End::parse(args.get(4))?);
+pub(crate) fn blmovem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (from, to) = (ListEnd::parse(args.get(3))?, ListEnd::parse(args.get(4))?);
     let deadline = blocking::deadline(args.get(5), ctx.now_ms())?;
-    let request = Request::parse(from, to, &mut args.cursor(6))?;
+    let request = LmovemArgs::parse(from, to, &mut args.cursor(6))?;
     if !request.run(ctx, args, reply)? && !blocking::park(ctx, deadline) {
         reply.null_array();
     }

@@ -2,21 +2,19 @@
 //!
 //! A blocking form runs as the plain one when there is data; what it did is logged as the plain form.
 
-use super::{End, pop_many, removed, write};
+use super::{ListEnd, pop_many, removed, write};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use crate::families::blocking;
 use crate::families::multi_pop::MultiPop;
 use redoubt_resp::Reply;
 use redoubt_store::Class;
 use smallvec::SmallVec;
 
-type Outcome = Result<(), CommandError>;
-
 /// LMOVE source destination LEFT | RIGHT LEFT | RIGHT
-pub(crate) fn lmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (from, to) = (End::parse(args.get(3))?, End::parse(args.get(4))?);
+pub(crate) fn lmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (from, to) = (ListEnd::parse(args.get(3))?, ListEnd::parse(args.get(4))?);
     if !transfer(ctx, args, from, to, reply)? {
         reply.null();
     }
@@ -24,16 +22,16 @@ pub(crate) fn lmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 }
 
 /// RPOPLPUSH source destination
-pub(crate) fn rpoplpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    if !transfer(ctx, args, End::Right, End::Left, reply)? {
+pub(crate) fn rpoplpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    if !transfer(ctx, args, ListEnd::Right, ListEnd::Left, reply)? {
         reply.null();
     }
     Ok(())
 }
 
 /// BLMOVE source destination LEFT | RIGHT LEFT | RIGHT timeout
-pub(crate) fn blmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let (from, to) = (End::parse(args.get(3))?, End::parse(args.get(4))?);
+pub(crate) fn blmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (from, to) = (ListEnd::parse(args.get(3))?, ListEnd::parse(args.get(4))?);
     let deadline = blocking::deadline(args.get(5), ctx.now_ms())?;
     if transfer(ctx, args, from, to, reply)? {
         ctx.txn.effect(&[b"LMOVE", args.get(1), args.get(2), from.word(), to.word()]);
@@ -44,9 +42,9 @@ pub(crate) fn blmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// BRPOPLPUSH source destination timeout
-pub(crate) fn brpoplpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn brpoplpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let deadline = blocking::deadline(args.get(3), ctx.now_ms())?;
-    if transfer(ctx, args, End::Right, End::Left, reply)? {
+    if transfer(ctx, args, ListEnd::Right, ListEnd::Left, reply)? {
         ctx.txn.effect(&[b"RPOPLPUSH", args.get(1), args.get(2)]);
     } else if !blocking::park(ctx, deadline) {
         reply.null();
@@ -59,8 +57,8 @@ pub(crate) fn brpoplpush(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Rep
 fn transfer(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
-    from: End,
-    to: End,
+    from: ListEnd,
+    to: ListEnd,
     reply: &mut Reply<'_>,
 ) -> Result<bool, CommandError> {
     let (source, target) = (ctx.key(args.get(1)), ctx.key(args.get(2)));
@@ -74,7 +72,7 @@ fn transfer(
     let element: SmallVec<[u8; 128]> = SmallVec::from_slice(value.as_bytes(&mut itoa::Buffer::new()));
     if source.bytes == target.bytes {
         if from != to {
-            list.rotate(from == End::Left, limits);
+            list.rotate(from == ListEnd::Left, limits);
         }
     } else {
         from.remove(list, 1, limits);
@@ -89,8 +87,8 @@ fn transfer(
 }
 
 /// LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]
-pub(crate) fn lmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let request = MultiPop::parse(args.cursor(1), End::parse)?;
+pub(crate) fn lmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let request = MultiPop::parse(args.cursor(1), ListEnd::parse)?;
     if !request.run(ctx, reply)? {
         reply.null_array();
     }
@@ -98,16 +96,16 @@ pub(crate) fn lmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 }
 
 /// BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]
-pub(crate) fn blmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn blmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let deadline = blocking::deadline(args.get(1), ctx.now_ms())?;
-    let request = MultiPop::parse(args.cursor(2), End::parse)?;
+    let request = MultiPop::parse(args.cursor(2), ListEnd::parse)?;
     if !request.run(ctx, reply)? && !blocking::park(ctx, deadline) {
         reply.null_array();
     }
     Ok(())
 }
 
-impl MultiPop<'_, End> {
+impl MultiPop<'_, ListEnd> {
     /// Pops from the first list that exists and answers key and elements; false if there is none.
     fn run(&self, ctx: &mut Context<'_>, reply: &mut Reply<'_>) -> Result<bool, CommandError> {
         let limits = &ctx.settings.encoding;
@@ -128,16 +126,21 @@ impl MultiPop<'_, End> {
 }
 
 /// BLPOP key [key ...] timeout
-pub(crate) fn blpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    blocking_pop(ctx, args, reply, End::Left)
+pub(crate) fn blpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    blocking_pop(ctx, args, reply, ListEnd::Left)
 }
 
 /// BRPOP key [key ...] timeout
-pub(crate) fn brpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    blocking_pop(ctx, args, reply, End::Right)
+pub(crate) fn brpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    blocking_pop(ctx, args, reply, ListEnd::Right)
 }
 
-fn blocking_pop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>, end: End) -> Outcome {
+fn blocking_pop(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+    end: ListEnd,
+) -> HandlerResult {
     let last = args.len() - 1;
     let deadline = blocking::deadline(args.get(last), ctx.now_ms())?;
     let limits = &ctx.settings.encoding;

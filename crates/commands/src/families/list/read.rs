@@ -3,14 +3,12 @@
 use super::{part, write};
 use crate::args::Args;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::packed::{Needle, PackedValue};
 
-type Outcome = Result<(), CommandError>;
-
 /// LLEN key
-pub(crate) fn llen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn llen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let len = ctx.list(&key)?.map_or(0, |list| list.len());
     reply.int(len as i64);
@@ -18,7 +16,7 @@ pub(crate) fn llen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// LINDEX key index
-pub(crate) fn lindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn lindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let Some(list) = ctx.list(&key)? else {
         reply.null();
@@ -32,7 +30,7 @@ pub(crate) fn lindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// LRANGE key start stop
-pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (start, stop) = (args.int(2)?, args.int(3)?);
     let key = ctx.key(args.get(1));
     let Some(list) = ctx.list(&key)? else {
@@ -46,8 +44,8 @@ pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// Options of LPOS: <https://redis.io/docs/latest/commands/lpos/>
-struct Search {
-    /// Which match is the first to answer; negative from the end.
+struct LposOptions {
+    /// Rank of the first match to return; negative counts from the end.
     rank: i64,
     /// Matches to answer, 0 for all; none for a single one outside an array.
     count: Option<usize>,
@@ -55,9 +53,9 @@ struct Search {
     maxlen: usize,
 }
 
-impl Search {
-    fn parse(args: &Args<'_>) -> Result<Search, CommandError> {
-        let mut search = Search { rank: 1, count: None, maxlen: 0 };
+impl LposOptions {
+    fn parse(args: &Args<'_>) -> Result<LposOptions, CommandError> {
+        let mut search = LposOptions { rank: 1, count: None, maxlen: 0 };
         let mut cursor = args.cursor(3);
         let size = |word: &[u8], error: &'static str| {
             let value = crate::number::parse_i64(word).and_then(|value| usize::try_from(value).ok());
@@ -110,8 +108,8 @@ fn rank(rank: i64) -> Result<i64, CommandError> {
 }
 
 /// LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
-pub(crate) fn lpos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let search = Search::parse(args)?;
+pub(crate) fn lpos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let search = LposOptions::parse(args)?;
     let key = ctx.key(args.get(1));
     let Some(list) = ctx.list(&key)? else {
         match search.count {

@@ -1,10 +1,10 @@
 //! Conversions between encodings as commands cause them, and what blocking forms park for.
 
-use crate::testing::Bench;
+use crate::testing::HandlerFixture;
 
 #[test]
 fn encodings_change_where_redis_changes_them() {
-    let mut bench = Bench::new();
+    let mut bench = HandlerFixture::new();
     bench.settings.encoding.list_listpack_size = 4;
     let listpack = "$8|listpack|";
     let quicklist = "$9|quicklist|";
@@ -33,7 +33,7 @@ fn encodings_change_where_redis_changes_them() {
 
 #[test]
 fn a_blocking_form_that_may_not_block_answers_as_if_time_had_passed() {
-    Bench::new().check(&[
+    HandlerFixture::new().check(&[
         ("BLPOP k 0", "*-1|"),
         ("BRPOP k 0", "*-1|"),
         ("BLMPOP 0 1 k LEFT", "*-1|"),

@@ -22,21 +22,21 @@ const FIELDS: [(&str, &str); 5] = [
 /// An option of BF.INSERT with a value that cannot be.
 const BAD_VALUE: CommandError = CommandError::text("Bad argument received");
 
-/// Settings of a new filter.
-struct Plan {
+/// Parameters for creating a Bloom filter.
+struct BloomOptions {
     capacity: u64,
     error: f64,
     expansion: u32,
     fixed: bool,
 }
 
-impl Default for Plan {
-    fn default() -> Plan {
-        Plan { capacity: 100, error: 0.01, expansion: 2, fixed: false }
+impl Default for BloomOptions {
+    fn default() -> BloomOptions {
+        BloomOptions { capacity: 100, error: 0.01, expansion: 2, fixed: false }
     }
 }
 
-impl Plan {
+impl BloomOptions {
     fn make(&self, limit: usize) -> Result<Bloom, CommandError> {
         Bloom::new(self.capacity, self.error, self.expansion, self.fixed, limit).map_err(|_| TOO_LARGE)
     }
@@ -73,7 +73,7 @@ fn refusal(refusal: Refusal) -> CommandError {
 
 /// The filter at a key; one with the default settings is made if there is none.
 fn filter<'c>(ctx: &'c mut Context<'_>, key: &redoubt_store::Key<'_>) -> Result<&'c mut Bloom, CommandError> {
-    let new = || Plan::default().make(usize::MAX).expect("the default settings make a small filter");
+    let new = || BloomOptions::default().make(usize::MAX).expect("the default settings make a small filter");
     change_or_create(ctx, key, new)
 }
 
@@ -130,7 +130,7 @@ fn add_all(
 /// BF.INSERT key [CAPACITY n] [ERROR rate] [EXPANSION n] [NOCREATE] [NONSCALING] ITEMS item [item ...].
 /// <https://redis.io/docs/latest/commands/bf.insert/>
 pub fn insert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let (mut plan, mut creates, applies) = (Plan::default(), true, ctx.applies());
+    let (mut plan, mut creates, applies) = (BloomOptions::default(), true, ctx.applies());
     let (mut tightening, mut seed) = (0.5, None);
     let first = items(args, |words| {
         if words.token("NOCREATE") {
@@ -180,7 +180,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let fixed = (4..args.len()).any(|at| args.is(at, "NONSCALING"));
     let expansion = (4..args.len()).find(|at| args.is(*at, "EXPANSION"));
     let expansion = match expansion {
-        None => Plan::default().expansion,
+        None => BloomOptions::default().expansion,
         Some(at) if at + 1 == args.len() => return Err(CommandError::text("ERR no expansion")),
         Some(_) if fixed => return Err(CommandError::text("Nonscaling filters cannot expand")),
         Some(at) => {
@@ -196,7 +196,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     if read::<Bloom>(ctx, &key)?.is_some() {
         return Err(EXISTS);
     }
-    let filter = Plan { capacity: capacity as u64, error, expansion, fixed }.make(limit(ctx))?;
+    let filter = BloomOptions { capacity: capacity as u64, error, expansion, fixed }.make(limit(ctx))?;
     put(ctx, &key, filter);
     reply.ok();
     Ok(())

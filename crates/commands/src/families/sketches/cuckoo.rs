@@ -10,13 +10,13 @@ use redoubt_store::Key;
 use redoubt_store::sketches::cuckoo::Shape;
 use redoubt_store::sketches::{Cuckoo, Refusal};
 
-/// Number of items that a filter is made for when nobody says.
+/// Default capacity of a filter, in items.
 const CAPACITY: i64 = 1024;
-/// Fingerprints of a bucket when nobody says.
+/// Default number of fingerprints per bucket.
 const BUCKET_SIZE: u16 = 2;
-/// Fingerprints that may push each other on, when nobody says.
+/// Default limit on relocations per insertion.
 const ITERATIONS: u16 = 20;
-/// Size of a new layer as a multiple of the one before, when nobody says.
+/// Default size of a new layer, as a multiple of the previous one.
 const EXPANSION: u16 = 1;
 /// A filter with so many layers takes no more items: every call looks into each.
 const LAYERS_MAX: usize = 32;
@@ -31,7 +31,7 @@ fn shape(capacity: i64, bucket_size: u16, iterations: u16, expansion: u16) -> Re
     Ok(Shape::new(capacity, bucket_size, iterations, expansion))
 }
 
-/// As `shape`, with what holds when nobody says.
+/// Like `shape`, with the default settings.
 fn default_shape(capacity: i64) -> Result<Shape, CommandError> {
     shape(capacity, BUCKET_SIZE, ITERATIONS, EXPANSION)
 }

@@ -68,7 +68,7 @@ fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
     ctx.txn.modified(key);
 }
 
-/// Most bytes that a sketch may take. What a file or a primary has was allowed there.
+/// Returns the size limit of a sketch, in bytes. Sketches from a file or a primary were already accepted there.
 fn limit(ctx: &Context<'_>) -> usize {
     if ctx.applies() { isize::MAX as usize } else { ctx.settings.bulk_len_max }
 }
@@ -97,7 +97,7 @@ fn items<'a>(
     Ok(cursor.position())
 }
 
-/// Answers what is known of a sketch.
+/// Writes the reply of a sketch's INFO command.
 fn reply_info(reply: &mut Reply<'_>, fields: &[(&str, u64)]) {
     reply.map(fields.len());
     for (name, value) in fields {

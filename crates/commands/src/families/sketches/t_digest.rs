@@ -8,7 +8,7 @@ use crate::number;
 use redoubt_resp::Reply;
 use redoubt_store::sketches::TDigest;
 
-/// Compression when nobody says.
+/// The default compression.
 const COMPRESSION: u64 = 100;
 
 const NO_KEY: CommandError = CommandError::text("ERR T-Digest: key does not exist");

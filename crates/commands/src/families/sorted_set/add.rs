@@ -1,6 +1,6 @@
 //! ZADD and ZINCRBY.
 
-use super::Done;
+use super::HandlerResult;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -10,7 +10,7 @@ use redoubt_store::{Class, EncodingLimits, SortedSet};
 
 /// Conditions and ways of ZADD. <https://redis.io/docs/latest/commands/zadd/>
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Options {
+pub(crate) struct ZaddOptions {
     pub(crate) only_new: bool,
     pub(crate) only_existing: bool,
     only_greater: bool,
@@ -19,10 +19,10 @@ pub(crate) struct Options {
     increment: bool,
 }
 
-impl Options {
+impl ZaddOptions {
     /// Reads the options from word 2 on; also the position of the first score.
-    fn parse(args: &Args<'_>) -> Result<(Options, usize), CommandError> {
-        let mut options = Options::default();
+    fn parse(args: &Args<'_>) -> Result<(ZaddOptions, usize), CommandError> {
+        let mut options = ZaddOptions::default();
         let mut at = 2;
         while at < args.len() {
             let flag = match args.get(at).to_ascii_lowercase().as_slice() {
@@ -45,7 +45,7 @@ impl Options {
         Ok((options, at))
     }
 
-    fn check(&self, pairs: usize) -> Done {
+    fn check(&self, pairs: usize) -> HandlerResult {
         let text = if self.only_new && self.only_existing {
             "ERR XX and NX options at the same time are not compatible"
         } else if (self.only_greater && (self.only_new || self.only_less))
@@ -61,8 +61,8 @@ impl Options {
     }
 }
 
-/// What became of one pair.
-enum Outcome {
+/// The result of ZADD for one score and member.
+enum ZaddOutcome {
     /// A condition of the options did not hold.
     Refused,
     Added(f64),
@@ -70,52 +70,58 @@ enum Outcome {
     Same(f64),
 }
 
-impl Options {
+impl ZaddOptions {
     fn apply(
         &self,
         set: &mut SortedSet,
         member: &[u8],
         score: f64,
         limits: &EncodingLimits,
-    ) -> Result<Outcome, CommandError> {
+    ) -> Result<ZaddOutcome, CommandError> {
         let Some(before) = set.score(member) else {
             if self.only_existing {
-                return Ok(Outcome::Refused);
+                return Ok(ZaddOutcome::Refused);
             }
             set.insert(member, score, limits);
-            return Ok(Outcome::Added(score));
+            return Ok(ZaddOutcome::Added(score));
         };
         if self.only_new {
-            return Ok(Outcome::Refused);
+            return Ok(ZaddOutcome::Refused);
         }
         let after = if self.increment { before + score } else { score };
         if after.is_nan() {
             return Err(CommandError::text("ERR resulting score is not a number (NaN)"));
         }
         if (self.only_less && after >= before) || (self.only_greater && after <= before) {
-            return Ok(Outcome::Refused);
+            return Ok(ZaddOutcome::Refused);
         }
         if after == before {
-            return Ok(Outcome::Same(after));
+            return Ok(ZaddOutcome::Same(after));
         }
         set.insert(member, after, limits);
-        Ok(Outcome::Changed(after))
+        Ok(ZaddOutcome::Changed(after))
     }
 }
 
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]
-pub fn zadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let (options, first) = Options::parse(args)?;
+pub fn zadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let (options, first) = ZaddOptions::parse(args)?;
     add(ctx, args.get(1), options, args.rest(first), reply)
 }
 
 /// ZINCRBY key increment member
-pub fn zincrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let options = Options { increment: true, ..Options::default() };
+pub fn zincrby(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let options = ZaddOptions { increment: true, ..ZaddOptions::default() };
     add(ctx, args.get(1), options, args.rest(2), reply)
 }
 
-fn add(ctx: &mut Context<'_>, key: &[u8], options: Options, pairs: &[&[u8]], reply: &mut Reply<'_>) -> Done {
+fn add(
+    ctx: &mut Context<'_>,
+    key: &[u8],
+    options: ZaddOptions,
+    pairs: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
     // Every score is proved before the first pair is applied.
     let scored =
         pairs.chunks_exact(2).map(|pair| Ok((parse_f64(pair[0]).ok_or(CommandError::NotAFloat)?, pair[1])));
@@ -127,10 +133,10 @@ fn add(ctx: &mut Context<'_>, key: &[u8], options: Options, pairs: &[&[u8]], rep
 pub(crate) fn add_scored(
     ctx: &mut Context<'_>,
     key: &[u8],
-    options: Options,
+    options: ZaddOptions,
     scored: &[(f64, &[u8])],
     reply: &mut Reply<'_>,
-) -> Done {
+) -> HandlerResult {
     let key = ctx.key(key);
     let limits = &ctx.settings.encoding;
     if ctx.sorted_set_mut(&key)?.is_none() && options.only_existing {
@@ -146,10 +152,10 @@ pub(crate) fn add_scored(
     let (mut added, mut changed, mut last) = (0, 0, None);
     for &(score, member) in scored {
         match options.apply(set, member, score, limits)? {
-            Outcome::Refused => last = None,
-            Outcome::Added(score) => (added, last) = (added + 1, Some(score)),
-            Outcome::Changed(score) => (changed, last) = (changed + 1, Some(score)),
-            Outcome::Same(score) => last = Some(score),
+            ZaddOutcome::Refused => last = None,
+            ZaddOutcome::Added(score) => (added, last) = (added + 1, Some(score)),
+            ZaddOutcome::Changed(score) => (changed, last) = (changed + 1, Some(score)),
+            ZaddOutcome::Same(score) => last = Some(score),
         }
     }
     if added + changed > 0 {

@@ -53,7 +53,7 @@ pub(super) fn ranks((start, stop): (i64, i64), len: usize) -> Range<usize> {
     if start >= end { 0..0 } else { start..end }
 }
 
-/// The same distance from the other end.
+/// Converts a range of ranks to ranks counted from the other end.
 pub(super) fn mirror(ranks: Range<usize>, len: usize) -> Range<usize> {
     if ranks.is_empty() { 0..0 } else { len - ranks.end..len - ranks.start }
 }

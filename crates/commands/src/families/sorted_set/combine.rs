@@ -1,6 +1,6 @@
 //! ZUNION, ZINTER, ZDIFF, their storing forms, and ZINTERCARD. Inputs may be plain sets, whose members score 1.
 
-use super::{Done, log_added, open_members, store, write_member};
+use super::{HandlerResult, log_added, open_members, store, write_member};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -11,13 +11,13 @@ use redoubt_store::packed::PackedValue;
 use redoubt_store::{Key, Set, SortedSet, ValueRef};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum How {
+enum CombineOp {
     Union,
     Inter,
     Diff,
 }
 
-/// How scores of the same member become one.
+/// The AGGREGATE function that combines the scores of one member.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Aggregate {
     Sum,
@@ -47,28 +47,28 @@ fn zero_if_nan(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// A set or sorted set to combine, or nothing.
+/// One input key of ZUNION, ZINTER or ZDIFF: a set, a sorted set, or missing.
 #[derive(Clone, Copy)]
-enum Source<'s> {
+enum CombineInput<'s> {
     Missing,
     Plain(&'s Set),
     Scored(&'s SortedSet),
 }
 
-impl<'s> Source<'s> {
+impl<'s> CombineInput<'s> {
     fn len(self) -> usize {
         match self {
-            Source::Missing => 0,
-            Source::Plain(set) => set.len(),
-            Source::Scored(set) => set.len(),
+            CombineInput::Missing => 0,
+            CombineInput::Plain(set) => set.len(),
+            CombineInput::Scored(set) => set.len(),
         }
     }
 
     fn score(self, member: &[u8]) -> Option<f64> {
         match self {
-            Source::Missing => None,
-            Source::Plain(set) => set.contains(member).then_some(1.0),
-            Source::Scored(set) => set.score(member),
+            CombineInput::Missing => None,
+            CombineInput::Plain(set) => set.contains(member).then_some(1.0),
+            CombineInput::Scored(set) => set.score(member),
         }
     }
 
@@ -76,20 +76,20 @@ impl<'s> Source<'s> {
     fn visit(self, mut each: impl FnMut(&[u8], f64) -> bool) {
         let mut buffer = itoa::Buffer::new();
         match self {
-            Source::Missing => {}
-            Source::Plain(set) => {
+            CombineInput::Missing => {}
+            CombineInput::Plain(set) => {
                 set.iter().all(|member| each(member.as_bytes(&mut buffer), 1.0));
             }
-            Source::Scored(set) => {
+            CombineInput::Scored(set) => {
                 set.iter().all(|(member, score)| each(member.as_bytes(&mut buffer), score));
             }
         }
     }
 }
 
-/// What a call asks for.
-struct Query<'a> {
-    how: How,
+/// Parsed arguments of ZUNION, ZINTER, ZDIFF and their variants.
+struct CombineArgs<'a> {
+    how: CombineOp,
     keys: Vec<Key<'a>>,
     weights: Vec<f64>,
     aggregate: Aggregate,
@@ -98,23 +98,23 @@ struct Query<'a> {
     limit: usize,
 }
 
-/// Which options a command knows.
+/// The output of a command (reply, stored key or count), which determines its options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Combination {
+enum CombineOutput {
     Answers,
     Stores,
     Counts,
 }
 
-impl<'a> Query<'a> {
+impl<'a> CombineArgs<'a> {
     /// Reads `numkeys key [key ...] [options]`; looks the keys up before the options, as Redis does.
     fn parse(
-        how: How,
-        kind: Combination,
+        how: CombineOp,
+        kind: CombineOutput,
         command: &str,
         ctx: &mut Context<'_>,
         mut words: Cursor<'a>,
-    ) -> Result<Query<'a>, CommandError> {
+    ) -> Result<CombineArgs<'a>, CommandError> {
         let count = words.int()?;
         if count < 1 {
             return Err(CommandError::owned(format!(
@@ -129,15 +129,16 @@ impl<'a> Query<'a> {
             }
         }
         let weights = vec![1.0; keys.len()];
-        let mut query = Query { how, keys, weights, aggregate: Aggregate::Sum, scores: false, limit: 0 };
+        let mut query =
+            CombineArgs { how, keys, weights, aggregate: Aggregate::Sum, scores: false, limit: 0 };
         while !words.is_done() {
             query.option(kind, &mut words)?;
         }
         Ok(query)
     }
 
-    fn option(&mut self, kind: Combination, words: &mut Cursor<'a>) -> Done {
-        let combines = self.how != How::Diff && kind != Combination::Counts;
+    fn option(&mut self, kind: CombineOutput, words: &mut Cursor<'a>) -> HandlerResult {
+        let combines = self.how != CombineOp::Diff && kind != CombineOutput::Counts;
         if combines && words.remaining() > self.keys.len() && words.token("weights") {
             for weight in &mut self.weights {
                 *weight =
@@ -155,9 +156,9 @@ impl<'a> Query<'a> {
             } else {
                 return Err(CommandError::Syntax);
             };
-        } else if kind == Combination::Answers && words.token("withscores") {
+        } else if kind == CombineOutput::Answers && words.token("withscores") {
             self.scores = true;
-        } else if kind == Combination::Counts && words.remaining() > 1 && words.token("limit") {
+        } else if kind == CombineOutput::Counts && words.remaining() > 1 && words.token("limit") {
             self.limit = words
                 .int()
                 .ok()
@@ -169,11 +170,11 @@ impl<'a> Query<'a> {
         Ok(())
     }
 
-    fn sources<'s>(&self, ctx: &'s Context<'_>) -> Vec<(Source<'s>, f64)> {
+    fn sources<'s>(&self, ctx: &'s Context<'_>) -> Vec<(CombineInput<'s>, f64)> {
         let source = |key: &Key<'_>| match ctx.txn.view(key) {
-            Some(ValueRef::Set(set)) => Source::Plain(set),
-            Some(ValueRef::SortedSet(set)) => Source::Scored(set),
-            _ => Source::Missing,
+            Some(ValueRef::Set(set)) => CombineInput::Plain(set),
+            Some(ValueRef::SortedSet(set)) => CombineInput::Scored(set),
+            _ => CombineInput::Missing,
         };
         self.keys.iter().map(source).zip(self.weights.iter().copied()).collect()
     }
@@ -182,8 +183,8 @@ impl<'a> Query<'a> {
     fn run(&self, ctx: &Context<'_>) -> Vec<(Vec<u8>, f64)> {
         let mut sources = self.sources(ctx);
         let mut result = match self.how {
-            How::Diff => difference(&sources),
-            How::Inter => {
+            CombineOp::Diff => difference(&sources),
+            CombineOp::Inter => {
                 sources.sort_by_key(|(source, _)| source.len());
                 let mut found = Vec::new();
                 intersect(&sources, self.aggregate, |member, score| {
@@ -192,7 +193,7 @@ impl<'a> Query<'a> {
                 });
                 found
             }
-            How::Union => {
+            CombineOp::Union => {
                 sources.sort_by_key(|(source, _)| source.len());
                 union(&sources, self.aggregate)
             }
@@ -214,7 +215,11 @@ impl ScoreOrder for f64 {
 }
 
 /// Calls `each` for the members all sources have, until it answers false. The smallest source comes first.
-fn intersect(sources: &[(Source<'_>, f64)], aggregate: Aggregate, mut each: impl FnMut(&[u8], f64) -> bool) {
+fn intersect(
+    sources: &[(CombineInput<'_>, f64)],
+    aggregate: Aggregate,
+    mut each: impl FnMut(&[u8], f64) -> bool,
+) {
     let Some(((first, weight), others)) = sources.split_first() else { return };
     first.visit(|member, score| {
         let mut total = zero_if_nan(aggregate.part(*weight, score));
@@ -227,7 +232,7 @@ fn intersect(sources: &[(Source<'_>, f64)], aggregate: Aggregate, mut each: impl
     });
 }
 
-fn union(sources: &[(Source<'_>, f64)], aggregate: Aggregate) -> Vec<(Vec<u8>, f64)> {
+fn union(sources: &[(CombineInput<'_>, f64)], aggregate: Aggregate) -> Vec<(Vec<u8>, f64)> {
     let longest = sources.iter().map(|(source, _)| source.len()).max().unwrap_or(0);
     let mut totals: HashMap<Vec<u8>, f64, foldhash::quality::RandomState> =
         HashMap::with_capacity_and_hasher(longest, Default::default());
@@ -244,7 +249,7 @@ fn union(sources: &[(Source<'_>, f64)], aggregate: Aggregate) -> Vec<(Vec<u8>, f
     totals.into_iter().collect()
 }
 
-fn difference(sources: &[(Source<'_>, f64)]) -> Vec<(Vec<u8>, f64)> {
+fn difference(sources: &[(CombineInput<'_>, f64)]) -> Vec<(Vec<u8>, f64)> {
     let mut left = Vec::new();
     let Some(((first, _), others)) = sources.split_first() else { return left };
     first.visit(|member, score| {
@@ -256,8 +261,14 @@ fn difference(sources: &[(Source<'_>, f64)]) -> Vec<(Vec<u8>, f64)> {
     left
 }
 
-fn answer(how: How, command: &str, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let query = Query::parse(how, Combination::Answers, command, ctx, args.cursor(1))?;
+fn answer(
+    how: CombineOp,
+    command: &str,
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
+    let query = CombineArgs::parse(how, CombineOutput::Answers, command, ctx, args.cursor(1))?;
     let result = query.run(ctx);
     open_members(reply, result.len(), query.scores);
     for (member, score) in &result {
@@ -267,13 +278,13 @@ fn answer(how: How, command: &str, ctx: &mut Context<'_>, args: &Args<'_>, reply
 }
 
 fn answer_store(
-    how: How,
+    how: CombineOp,
     command: &'static str,
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-) -> Done {
-    let query = Query::parse(how, Combination::Stores, command, ctx, args.cursor(2))?;
+) -> HandlerResult {
+    let query = CombineArgs::parse(how, CombineOutput::Stores, command, ctx, args.cursor(2))?;
     let limits = &ctx.settings.encoding;
     let members = query.run(ctx);
     let longest = members.iter().map(|(member, _)| member.len()).max().unwrap_or(0);
@@ -300,38 +311,39 @@ fn answer_store(
 }
 
 /// ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]
-pub fn zunion(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(How::Union, "zunion", ctx, args, reply)
+pub fn zunion(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(CombineOp::Union, "zunion", ctx, args, reply)
 }
 
 /// ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]
-pub fn zinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(How::Inter, "zinter", ctx, args, reply)
+pub fn zinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(CombineOp::Inter, "zinter", ctx, args, reply)
 }
 
 /// ZDIFF numkeys key [key ...] [WITHSCORES]
-pub fn zdiff(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(How::Diff, "zdiff", ctx, args, reply)
+pub fn zdiff(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(CombineOp::Diff, "zdiff", ctx, args, reply)
 }
 
 /// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]
-pub fn zunionstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer_store(How::Union, "zunionstore", ctx, args, reply)
+pub fn zunionstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer_store(CombineOp::Union, "zunionstore", ctx, args, reply)
 }
 
 /// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]
-pub fn zinterstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer_store(How::Inter, "zinterstore", ctx, args, reply)
+pub fn zinterstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer_store(CombineOp::Inter, "zinterstore", ctx, args, reply)
 }
 
 /// ZDIFFSTORE destination numkeys key [key ...]
-pub fn zdiffstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer_store(How::Diff, "zdiffstore", ctx, args, reply)
+pub fn zdiffstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer_store(CombineOp::Diff, "zdiffstore", ctx, args, reply)
 }
 
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit]
-pub fn zintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let query = Query::parse(How::Inter, Combination::Counts, "zintercard", ctx, args.cursor(1))?;
+pub fn zintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let query =
+        CombineArgs::parse(CombineOp::Inter, CombineOutput::Counts, "zintercard", ctx, args.cursor(1))?;
     let mut sources = query.sources(ctx);
     sources.sort_by_key(|(source, _)| source.len());
     let mut found = 0usize;

@@ -9,7 +9,7 @@ mod range;
 mod read;
 mod remove;
 
-pub(crate) use add::{Options as AddOptions, add_scored};
+pub(crate) use add::{ZaddOptions as AddOptions, add_scored};
 pub use add::{zadd, zincrby};
 pub(crate) use bounds::lex_range;
 pub use combine::{zdiff, zdiffstore, zinter, zintercard, zinterstore, zunion, zunionstore};
@@ -23,12 +23,10 @@ pub use remove::{zrem, zremrangebylex, zremrangebyrank, zremrangebyscore};
 
 use super::members::bulk;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::HandlerResult;
 use redoubt_resp::{DoubleBuffer, Reply};
 use redoubt_store::packed::PackedValue;
 use redoubt_store::{Class, Key, SortedSet, Value};
-
-type Done = Result<(), CommandError>;
 
 /// Removes a key whose last member went.
 fn drop_empty(ctx: &mut Context<'_>, key: &Key<'_>) {

@@ -1,6 +1,6 @@
 //! ZMOVE, BZMOVE and ZMOVEMEMBER: members that go to another sorted set with their scores.
 
-use super::{Done, bounds, drop_empty, log_added};
+use super::{HandlerResult, bounds, drop_empty, log_added};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -10,7 +10,7 @@ use redoubt_resp::Reply;
 use redoubt_store::types::sorted_set::ScoreRange;
 use redoubt_store::{Class, Key, SortedSet};
 
-/// Which members go.
+/// The members to move to another sorted set.
 enum Selection {
     Lowest,
     Highest,
@@ -113,7 +113,7 @@ fn select(
 }
 
 /// ZMOVE source destination MIN | MAX | BYSCORE min max [COUNT count]. <https://redis.io/docs/latest/commands/zmove/>
-pub fn zmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut words = args.cursor(3);
     let selection = if words.token("byscore") {
         Selection::Scores(bounds::score_range(words.word()?, words.word()?)?)
@@ -128,7 +128,7 @@ pub fn zmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// BZMOVE source destination MIN | MAX timeout [COUNT count]. <https://redis.io/docs/latest/commands/bzmove/>
-pub fn bzmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn bzmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut words = args.cursor(3);
     let selection = Selection::end(&mut words)?;
     let deadline = blocking::deadline(words.word()?, ctx.now_ms())?;
@@ -146,7 +146,7 @@ pub fn bzmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 
 /// ZMOVEMEMBER source destination [NX | XX] MEMBERS nummembers member [member ...].
 /// <https://redis.io/docs/latest/commands/zmovemember/>
-pub fn zmovemember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zmovemember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut words = args.cursor(3);
     // The condition: the member is in the destination, or is not.
     let wanted = if words.token("nx") {

@@ -1,6 +1,6 @@
 //! ZPOPMIN, ZPOPMAX, ZMPOP and their blocking forms.
 
-use super::{Done, drop_empty};
+use super::{HandlerResult, drop_empty};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -10,27 +10,27 @@ use crate::families::multi_pop::MultiPop;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key};
 
-/// Which end members are taken from.
+/// The end of a sorted set from which members are popped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum PopEnd {
     Min,
     Max,
 }
 
-impl End {
+impl PopEnd {
     fn command(self) -> &'static str {
         match self {
-            End::Min => "zpopmin",
-            End::Max => "zpopmax",
+            PopEnd::Min => "zpopmin",
+            PopEnd::Max => "zpopmax",
         }
     }
 
     /// Reads `MIN` or `MAX`.
-    fn parse(word: &[u8]) -> Result<End, CommandError> {
+    fn parse(word: &[u8]) -> Result<PopEnd, CommandError> {
         if word.eq_ignore_ascii_case(b"min") {
-            Ok(End::Min)
+            Ok(PopEnd::Min)
         } else if word.eq_ignore_ascii_case(b"max") {
-            Ok(End::Max)
+            Ok(PopEnd::Max)
         } else {
             Err(CommandError::Syntax)
         }
@@ -41,11 +41,11 @@ impl End {
 fn take(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
-    end: End,
+    end: PopEnd,
     count: usize,
 ) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
     let Some(set) = ctx.sorted_set_mut(key)? else { return Ok(Vec::new()) };
-    let popped: Vec<_> = std::iter::from_fn(|| set.pop(end == End::Max)).take(count).collect();
+    let popped: Vec<_> = std::iter::from_fn(|| set.pop(end == PopEnd::Max)).take(count).collect();
     if !popped.is_empty() {
         ctx.txn.changed_times(key, Class::SortedSet, end.command(), popped.len());
         drop_empty(ctx, key);
@@ -54,16 +54,16 @@ fn take(
 }
 
 /// ZPOPMIN key [count]
-pub fn zpopmin(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    pop(End::Min, ctx, args, reply)
+pub fn zpopmin(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    pop(PopEnd::Min, ctx, args, reply)
 }
 
 /// ZPOPMAX key [count]
-pub fn zpopmax(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    pop(End::Max, ctx, args, reply)
+pub fn zpopmax(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    pop(PopEnd::Max, ctx, args, reply)
 }
 
-fn pop(end: End, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+fn pop(end: PopEnd, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     if args.len() > 3 {
         return Err(CommandError::Syntax);
     }
@@ -95,7 +95,7 @@ fn first_filled<'k>(ctx: &mut Context<'_>, words: &[&'k [u8]]) -> Result<Option<
     Ok(None)
 }
 
-impl MultiPop<'_, End> {
+impl MultiPop<'_, PopEnd> {
     /// Pops from the first key that has members; false if none has.
     fn run(&self, ctx: &mut Context<'_>, reply: &mut Reply<'_>) -> Result<bool, CommandError> {
         let Some(key) = first_filled(ctx, self.keys)? else { return Ok(false) };
@@ -116,8 +116,8 @@ impl MultiPop<'_, End> {
 }
 
 /// ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]
-pub fn zmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let multi = MultiPop::parse(args.cursor(1), End::parse)?;
+pub fn zmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let multi = MultiPop::parse(args.cursor(1), PopEnd::parse)?;
     if !multi.run(ctx, reply)? {
         reply.null_array();
     }
@@ -125,9 +125,9 @@ pub fn zmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count]
-pub fn bzmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn bzmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let deadline = blocking::deadline(args.get(1), ctx.now_ms())?;
-    let multi = MultiPop::parse(args.cursor(2), End::parse)?;
+    let multi = MultiPop::parse(args.cursor(2), PopEnd::parse)?;
     if !multi.run(ctx, reply)? && !blocking::park(ctx, deadline) {
         reply.null_array();
     }
@@ -135,16 +135,16 @@ pub fn bzmpop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 }
 
 /// BZPOPMIN key [key ...] timeout
-pub fn bzpopmin(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    blocking_pop(End::Min, ctx, args, reply)
+pub fn bzpopmin(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    blocking_pop(PopEnd::Min, ctx, args, reply)
 }
 
 /// BZPOPMAX key [key ...] timeout
-pub fn bzpopmax(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    blocking_pop(End::Max, ctx, args, reply)
+pub fn bzpopmax(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    blocking_pop(PopEnd::Max, ctx, args, reply)
 }
 
-fn blocking_pop(end: End, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+fn blocking_pop(end: PopEnd, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let last = args.len() - 1;
     let deadline = blocking::deadline(args.get(last), ctx.now_ms())?;
     let Some(key) = first_filled(ctx, &args.words()[1..last])? else {

@@ -1,6 +1,6 @@
 //! ZRANGE, its older forms, and ZRANGESTORE.
 
-use super::{Done, bounds, open_members, store, write_member};
+use super::{HandlerResult, bounds, open_members, store, write_member};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -10,25 +10,25 @@ use redoubt_store::types::sorted_set::{LexRange, ScoreRange};
 use std::ops::Range;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum RangeBy {
     Rank,
     Score,
     Lex,
 }
 
-/// What a command fixes; the rest is read from its options.
+/// The options that a ZRANGE variant implies; the rest are parsed from its arguments.
 #[derive(Clone, Copy)]
-struct Form {
+struct RangeVariant {
     /// `None`: BYSCORE and BYLEX say.
-    by: Option<By>,
+    by: Option<RangeBy>,
     /// `None`: REV says.
     reverse: Option<bool>,
     /// ZRANGESTORE takes no WITHSCORES.
     stores: bool,
 }
 
-/// A parsed range: what, which way, and which part.
-struct Query<'a> {
+/// Parsed arguments of ZRANGE: bounds, direction and limit.
+struct RangeQuery<'a> {
     bound: Bound<'a>,
     reverse: bool,
     scores: bool,
@@ -44,9 +44,9 @@ enum Bound<'a> {
     Lex(LexRange<'a>),
 }
 
-impl<'a> Query<'a> {
+impl<'a> RangeQuery<'a> {
     /// Reads `start stop [options]`.
-    fn parse(mut words: Cursor<'a>, form: Form) -> Result<Query<'a>, CommandError> {
+    fn parse(mut words: Cursor<'a>, form: RangeVariant) -> Result<RangeQuery<'a>, CommandError> {
         let (start, stop) = (words.word()?, words.word()?);
         let (mut by, mut reverse) = (form.by, form.reverse);
         let (mut scores, mut offset, mut limit) = (false, 0, -1);
@@ -58,20 +58,20 @@ impl<'a> Query<'a> {
             } else if reverse.is_none() && words.token("rev") {
                 reverse = Some(true);
             } else if by.is_none() && words.token("bylex") {
-                by = Some(By::Lex);
+                by = Some(RangeBy::Lex);
             } else if by.is_none() && words.token("byscore") {
-                by = Some(By::Score);
+                by = Some(RangeBy::Score);
             } else {
                 return Err(CommandError::Syntax);
             }
         }
-        let (by, reverse) = (by.unwrap_or(By::Rank), reverse.unwrap_or(false));
-        if limit != -1 && by == By::Rank {
+        let (by, reverse) = (by.unwrap_or(RangeBy::Rank), reverse.unwrap_or(false));
+        if limit != -1 && by == RangeBy::Rank {
             return Err(CommandError::text(
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        if scores && by == By::Lex {
+        if scores && by == RangeBy::Lex {
             return Err(CommandError::text(
                 "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
             ));
@@ -79,12 +79,12 @@ impl<'a> Query<'a> {
         // Reversed ranges are spelled with their upper end first.
         let (min, max) = if reverse { (stop, start) } else { (start, stop) };
         let bound = match by {
-            By::Rank => Bound::Rank(bounds::positions(start, stop)?),
-            By::Score => Bound::Score(bounds::score_range(min, max)?),
-            By::Lex => Bound::Lex(bounds::lex_range(min, max)?),
+            RangeBy::Rank => Bound::Rank(bounds::positions(start, stop)?),
+            RangeBy::Score => Bound::Score(bounds::score_range(min, max)?),
+            RangeBy::Lex => Bound::Lex(bounds::lex_range(min, max)?),
         };
-        let (offset, limit) = if by == By::Rank { (0, -1) } else { (offset, limit) };
-        Ok(Query { bound, reverse, scores, offset, limit })
+        let (offset, limit) = if by == RangeBy::Rank { (0, -1) } else { (offset, limit) };
+        Ok(RangeQuery { bound, reverse, scores, offset, limit })
     }
 
     /// Ranks of the members asked for.
@@ -107,8 +107,13 @@ impl<'a> Query<'a> {
     }
 }
 
-fn answer(form: Form, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let query = Query::parse(args.cursor(2), form)?;
+fn answer(
+    form: RangeVariant,
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
+    let query = RangeQuery::parse(args.cursor(2), form)?;
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.sorted_set(&key)? else {
         reply.array(0);
@@ -122,43 +127,43 @@ fn answer(form: Form, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     Ok(())
 }
 
-const fn form(by: Option<By>, reverse: Option<bool>) -> Form {
-    Form { by, reverse, stores: false }
+const fn form(by: Option<RangeBy>, reverse: Option<bool>) -> RangeVariant {
+    RangeVariant { by, reverse, stores: false }
 }
 
 /// ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
-pub fn zrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     answer(form(None, None), ctx, args, reply)
 }
 
 /// ZREVRANGE key start stop [WITHSCORES]
-pub fn zrevrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(form(Some(By::Rank), Some(true)), ctx, args, reply)
+pub fn zrevrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(form(Some(RangeBy::Rank), Some(true)), ctx, args, reply)
 }
 
 /// ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]
-pub fn zrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(form(Some(By::Score), Some(false)), ctx, args, reply)
+pub fn zrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(form(Some(RangeBy::Score), Some(false)), ctx, args, reply)
 }
 
 /// ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]
-pub fn zrevrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(form(Some(By::Score), Some(true)), ctx, args, reply)
+pub fn zrevrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(form(Some(RangeBy::Score), Some(true)), ctx, args, reply)
 }
 
 /// ZRANGEBYLEX key min max [LIMIT offset count]
-pub fn zrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(form(Some(By::Lex), Some(false)), ctx, args, reply)
+pub fn zrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(form(Some(RangeBy::Lex), Some(false)), ctx, args, reply)
 }
 
 /// ZREVRANGEBYLEX key max min [LIMIT offset count]
-pub fn zrevrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    answer(form(Some(By::Lex), Some(true)), ctx, args, reply)
+pub fn zrevrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    answer(form(Some(RangeBy::Lex), Some(true)), ctx, args, reply)
 }
 
 /// ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]
-pub fn zrangestore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
-    let query = Query::parse(args.cursor(3), Form { by: None, reverse: None, stores: true })?;
+pub fn zrangestore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let query = RangeQuery::parse(args.cursor(3), RangeVariant { by: None, reverse: None, stores: true })?;
     let (destination, source) = (ctx.key(args.get(1)), ctx.key(args.get(2)));
     let limits = &ctx.settings.encoding;
     let mut result = SortedSet::new();

@@ -1,16 +1,16 @@
 //! Scores, ranks, counts, random members and ZSCAN.
 
-use super::{Done, bounds, open_members, write_member};
+use super::{HandlerResult, bounds, open_members, write_member};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::members::{Repeats, bulk, random_count, sample};
-use crate::families::scan::{self, Beside, ScanOptions};
+use crate::families::members::{RepeatLimit, bulk, random_count, sample};
+use crate::families::scan::{self, ExtraScanOption, ScanOptions};
 use redoubt_resp::{DoubleBuffer, Reply};
 use redoubt_store::{Key, SortedSet};
 
 /// ZCARD key
-pub fn zcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let len = ctx.sorted_set(&key)?.map_or(0, SortedSet::len);
     reply.int(len as i64);
@@ -18,7 +18,7 @@ pub fn zcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> D
 }
 
 /// ZSCORE key member
-pub fn zscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let score = ctx.sorted_set(&key)?.and_then(|set| set.score(args.get(2)));
     write_score(reply, score);
@@ -33,7 +33,7 @@ fn write_score(reply: &mut Reply<'_>, score: Option<f64>) {
 }
 
 /// ZMSCORE key member [member ...]
-pub fn zmscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zmscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let set = ctx.sorted_set(&key)?;
     reply.array(args.rest(2).len());
@@ -44,12 +44,12 @@ pub fn zmscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 }
 
 /// ZRANK key member [WITHSCORE]
-pub fn zrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     rank(ctx, args, "zrank", false, reply)
 }
 
 /// ZREVRANK key member [WITHSCORE]
-pub fn zrevrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zrevrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     rank(ctx, args, "zrevrank", true, reply)
 }
 
@@ -59,7 +59,7 @@ fn rank(
     name: &'static str,
     reverse: bool,
     reply: &mut Reply<'_>,
-) -> Done {
+) -> HandlerResult {
     if args.len() > 4 {
         return Err(CommandError::WrongArity(name.into()));
     }
@@ -90,7 +90,7 @@ fn rank(
 }
 
 /// ZCOUNT key min max
-pub fn zcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let range = bounds::score_range(args.get(2), args.get(3))?;
     let key = ctx.key(args.get(1));
     let count = ctx.sorted_set(&key)?.map_or(0, |set| set.score_ranks(&range).len());
@@ -99,7 +99,7 @@ pub fn zcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 }
 
 /// ZLEXCOUNT key min max
-pub fn zlexcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zlexcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let range = bounds::lex_range(args.get(2), args.get(3))?;
     let key = ctx.key(args.get(1));
     let count = ctx.sorted_set(&key)?.map_or(0, |set| set.lex_ranks(&range).len());
@@ -108,7 +108,7 @@ pub fn zlexcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
 }
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
-pub fn zrandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zrandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     if args.len() == 2 {
         return one_random(ctx, args, reply);
     }
@@ -141,7 +141,7 @@ pub fn zrandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     Ok(())
 }
 
-fn one_random(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+fn one_random(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let Some(len) = ctx.sorted_set(&key)?.map(SortedSet::len) else {
         reply.null();
@@ -161,10 +161,10 @@ fn repeat_random(
     len: usize,
     (count, scores): (u64, bool),
     reply: &mut Reply<'_>,
-) -> Done {
+) -> HandlerResult {
     // The draws borrow the generator while the set is borrowed from the transaction.
     let mut rng = ctx.rng.fork();
-    let repeats = Repeats::new(ctx.settings, count, reply)?;
+    let repeats = RepeatLimit::new(ctx.settings, count, reply)?;
     let Some(set) = ctx.sorted_set_view(key)? else { return Ok(()) };
     open_members(reply, count as usize, scores);
     for _ in 0..count {
@@ -179,14 +179,14 @@ fn repeat_random(
 }
 
 /// ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]
-pub fn zscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (tag, cursor) = scan::CursorTag::resume(ctx, scan::cursor(args.get(2))?);
     let key = ctx.key(args.get(1));
     let Some(set) = ctx.sorted_set(&key)? else {
         scan::empty(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args.cursor(3), Beside::NoScores)?;
+    let options = ScanOptions::parse(args.cursor(3), ExtraScanOption::NoScores)?;
     let mut found: Vec<(Vec<u8>, f64)> = Vec::new();
     let mut buffer = itoa::Buffer::new();
     let next = set.scan(cursor, options.count, |member, score| {

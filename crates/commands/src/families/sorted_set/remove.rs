@@ -1,6 +1,6 @@
 //! ZREM and the removals by range.
 
-use super::{Done, bounds, drop_empty};
+use super::{HandlerResult, bounds, drop_empty};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -9,7 +9,7 @@ use redoubt_store::{Class, SortedSet};
 use std::ops::Range;
 
 /// ZREM key member [member ...]
-pub fn zrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     remove(ctx, args, "zrem", reply, |set| {
         args.rest(2).iter().filter(|member| set.remove(member).is_some()).count()
     })
@@ -21,7 +21,7 @@ fn remove(
     event: &'static str,
     reply: &mut Reply<'_>,
     take_out: impl FnOnce(&mut SortedSet) -> usize,
-) -> Done {
+) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let removed = ctx.sorted_set_mut(&key)?.map_or(0, take_out);
     if removed > 0 {
@@ -46,19 +46,19 @@ fn remove_range(
 }
 
 /// ZREMRANGEBYRANK key start stop
-pub fn zremrangebyrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zremrangebyrank(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let positions = bounds::positions(args.get(2), args.get(3))?;
     remove_range(ctx, args, "zremrangebyrank", reply, |set| bounds::ranks(positions, set.len()))
 }
 
 /// ZREMRANGEBYSCORE key min max
-pub fn zremrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zremrangebyscore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let range = bounds::score_range(args.get(2), args.get(3))?;
     remove_range(ctx, args, "zremrangebyscore", reply, |set| set.score_ranks(&range))
 }
 
 /// ZREMRANGEBYLEX key min max
-pub fn zremrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Done {
+pub fn zremrangebylex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let range = bounds::lex_range(args.get(2), args.get(3))?;
     remove_range(ctx, args, "zremrangebylex", reply, |set| set.lex_ranks(&range))
 }

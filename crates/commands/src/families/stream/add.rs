@@ -2,9 +2,9 @@
 
 use super::delete::{log_deleted, log_references};
 use super::id::{IdText, NewId, parse_new};
-use super::idempotence::Message;
+use super::idempotence::IdempotencyKey;
 use super::options::TrimOptions;
-use super::{Outcome, write_id};
+use super::{HandlerResult, write_id};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -18,14 +18,14 @@ const NOT_ABOVE: CommandError =
 
 /// XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer message] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id
 /// field value [field value ...]
-pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut words = args.cursor(2);
     let mut make = true;
     let (mut options, mut message) = (TrimOptions::default(), None);
     let new_id = loop {
         if words.token("nomkstream") {
             make = false;
-        } else if let Some(given) = Message::take(&mut words)? {
+        } else if let Some(given) = IdempotencyKey::take(&mut words)? {
             if message.replace(given).is_some() {
                 return Err(CommandError::text("ERR syntax error, IDMP/IDMPAUTO specified multiple times"));
             }
@@ -116,7 +116,7 @@ fn choose(new_id: NewId, last: StreamId, now_ms: i64) -> Result<StreamId, Comman
     id.filter(|id| *id > last).ok_or(NOT_ABOVE)
 }
 
-/// What trimming did, for the log.
+/// The result of a trim, for the replication log.
 #[derive(Default)]
 struct Trimmed {
     count: u64,
@@ -146,7 +146,7 @@ impl Trimmed {
     }
 
     /// Logs the rest in words that redis 7.0 knows: entries that went out of the middle, and references.
-    fn log_gone(&self, ctx: &mut Context<'_>, key: &Key<'_>) -> Outcome {
+    fn log_gone(&self, ctx: &mut Context<'_>, key: &Key<'_>) -> HandlerResult {
         log_references(ctx, key, &self.gone.references)?;
         log_deleted(ctx, key, &self.gone.entries);
         Ok(())
@@ -159,7 +159,7 @@ fn log_add(
     id: StreamId,
     pairs: &[&[u8]],
     trimmed: &Trimmed,
-) -> Outcome {
+) -> HandlerResult {
     if !ctx.txn.effects.is_enabled() {
         return Ok(());
     }
@@ -174,7 +174,7 @@ fn log_add(
 }
 
 /// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]
-pub(crate) fn xtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xtrim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let mut words = args.cursor(2);
     let mut options = TrimOptions::default();
     while !words.is_done() {

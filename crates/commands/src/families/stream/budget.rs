@@ -2,7 +2,7 @@
 
 use redoubt_store::types::stream::Entry;
 
-/// Entries and bytes that the reply may still hold.
+/// Limits on the entries and bytes that the reply to a stream read may still hold.
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     /// Entries of the stream at hand, and of all streams together.
@@ -20,7 +20,7 @@ impl Budget {
         Budget { of_stream: 0, of_all: entries.unwrap_or(usize::MAX), bytes, is_first: true }
     }
 
-    /// Goes on with another stream, of which so many may be answered; 0 is no limit.
+    /// Starts the next stream, with a limit of `count` entries; 0 is no limit.
     pub(super) fn begin_stream(&mut self, count: u64) {
         self.of_stream = if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) };
     }

@@ -3,7 +3,7 @@
 use super::consume::{created_consumer, log_position};
 use super::id::{self, IdText, parse_start};
 use super::log_claim;
-use super::{Outcome, no_group, write_entry, write_id};
+use super::{HandlerResult, no_group, write_entry, write_id};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -12,10 +12,10 @@ use redoubt_resp::Reply;
 use redoubt_store::types::stream::{ConsumerId, Group, Pending};
 use redoubt_store::{Key, Stream, StreamId};
 
-/// How claimed entries are noted.
+/// Options of XCLAIM and XAUTOCLAIM.
 #[derive(Default)]
-struct Options {
-    /// When they were delivered, Unix milliseconds.
+struct ClaimOptions {
+    /// The delivery time to record, Unix milliseconds.
     time_ms: Option<i64>,
     deliveries: Option<u64>,
     force: bool,
@@ -23,9 +23,9 @@ struct Options {
     last_id: Option<StreamId>,
 }
 
-impl Options {
-    fn parse(mut words: Cursor<'_>, now_ms: i64) -> Result<Options, CommandError> {
-        let mut options = Options::default();
+impl ClaimOptions {
+    fn parse(mut words: Cursor<'_>, now_ms: i64) -> Result<ClaimOptions, CommandError> {
+        let mut options = ClaimOptions::default();
         let int = |words: &mut Cursor<'_>, error: &'static str| {
             parse_i64(words.word()?).ok_or(CommandError::text(error))
         };
@@ -64,7 +64,7 @@ fn idle_min(word: &[u8], error: &'static str) -> Result<i64, CommandError> {
 }
 
 /// The stream and the group of arguments 1 and 2, which must exist.
-fn check_group(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>) -> Outcome {
+fn check_group(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>) -> HandlerResult {
     match ctx.stream_view(key)?.and_then(|stream| stream.group(args.get(2))) {
         Some(_) => Ok(()),
         None => Err(no_group(args.get(1), args.get(2))),
@@ -91,10 +91,10 @@ fn consumer(
     Ok(Some(consumer))
 }
 
-/// What became of an entry that was to be claimed.
+/// The result of trying to claim one entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Claim {
-    /// It stays with whom it is.
+enum ClaimOutcome {
+    /// The entry stays with its owner.
     No,
     Yes,
     /// The stream has it no more, and neither has the group.
@@ -107,22 +107,24 @@ fn claim(
     group: &[u8],
     id: StreamId,
     to: Option<ConsumerId>,
-    options: &Options,
+    options: &ClaimOptions,
     limits: (i64, i64),
-) -> Claim {
+) -> ClaimOutcome {
     let (idle_min_ms, now_ms) = limits;
     let exists = stream.contains(id);
-    let Some(group) = stream.group_mut(group) else { return Claim::No };
+    let Some(group) = stream.group_mut(group) else { return ClaimOutcome::No };
     let pending = group.pending_at(id).copied();
     if !exists {
         group.acknowledge(id);
-        return if pending.is_some() { Claim::Deleted } else { Claim::No };
+        return if pending.is_some() { ClaimOutcome::Deleted } else { ClaimOutcome::No };
     }
     let before = match pending {
-        Some(pending) if idle_min_ms > 0 && now_ms - pending.delivered_ms < idle_min_ms => return Claim::No,
+        Some(pending) if idle_min_ms > 0 && now_ms - pending.delivered_ms < idle_min_ms => {
+            return ClaimOutcome::No;
+        }
         Some(pending) => pending,
         None if options.force => Pending::new(now_ms),
-        None => return Claim::No,
+        None => return ClaimOutcome::No,
     };
     let again = if options.just_id { before.deliveries } else { before.once_more() };
     let mut after = before;
@@ -135,15 +137,15 @@ fn claim(
         }
         None => group.release_at(id, after),
     }
-    Claim::Yes
+    ClaimOutcome::Yes
 }
 
 /// Logs what became of an entry.
-fn log(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>, id: StreamId, claim: Claim) {
+fn log(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>, id: StreamId, claim: ClaimOutcome) {
     match claim {
-        Claim::No => return,
-        Claim::Yes => log_claim(ctx, key, args.get(2), args.get(3), id),
-        Claim::Deleted => ctx.txn.effect(&[b"XACK", key.bytes, args.get(2), &IdText::new(id)]),
+        ClaimOutcome::No => return,
+        ClaimOutcome::Yes => log_claim(ctx, key, args.get(2), args.get(3), id),
+        ClaimOutcome::Deleted => ctx.txn.effect(&[b"XACK", key.bytes, args.get(2), &IdText::new(id)]),
     }
     ctx.txn.counters.dirty += 1;
 }
@@ -157,14 +159,14 @@ fn write_claimed(reply: &mut Reply<'_>, stream: &Stream, id: StreamId, just_id: 
 
 /// XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count]
 /// [FORCE] [JUSTID] [LASTID lastid]
-pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     ctx.txn.get(&key);
     check_group(ctx, args, &key)?;
     let idle_min_ms = idle_min(args.get(4), "ERR Invalid min-idle-time argument for XCLAIM")?;
     let ids: Vec<StreamId> = args.rest(5).iter().map_while(|word| id::parse(word, 0).ok()).collect();
     let now_ms = ctx.now_ms();
-    let options = Options::parse(args.cursor(5 + ids.len()), now_ms)?;
+    let options = ClaimOptions::parse(args.cursor(5 + ids.len()), now_ms)?;
     let moved = match stream_of(ctx, &key)?.group_mut(args.get(2)) {
         Some(group) if options.last_id.is_some_and(|id| id > group.last_id()) => {
             group.set_last_id(options.last_id.unwrap_or_default());
@@ -180,7 +182,7 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     for id in ids {
         let stream = stream_of(ctx, &key)?;
         let outcome = claim(stream, args.get(2), id, consumer, &options, (idle_min_ms, now_ms));
-        if outcome == Claim::Yes {
+        if outcome == ClaimOutcome::Yes {
             claimed += 1;
             write_claimed(reply, stream, id, options.just_id);
         }
@@ -195,7 +197,7 @@ pub(crate) fn xclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]
-pub(crate) fn xautoclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xautoclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     /// Pending entries looked at for each one to be claimed.
     const ATTEMPTS: usize = 10;
     let key = ctx.key(args.get(1));
@@ -207,7 +209,7 @@ pub(crate) fn xautoclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Rep
     check_group(ctx, args, &key)?;
     let consumer = consumer(ctx, args, &key)?;
     let now_ms = ctx.now_ms();
-    let options = Options { just_id, ..Options::default() };
+    let options = ClaimOptions { just_id, ..ClaimOptions::default() };
     let (mut next, mut attempts, mut left) = (Some(start), count.saturating_mul(ATTEMPTS), count);
     let (mut claimed, mut deleted) = (Vec::new(), Vec::new());
     while let Some(from) = next {
@@ -217,11 +219,11 @@ pub(crate) fn xautoclaim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Rep
         let Some(id) = found.filter(|_| attempts > 0 && left > 0) else { break };
         attempts -= 1;
         let outcome = claim(stream, args.get(2), id, consumer, &options, (idle_min_ms, now_ms));
-        left -= usize::from(outcome != Claim::No);
+        left -= usize::from(outcome != ClaimOutcome::No);
         match outcome {
-            Claim::Yes => claimed.push(id),
-            Claim::Deleted => deleted.push(id),
-            Claim::No => {}
+            ClaimOutcome::Yes => claimed.push(id),
+            ClaimOutcome::Deleted => deleted.push(id),
+            ClaimOutcome::No => {}
         }
         log(ctx, args, &key, id, outcome);
         next = id.next();

@@ -4,7 +4,7 @@ use super::budget::Budget;
 use super::id::{self, IdText};
 use super::read::write_entries;
 use super::reclaim::{Reclaimed, next_idle_ms, reclaim};
-use super::{Outcome, log_claim, no_group, noted, write_entry, write_fields, write_id};
+use super::{HandlerResult, log_claim, no_group, noted, write_entry, write_fields, write_id};
 use crate::args::{Args, Cursor};
 use crate::context::{Context, Deadline};
 use crate::error::CommandError;
@@ -12,8 +12,8 @@ use crate::families::blocking;
 use redoubt_resp::Reply;
 use redoubt_store::{Key, Stream, StreamId};
 
-/// What a call asks for.
-struct Request<'a> {
+/// Parsed arguments of XREAD and XREADGROUP.
+struct XreadArgs<'a> {
     /// Group and consumer of XREADGROUP.
     group: Option<(&'a [u8], &'a [u8])>,
     /// Most entries of each stream; 0 is no limit.
@@ -29,9 +29,9 @@ struct Request<'a> {
     ids: &'a [&'a [u8]],
 }
 
-/// From where on a stream is read.
+/// The position from which a stream is read.
 #[derive(Clone, Copy)]
-enum From {
+enum ReadStart {
     /// Entries above this id.
     Above(StreamId),
     /// Entries that the group has not delivered.
@@ -41,22 +41,22 @@ enum From {
 }
 
 /// XREAD [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
-pub(crate) fn xread(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let request = Request::parse(ctx, args, false)?;
+pub(crate) fn xread(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let request = XreadArgs::parse(ctx, args, false)?;
     request.run(ctx, args, reply)
 }
 
 /// XREADGROUP GROUP group consumer [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK milliseconds]
 /// [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]
-pub(crate) fn xreadgroup(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let request = Request::parse(ctx, args, true)?;
+pub(crate) fn xreadgroup(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let request = XreadArgs::parse(ctx, args, true)?;
     request.run(ctx, args, reply)
 }
 
-impl<'a> Request<'a> {
-    fn parse(ctx: &Context<'_>, args: &Args<'a>, for_group: bool) -> Result<Request<'a>, CommandError> {
+impl<'a> XreadArgs<'a> {
+    fn parse(ctx: &Context<'_>, args: &Args<'a>, for_group: bool) -> Result<XreadArgs<'a>, CommandError> {
         let mut words = args.cursor(1);
-        let mut request = Request {
+        let mut request = XreadArgs {
             group: None,
             count: 0,
             count_all: None,
@@ -76,7 +76,7 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    fn option(&mut self, ctx: &Context<'_>, words: &mut Cursor<'a>, for_group: bool) -> Outcome {
+    fn option(&mut self, ctx: &Context<'_>, words: &mut Cursor<'a>, for_group: bool) -> HandlerResult {
         let more = words.remaining() > 1;
         if more && words.token("block") {
             self.deadline = Some(blocking::deadline_ms(words.word()?, ctx.now_ms())?);
@@ -120,8 +120,8 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    fn run(&self, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-        let mut from: smallvec::SmallVec<[From; 4]> = smallvec::SmallVec::new();
+    fn run(&self, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+        let mut from: smallvec::SmallVec<[ReadStart; 4]> = smallvec::SmallVec::new();
         for (key, word) in self.keys.iter().zip(self.ids) {
             from.push(self.from(ctx, key, word)?);
         }
@@ -134,9 +134,9 @@ impl<'a> Request<'a> {
                 break;
             }
             served += usize::from(match from {
-                From::Above(id) => self.read(ctx, &key, *id, &mut budget, reply)?,
-                From::New => self.read_new(ctx, &key, &mut budget, reply)?,
-                From::Pending(id) => self.read_pending(ctx, &key, *id, &mut budget, reply)?,
+                ReadStart::Above(id) => self.read(ctx, &key, *id, &mut budget, reply)?,
+                ReadStart::New => self.read_new(ctx, &key, &mut budget, reply)?,
+                ReadStart::Pending(id) => self.read_pending(ctx, &key, *id, &mut budget, reply)?,
             });
         }
         if served > 0 {
@@ -155,11 +155,11 @@ impl<'a> Request<'a> {
         Ok(())
     }
 
-    /// When a pending entry of one of the streams will have been idle for long enough.
-    fn next_idle_ms(&self, ctx: &mut Context<'_>, from: &[From]) -> Result<Option<i64>, CommandError> {
+    /// Returns the earliest time at which a pending entry of these streams becomes idle enough to claim.
+    fn next_idle_ms(&self, ctx: &mut Context<'_>, from: &[ReadStart]) -> Result<Option<i64>, CommandError> {
         let Some((idle_min_ms, (group, _))) = self.idle_min_ms.zip(self.group) else { return Ok(None) };
         let mut next: Option<i64> = None;
-        for (word, _) in self.keys.iter().zip(from).filter(|(_, from)| matches!(from, From::New)) {
+        for (word, _) in self.keys.iter().zip(from).filter(|(_, from)| matches!(from, ReadStart::New)) {
             let key = ctx.key(word);
             let of_stream = ctx.stream_mut(&key)?.and_then(|stream| next_idle_ms(stream, group, idle_min_ms));
             next = next.into_iter().chain(of_stream).min();
@@ -167,8 +167,8 @@ impl<'a> Request<'a> {
         Ok(next)
     }
 
-    /// Where reading begins in the stream at `key`.
-    fn from(&self, ctx: &mut Context<'_>, word: &[u8], id: &[u8]) -> Result<From, CommandError> {
+    /// Returns the position at which reading begins in the stream named `word`.
+    fn from(&self, ctx: &mut Context<'_>, word: &[u8], id: &[u8]) -> Result<ReadStart, CommandError> {
         let key = ctx.key(word);
         let stream = ctx.stream(&key)?;
         if let Some((group, _)) = self.group {
@@ -177,37 +177,37 @@ impl<'a> Request<'a> {
                 return Err(CommandError::owned(format!("{why} in XREADGROUP with GROUP option")));
             }
             return match id {
-                b">" => Ok(From::New),
+                b">" => Ok(ReadStart::New),
                 b"$" | b"+" => Err(meaningless(id)),
-                _ => Ok(From::Pending(id::parse(id, 0)?)),
+                _ => Ok(ReadStart::Pending(id::parse(id, 0)?)),
             };
         }
         match id {
-            b"$" => Ok(From::Above(stream.map_or(StreamId::MIN, |stream| stream.last_id()))),
+            b"$" => Ok(ReadStart::Above(stream.map_or(StreamId::MIN, |stream| stream.last_id()))),
             b"+" => {
                 let newest = stream.and_then(|stream| stream.rev_range(StreamId::MIN, StreamId::MAX).next());
                 let below = newest.and_then(|entry| entry.id.previous());
                 // Without an entry, the first one to come is the newest.
                 let last = stream.map_or(StreamId::MIN, |stream| stream.last_id());
-                Ok(From::Above(below.unwrap_or(last)))
+                Ok(ReadStart::Above(below.unwrap_or(last)))
             }
             b">" => Err(CommandError::text(
                 "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> \
                  option.",
             )),
-            _ => Ok(From::Above(id::parse(id, 0)?)),
+            _ => Ok(ReadStart::Above(id::parse(id, 0)?)),
         }
     }
 
     /// The call with ids in place of `$` and `+`, which mean what they meant when it was made.
-    fn concrete(&self, args: &Args<'_>, from: &[From]) -> Option<Vec<Box<[u8]>>> {
+    fn concrete(&self, args: &Args<'_>, from: &[ReadStart]) -> Option<Vec<Box<[u8]>>> {
         if self.group.is_some() {
             return None;
         }
         let first = args.len() - self.ids.len();
         let mut words: Vec<Box<[u8]>> = args.words().iter().map(|word| Box::from(*word)).collect();
         for (word, from) in words[first..].iter_mut().zip(from) {
-            if let From::Above(id) = from {
+            if let ReadStart::Above(id) = from {
                 *word = Box::from(&*IdText::new(*id));
             }
         }
@@ -416,7 +416,7 @@ fn log_delivery(
     group: &[u8],
     consumer: &[u8],
     ids: &[StreamId],
-) -> Outcome {
+) -> HandlerResult {
     if !ctx.txn.effects.is_enabled() {
         return Ok(());
     }

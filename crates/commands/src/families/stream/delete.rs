@@ -2,16 +2,16 @@
 
 use super::id::IdText;
 use super::options::references_and_ids;
-use super::{Outcome, id};
+use super::{HandlerResult, id};
 use crate::args::Args;
 use crate::context::Context;
 use redoubt_resp::Reply;
 use redoubt_store::types::stream::References;
 use redoubt_store::{Class, Key, Stream, StreamId};
 
-/// What became of an entry, as XDELEX and XACKDEL answer it.
+/// The result code of XDELEX and XACKDEL for one entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum DeleteOutcome {
     /// There was none, or nothing was pending.
     Missing = -1,
     Deleted = 1,
@@ -20,7 +20,7 @@ enum Fate {
 }
 
 /// XDEL key id [id ...]
-pub(crate) fn xdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let Some(stream) = ctx.stream_mut(&key)? else {
         reply.int(0);
@@ -51,7 +51,7 @@ pub(super) fn log_references(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
     references: &[(usize, StreamId)],
-) -> Outcome {
+) -> HandlerResult {
     if references.is_empty() || !ctx.txn.effects.is_enabled() {
         return Ok(());
     }
@@ -74,35 +74,35 @@ fn log_ids(ctx: &mut Context<'_>, head: &[&[u8]], ids: &[StreamId]) {
     ctx.txn.effect(&words);
 }
 
-/// What a call has done to a stream, for the log.
+/// The entries and references that a call deleted, for the replication log.
 #[derive(Default)]
-struct Done {
+struct StreamDeletions {
     deleted: Vec<StreamId>,
     references: Vec<(usize, StreamId)>,
 }
 
-impl Done {
+impl StreamDeletions {
     /// Deletes an entry as far as the references to it allow.
-    fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> Fate {
+    fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> DeleteOutcome {
         match references {
-            References::Acked if stream.is_needed(id) => return Fate::Needed,
+            References::Acked if stream.is_needed(id) => return DeleteOutcome::Needed,
             // References to an entry that is gone already go too.
             References::Delete => self.forget(stream, id),
             References::Acked | References::Keep => {}
         }
         if !stream.delete(id) {
-            return Fate::Missing;
+            return DeleteOutcome::Missing;
         }
         self.deleted.push(id);
-        Fate::Deleted
+        DeleteOutcome::Deleted
     }
 
     fn forget(&mut self, stream: &mut Stream, id: StreamId) {
         self.references.extend(stream.forget(id).into_iter().map(|group| (group, id)));
     }
 
-    /// Logs it in words that redis 7.0 knows.
-    fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>) -> Outcome {
+    /// Logs the deletions as commands that Redis 7.0 knows.
+    fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>) -> HandlerResult {
         log_references(ctx, key, &self.references)?;
         log_deleted(ctx, key, &self.deleted);
         Ok(())
@@ -110,15 +110,15 @@ impl Done {
 }
 
 /// XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
-pub(crate) fn xdelex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xdelex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (references, ids) = references_and_ids(args.cursor(2))?;
     let key = ctx.key(args.get(1));
     reply.array(ids.len());
     let Some(stream) = ctx.stream_mut(&key)? else {
-        ids.iter().for_each(|_| reply.int(Fate::Missing as i64));
+        ids.iter().for_each(|_| reply.int(DeleteOutcome::Missing as i64));
         return Ok(());
     };
-    let mut done = Done::default();
+    let mut done = StreamDeletions::default();
     for id in ids {
         reply.int(done.delete(stream, id, references) as i64);
     }
@@ -128,32 +128,32 @@ pub(crate) fn xdelex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 }
 
 /// XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]
-pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (references, ids) = references_and_ids(args.cursor(3))?;
     let key = ctx.key(args.get(1));
     reply.array(ids.len());
     let stream = ctx.stream_mut(&key)?;
     let place = |stream: &Stream| stream.groups().position(|group| group.name() == args.get(2));
     let Some((stream, place)) = stream.and_then(|stream| place(stream).map(|place| (stream, place))) else {
-        ids.iter().for_each(|_| reply.int(Fate::Missing as i64));
+        ids.iter().for_each(|_| reply.int(DeleteOutcome::Missing as i64));
         return Ok(());
     };
-    let (mut done, mut acknowledged) = (Done::default(), 0);
+    let (mut done, mut acknowledged) = (StreamDeletions::default(), 0);
     for id in ids {
         let was_pending = stream.group_mut(args.get(2)).is_some_and(|group| group.acknowledge(id));
         if !was_pending {
             if references == References::Delete && !stream.contains(id) {
                 done.forget(stream, id);
             }
-            reply.int(Fate::Missing as i64);
+            reply.int(DeleteOutcome::Missing as i64);
             continue;
         }
         acknowledged += 1;
         done.references.push((place, id));
         reply.int(match done.delete(stream, id, references) {
-            Fate::Needed => Fate::Needed as i64,
+            DeleteOutcome::Needed => DeleteOutcome::Needed as i64,
             // An entry that was gone before is acknowledged all the same.
-            Fate::Deleted | Fate::Missing => Fate::Deleted as i64,
+            DeleteOutcome::Deleted | DeleteOutcome::Missing => DeleteOutcome::Deleted as i64,
         });
     }
     tell(ctx, &key, done.deleted.len());

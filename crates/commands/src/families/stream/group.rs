@@ -1,6 +1,6 @@
 //! XGROUP and XACK.
 
-use super::{Outcome, bad_subcommand, id, idempotence, noted};
+use super::{HandlerResult, bad_subcommand, id, idempotence, noted};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -15,15 +15,15 @@ const KEY_MISSING: CommandError = CommandError::text(
 
 /// Options of XGROUP CREATE and XGROUP SETID.
 #[derive(Default)]
-struct Options {
+struct XgroupOptions {
     make: bool,
     entries_read: Option<u64>,
 }
 
-impl Options {
-    fn parse(args: &Args<'_>, may_make: bool) -> Result<Options, CommandError> {
+impl XgroupOptions {
+    fn parse(args: &Args<'_>, may_make: bool) -> Result<XgroupOptions, CommandError> {
         let mut words: Cursor<'_> = args.cursor(5);
-        let mut options = Options::default();
+        let mut options = XgroupOptions::default();
         while !words.is_done() {
             if may_make && words.token("mkstream") {
                 options.make = true;
@@ -42,7 +42,7 @@ impl Options {
     }
 }
 
-/// Reads an id; the number stands in for a missing one.
+/// Parser of a stream ID. The number is used if the ID has no sequence part.
 type ReadId = fn(&[u8], u64) -> Result<StreamId, CommandError>;
 
 /// The id of argument 4, as `parse` reads it; `$` is the stream's last one.
@@ -74,8 +74,8 @@ pub(super) fn missing(args: &Args<'_>) -> CommandError {
 }
 
 /// XGROUP CREATE key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]
-pub(crate) fn xgroup_create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let options = Options::parse(args, true)?;
+pub(crate) fn xgroup_create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let options = XgroupOptions::parse(args, true)?;
     let key = ctx.key(args.get(2));
     let exists = match ctx.stream_mut(&key)? {
         None if !options.make => return Err(KEY_MISSING),
@@ -95,8 +95,8 @@ pub(crate) fn xgroup_create(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut 
 }
 
 /// XGROUP SETID key group id | $ [ENTRIESREAD entries-read]
-pub(crate) fn xgroup_setid(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let options = Options::parse(args, false)?;
+pub(crate) fn xgroup_setid(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let options = XgroupOptions::parse(args, false)?;
     let key = ctx.key(args.get(2));
     group(ctx, args, &key)?;
     // Unlike CREATE it takes `-` and `+` too.
@@ -114,7 +114,7 @@ pub(crate) fn xgroup_createconsumer(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-) -> Outcome {
+) -> HandlerResult {
     let key = ctx.key(args.get(2));
     let now_ms = ctx.now_ms();
     let (_, created) = group(ctx, args, &key)?.create_consumer(args.get(4), now_ms);
@@ -126,7 +126,11 @@ pub(crate) fn xgroup_createconsumer(
 }
 
 /// XGROUP DELCONSUMER key group consumer
-pub(crate) fn xgroup_delconsumer(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xgroup_delconsumer(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
     let key = ctx.key(args.get(2));
     let pending = group(ctx, args, &key)?.remove_consumer(args.get(4));
     reply.int(pending.unwrap_or(0) as i64);
@@ -137,7 +141,7 @@ pub(crate) fn xgroup_delconsumer(ctx: &mut Context<'_>, args: &Args<'_>, reply: 
 }
 
 /// XGROUP DESTROY key group
-pub(crate) fn xgroup_destroy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xgroup_destroy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(2));
     let removed = stream(ctx, &key)?.remove_group(args.get(3));
     reply.int(i64::from(removed));
@@ -150,7 +154,7 @@ pub(crate) fn xgroup_destroy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut
 }
 
 /// XACK key group id [id ...]
-pub(crate) fn xack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (key, applies) = (ctx.key(args.get(1)), ctx.applies());
     let stream = ctx.stream_mut(&key)?;
     if applies

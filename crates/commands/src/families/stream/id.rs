@@ -9,7 +9,7 @@ const BAD_ID: CommandError = CommandError::text("ERR Invalid stream ID specified
 /// Two 64-bit numbers and the dash between.
 const TEXT_LEN_MAX: usize = 41;
 
-/// The text of an id.
+/// A stream ID formatted as text, without allocation.
 pub(super) struct IdText {
     bytes: [u8; TEXT_LEN_MAX],
     len: usize,

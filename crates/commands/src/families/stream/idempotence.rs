@@ -5,7 +5,7 @@
 //! for nothing, and this one for a record.
 
 use super::id::{self, IdText};
-use super::{Outcome, noted};
+use super::{HandlerResult, noted};
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -21,7 +21,7 @@ const LIMITS: &[u8] = b"redoubt-producers:";
 
 /// Producer id and idempotency id of a message (XADD IDMP).
 #[derive(Clone)]
-pub(super) struct Message<'a> {
+pub(super) struct IdempotencyKey<'a> {
     producer: &'a [u8],
     /// `None`: by what it says.
     name: Option<Cow<'a, [u8]>>,
@@ -44,9 +44,9 @@ fn content_name(pairs: &[&[u8]]) -> Vec<u8> {
         .concat()
 }
 
-impl<'a> Message<'a> {
+impl<'a> IdempotencyKey<'a> {
     /// Takes IDMPAUTO or IDMP, if one comes next.
-    pub(super) fn take(words: &mut Cursor<'a>) -> Result<Option<Message<'a>>, CommandError> {
+    pub(super) fn take(words: &mut Cursor<'a>) -> Result<Option<IdempotencyKey<'a>>, CommandError> {
         let Some(option) = ["IDMPAUTO", "IDMP"].into_iter().find(|option| words.token(option)) else {
             return Ok(None);
         };
@@ -58,11 +58,11 @@ impl<'a> Message<'a> {
         };
         let producer = id("producer")?;
         let name = if option == "IDMP" { Some(Cow::Borrowed(id("idempotent")?)) } else { None };
-        Ok(Some(Message { producer, name, former_name: None }))
+        Ok(Some(IdempotencyKey { producer, name, former_name: None }))
     }
 
     /// Names the message by its fields, unless it has a name.
-    pub(super) fn named(self, pairs: &[&[u8]]) -> Message<'a> {
+    pub(super) fn named(self, pairs: &[&[u8]]) -> IdempotencyKey<'a> {
         if self.name.is_some() {
             return self;
         }
@@ -71,7 +71,7 @@ impl<'a> Message<'a> {
             former.update(&(text.len() as u64).to_le_bytes());
             former.update(text);
         }
-        Message {
+        IdempotencyKey {
             name: Some(content_name(pairs).into()),
             former_name: Some(former.digest128().to_be_bytes()),
             ..self
@@ -91,7 +91,7 @@ impl<'a> Message<'a> {
     }
 
     /// Remembers the message as this entry.
-    pub(super) fn note(&self, ctx: &mut Context<'_>, key: &Key<'_>, id: StreamId) -> Outcome {
+    pub(super) fn note(&self, ctx: &mut Context<'_>, key: &Key<'_>, id: StreamId) -> HandlerResult {
         if let Some(stream) = ctx.stream_mut(key)? {
             let producers = stream.producers_mut();
             producers.note(self.producer, self.name(), id);
@@ -138,7 +138,7 @@ fn limit(stream: &mut Stream, duration_s: Option<u64>, max: Option<usize>) {
 }
 
 /// XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]. <https://redis.io/docs/latest/commands/xcfgset/>
-pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let stream = ctx.stream_mut(&key)?.ok_or(CommandError::NoSuchKey)?;
     let (mut duration_s, mut max) = (None, None);
@@ -181,7 +181,7 @@ pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 
 /// XIDMPRECORD key pid iid stream-id: what append-only files of redis 8.6 have.
 /// <https://redis.io/docs/latest/commands/xidmprecord/>
-pub(crate) fn xidmprecord(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xidmprecord(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (producer, name, id) = (args.get(2), args.get(3), id::parse(args.get(4), 0)?);
     if producer.is_empty() || name.is_empty() {
         let kind = if producer.is_empty() { "producer" } else { "idempotent" };
@@ -200,7 +200,8 @@ pub(crate) fn xidmprecord(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Re
             ));
         }
         None => {
-            Message { producer, name: Some(Cow::Borrowed(name)), former_name: None }.note(ctx, &key, id)?;
+            IdempotencyKey { producer, name: Some(Cow::Borrowed(name)), former_name: None }
+                .note(ctx, &key, id)?;
             ctx.txn.counters.dirty += 1;
         }
     }

@@ -1,7 +1,7 @@
 //! XINFO.
 
 use super::group::missing;
-use super::{Outcome, bad_subcommand, write_entry, write_id};
+use super::{HandlerResult, bad_subcommand, write_entry, write_id};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -13,7 +13,7 @@ use redoubt_store::{Stream, StreamId};
 const FULL_COUNT: usize = 10;
 
 /// XINFO STREAM key [FULL [COUNT count]]
-pub(crate) fn xinfo_stream(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xinfo_stream(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(2));
     let as_redis_8_6 = ctx.settings.as_redis_8_6;
     let stream = ctx.stream(&key)?.ok_or(CommandError::NoSuchKey)?;
@@ -26,7 +26,7 @@ pub(crate) fn xinfo_stream(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut R
     Ok(())
 }
 
-/// How many entries FULL lists; nothing without FULL.
+/// Parses the number of entries that FULL lists; `None` without FULL.
 fn full_count(args: &Args<'_>) -> Result<Option<usize>, CommandError> {
     match args.len() {
         3 => Ok(None),
@@ -46,7 +46,7 @@ fn full_count(args: &Args<'_>) -> Result<Option<usize>, CommandError> {
     }
 }
 
-/// What both forms begin with.
+/// Writes the fields that both forms of XINFO STREAM begin with.
 fn figures(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) {
     field(reply, "length", stream.len() as i64);
     // One node of a radix tree per block, and its root.
@@ -138,7 +138,7 @@ fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut R
     }
 }
 
-/// How far a group is.
+/// Writes the fields that describe a group's progress.
 fn progress(stream: &Stream, group: &Group, reply: &mut Reply<'_>) {
     let mut known = |name: &str, value: Option<i64>| {
         reply.bulk(name.as_bytes());
@@ -152,7 +152,7 @@ fn progress(stream: &Stream, group: &Group, reply: &mut Reply<'_>) {
 }
 
 /// XINFO GROUPS key
-pub(crate) fn xinfo_groups(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xinfo_groups(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(2));
     let stream = ctx.stream(&key)?.ok_or(CommandError::NoSuchKey)?;
     reply.array(stream.groups().len());
@@ -168,7 +168,11 @@ pub(crate) fn xinfo_groups(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut R
 }
 
 /// XINFO CONSUMERS key group
-pub(crate) fn xinfo_consumers(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xinfo_consumers(
+    ctx: &mut Context<'_>,
+    args: &Args<'_>,
+    reply: &mut Reply<'_>,
+) -> HandlerResult {
     let now_ms = ctx.now_ms();
     let key = ctx.key(args.get(2));
     let stream = ctx.stream(&key)?.ok_or(CommandError::NoSuchKey)?;

@@ -28,14 +28,12 @@ pub(crate) use read::{xlen, xrange, xrevrange, xsetid};
 pub(crate) use reclaim::xnack;
 
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, HandlerResult};
 use id::IdText;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::types::stream::{Entry, Fields};
 use redoubt_store::{Class, Key, StreamId};
-
-type Outcome = Result<(), CommandError>;
 
 /// Writes a name or value.
 #[inline]
@@ -70,7 +68,7 @@ fn write_entry(reply: &mut Reply<'_>, entry: Entry<'_>) {
     write_fields(reply, entry.fields);
 }
 
-/// Tells that something beside the entries changed. As in Redis, who WATCHes the key does not hear of it.
+/// Signals a change to a stream's metadata. As in Redis, it does not trigger WATCH.
 fn noted(ctx: &mut Context<'_>, key: &Key<'_>, event: &'static str) {
     ctx.txn.counters.dirty += 1;
     ctx.txn.event(key, Class::Stream, event);

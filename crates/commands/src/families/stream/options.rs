@@ -63,7 +63,7 @@ impl TrimOptions {
         Ok(())
     }
 
-    /// What to do, once all options are read.
+    /// Validates the parsed options and returns the trim to perform, if any.
     pub(super) fn finish(self, ctx: &Context<'_>) -> Result<Option<Trim>, CommandError> {
         let Some(to) = self.to else {
             return match self.limit {

@@ -1,7 +1,7 @@
 //! XPENDING.
 
 use super::id::{parse_end, parse_start};
-use super::{Outcome, no_group, write_id};
+use super::{HandlerResult, no_group, write_id};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -9,8 +9,8 @@ use redoubt_resp::Reply;
 use redoubt_store::StreamId;
 use redoubt_store::types::stream::{Group, Pending};
 
-/// The second form: which pending entries to list.
-struct Filter<'a> {
+/// The filter of XPENDING's extended form.
+struct PendingFilter<'a> {
     idle_min_ms: i64,
     from: StreamId,
     to: StreamId,
@@ -18,8 +18,8 @@ struct Filter<'a> {
     consumer: Option<&'a [u8]>,
 }
 
-impl<'a> Filter<'a> {
-    fn parse(args: &Args<'a>) -> Result<Filter<'a>, CommandError> {
+impl<'a> PendingFilter<'a> {
+    fn parse(args: &Args<'a>) -> Result<PendingFilter<'a>, CommandError> {
         if !(6..=9).contains(&args.len()) {
             return Err(CommandError::Syntax);
         }
@@ -33,13 +33,13 @@ impl<'a> Filter<'a> {
         }
         let count = args.int(at + 2)?.max(0) as usize;
         let (from, to) = (parse_start(args.get(at))?, parse_end(args.get(at + 1))?);
-        Ok(Filter { idle_min_ms, from, to, count, consumer: args.words().get(at + 3).copied() })
+        Ok(PendingFilter { idle_min_ms, from, to, count, consumer: args.words().get(at + 3).copied() })
     }
 }
 
 /// XPENDING key group [[IDLE min-idle-time] start end count [consumer]]
-pub(crate) fn xpending(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
-    let filter = if args.len() == 3 { None } else { Some(Filter::parse(args)?) };
+pub(crate) fn xpending(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
+    let filter = if args.len() == 3 { None } else { Some(PendingFilter::parse(args)?) };
     let now_ms = ctx.now_ms();
     let key = ctx.key(args.get(1));
     let group = ctx.stream(&key)?.and_then(|stream| stream.group(args.get(2)));
@@ -71,7 +71,7 @@ fn summary(group: &Group, reply: &mut Reply<'_>) {
     }
 }
 
-fn list(group: &Group, filter: &Filter<'_>, now_ms: i64, reply: &mut Reply<'_>) {
+fn list(group: &Group, filter: &PendingFilter<'_>, now_ms: i64, reply: &mut Reply<'_>) {
     let open = reply.open();
     let mut len = 0;
     let idle = |pending: &Pending| now_ms - pending.delivered_ms;

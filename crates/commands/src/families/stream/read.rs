@@ -1,7 +1,7 @@
 //! XLEN, XRANGE, XREVRANGE, and XSETID.
 
 use super::id::{self, parse_end, parse_start};
-use super::{Outcome, noted, write_entry};
+use super::{HandlerResult, noted, write_entry};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -10,7 +10,7 @@ use redoubt_store::StreamId;
 use redoubt_store::types::stream::Entry;
 
 /// XLEN key
-pub(crate) fn xlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(1));
     let len = ctx.stream(&key)?.map_or(0, |stream| stream.len());
     reply.int(len as i64);
@@ -18,12 +18,12 @@ pub(crate) fn xlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
 }
 
 /// XRANGE key start end [COUNT count]
-pub(crate) fn xrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     range(ctx, args, args.get(2), args.get(3), false, reply)
 }
 
 /// XREVRANGE key end start [COUNT count]
-pub(crate) fn xrevrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xrevrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     range(ctx, args, args.get(3), args.get(2), true, reply)
 }
 
@@ -34,7 +34,7 @@ fn range(
     end: &[u8],
     reverse: bool,
     reply: &mut Reply<'_>,
-) -> Outcome {
+) -> HandlerResult {
     let (from, to) = (parse_start(start)?, parse_end(end)?);
     let mut words = args.cursor(4);
     let mut count = None;
@@ -66,7 +66,7 @@ pub(super) fn write_entries<'a>(reply: &mut Reply<'_>, entries: impl Iterator<It
 }
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]
-pub(crate) fn xsetid(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xsetid(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let last_id = id::parse(args.get(2), 0)?;
     let mut words = args.cursor(3);
     let (mut added, mut max_deleted) = (None, StreamId::MIN);

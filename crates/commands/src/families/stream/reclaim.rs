@@ -1,7 +1,7 @@
 //! CLAIM of XREADGROUP, and XNACK: pending entries that go to another consumer, the longest idle ones first.
 
 use super::id::{self, IdText};
-use super::{Outcome, log_claim, no_group, noted, write_fields, write_id};
+use super::{HandlerResult, log_claim, no_group, noted, write_fields, write_id};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
@@ -66,7 +66,7 @@ pub(super) fn reclaim(
 }
 
 impl Reclaimed {
-    /// Logs it in words that redis 7.0 knows.
+    /// Logs the claims as commands that Redis 7.0 knows.
     pub(super) fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>, group: &[u8], consumer: &[u8]) {
         self.claimed.iter().for_each(|id| log_claim(ctx, key, group, consumer, *id));
         self.gone.iter().for_each(|id| ctx.txn.effect(&[b"XACK", key.bytes, group, &IdText::new(*id)]));
@@ -74,7 +74,7 @@ impl Reclaimed {
     }
 }
 
-/// When the next pending entry of a group will have been idle for so long, Unix milliseconds.
+/// Returns the time at which a group's next pending entry will have been idle for `idle_min_ms`, Unix milliseconds.
 pub(super) fn next_idle_ms(stream: &mut Stream, group: &[u8], idle_min_ms: i64) -> Option<i64> {
     let group = stream.group_mut(group)?;
     let first = group.waiting_since(i64::MAX).next()?;
@@ -82,7 +82,7 @@ pub(super) fn next_idle_ms(stream: &mut Stream, group: &[u8], idle_min_ms: i64) 
 }
 
 /// Parsed arguments of XNACK.
-struct Release {
+struct XnackArgs {
     /// New delivery count (RETRYCOUNT); `None`: the mode decides.
     deliveries: Option<u64>,
     /// They count as delivered once less.
@@ -91,8 +91,8 @@ struct Release {
     force: bool,
 }
 
-impl Release {
-    fn parse(args: &Args<'_>) -> Result<Release, CommandError> {
+impl XnackArgs {
+    fn parse(args: &Args<'_>) -> Result<XnackArgs, CommandError> {
         const FATAL: u64 = i64::MAX as u64;
         let mut words = args.cursor(3);
         let (silent, mut deliveries) = if words.token("silent") {
@@ -124,7 +124,7 @@ impl Release {
             }
         }
         let ids = listed.iter().map(|word| id::parse(word, 0)).collect::<Result<Vec<_>, _>>()?;
-        Ok(Release { deliveries, silent, ids, force })
+        Ok(XnackArgs { deliveries, silent, ids, force })
     }
 
     /// Returns the delivery count that an entry has after XNACK; `None` if it is not pending and FORCE is not given.
@@ -141,11 +141,11 @@ impl Release {
 
 /// XNACK key group SILENT | FAIL | FATAL IDS numids id [id ...] [RETRYCOUNT count] [FORCE].
 /// <https://redis.io/docs/latest/commands/xnack/>
-pub(crate) fn xnack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Outcome {
+pub(crate) fn xnack(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (key, group_name) = (ctx.key(args.get(1)), args.get(2));
     let stream = ctx.stream_mut(&key)?.filter(|stream| stream.group(group_name).is_some());
     let Some(stream) = stream else { return Err(no_group(args.get(1), group_name)) };
-    let release = Release::parse(args)?;
+    let release = XnackArgs::parse(args)?;
     let (mut released, mut gone) = (Vec::new(), Vec::new());
     for id in &release.ids {
         let exists = stream.contains(*id);

@@ -1,10 +1,11 @@
-//! What conversations with the reference cannot ask: additions of Redis 8.2, the log, blocking forms that may not block.
+//! Stream tests that cannot be compared with the reference server: additions of Redis 8.2, the log, and blocking forms
+//! that may not block.
 
-use crate::testing::Bench;
+use crate::testing::HandlerFixture;
 
 #[test]
 fn deleting_heeds_references() {
-    Bench::new().check(&[
+    HandlerFixture::new().check(&[
         ("XADD s 1-1 a b", "$3|1-1|"),
         ("XADD s 2-1 a b", "$3|2-1|"),
         ("XADD s 3-1 a b", "$3|3-1|"),
@@ -32,7 +33,7 @@ fn deleting_heeds_references() {
 
 #[test]
 fn options_of_deletion_are_checked() {
-    Bench::new().check(&[
+    HandlerFixture::new().check(&[
         ("XDELEX s IDS 2 1-1", "-ERR The `numids` parameter must match the number of arguments|"),
         ("XDELEX s IDS 0 1-1", "-ERR Number of IDs must be a positive integer|"),
         ("XDELEX s IDS x 1-1", "-ERR Number of IDs must be a positive integer|"),
@@ -49,7 +50,7 @@ fn options_of_deletion_are_checked() {
 
 #[test]
 fn trimming_heeds_references() {
-    Bench::new().check(&[
+    HandlerFixture::new().check(&[
         ("XADD s 1-1 a b", "$3|1-1|"),
         ("XADD s 2-1 a b", "$3|2-1|"),
         ("XADD s 3-1 a b", "$3|3-1|"),
@@ -72,7 +73,7 @@ fn trimming_heeds_references() {
 
 #[test]
 fn a_blocking_form_that_may_not_block_answers_as_if_time_had_passed() {
-    Bench::new().check(&[
+    HandlerFixture::new().check(&[
         ("XREAD BLOCK 0 STREAMS s $", "*-1|"),
         ("XGROUP CREATE s g 0 MKSTREAM", "+OK|"),
         ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "*-1|"),
@@ -80,13 +81,13 @@ fn a_blocking_form_that_may_not_block_answers_as_if_time_had_passed() {
 }
 
 /// Runs the calls with the log on and returns what they left in it, one command per line.
-fn logged(bench: &Bench, calls: &[&str]) -> Vec<String> {
+fn logged(bench: &HandlerFixture, calls: &[&str]) -> Vec<String> {
     calls.iter().flat_map(|call| bench.effects(call)).collect()
 }
 
 #[test]
 fn the_log_says_what_happened_and_can_be_repeated() {
-    let mut bench = Bench::new();
+    let mut bench = HandlerFixture::new();
     bench.settings.encoding.stream_node_entries = 2;
     let log = logged(
         &bench,

@@ -1,6 +1,6 @@
 //! GET and its kin, MGET, MSET.
 
-use super::options::{Dialect, Lifetime, Options};
+use super::options::{StringCommand, StringOptions, TtlOption};
 use super::{reply_opt, reply_str};
 use crate::args::Args;
 use crate::context::Context;
@@ -48,7 +48,7 @@ pub fn delifeq(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
 
 /// GETEX key [EX|PX|EXAT|PXAT n | PERSIST]. <https://redis.io/docs/latest/commands/getex/>
 pub fn getex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let options = Options::parse(args, 2, Dialect::Getex)?;
+    let options = StringOptions::parse(args, 2, StringCommand::Getex)?;
     let key = ctx.key(args.get(1));
     let Some(string) = ctx.string(&key)? else {
         reply.null();
@@ -56,8 +56,8 @@ pub fn getex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     };
     reply_str(reply, string);
     let deadline = match options.lifetime {
-        Lifetime::Expire(unit, text) => Some((unit, unit.deadline(ctx, text, "getex")?)),
-        Lifetime::Default | Lifetime::Keep | Lifetime::Persist => None,
+        TtlOption::Expire(unit, text) => Some((unit, unit.deadline(ctx, text, "getex")?)),
+        TtlOption::Default | TtlOption::Keep | TtlOption::Persist => None,
     };
     match deadline {
         Some((unit, at)) if unit.is_absolute() && at <= ctx.judged_ms() => {
@@ -70,7 +70,7 @@ pub fn getex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
             ctx.txn.changed(&key, Class::Generic, "expire");
             ctx.txn.effect(&[b"PEXPIREAT", key.bytes, itoa::Buffer::new().format(at).as_bytes()]);
         }
-        None if options.lifetime == Lifetime::Persist && ctx.txn.expire_at(&key).flatten().is_some() => {
+        None if options.lifetime == TtlOption::Persist && ctx.txn.expire_at(&key).flatten().is_some() => {
             ctx.txn.set_expire(&key, None);
             ctx.txn.changed(&key, Class::Generic, "persist");
             ctx.txn.effect(&[b"PERSIST", key.bytes]);

@@ -1,6 +1,6 @@
 //! INCREX: a number that stays within bounds, with its expiry. <https://redis.io/docs/latest/commands/increx/>
 
-use super::options::{Condition, Dialect, Lifetime, Options};
+use super::options::{SetCondition, StringCommand, StringOptions, TtlOption};
 use super::set::{expiry, holds};
 use crate::args::Args;
 use crate::context::Context;
@@ -10,7 +10,7 @@ use redoubt_resp::Reply;
 use redoubt_store::{Class, Expiry, Key, Str};
 
 /// Parsed arguments of INCREX.
-struct Request<'a> {
+struct IncrexArgs<'a> {
     /// BYFLOAT.
     is_float: bool,
     increment: &'a [u8],
@@ -19,15 +19,16 @@ struct Request<'a> {
     saturates: bool,
     /// ENX: a key that expires already goes on doing so.
     keeps_expiry: bool,
-    options: Options<'a>,
+    options: StringOptions<'a>,
 }
 
-impl<'a> Request<'a> {
-    fn parse(args: &Args<'a>) -> Result<Request<'a>, CommandError> {
-        let options = Options { condition: Condition::Always, get: false, lifetime: Lifetime::Default };
+impl<'a> IncrexArgs<'a> {
+    fn parse(args: &Args<'a>) -> Result<IncrexArgs<'a>, CommandError> {
+        let options =
+            StringOptions { condition: SetCondition::Always, get: false, lifetime: TtlOption::Default };
         let (mut increment, mut request) = (
             None,
-            Request {
+            IncrexArgs {
                 is_float: false,
                 increment: b"1",
                 lower: None,
@@ -57,19 +58,19 @@ impl<'a> Request<'a> {
             } else if words.token("ENX") {
                 request.keeps_expiry = true;
             } else {
-                request.options.take(&mut words, Dialect::Increx)?;
+                request.options.take(&mut words, StringCommand::Increx)?;
             }
         }
         request.increment = increment.unwrap_or(request.increment);
-        if request.keeps_expiry && request.options.lifetime == Lifetime::Persist {
+        if request.keeps_expiry && request.options.lifetime == TtlOption::Persist {
             return Err(CommandError::Syntax);
         }
         Ok(request)
     }
 }
 
-/// A number as the call counts: all of one kind.
-trait Number: Copy {
+/// The numeric type, integer or float, in which an INCREX call computes.
+trait IncrexNumber: Copy {
     const ZERO: Self;
     /// End of the error for an argument that is no such number.
     const INVALID: &str;
@@ -84,7 +85,7 @@ trait Number: Copy {
     fn write(self, reply: &mut Reply<'_>);
 }
 
-impl Number for i64 {
+impl IncrexNumber for i64 {
     const ZERO: i64 = 0;
     const INVALID: &str = "is not an integer or out of range";
 
@@ -95,7 +96,7 @@ impl Number for i64 {
     fn of(string: Str<'_>) -> Result<i64, CommandError> {
         match string {
             Str::Int(value) => Ok(value),
-            Str::Bytes(text) => Number::parse(text),
+            Str::Bytes(text) => IncrexNumber::parse(text),
         }
     }
 
@@ -124,7 +125,7 @@ impl Number for i64 {
     }
 }
 
-impl Number for LongDouble {
+impl IncrexNumber for LongDouble {
     const ZERO: LongDouble = LongDouble::ZERO;
     const INVALID: &str = "is not a valid float";
 
@@ -135,7 +136,7 @@ impl Number for LongDouble {
     fn of(string: Str<'_>) -> Result<LongDouble, CommandError> {
         match string {
             Str::Int(value) => Ok(LongDouble::from(value)),
-            Str::Bytes(text) => Number::parse(text),
+            Str::Bytes(text) => IncrexNumber::parse(text),
         }
     }
 
@@ -171,8 +172,8 @@ struct BoundedIncrement<N> {
     upper: Option<N>,
 }
 
-impl<N: Number> BoundedIncrement<N> {
-    fn of(request: &Request<'_>) -> Result<BoundedIncrement<N>, CommandError> {
+impl<N: IncrexNumber> BoundedIncrement<N> {
+    fn of(request: &IncrexArgs<'_>) -> Result<BoundedIncrement<N>, CommandError> {
         let read = |name, text| {
             N::parse(text).map_err(|_| CommandError::owned(format!("ERR {name} {}", N::INVALID)))
         };
@@ -190,8 +191,8 @@ impl<N: Number> BoundedIncrement<N> {
 }
 
 /// Returns the new value and the applied increment; `None` if the value is out of bounds and stays as it is.
-fn step<N: Number>(
-    request: &Request<'_>,
+fn step<N: IncrexNumber>(
+    request: &IncrexArgs<'_>,
     numbers: BoundedIncrement<N>,
     value: N,
 ) -> Result<Option<(N, N)>, CommandError> {
@@ -213,7 +214,7 @@ fn step<N: Number>(
 /// INCREX key [BYFLOAT increment | BYINT increment] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound]
 /// [EX|PX|EXAT|PXAT n | PERSIST] [ENX] [NX | XX]
 pub fn increx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let request = Request::parse(args)?;
+    let request = IncrexArgs::parse(args)?;
     if request.is_float {
         run::<LongDouble>(ctx, args, &request, "incrbyfloat", reply)
     } else {
@@ -221,15 +222,15 @@ pub fn increx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     }
 }
 
-fn run<N: Number>(
+fn run<N: IncrexNumber>(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
-    request: &Request<'_>,
+    request: &IncrexArgs<'_>,
     event: &'static str,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     let numbers = BoundedIncrement::of(request)?;
-    if request.keeps_expiry && !matches!(request.options.lifetime, Lifetime::Expire(..)) {
+    if request.keeps_expiry && !matches!(request.options.lifetime, TtlOption::Expire(..)) {
         return Err(CommandError::text("ERR ENX flag requires an expiration"));
     }
     let expiry = expiry(ctx, &request.options, "increx")?;
@@ -252,14 +253,14 @@ fn store(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
     text: &str,
-    request: &Request<'_>,
+    request: &IncrexArgs<'_>,
     expiry: Expiry,
     event: &'static str,
 ) {
     let expires = ctx.txn.expire_at(key).flatten().is_some();
     let expiry = match request.options.lifetime {
-        Lifetime::Expire(..) if !(request.keeps_expiry && expires) => expiry,
-        Lifetime::Persist => Expiry::Clear,
+        TtlOption::Expire(..) if !(request.keeps_expiry && expires) => expiry,
+        TtlOption::Persist => Expiry::Clear,
         _ => Expiry::Keep,
     };
     ctx.txn.renew_string(key, text.as_bytes(), expiry);

@@ -7,18 +7,18 @@ use redoubt_resp::Reply;
 use redoubt_store::{Key, Str, ValueRef};
 use std::ops::Range;
 
-/// What LCS was asked for.
+/// Options of LCS.
 #[derive(Default)]
-struct Options {
+struct LcsOptions {
     len: bool,
     idx: bool,
     with_match_len: bool,
     match_len_min: usize,
 }
 
-impl Options {
-    fn parse(args: &Args<'_>) -> Result<Options, CommandError> {
-        let mut options = Options::default();
+impl LcsOptions {
+    fn parse(args: &Args<'_>) -> Result<LcsOptions, CommandError> {
+        let mut options = LcsOptions::default();
         let mut cursor = args.cursor(3);
         while !cursor.is_done() {
             if cursor.token("IDX") {
@@ -37,7 +37,7 @@ impl Options {
     }
 }
 
-/// A run of equal bytes in both strings.
+/// One match that LCS reports: its range in each of the two strings.
 struct Match {
     a: Range<usize>,
     b: Range<usize>,
@@ -52,7 +52,7 @@ pub fn lcs(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     let (mut first_digits, mut second_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
     let (a, b) = (text(ctx, &first)?, text(ctx, &second)?);
     let (a, b) = (a.as_bytes(&mut first_digits), b.as_bytes(&mut second_digits));
-    let options = Options::parse(args)?;
+    let options = LcsOptions::parse(args)?;
     let lengths = Lengths::compute(a, b, ctx.settings.bulk_len_max)?;
     let total = lengths.at(a.len(), b.len());
     if options.len {
@@ -78,7 +78,7 @@ fn text<'c>(ctx: &'c Context<'_>, key: &Key<'_>) -> Result<Str<'c>, CommandError
     }
 }
 
-fn reply_matches(reply: &mut Reply<'_>, options: &Options, matches: &[Match], total: u32) {
+fn reply_matches(reply: &mut Reply<'_>, options: &LcsOptions, matches: &[Match], total: u32) {
     reply.map(2);
     reply.bulk(b"matches");
     let shown = || matches.iter().filter(|found| found.a.len() >= options.match_len_min);

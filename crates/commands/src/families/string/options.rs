@@ -5,9 +5,9 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
 
-/// How an expiry was given.
+/// The form of an expiry argument: EX, PX, EXAT or PXAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unit {
+pub(super) enum TtlUnit {
     /// EX: seconds from now.
     Seconds,
     /// PX: milliseconds from now.
@@ -18,10 +18,10 @@ pub(super) enum Unit {
     AtMilliseconds,
 }
 
-impl Unit {
-    /// Whether the expiry is a point in time, not a distance.
+impl TtlUnit {
+    /// True if the expiry is a timestamp, not a duration.
     pub(super) fn is_absolute(self) -> bool {
-        matches!(self, Unit::AtSeconds | Unit::AtMilliseconds)
+        matches!(self, TtlUnit::AtSeconds | TtlUnit::AtMilliseconds)
     }
 
     /// Reads an expiry as Unix milliseconds; "ERR invalid expire time in '...' command" unless it is positive and
@@ -33,16 +33,16 @@ impl Unit {
         command: &'static str,
     ) -> Result<i64, CommandError> {
         let value = number::parse_i64(text).ok_or(CommandError::NotAnInteger)?;
-        let factor = if matches!(self, Unit::Seconds | Unit::AtSeconds) { 1000 } else { 1 };
+        let factor = if matches!(self, TtlUnit::Seconds | TtlUnit::AtSeconds) { 1000 } else { 1 };
         let base = if self.is_absolute() { 0 } else { ctx.now_ms() };
         let at = value.checked_mul(factor).and_then(|ms| ms.checked_add(base));
         at.filter(|_| value > 0).ok_or(CommandError::InvalidExpire(command))
     }
 }
 
-/// What becomes of the expiry.
+/// The change to a key's expiry that a call asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lifetime<'a> {
+pub(super) enum TtlOption<'a> {
     /// Nothing was said.
     Default,
     /// KEEPTTL.
@@ -50,12 +50,12 @@ pub(super) enum Lifetime<'a> {
     /// PERSIST.
     Persist,
     /// An expiry, its number not read yet.
-    Expire(Unit, &'a [u8]),
+    Expire(TtlUnit, &'a [u8]),
 }
 
-/// What must hold of the key for a write.
+/// The condition that a key must meet to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Condition<'a> {
+pub(super) enum SetCondition<'a> {
     /// Nothing was said.
     Always,
     /// NX.
@@ -70,35 +70,36 @@ pub(super) enum Condition<'a> {
     Digest(bool, &'a [u8]),
 }
 
-/// Which command the options belong to.
+/// The string command whose options are parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum StringCommand {
     Set,
     Msetex,
     Getex,
     Increx,
 }
 
-/// The options of one call.
+/// Parsed options of SET, MSETEX, GETEX or INCREX.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Options<'a> {
-    /// When to write.
-    pub(super) condition: Condition<'a>,
+pub(super) struct StringOptions<'a> {
+    /// The condition for writing.
+    pub(super) condition: SetCondition<'a>,
     /// GET: answer the old value.
     pub(super) get: bool,
     /// Expiry.
-    pub(super) lifetime: Lifetime<'a>,
+    pub(super) lifetime: TtlOption<'a>,
 }
 
-impl<'a> Options<'a> {
+impl<'a> StringOptions<'a> {
     /// Reads the words from `first` on. An option may be repeated, the last one counts; two that exclude each other
     /// are a syntax error.
     pub(super) fn parse(
         args: &Args<'a>,
         first: usize,
-        dialect: Dialect,
-    ) -> Result<Options<'a>, CommandError> {
-        let mut options = Options { condition: Condition::Always, get: false, lifetime: Lifetime::Default };
+        dialect: StringCommand,
+    ) -> Result<StringOptions<'a>, CommandError> {
+        let mut options =
+            StringOptions { condition: SetCondition::Always, get: false, lifetime: TtlOption::Default };
         let mut cursor = args.cursor(first);
         while !cursor.is_done() {
             options.take(&mut cursor, dialect)?;
@@ -107,38 +108,42 @@ impl<'a> Options<'a> {
     }
 
     /// Reads the next option.
-    pub(super) fn take(&mut self, cursor: &mut Cursor<'a>, dialect: Dialect) -> Result<(), CommandError> {
-        let may_keep = matches!(dialect, Dialect::Set | Dialect::Msetex);
-        if dialect != Dialect::Getex
+    pub(super) fn take(
+        &mut self,
+        cursor: &mut Cursor<'a>,
+        dialect: StringCommand,
+    ) -> Result<(), CommandError> {
+        let may_keep = matches!(dialect, StringCommand::Set | StringCommand::Msetex);
+        if dialect != StringCommand::Getex
             && let Some(condition) = condition(cursor, dialect)?
         {
             self.demand(condition)
-        } else if dialect == Dialect::Set && cursor.token("GET") {
+        } else if dialect == StringCommand::Set && cursor.token("GET") {
             self.get = true;
             Ok(())
         } else if may_keep && cursor.token("KEEPTTL") {
-            self.choose(Lifetime::Keep)
+            self.choose(TtlOption::Keep)
         } else if !may_keep && cursor.token("PERSIST") {
-            self.choose(Lifetime::Persist)
+            self.choose(TtlOption::Persist)
         } else {
             let unit = unit(cursor.word()?).ok_or(CommandError::Syntax)?;
-            self.choose(Lifetime::Expire(unit, cursor.word()?))
+            self.choose(TtlOption::Expire(unit, cursor.word()?))
         }
     }
 
-    fn demand(&mut self, condition: Condition<'a>) -> Result<(), CommandError> {
+    fn demand(&mut self, condition: SetCondition<'a>) -> Result<(), CommandError> {
         let before = std::mem::replace(&mut self.condition, condition);
         let same = match (before, condition) {
-            (Condition::Digest(before, _), Condition::Digest(now, _)) => before == now,
+            (SetCondition::Digest(before, _), SetCondition::Digest(now, _)) => before == now,
             _ => std::mem::discriminant(&before) == std::mem::discriminant(&condition),
         };
-        if before == Condition::Always || same { Ok(()) } else { Err(CommandError::Syntax) }
+        if before == SetCondition::Always || same { Ok(()) } else { Err(CommandError::Syntax) }
     }
 
-    fn choose(&mut self, lifetime: Lifetime<'a>) -> Result<(), CommandError> {
+    fn choose(&mut self, lifetime: TtlOption<'a>) -> Result<(), CommandError> {
         let again = match (self.lifetime, lifetime) {
-            (Lifetime::Default, _) => true,
-            (Lifetime::Expire(before, _), Lifetime::Expire(now, _)) => before == now,
+            (TtlOption::Default, _) => true,
+            (TtlOption::Expire(before, _), TtlOption::Expire(now, _)) => before == now,
             (before, now) => before == now,
         };
         self.lifetime = lifetime;
@@ -147,12 +152,15 @@ impl<'a> Options<'a> {
 }
 
 /// Takes a condition, if one comes next.
-fn condition<'a>(cursor: &mut Cursor<'a>, dialect: Dialect) -> Result<Option<Condition<'a>>, CommandError> {
+fn condition<'a>(
+    cursor: &mut Cursor<'a>,
+    dialect: StringCommand,
+) -> Result<Option<SetCondition<'a>>, CommandError> {
     Ok(if cursor.token("NX") {
-        Some(Condition::Missing)
+        Some(SetCondition::Missing)
     } else if cursor.token("XX") {
-        Some(Condition::Present)
-    } else if dialect == Dialect::Set {
+        Some(SetCondition::Present)
+    } else if dialect == StringCommand::Set {
         comparison(cursor)?
     } else {
         None
@@ -160,26 +168,26 @@ fn condition<'a>(cursor: &mut Cursor<'a>, dialect: Dialect) -> Result<Option<Con
 }
 
 /// Takes a condition on the value, if one comes next.
-pub(super) fn comparison<'a>(cursor: &mut Cursor<'a>) -> Result<Option<Condition<'a>>, CommandError> {
+pub(super) fn comparison<'a>(cursor: &mut Cursor<'a>) -> Result<Option<SetCondition<'a>>, CommandError> {
     Ok(Some(if cursor.token("IFEQ") {
-        Condition::Equal(cursor.word()?)
+        SetCondition::Equal(cursor.word()?)
     } else if cursor.token("IFNE") {
-        Condition::Unequal(cursor.word()?)
+        SetCondition::Unequal(cursor.word()?)
     } else if cursor.token("IFDEQ") {
-        Condition::Digest(true, cursor.word()?)
+        SetCondition::Digest(true, cursor.word()?)
     } else if cursor.token("IFDNE") {
-        Condition::Digest(false, cursor.word()?)
+        SetCondition::Digest(false, cursor.word()?)
     } else {
         return Ok(None);
     }))
 }
 
-fn unit(word: &[u8]) -> Option<Unit> {
-    const UNITS: [(&[u8], Unit); 4] = [
-        (b"EX", Unit::Seconds),
-        (b"PX", Unit::Milliseconds),
-        (b"EXAT", Unit::AtSeconds),
-        (b"PXAT", Unit::AtMilliseconds),
+fn unit(word: &[u8]) -> Option<TtlUnit> {
+    const UNITS: [(&[u8], TtlUnit); 4] = [
+        (b"EX", TtlUnit::Seconds),
+        (b"PX", TtlUnit::Milliseconds),
+        (b"EXAT", TtlUnit::AtSeconds),
+        (b"PXAT", TtlUnit::AtMilliseconds),
     ];
     UNITS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name)).map(|(_, unit)| *unit)
 }

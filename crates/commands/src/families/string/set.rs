@@ -1,7 +1,7 @@
 //! SET, SETNX, SETEX, PSETEX, MSETEX.
 
 use super::hash64;
-use super::options::{Condition, Dialect, Lifetime, Options, Unit};
+use super::options::{SetCondition, StringCommand, StringOptions, TtlOption, TtlUnit};
 use super::reply_opt;
 use crate::args::Args;
 use crate::context::Context;
@@ -28,7 +28,7 @@ fn set_with_options(
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
-    let options = Options::parse(args, 3, Dialect::Set)?;
+    let options = StringOptions::parse(args, 3, StringCommand::Set)?;
     let expiry = expiry(ctx, &options, "set")?;
     let key = ctx.key(args.get(1));
     if options.get {
@@ -44,7 +44,7 @@ fn set_with_options(
     match (expiry, options.condition) {
         (Expiry::At(at), _) => effect_with_deadline(ctx, &key, args.get(2), at),
         // Old replicas know no others, and what was compared is no part of the state.
-        (_, Condition::Always | Condition::Missing | Condition::Present) if !options.get => {
+        (_, SetCondition::Always | SetCondition::Missing | SetCondition::Present) if !options.get => {
             ctx.txn.effect(args.words());
         }
         (Expiry::Keep, _) => ctx.txn.effect(&[b"SET", key.bytes, args.get(2), b"KEEPTTL"]),
@@ -56,16 +56,16 @@ fn set_with_options(
     Ok(())
 }
 
-/// What becomes of the expiry.
+/// Returns the expiry that the options give the key.
 pub(super) fn expiry(
     ctx: &Context<'_>,
-    options: &Options<'_>,
+    options: &StringOptions<'_>,
     command: &'static str,
 ) -> Result<Expiry, CommandError> {
     Ok(match options.lifetime {
-        Lifetime::Expire(unit, text) => Expiry::At(unit.deadline(ctx, text, command)?),
-        Lifetime::Keep => Expiry::Keep,
-        Lifetime::Default | Lifetime::Persist => Expiry::Clear,
+        TtlOption::Expire(unit, text) => Expiry::At(unit.deadline(ctx, text, command)?),
+        TtlOption::Keep => Expiry::Keep,
+        TtlOption::Default | TtlOption::Persist => Expiry::Clear,
     })
 }
 
@@ -73,24 +73,24 @@ pub(super) fn expiry(
 pub(super) fn holds(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
-    condition: Condition<'_>,
+    condition: SetCondition<'_>,
 ) -> Result<bool, CommandError> {
     let mut digits = itoa::Buffer::new();
     Ok(match condition {
-        Condition::Always => true,
+        SetCondition::Always => true,
         // Whoever wrote the stream has compared.
-        Condition::Digest(..) if ctx.applies() => true,
-        Condition::Digest(equal, digest) => {
+        SetCondition::Digest(..) if ctx.applies() => true,
+        SetCondition::Digest(equal, digest) => {
             let matches =
                 ctx.string(key)?.map(|string| hash64::matches(string.as_bytes(&mut digits), digest));
             matches.unwrap_or(Ok(false))? == equal
         }
-        Condition::Missing => !ctx.txn.contains(key),
-        Condition::Present => ctx.txn.contains(key),
-        Condition::Equal(value) => {
+        SetCondition::Missing => !ctx.txn.contains(key),
+        SetCondition::Present => ctx.txn.contains(key),
+        SetCondition::Equal(value) => {
             ctx.string(key)?.is_some_and(|string| string.as_bytes(&mut digits) == value)
         }
-        Condition::Unequal(value) => {
+        SetCondition::Unequal(value) => {
             ctx.string(key)?.is_none_or(|string| string.as_bytes(&mut digits) != value)
         }
     })
@@ -123,19 +123,19 @@ pub fn setnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
 
 /// SETEX key seconds value. <https://redis.io/docs/latest/commands/setex/>
 pub fn setex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_for(ctx, args, reply, Unit::Seconds, "setex")
+    set_for(ctx, args, reply, TtlUnit::Seconds, "setex")
 }
 
 /// PSETEX key milliseconds value. <https://redis.io/docs/latest/commands/psetex/>
 pub fn psetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    set_for(ctx, args, reply, Unit::Milliseconds, "psetex")
+    set_for(ctx, args, reply, TtlUnit::Milliseconds, "psetex")
 }
 
 fn set_for(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
-    unit: Unit,
+    unit: TtlUnit,
     command: &'static str,
 ) -> Result<(), CommandError> {
     let at = unit.deadline(ctx, args.get(2), command)?;
@@ -156,7 +156,7 @@ pub fn msetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         .take(count * 2)
         .map_err(|_| CommandError::text("ERR wrong number of key-value pairs"))?
         .as_chunks::<2>();
-    let options = Options::parse(args, cursor.position(), Dialect::Msetex)?;
+    let options = StringOptions::parse(args, cursor.position(), StringCommand::Msetex)?;
     let expiry = expiry(ctx, &options, "msetex")?;
     for [bytes, _] in pairs {
         let key = ctx.key(bytes);

@@ -1,7 +1,7 @@
-//! Changes of slots that move, as replicas are told of them: the log, without what is about others.
+//! Changes of migrating slots: the replication log, filtered to those slots.
 
-use super::coverage::{Coverage, Touched};
-use super::link::Link;
+use super::coverage::{AffectedKey, CopyCoverage};
+use super::link::MigrationLink;
 use crate::Shared;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::EngineOp;
@@ -9,38 +9,38 @@ use redoubt_commands::spec::{DatabaseUse, Flags, KeyFlags, Run, internal};
 use redoubt_commands::table::{Audience, Command, table};
 use redoubt_commands::{Args, CommandError};
 use redoubt_links::LogCursor;
-use redoubt_resp::{Limits, RequestParser, Span, Status};
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser, WordSpan};
 
 /// Bytes of the log that are parsed at once.
 const PIECE: usize = 256 * 1024;
 
-/// The changes of slots from some moment on.
-pub(super) struct Changes<'m> {
+/// Reads the changes of migrating slots from the replication log.
+pub(super) struct SlotChanges<'m> {
     shared: &'m Shared,
     cursor: LogCursor,
     input: Vec<u8>,
     parser: RequestParser,
-    spans: Vec<Span>,
-    limits: Limits,
+    spans: Vec<WordSpan>,
+    limits: RequestLimits,
     /// The database of the next command.
     db: usize,
     /// Databases were emptied or exchanged as a whole.
     is_emptied: bool,
 }
 
-impl<'m> Changes<'m> {
+impl<'m> SlotChanges<'m> {
     /// The changes that come from now on.
     ///
     /// # Errors
     /// If this node leads no shard.
-    pub(super) fn new(shared: &'m Shared) -> Result<Changes<'m>, String> {
+    pub(super) fn new(shared: &'m Shared) -> Result<SlotChanges<'m>, String> {
         let cursor = shared.replication.log_cursor().ok_or("this node is not the primary any more")?;
         // Before that nothing was copied, and no database matters.
         shared.log.reselect();
         let (input, parser, spans) = (Vec::new(), RequestParser::new(), Vec::new());
         // A word may be as long as one of a client.
-        let limits = Limits { bulk_len_max: usize::MAX >> 1, ..Limits::default() };
-        Ok(Changes { shared, cursor, input, parser, spans, limits, db: 0, is_emptied: false })
+        let limits = RequestLimits { bulk_len_max: usize::MAX >> 1, ..RequestLimits::default() };
+        Ok(SlotChanges { shared, cursor, input, parser, spans, limits, db: 0, is_emptied: false })
     }
 
     /// Bytes that are not read yet.
@@ -48,7 +48,7 @@ impl<'m> Changes<'m> {
         self.cursor.lag()
     }
 
-    /// Whether all that was copied has gone, or is something else.
+    /// True if databases were flushed or swapped, which invalidates the copy so far.
     pub(super) fn is_emptied(&self) -> bool {
         self.is_emptied
     }
@@ -57,7 +57,12 @@ impl<'m> Changes<'m> {
     ///
     /// # Errors
     /// When the log has begun anew, or has something else than commands.
-    pub(super) fn read(&mut self, most: u64, coverage: &mut Coverage, link: &mut Link) -> Result<(), String> {
+    pub(super) fn read(
+        &mut self,
+        most: u64,
+        coverage: &mut CopyCoverage,
+        link: &mut MigrationLink,
+    ) -> Result<(), String> {
         let mut left = usize::try_from(most.min(self.lag())).unwrap_or(usize::MAX);
         while left > 0 {
             let read =
@@ -68,15 +73,15 @@ impl<'m> Changes<'m> {
         Ok(())
     }
 
-    fn pass_on(&mut self, coverage: &mut Coverage, link: &mut Link) -> Result<(), String> {
+    fn pass_on(&mut self, coverage: &mut CopyCoverage, link: &mut MigrationLink) -> Result<(), String> {
         loop {
             let from = self.parser.consumed();
             self.spans.clear();
             match self.parser.parse(&mut self.input, &mut self.spans, &self.limits) {
-                Ok(Status::Complete { end }) => {
+                Ok(ParseStatus::Complete { end }) => {
                     self.judge(from..end, coverage, link).map_err(|error| error.to_string())?
                 }
-                Ok(Status::Incomplete) => break,
+                Ok(ParseStatus::Incomplete) => break,
                 Err(error) => return Err(format!("the log is broken: {error}")),
             }
         }
@@ -90,8 +95,8 @@ impl<'m> Changes<'m> {
     fn judge(
         &mut self,
         place: std::ops::Range<usize>,
-        coverage: &mut Coverage,
-        link: &mut Link,
+        coverage: &mut CopyCoverage,
+        link: &mut MigrationLink,
     ) -> Result<(), CommandError> {
         let words: Vec<&[u8]> = self.spans.iter().map(|span| span.of(&self.input)).collect();
         if words.is_empty() {
@@ -120,7 +125,7 @@ fn touched<'a>(
     db: usize,
     command: &Command,
     args: &Args<'a>,
-) -> Result<Vec<Touched<'a>>, CommandError> {
+) -> Result<Vec<AffectedKey<'a>>, CommandError> {
     let mut keys = KeyList::new();
     keys_of(command.spec, args, &mut keys).map_err(|_| CommandError::Syntax)?;
     let databases = match command.spec.databases {
@@ -128,7 +133,7 @@ fn touched<'a>(
         _ => 0..shared.keyspace.databases(),
     };
     let of_database = |db| {
-        keys.iter().map(move |at| Touched {
+        keys.iter().map(move |at| AffectedKey {
             db,
             key: shared.keyspace.key(args.get(at.index)),
             is_written: !at.flags.has(KeyFlags::RO),

@@ -1,12 +1,12 @@
 //! The keys of some slots on their way to another server while clients change them: a copy made piece by piece, and the changes of
 //! what was copied.
 
-use super::changes::Changes;
-use super::coverage::{Coverage, Name};
-use super::link::Link;
-use super::task::Move;
+use super::changes::SlotChanges;
+use super::coverage::{CopyCoverage, MigratingKey};
+use super::link::MigrationLink;
+use super::task::MigrationTask;
 use crate::Shared;
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_persistence::{PartPlace, aof, rdb};
 use redoubt_store::{Lasting, Txn, Value};
 
@@ -20,15 +20,15 @@ const PIECE_BYTES: u64 = 256 * 1024;
 const TAIL_BYTES: u64 = 128 * 1024;
 
 /// A key that was copied as a whole: its value and for how long it stays, or nothing if it has gone.
-type Copied = (Name, Option<(Value, Lasting)>);
+type CopiedKey = (MigratingKey, Option<(Value, Lasting)>);
 
-/// A copy of slots of one partition.
+/// Copies the keys of migrating slots of one partition to the target node.
 pub(super) struct SlotCopy<'m> {
     shared: &'m Shared,
-    task: &'m Move,
-    slots: SlotRange,
-    coverage: Coverage,
-    changes: Changes<'m>,
+    task: &'m MigrationTask,
+    slots: SlotBounds,
+    coverage: CopyCoverage,
+    changes: SlotChanges<'m>,
 }
 
 impl<'m> SlotCopy<'m> {
@@ -36,17 +36,21 @@ impl<'m> SlotCopy<'m> {
     ///
     /// # Errors
     /// If this node leads no shard.
-    pub(super) fn new(shared: &'m Shared, task: &'m Move, slots: SlotRange) -> Result<SlotCopy<'m>, String> {
-        let coverage = Coverage::new(slots, shared.keyspace.databases());
-        Ok(SlotCopy { shared, task, slots, coverage, changes: Changes::new(shared)? })
+    pub(super) fn new(
+        shared: &'m Shared,
+        task: &'m MigrationTask,
+        slots: SlotBounds,
+    ) -> Result<SlotCopy<'m>, String> {
+        let coverage = CopyCoverage::new(slots, shared.keyspace.databases());
+        Ok(SlotCopy { shared, task, slots, coverage, changes: SlotChanges::new(shared)? })
     }
 
-    /// Whether the other side has all keys, as they were when the changes were read last.
+    /// True if the target has all keys, as of the last read of the changes.
     pub(super) fn is_complete(&self) -> bool {
         self.coverage.is_complete()
     }
 
-    /// Whether all keys were removed meanwhile: it has to begin anew.
+    /// True if the data was flushed meanwhile, so that the copy must start over.
     pub(super) fn is_emptied(&self) -> bool {
         self.changes.is_emptied()
     }
@@ -55,7 +59,7 @@ impl<'m> SlotCopy<'m> {
     ///
     /// # Errors
     /// Why it cannot go on.
-    pub(super) fn step(&mut self, link: &mut Link) -> Result<(), String> {
+    pub(super) fn step(&mut self, link: &mut MigrationLink) -> Result<(), String> {
         while self.changes.lag() > TAIL_BYTES {
             self.check()?;
             self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
@@ -68,14 +72,14 @@ impl<'m> SlotCopy<'m> {
             self.changes.read(self.changes.lag(), &mut self.coverage, link)?;
             self.walk(txn, link)?;
             let lacking = self.coverage.take_lacking().into_iter();
-            Ok::<Vec<Copied>, String>(lacking.map(|name| copy(txn, name)).collect())
+            Ok::<Vec<CopiedKey>, String>(lacking.map(|name| copy(txn, name)).collect())
         })?;
         link.flow().map_err(|error| error.to_string())?;
         copied.into_iter().try_for_each(|copied| self.send(copied, link))
     }
 
     /// Adds the next keys to what is sent, those of many slots if there are few.
-    fn walk(&mut self, txn: &mut Txn<'_>, link: &mut Link) -> Result<(), String> {
+    fn walk(&mut self, txn: &mut Txn<'_>, link: &mut MigrationLink) -> Result<(), String> {
         let (mut bytes, mut failed) = (0, None);
         while let Some((db, slot, place)) = self.coverage.next().filter(|_| bytes < SLICE_BYTES) {
             txn.set_db(db);
@@ -104,7 +108,7 @@ impl<'m> SlotCopy<'m> {
     }
 
     /// Sends a key as the commands that make it, a part at a time.
-    fn send(&self, ((db, name), value): Copied, link: &mut Link) -> Result<(), String> {
+    fn send(&self, ((db, name), value): CopiedKey, link: &mut MigrationLink) -> Result<(), String> {
         link.add(db, &[b"UNLINK", &name]);
         let Some((value, lasting)) = value else { return Ok(()) };
         let (mut place, mut bytes, mut more) = (PartPlace::default(), 0, true);
@@ -125,7 +129,7 @@ impl<'m> SlotCopy<'m> {
         Ok(())
     }
 
-    /// Whether it may go on.
+    /// Fails if the migration was cancelled or the target lags too far behind.
     fn check(&self) -> Result<(), String> {
         if self.task.is_cancelled() {
             return Err("cancelled".into());
@@ -141,7 +145,7 @@ impl<'m> SlotCopy<'m> {
     }
 }
 
-fn copy(txn: &mut Txn<'_>, name: Name) -> Copied {
+fn copy(txn: &mut Txn<'_>, name: MigratingKey) -> CopiedKey {
     txn.set_db(name.0);
     let key = txn.key(&name.1);
     let copied = txn.copy_of(&key);

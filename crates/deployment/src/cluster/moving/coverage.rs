@@ -1,42 +1,49 @@
-//! Which keys of slots that move the other side has. Pure.
+//! Tracks which keys of migrating slots the target already has. No I/O.
 //!
 //! A walk copies the slots while clients go on. A change of keys that were copied follows them; one of keys that were not need not.
 //! Where a change is of both (RENAME, LMOVE), the other side cannot repeat it: what it has of them is sent again.
 
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_store::Key;
 use std::collections::HashSet;
 
-/// Database and bytes of a key.
-pub(super) type Name = (usize, Box<[u8]>);
+/// Database number and name of a key in a migrating slot.
+pub(super) type MigratingKey = (usize, Box<[u8]>);
 
-/// A key that a change is about.
+/// A key that a logged command reads or writes during a slot migration.
 #[derive(Clone, Copy)]
-pub(super) struct Touched<'a> {
+pub(super) struct AffectedKey<'a> {
     pub(super) db: usize,
     pub(super) key: Key<'a>,
-    /// It may be another one after the change.
+    /// True if the change may modify the key.
     pub(super) is_written: bool,
 }
 
 /// The keys that the other side has as they are here, but for changes that are still to be read.
-pub(super) struct Coverage {
-    slots: SlotRange,
+pub(super) struct CopyCoverage {
+    slots: SlotBounds,
     databases: usize,
     /// The walk goes on there: database, slot, and place in the slot.
     next: (usize, u16, u64),
     /// Keys before that which the other side lacks, or has in an earlier state.
-    lacking: HashSet<Name>,
+    lacking: HashSet<MigratingKey>,
     /// Keys whose values are long. They are copied one by one, after all others: then few changes are of them and of what is not copied.
-    long: HashSet<Name>,
+    long: HashSet<MigratingKey>,
     /// One of these has to be copied again, because another one had not been: now they go together.
     is_tangled: bool,
 }
 
-impl Coverage {
-    pub(super) fn new(slots: SlotRange, databases: usize) -> Coverage {
+impl CopyCoverage {
+    pub(super) fn new(slots: SlotBounds, databases: usize) -> CopyCoverage {
         let next = (0, slots.0, 0);
-        Coverage { slots, databases, next, lacking: HashSet::new(), long: HashSet::new(), is_tangled: false }
+        CopyCoverage {
+            slots,
+            databases,
+            next,
+            lacking: HashSet::new(),
+            long: HashSet::new(),
+            is_tangled: false,
+        }
     }
 
     /// The place where the walk goes on; none at its end.
@@ -60,15 +67,15 @@ impl Coverage {
         self.long.insert((db, key.into()));
     }
 
-    /// Whether the other side has all keys.
+    /// True if the target has all keys.
     pub(super) fn is_complete(&self) -> bool {
         self.next().is_none() && self.lacking.is_empty()
     }
 
     /// The keys to copy beside the walk, all at one moment. The other side has them then.
-    pub(super) fn take_lacking(&mut self) -> Vec<Name> {
+    pub(super) fn take_lacking(&mut self) -> Vec<MigratingKey> {
         let is_walked = self.next().is_none();
-        let (mut wait, mut due): (HashSet<Name>, Vec<Name>) = (HashSet::new(), Vec::new());
+        let (mut wait, mut due): (HashSet<MigratingKey>, Vec<MigratingKey>) = (HashSet::new(), Vec::new());
         let mut may_be_long = is_walked;
         for name in std::mem::take(&mut self.lacking) {
             if !self.long.contains(&name) || std::mem::replace(&mut may_be_long, is_walked && self.is_tangled)
@@ -82,9 +89,9 @@ impl Coverage {
         due
     }
 
-    /// Whether the other side can repeat a change of these keys, having them as they were before it. If not, it lacks those that it
-    /// had and that were written.
-    pub(super) fn repeats(&mut self, keys: &[Touched<'_>]) -> bool {
+    /// True if the target has these keys as they were before a change, and so can replay it. If not, the written keys
+    /// that it had are marked for copying again.
+    pub(super) fn repeats(&mut self, keys: &[AffectedKey<'_>]) -> bool {
         let slot = keys.first().map(|touched| touched.key.slot);
         if keys.iter().all(|touched| self.has(touched) && Some(touched.key.slot) == slot) {
             return true;
@@ -99,8 +106,8 @@ impl Coverage {
         false
     }
 
-    fn has(&self, touched: &Touched<'_>) -> bool {
-        let Touched { db, key, .. } = touched;
+    fn has(&self, touched: &AffectedKey<'_>) -> bool {
+        let AffectedKey { db, key, .. } = touched;
         (self.slots.0..=self.slots.1).contains(&key.slot)
             && (*db, key.slot, key.place()) < self.next
             && (self.lacking.is_empty() || !self.lacking.contains(&(*db, key.bytes.into())))
@@ -116,22 +123,22 @@ mod tests {
         Key { bytes, hash: place << 32, slot: 5 }
     }
 
-    fn write(key: Key<'_>) -> Touched<'_> {
-        Touched { db: 0, key, is_written: true }
+    fn write(key: Key<'_>) -> AffectedKey<'_> {
+        AffectedKey { db: 0, key, is_written: true }
     }
 
-    fn read(key: Key<'_>) -> Touched<'_> {
-        Touched { db: 0, key, is_written: false }
+    fn read(key: Key<'_>) -> AffectedKey<'_> {
+        AffectedKey { db: 0, key, is_written: false }
     }
 
-    fn names(mut taken: Vec<Name>) -> Vec<Box<[u8]>> {
+    fn names(mut taken: Vec<MigratingKey>) -> Vec<Box<[u8]>> {
         taken.sort();
         taken.into_iter().map(|(_, name)| name).collect()
     }
 
     #[test]
     fn a_walk_passes_all_slots_of_all_databases() {
-        let mut coverage = Coverage::new((5, 6), 2);
+        let mut coverage = CopyCoverage::new((5, 6), 2);
         let mut places = Vec::new();
         while let Some(next) = coverage.next() {
             places.push(next);
@@ -143,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_change_follows_what_was_copied() {
-        let (mut coverage, before, behind) = (Coverage::new((5, 5), 1), at(3, b"before"), at(8, b"behind"));
+        let (mut coverage, before, behind) =
+            (CopyCoverage::new((5, 5), 1), at(3, b"before"), at(8, b"behind"));
         coverage.advance(7);
         assert!(coverage.repeats(&[write(before)]));
         assert!(!coverage.repeats(&[write(behind)]));
@@ -164,7 +172,7 @@ mod tests {
     /// Elements that go from one long list to another and back must not have both sent for ever.
     #[test]
     fn long_values_come_last_and_end() {
-        let (mut coverage, keys) = (Coverage::new((5, 5), 1), [at(1, b"a"), at(2, b"b"), at(3, b"c")]);
+        let (mut coverage, keys) = (CopyCoverage::new((5, 5), 1), [at(1, b"a"), at(2, b"b"), at(3, b"c")]);
         keys.iter().for_each(|key| coverage.put_off(0, key.bytes));
         coverage.advance(7);
         assert!(coverage.take_lacking().is_empty(), "the walk goes on");

@@ -2,20 +2,20 @@
 
 use super::copy::SlotCopy;
 use super::imports::VOID;
-use super::link::Link;
-use super::task::Move;
+use super::link::MigrationLink;
+use super::task::MigrationTask;
 use crate::Shared;
 use crate::ha::{Ha, Request};
 use redoubt_engine::client::Mail;
-use redoubt_engine::slots::SlotRange;
-use redoubt_ha::slot_move::{SlotMove, Verdict};
+use redoubt_engine::slots::SlotBounds;
+use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::{Epoch, ShardId};
 use redoubt_replication::NodeCommand;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long sending what has changed may take for the next time to be the last, while clients wait.
+/// Once a round of sending changes takes no longer than this, the next is the final one, during which clients wait.
 const LAST_ROUND: Duration = Duration::from_millis(10);
 /// Rounds after which the last comes although they take longer, unless clients would not wait so long.
 const ROUNDS_MAX: usize = 50;
@@ -26,25 +26,25 @@ const LOOK: Duration = Duration::from_micros(100);
 /// Part of the answer of a node that knows no `slot-stream`.
 const UNKNOWN: &str = "Unrecognized REPLCONF option";
 
-/// Where slots come from and go to, and in which epochs that was decided.
+/// Source and target shard of a slot migration, with their epochs at the time of the decision.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Way {
+pub(super) struct MigrationRoute {
     pub(super) from: (ShardId, Epoch),
     pub(super) to: (ShardId, Epoch),
 }
 
-/// Moves slots of one partition.
-pub(super) struct Group<'m> {
+/// Migration of a group of slots that lie in one partition.
+pub(super) struct GroupMigration<'m> {
     pub(super) shared: &'m Arc<Shared>,
     pub(super) ha: &'m Ha,
-    pub(super) task: &'m Move,
-    pub(super) way: Way,
-    pub(super) slots: SlotRange,
+    pub(super) task: &'m MigrationTask,
+    pub(super) way: MigrationRoute,
+    pub(super) slots: SlotBounds,
 }
 
-impl Group<'_> {
+impl GroupMigration<'_> {
     /// Moves the group. When this fails the slots are where they were.
-    pub(super) fn run(&self, link: &mut Link) -> Result<(), String> {
+    pub(super) fn run(&self, link: &mut MigrationLink) -> Result<(), String> {
         let outcome = loop {
             match self.attempt(link) {
                 Ok(true) => break Ok(()),
@@ -61,7 +61,7 @@ impl Group<'_> {
     }
 
     /// Copies the group and hands it over. False if all data were removed meanwhile.
-    fn attempt(&self, link: &mut Link) -> Result<bool, String> {
+    fn attempt(&self, link: &mut MigrationLink) -> Result<bool, String> {
         self.begin(link)?;
         let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
         self.add_indexes(link);
@@ -93,7 +93,7 @@ impl Group<'_> {
     }
 
     /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
-    fn add_indexes(&self, link: &mut Link) {
+    fn add_indexes(&self, link: &mut MigrationLink) {
         let catalog = self.shared.keyspace.indexes().catalog();
         if catalog.iter().len() == 0
             || self.ha.view().topology.slots.iter().any(|range| range.shard == self.way.to.0)
@@ -109,8 +109,8 @@ impl Group<'_> {
         link.add(0, &[b"EXEC"]);
     }
 
-    fn begin(&self, link: &mut Link) -> Result<(), String> {
-        let Way { to, from } = self.way;
+    fn begin(&self, link: &mut MigrationLink) -> Result<(), String> {
+        let MigrationRoute { to, from } = self.way;
         let cluster = self.ha.view().cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
         let numbers = [to.0.0, to.1.0, first, last, from.0.0, from.1.0].map(|number| number.to_string());
@@ -126,7 +126,7 @@ impl Group<'_> {
         })
     }
 
-    /// Whether it goes on.
+    /// Fails if the migration was cancelled or this node is no longer the primary.
     fn check(&self) -> Result<(), String> {
         if self.task.is_cancelled() {
             return Err("cancelled".into());
@@ -137,9 +137,9 @@ impl Group<'_> {
         Ok(())
     }
 
-    /// Has the clients of the slots wait, sends the last of it, and has all nodes agree. The clients go on at whoever has the slots.
-    /// False if all data were removed meanwhile.
-    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut Link) -> Result<bool, String> {
+    /// Pauses the slots' clients, sends the last changes, and commits the new owner through Raft. The clients resume on
+    /// the slots' owner. False if the data was flushed meanwhile.
+    fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut MigrationLink) -> Result<bool, String> {
         let Some(slots) = &self.shared.slots else { return Err("this is no cluster".into()) };
         // Clients would wait as long as a script that holds the partition now.
         self.shared.scripts.send_away();
@@ -173,7 +173,7 @@ impl Group<'_> {
     }
 
     /// Sends the last changes: nobody makes more. False if all data were removed meanwhile.
-    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut Link) -> Result<bool, String> {
+    fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut MigrationLink) -> Result<bool, String> {
         loop {
             self.check()?;
             copy.step(link)?;
@@ -187,19 +187,19 @@ impl Group<'_> {
     }
 
     /// Tells the other side that it is certain who has the slots.
-    fn end(&self, link: &mut Link, more: &[&[u8]]) -> io::Result<()> {
+    fn end(&self, link: &mut MigrationLink, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
         self.call(link, NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
     }
 
-    fn call(&self, link: &mut Link, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
+    fn call(&self, link: &mut MigrationLink, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
         link.call(&command.request(self.shared.replication.node_protocol(), arguments))
     }
 
-    /// Returns when it is certain who has the slots. An entry that got lost may still be on its way: the next is the same, and
-    /// only one of them can count.
+    /// Proposes the change of owner until its outcome is certain. A lost proposal may still arrive, but retries are
+    /// identical and only one can take effect.
     fn agree(&self) -> Result<(), String> {
-        let Way { from, to } = self.way;
+        let MigrationRoute { from, to } = self.way;
         let plan = SlotMove { slots: self.slots, from, to };
         loop {
             let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
@@ -207,9 +207,9 @@ impl Group<'_> {
             // What was agreed on shows here within a moment.
             while Instant::now() < end {
                 match plan.verdict(&self.ha.view().topology) {
-                    Verdict::Moved => return Ok(()),
-                    Verdict::Void(why) => return Err(why.into()),
-                    Verdict::Open => {}
+                    MoveOutcome::Moved => return Ok(()),
+                    MoveOutcome::Void(why) => return Err(why.into()),
+                    MoveOutcome::Open => {}
                 }
                 std::thread::sleep(LOOK);
             }

@@ -1,13 +1,13 @@
-//! The side that gets slots, and keys in slots that are another shard's: what is left of moves.
+//! The target side of slot migrations, and cleanup of keys left in slots of other shards.
 
-use super::task::{Move, State};
+use super::task::{MigrationState, MigrationTask};
 use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_engine::client::{Client, flag};
 use redoubt_engine::foreign::{filled_slots, remove_slice};
-use redoubt_engine::slots::SlotRange;
-use redoubt_ha::entry::Entry;
-use redoubt_ha::slot_move::{SlotMove, Verdict};
+use redoubt_engine::slots::SlotBounds;
+use redoubt_ha::entry::TopologyEntry;
+use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::topology::Topology;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};
@@ -16,34 +16,34 @@ use std::time::{Duration, Instant};
 /// The last word of `slots-end` if the slots have not moved, and never will by what was sent.
 pub const VOID: &str = "void";
 
-/// Why slots have not come, as far as this side knows.
+/// Error of an import whose source has disconnected.
 const GIVEN_UP: &str =
     "Connection lost to source. Check CLUSTER GETSLOTMIGRATIONS on the source node for more information.";
 
-/// How long what may have been decided is waited for after the other side has gone.
+/// Time to wait for a pending change of owner after the source has disconnected.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Slots that are coming, or were.
+/// Running and unresolved slot imports.
 #[derive(Default)]
-pub struct Imports {
-    all: Mutex<Vec<Import>>,
-    /// Whether a thread removes what is left of moves.
+pub struct SlotImports {
+    all: Mutex<Vec<SlotImport>>,
+    /// True while a thread removes keys left over from migrations.
     cleans: AtomicBool,
 }
 
-/// Slots that a client fills: the primary that has them.
-struct Import {
+/// An import of slots, whose client is the source primary.
+struct SlotImport {
     client: Arc<Client>,
     plan: SlotMove,
     /// The move that the import belongs to.
-    task: Arc<Move>,
-    /// When the client has gone without a last word.
+    task: Arc<MigrationTask>,
+    /// Time at which the source left without ending the import.
     left: Option<Instant>,
-    /// Whether this node has learnt since then what was decided before.
+    /// True if this node has since caught up with all earlier Raft decisions.
     is_settled: bool,
 }
 
-impl Import {
+impl SlotImport {
     fn has(&self, slot: u16) -> bool {
         (self.plan.slots.0..=self.plan.slots.1).contains(&slot)
     }
@@ -56,23 +56,23 @@ impl Import {
         !self.is_settled && self.left.is_some_and(|left| left.elapsed() > GRACE)
     }
 
-    /// Whether nothing can come of it any more. Until then what was sent is kept: the source may be cut off from everybody, and have the
-    /// slots moved once it is back.
+    /// True if the outcome of the migration is final. Until then the imported keys are kept: a partitioned source may
+    /// still commit the migration when it is back.
     fn is_over(&self, topology: &Topology) -> bool {
-        self.is_settled && self.plan.verdict(topology) != Verdict::Open
+        self.is_settled && self.plan.verdict(topology) != MoveOutcome::Open
     }
 }
 
-impl Imports {
-    /// The client fills these slots from now on. Whether another was at it: what it has sent and was not read yet is older, and must not
-    /// come on top of what is sent now.
-    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<Move>) -> bool {
+impl SlotImports {
+    /// Starts an import from this client. Returns true if another client was importing the same slots: its unread data
+    /// is older and must not overwrite the new.
+    pub fn begin(&self, client: &Arc<Client>, plan: SlotMove, task: Arc<MigrationTask>) -> bool {
         self.abandon(client.id);
         let mut imports = self.all.lock();
         // The source knew what had become of it before it began the same again.
         imports.retain(|import| import.left.is_none() || import.plan != plan);
         let (first, last) = plan.slots;
-        let overlaps = |import: &Import| {
+        let overlaps = |import: &SlotImport| {
             import.left.is_none() && import.plan.slots.0 <= last && first <= import.plan.slots.1
         };
         let mut replaces = false;
@@ -81,7 +81,7 @@ impl Imports {
             import.left = Some(Instant::now());
             replaces = true;
         }
-        imports.push(Import { client: Arc::clone(client), plan, task, left: None, is_settled: false });
+        imports.push(SlotImport { client: Arc::clone(client), plan, task, left: None, is_settled: false });
         replaces
     }
 
@@ -94,39 +94,39 @@ impl Imports {
                 task.has_moved(u64::from(last - first) + 1);
             }
             match have_come {
-                true if task.left() == 0 => task.enter(State::Success, String::new()),
+                true if task.left() == 0 => task.enter(MigrationState::Success, String::new()),
                 true => {}
-                false => task.fail(State::Failed, GIVEN_UP),
+                false => task.fail(MigrationState::Failed, GIVEN_UP),
             }
         }
         imports.retain(|import| !import.is_from(client));
     }
 
-    /// The client fills others now. Whether the slots have come is not known.
+    /// Marks the client's imports as left, with unknown outcome, because it now sends other slots.
     fn abandon(&self, client: u64) {
         let mut imports = self.all.lock();
         let live = imports.iter_mut().filter(|import| import.is_from(client));
         live.for_each(|import| import.left = Some(Instant::now()));
     }
 
-    /// The client has gone.
+    /// Fails the imports of a client that has disconnected.
     pub fn leave(&self, client: u64) {
         let imports = self.all.lock();
         let live = imports.iter().filter(|import| import.is_from(client));
-        live.for_each(|import| import.task.fail(State::Failed, GIVEN_UP));
+        live.for_each(|import| import.task.fail(MigrationState::Failed, GIVEN_UP));
         drop(imports);
         self.abandon(client);
     }
 
     /// Takes nothing more for this move.
-    pub(super) fn refuse(&self, task: &Arc<Move>) {
+    pub(super) fn refuse(&self, task: &Arc<MigrationTask>) {
         for import in self.all.lock().iter().filter(|import| Arc::ptr_eq(&import.task, task)) {
             import.client.set(flag::CUT_OFF, true);
         }
-        task.fail(State::Cancelled, "");
+        task.fail(MigrationState::Cancelled, "");
     }
 
-    /// Whether slots were to come, and this node has yet to find out what became of it.
+    /// True if an interrupted import is ready to be resolved.
     fn are_due(&self, topology: &Topology) -> bool {
         self.all.lock().iter().any(|import| import.is_due() || import.is_over(topology))
     }
@@ -140,16 +140,16 @@ impl Imports {
         let topology = &ha.view().topology;
         let mut imports = self.all.lock();
         let settled =
-            |import: &&mut Import| is_known && import.left.is_some() && due.contains(&import.client.id);
+            |import: &&mut SlotImport| is_known && import.left.is_some() && due.contains(&import.client.id);
         imports.iter_mut().filter(settled).for_each(|import| import.is_settled = true);
         imports.retain(|import| !import.is_over(topology));
     }
 }
 
-/// Has an entry agreed on that changes nothing, and waits until this node has it: what was agreed on before it knows, too.
+/// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.
 fn knows_all(shared: &Shared) -> bool {
     let Some(ha) = &shared.ha else { return false };
-    let nothing = Entry::MoveSlots { ranges: Vec::new(), from: None, to: None, epochs: Vec::new() };
+    let nothing = TopologyEntry::MoveSlots { ranges: Vec::new(), from: None, to: None, epochs: Vec::new() };
     let Ok(index) = ha.agreed_blocking(nothing) else { return false };
     let end = Instant::now() + GRACE;
     while ha.applied() < index && Instant::now() < end {
@@ -185,7 +185,7 @@ fn foreign_slots(shared: &Shared) -> Vec<u16> {
     }
 }
 
-/// Each slice looks again whether the slot is coming back.
+/// Removes the keys of a slot in batches, checking before each that the slot is not being imported again.
 fn clean_slot(shared: &Shared, slot: u16) {
     let leads = || shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
     loop {
@@ -198,7 +198,7 @@ fn clean_slot(shared: &Shared, slot: u16) {
 }
 
 /// Removes everything from slots that are about to be filled.
-pub fn empty(shared: &Shared, slots: SlotRange) {
+pub fn empty(shared: &Shared, slots: SlotBounds) {
     for slot in filled_slots(shared, |slot| (slots.0..=slots.1).contains(&slot)) {
         while remove_slice(shared, slot) {}
     }

@@ -3,7 +3,7 @@
 use crate::Shared;
 use crate::ha::Endpoint;
 use redoubt_engine::log::frame;
-use redoubt_links::Login;
+use redoubt_links::NodeCredentials;
 use redoubt_resp::ReplyScanner;
 use redoubt_system::tls::PeerSocket;
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long the other side may take for an answer, beside the time for what it has to read and to keep first.
+/// Base timeout for a reply from the target. Time to process the unanswered bytes is added.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes that it reads and keeps in a microsecond, at least.
 const PACE: usize = 10;
@@ -21,7 +21,7 @@ const BLOCK: usize = 64 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
 
-pub(crate) struct Link {
+pub(crate) struct MigrationLink {
     stream: PeerSocket,
     /// Bytes that are sent next.
     out: Vec<u8>,
@@ -35,9 +35,9 @@ pub(crate) struct Link {
     unpinged: usize,
 }
 
-impl Link {
+impl MigrationLink {
     /// Connects, and logs in as a node does.
-    pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<Link> {
+    pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<MigrationLink> {
         let logins = shared.replication.nodes().all(&shared.values().replication);
         // A refused login ends its connection: without one, even PING is an error.
         let tries = if logins.is_empty() { vec![None] } else { logins.into_iter().map(Some).collect() };
@@ -45,7 +45,7 @@ impl Link {
         for login in tries {
             for address in (to.host.as_str(), to.port).to_socket_addrs()? {
                 let stream = TcpStream::connect_timeout(&address, PATIENCE);
-                match stream.and_then(|stream| Link::begin(shared, stream, login.as_ref())) {
+                match stream.and_then(|stream| MigrationLink::begin(shared, stream, login.as_ref())) {
                     Ok(link) => return Ok(link),
                     Err(error) => last = error,
                 }
@@ -54,14 +54,18 @@ impl Link {
         Err(last)
     }
 
-    fn begin(shared: &Arc<Shared>, stream: TcpStream, login: Option<&Login>) -> io::Result<Link> {
+    fn begin(
+        shared: &Arc<Shared>,
+        stream: TcpStream,
+        login: Option<&NodeCredentials>,
+    ) -> io::Result<MigrationLink> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
-        let mut link = Link { stream, out, db: 0, input, scanner, pings, unpinged: 0 };
-        if let Some(Login { user, password }) = login {
+        let mut link = MigrationLink { stream, out, db: 0, input, scanner, pings, unpinged: 0 };
+        if let Some(NodeCredentials { user, password }) = login {
             link.call(&[b"AUTH", user.as_bytes(), password.as_bytes()])?;
         }
         Ok(link)

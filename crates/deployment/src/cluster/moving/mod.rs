@@ -1,11 +1,11 @@
-//! Slots move to another shard as a whole. The primary that has them copies their keys while clients go on, and sends every change of
-//! what was copied, as replicas get it. Then it holds the slots up for a moment for the last of it, and has all nodes agree on the new
-//! owner. Until they do, everything is where it was; from then on, everything is there.
+//! Atomic slot migration. The source primary copies the keys while clients go on, and streams every change of copied
+//! keys as it does to replicas. It then pauses the slots briefly, sends the last changes, and commits the new owner
+//! through Raft. Before that commit the source owns all keys; after it, the target does.
 //!
-//! - `jobs`: what was asked for, and how far it is.
+//! - `migrations`: what was asked for, and how far it is.
 //! - `queue`: slots that tools move one by one.
 //! - `rebalance`: moves that nobody asked for.
-//! - `spares`: the same for copies.
+//! - `replica_migration`: the same for copies.
 //! - `task`: one move that was asked for.
 //! - `group`: one group of slots, from the first key to the new owner.
 //! - `copy`: its keys, in pieces between which clients go on.
@@ -19,17 +19,17 @@ mod copy;
 mod coverage;
 mod group;
 mod imports;
-mod jobs;
 mod link;
+mod migrations;
 mod queue;
 mod rebalance;
-mod spares;
+mod replica_migration;
 mod task;
 
 pub use imports::{VOID, clean, empty};
-pub(crate) use jobs::Jobs;
-pub(super) use link::Link;
+pub(super) use link::MigrationLink;
+pub(crate) use migrations::Migrations;
 pub use rebalance::rebalance;
-pub(crate) use spares::Spares;
-pub use spares::use_spares;
-pub use task::{Plan, new_name};
+pub(crate) use replica_migration::ReplicaMigration;
+pub use replica_migration::use_spares;
+pub use task::{MigrationPlan, new_name};

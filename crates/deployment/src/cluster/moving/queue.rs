@@ -5,7 +5,7 @@
 //!
 //! A tool tells every node. Whoever has a slot waits for no other node to give slots away: two that did would wait for each other.
 
-use super::link::Link;
+use super::link::MigrationLink;
 use crate::Shared;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
@@ -35,46 +35,46 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 
 /// Slots that are to move: the shard that had each when that was asked for, and the primary that is to get it.
-type Slots = BTreeMap<u16, (Option<ShardId>, NodeId)>;
+type PendingSlots = BTreeMap<u16, (Option<ShardId>, NodeId)>;
 
-/// Owner of slots that are to move.
+/// Owner of the slots in a queued migration: this node's shard or another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum SlotOwnership {
     /// This node's.
     Own,
     /// Another's, or nobody's.
     Others,
 }
 
-/// The slots that tools move through this node.
+/// Queue of the slot migrations that cluster tools have requested at this node.
 #[derive(Default)]
-pub struct SlotQueue {
+pub struct SlotMoveQueue {
     /// Slots that tools are about to move.
     announced: Mutex<BTreeMap<u16, NodeId>>,
-    own: Lane,
-    others: Lane,
+    own: SlotLane,
+    others: SlotLane,
 }
 
-/// Slots that one thread moves.
+/// Queue of slots that one thread migrates.
 #[derive(Default)]
-struct Lane {
-    state: Mutex<State>,
+struct SlotLane {
+    state: Mutex<SlotLaneState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct State {
-    waiting: Slots,
-    moving: Slots,
+struct SlotLaneState {
+    waiting: PendingSlots,
+    moving: PendingSlots,
     /// True while a thread moves slots, or waits for the next ones.
     is_running: bool,
     /// Time that each of the last slots took.
     pace: Duration,
-    /// Why slots have not moved, until the tool is told.
+    /// Error of the last migration, kept until it is reported to the tool.
     failure: Option<String>,
 }
 
-impl State {
+impl SlotLaneState {
     fn has(&self, slot: u16) -> bool {
         self.waiting.contains_key(&slot) || self.moving.contains_key(&slot)
     }
@@ -99,9 +99,9 @@ impl State {
     }
 }
 
-impl SlotQueue {
-    fn lane(&self, whose: Whose) -> &Lane {
-        if whose == Whose::Own { &self.own } else { &self.others }
+impl SlotMoveQueue {
+    fn lane(&self, whose: SlotOwnership) -> &SlotLane {
+        if whose == SlotOwnership::Own { &self.own } else { &self.others }
     }
 
     /// Notes where a tool is about to move a slot; nothing: nowhere any more.
@@ -124,12 +124,12 @@ impl SlotQueue {
     ///
     /// # Errors
     /// Why earlier slots have not moved.
-    pub fn add(&self, shared: &Arc<Shared>, slot: u16, to: NodeId) -> Result<Option<Whose>, String> {
+    pub fn add(&self, shared: &Arc<Shared>, slot: u16, to: NodeId) -> Result<Option<SlotOwnership>, String> {
         let Some(ha) = &shared.ha else { return Ok(None) };
         let view = ha.view();
         let from = view.topology.owner_of(slot);
         let is_own = from.is_some_and(|from| view.topology.shards[&from].primary == view.me);
-        let whose = if is_own { Whose::Own } else { Whose::Others };
+        let whose = if is_own { SlotOwnership::Own } else { SlotOwnership::Others };
         let lane = self.lane(whose);
         let mut state = lane.state.lock();
         state.outcome()?;
@@ -156,7 +156,7 @@ impl SlotQueue {
     ///
     /// # Errors
     /// Why slots have not moved.
-    pub fn wait_for(&self, whose: Whose, slot: u16) -> Result<(), String> {
+    pub fn wait_for(&self, whose: SlotOwnership, slot: u16) -> Result<(), String> {
         let lane = self.lane(whose);
         let mut state = lane.state.lock();
         lane.changed.wait_while(&mut state, |state| state.has(slot) && !state.may_go_on());
@@ -174,7 +174,7 @@ impl SlotQueue {
         for lane in [&self.own, &self.others] {
             let mut state = lane.state.lock();
             let slots: Vec<u16> = state.slots().collect();
-            let is_on_its_way = |state: &mut State| slots.iter().any(|slot| state.has(*slot));
+            let is_on_its_way = |state: &mut SlotLaneState| slots.iter().any(|slot| state.has(*slot));
             lane.changed.wait_while_until(&mut state, is_on_its_way, end);
         }
     }
@@ -186,9 +186,9 @@ impl SlotQueue {
     }
 }
 
-impl Lane {
+impl SlotLane {
     /// The slots that move next, and whether a tool waits for them; nothing if there are none for a while.
-    fn next(&self) -> Option<(Slots, bool)> {
+    fn next(&self) -> Option<(PendingSlots, bool)> {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, |state| state.waiting.is_empty(), PAUSE);
         let mut count = 0;
@@ -221,21 +221,22 @@ impl Lane {
 }
 
 /// Slots of one shard that go to another primary.
-struct Way {
+struct SlotBatch {
     from: Option<ShardId>,
     to: NodeId,
     slots: BTreeSet<u16>,
 }
 
-impl Way {
-    /// Those that have not moved, wherever to: somebody may have asked for something else since.
+impl SlotBatch {
+    /// Returns the slots that the source shard still owns. Others count as moved, wherever to, since a later request
+    /// may have redirected them.
     fn left(&self, view: &View) -> BTreeSet<u16> {
         let stays = |slot: &&u16| view.topology.owner_of(**slot) == self.from;
         self.slots.iter().filter(stays).copied().collect()
     }
 }
 
-fn run(shared: &Arc<Shared>, whose: Whose) {
+fn run(shared: &Arc<Shared>, whose: SlotOwnership) {
     let (queue, Some(ha)) = (shared.jobs.queue(), &shared.ha) else { return };
     while let Some((slots, is_urgent)) = queue.lane(whose).next() {
         let began = Instant::now();
@@ -243,21 +244,21 @@ fn run(shared: &Arc<Shared>, whose: Whose) {
         for (slot, way) in slots {
             ways.entry(way).or_default().insert(slot);
         }
-        let ways = ways.into_iter().map(|((from, to), slots)| Way { from, to, slots });
+        let ways = ways.into_iter().map(|((from, to), slots)| SlotBatch { from, to, slots });
         let outcome = ways.into_iter().try_for_each(|way| match whose {
-            Whose::Own => match way.left(&ha.view()) {
+            SlotOwnership::Own => match way.left(&ha.view()) {
                 left if left.is_empty() => Ok(()),
                 left => shared.jobs.run(shared, (ranges(left), way.to)),
             },
-            Whose::Others => take(shared, ha, &way, is_urgent),
+            SlotOwnership::Others => take(shared, ha, &way, is_urgent),
         });
         queue.lane(whose).end(began.elapsed(), outcome);
         queue.show(shared);
     }
 }
 
-/// Whoever has the slots gives them away; those that nobody serves are taken.
-fn take(shared: &Arc<Shared>, ha: &Ha, way: &Way, is_urgent: bool) -> Result<(), String> {
+/// Asks the owner to migrate the slots. Slots that no shard serves are assigned directly.
+fn take(shared: &Arc<Shared>, ha: &Ha, way: &SlotBatch, is_urgent: bool) -> Result<(), String> {
     let (view, now) = (ha.view(), redoubt_consensus::now());
     let home = view.topology.shard_of(way.to).map(|(id, _)| id);
     let free = claims(&view.topology, way.left(&view), home, |shard| view.is_lost(shard, now));
@@ -279,12 +280,12 @@ fn take(shared: &Arc<Shared>, ha: &Ha, way: &Way, is_urgent: bool) -> Result<(),
 }
 
 /// Asks the primary that has the slots to give them away.
-fn ask(shared: &Arc<Shared>, ha: &Ha, way: &Way) -> Result<(), String> {
+fn ask(shared: &Arc<Shared>, ha: &Ha, way: &SlotBatch) -> Result<(), String> {
     let view = ha.view();
     let owner = way.from.and_then(|from| view.topology.shards.get(&from));
     let owner = owner.ok_or("the slots have no owner")?.primary.node;
     let endpoint = view.endpoint(owner).ok_or("the slots' owner has no address")?;
-    let asked = Link::connect(shared, &endpoint).and_then(|mut link| {
+    let asked = MigrationLink::connect(shared, &endpoint).and_then(|mut link| {
         for slot in way.left(&view) {
             let (slot, to) = (slot.to_string(), run_id(way.to));
             link.add(0, &[b"CLUSTER", b"SETSLOT", slot.as_bytes(), b"NODE", to.as_bytes()]);

@@ -1,27 +1,28 @@
 //! Slots move by themselves until all shards have equally many (`cluster-auto-rebalance`), and away from shards that end because nodes are to
 //! leave (`cluster-drain`).
 
-use super::task::Plan;
+use super::task::MigrationPlan;
 use crate::Shared;
 use crate::ha::{Ha, View};
-use redoubt_ha::draining::Draining;
+use redoubt_ha::draining::DrainPlan;
 use redoubt_ha::{ShardId, placement};
 use std::sync::Arc;
 
-/// Begins what this node's shard has to give away, if anything.
+/// Starts migrating the slots that this node's shard has to give away, if any.
 pub fn rebalance(shared: &Arc<Shared>) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| ha.gate.is_serving()) else { return };
     if shared.slots.is_none() || shared.jobs.are_busy() {
         return;
     }
     let (view, values) = (ha.view(), shared.values());
-    let draining = Draining::new(&view.topology, values.ha.cluster.copies());
+    let draining = DrainPlan::new(&view.topology, values.ha.cluster.copies());
     step_aside(ha, &view, &draining);
     let plans = plans(&view, &draining, values.ha.cluster.rebalances);
     if plans.is_empty() {
         return;
     }
-    let slots = |(ranges, _): &Plan| ranges.iter().map(|(first, last)| last - first + 1).sum::<u16>();
+    let slots =
+        |(ranges, _): &MigrationPlan| ranges.iter().map(|(first, last)| last - first + 1).sum::<u16>();
     tracing::info!(
         "{} slots go to shards that have fewer (cluster-auto-rebalance)",
         plans.iter().map(slots).sum::<u16>()
@@ -32,7 +33,7 @@ pub fn rebalance(shared: &Arc<Shared>) {
 }
 
 /// Hands over where another is to lead the shard because nodes are to leave.
-fn step_aside(ha: &Ha, view: &View, draining: &Draining) {
+fn step_aside(ha: &Ha, view: &View, draining: &DrainPlan) {
     let Some((home, _)) = view.topology.shard_of(view.me.node) else { return };
     let successors = draining.successors(&view.topology, home);
     if let Some(successor) = successors.into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok()) {
@@ -42,8 +43,8 @@ fn step_aside(ha: &Ha, view: &View, draining: &Draining) {
     }
 }
 
-/// What this shard has to give away: to even out the slots, or all of them because it ends.
-fn plans(view: &View, draining: &Draining, rebalances: bool) -> Vec<Plan> {
+/// Returns the migrations out of this shard: enough slots to even out the shards, or all if it is being drained.
+fn plans(view: &View, draining: &DrainPlan, rebalances: bool) -> Vec<MigrationPlan> {
     let topology = &view.topology;
     let Some((home, _)) = topology.shard_of(view.me.node) else { return Vec::new() };
     let ends = draining.shards.contains(&home);

@@ -1,20 +1,20 @@
-//! One move that was asked for, and how far it is.
+//! One requested slot migration and its progress.
 
 use crate::sentinel::run_id;
 use parking_lot::Mutex;
 use redoubt_clock::unix_ms;
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use redoubt_resp::Reply;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Slots that are to move, and to whom.
-pub type Plan = (Vec<SlotRange>, NodeId);
+/// The slot ranges of a migration, and its target node.
+pub type MigrationPlan = (Vec<SlotBounds>, NodeId);
 
-/// Direction of a move, seen from this node.
+/// Direction of a slot migration, seen from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum MigrationDirection {
     /// This node gets the slots.
     Import,
     /// This node gives them away.
@@ -22,7 +22,7 @@ pub(super) enum Direction {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum MigrationState {
     Waiting,
     Moving,
     Success,
@@ -30,31 +30,31 @@ pub(super) enum State {
     Cancelled,
 }
 
-impl State {
-    /// The words of Valkey and of Redis.
+impl MigrationState {
+    /// Returns the state's name in Valkey and in Redis.
     fn names(self) -> (&'static str, &'static str) {
         match self {
-            State::Waiting => ("waiting", "none"),
-            State::Moving => ("moving", "streaming-buffer"),
-            State::Success => ("success", "completed"),
-            State::Failed => ("failed", "failed"),
-            State::Cancelled => ("cancelled", "canceled"),
+            MigrationState::Waiting => ("waiting", "none"),
+            MigrationState::Moving => ("moving", "streaming-buffer"),
+            MigrationState::Success => ("success", "completed"),
+            MigrationState::Failed => ("failed", "failed"),
+            MigrationState::Cancelled => ("cancelled", "canceled"),
         }
     }
 }
 
-/// One move.
-pub struct Move {
+/// One slot migration and its progress.
+pub struct MigrationTask {
     name: String,
-    pub(super) direction: Direction,
-    pub(super) slots: Vec<SlotRange>,
+    pub(super) direction: MigrationDirection,
+    pub(super) slots: Vec<SlotBounds>,
     pub(super) source: NodeId,
     pub(super) target: NodeId,
     /// Unix ms, as the next ones; 0 before it has begun.
     created: i64,
     began: AtomicI64,
     updated: AtomicI64,
-    state: Mutex<(State, String)>,
+    state: Mutex<(MigrationState, String)>,
     cancelled: AtomicBool,
     /// Slots that have not moved yet.
     left: AtomicU64,
@@ -72,11 +72,16 @@ pub fn new_name() -> String {
     (0..40).map(|_| char::from(b"0123456789abcdef"[rng.usize(0..16)])).collect()
 }
 
-impl Move {
-    pub(super) fn new(name: String, direction: Direction, (slots, target): Plan, source: NodeId) -> Move {
-        let count = |(first, last): &SlotRange| u64::from(last - first) + 1;
+impl MigrationTask {
+    pub(super) fn new(
+        name: String,
+        direction: MigrationDirection,
+        (slots, target): MigrationPlan,
+        source: NodeId,
+    ) -> MigrationTask {
+        let count = |(first, last): &SlotBounds| u64::from(last - first) + 1;
         let now = unix_ms();
-        Move {
+        MigrationTask {
             left: AtomicU64::new(slots.iter().map(count).sum()),
             name,
             direction,
@@ -86,7 +91,7 @@ impl Move {
             created: now,
             began: AtomicI64::new(0),
             updated: AtomicI64::new(now),
-            state: Mutex::new((State::Waiting, String::new())),
+            state: Mutex::new((MigrationState::Waiting, String::new())),
             cancelled: AtomicBool::new(false),
             keys: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -95,17 +100,17 @@ impl Move {
         }
     }
 
-    pub(super) fn enter(&self, state: State, message: String) {
+    pub(super) fn enter(&self, state: MigrationState, message: String) {
         let now = unix_ms();
-        if state == State::Moving {
+        if state == MigrationState::Moving {
             self.began.store(now, Relaxed);
         }
         *self.state.lock() = (state, message);
         self.updated.store(now, Relaxed);
     }
 
-    /// The same, unless it is over.
-    pub(super) fn fail(&self, state: State, why: &str) {
+    /// Enters a final state with this message, unless the migration has already ended.
+    pub(super) fn fail(&self, state: MigrationState, why: &str) {
         if !self.is_over() {
             self.enter(state, why.to_owned());
         }
@@ -142,7 +147,7 @@ impl Move {
         self.left.load(Relaxed)
     }
 
-    /// Keys and bytes.
+    /// Returns the numbers of keys and bytes sent.
     pub(super) fn sent(&self) -> (u64, u64) {
         (self.keys.load(Relaxed), self.bytes.load(Relaxed))
     }
@@ -156,11 +161,14 @@ impl Move {
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.state.lock().0 != State::Waiting
+        self.state.lock().0 != MigrationState::Waiting
     }
 
     pub(super) fn is_over(&self) -> bool {
-        matches!(self.state.lock().0, State::Success | State::Failed | State::Cancelled)
+        matches!(
+            self.state.lock().0,
+            MigrationState::Success | MigrationState::Failed | MigrationState::Cancelled
+        )
     }
 
     /// The slots as words, with this between two ranges.
@@ -169,11 +177,11 @@ impl Move {
         ranges.collect::<Vec<_>>().join(between)
     }
 
-    /// As Valkey 9 tells of it in CLUSTER GETSLOTMIGRATIONS, and how much was sent.
+    /// Writes the task's entry of CLUSTER GETSLOTMIGRATIONS, as in Valkey 9, with the amount sent.
     pub(super) fn describe(&self, reply: &mut Reply<'_>) {
         let (state, message) = self.state.lock().clone();
         let updated = self.updated.load(Relaxed) / 1000;
-        let operation = if self.direction == Direction::Import { "IMPORT" } else { "EXPORT" };
+        let operation = if self.direction == MigrationDirection::Import { "IMPORT" } else { "EXPORT" };
         reply.map(14);
         text(reply, "name", &self.name);
         text(reply, "operation", operation);
@@ -192,11 +200,11 @@ impl Move {
         number(reply, "bytes_sent", self.bytes.load(Relaxed) as i64);
     }
 
-    /// As Redis 8.4 tells of it in CLUSTER MIGRATION STATUS.
+    /// Writes the task's entry of CLUSTER MIGRATION STATUS, as in Redis 8.4.
     pub(super) fn describe_task(&self, reply: &mut Reply<'_>) {
         let (state, message) = self.state.lock().clone();
         let ended = if self.is_over() { self.updated.load(Relaxed) } else { 0 };
-        let operation = if self.direction == Direction::Import { "import" } else { "migrate" };
+        let operation = if self.direction == MigrationDirection::Import { "import" } else { "migrate" };
         reply.map(12);
         text(reply, "id", &self.name);
         text(reply, "slots", &self.ranges(" "));

@@ -26,12 +26,12 @@ fn sent(output: &mut Output) -> String {
     }
 }
 
-fn ready(machine: &mut Machine) {
+fn ready(machine: &mut RelayQueue) {
     machine.attach(Vec::new(), 0);
 }
 
 /// Has the machine write all it has, in pieces of up to `piece`, at most `most` bytes.
-fn write(machine: &mut Machine, piece: usize, most: usize) -> Vec<u8> {
+fn write(machine: &mut RelayQueue, piece: usize, most: usize) -> Vec<u8> {
     let mut wire = Vec::new();
     while wire.len() < most {
         let bytes = machine.unsent(true);
@@ -47,7 +47,7 @@ fn write(machine: &mut Machine, piece: usize, most: usize) -> Vec<u8> {
 
 #[test]
 fn replies_go_through_without_a_copy() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     let mut input = [request(1), request(2)].concat();
     let (place, len) = (input.as_ptr(), input.len());
@@ -57,19 +57,19 @@ fn replies_go_through_without_a_copy() {
     machine.wrote(len);
     let mut replies = b":1\r\n:2\r\n".to_vec();
     let place = replies.as_ptr();
-    assert_eq!(machine.received(&mut replies, &mut output), Received::Fine);
+    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert_eq!(output.sendable(Log::default().released()).as_ptr(), place);
     assert!(machine.is_idle() && machine.unanswered() == 0 && replies.is_empty());
 }
 
 #[test]
 fn what_the_connection_begins_with_is_seen_by_nobody() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     machine.carry(&request(1), RequestTraits::default());
     machine.attach(b"setup".to_vec(), 2);
     assert_eq!(write(&mut machine, 3, 100), b"setup");
     let mut replies = b"+OK\r\n%1\r\n+a\r\n:1\r\n".to_vec();
-    assert_eq!(machine.received(&mut replies, &mut output), Received::Fine);
+    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert!(machine.is_ready());
     assert_eq!(write(&mut machine, 100, 100), request(1));
     assert_eq!(sent(&mut output), "");
@@ -78,47 +78,47 @@ fn what_the_connection_begins_with_is_seen_by_nobody() {
     let mut replies = b"-NOAUTH who are you\r\n".to_vec();
     assert_eq!(
         machine.received(&mut replies, &mut output),
-        Received::Refused("NOAUTH who are you".to_owned())
+        ReceiveStatus::Refused("NOAUTH who are you".to_owned())
     );
 }
 
 #[test]
 fn pushes_pass_and_muted_replies_do_not() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     machine.carry(b"a", RequestTraits { muted: true, ..RequestTraits::default() });
     machine.carry(b"b", RequestTraits { skips: 2, ..RequestTraits::default() });
     machine.carry(b"c", RequestTraits::default());
     write(&mut machine, 1, 3);
     let mut replies = b":1\r\n>1\r\n+push\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n:3\r\n".to_vec();
-    assert_eq!(machine.received(&mut replies, &mut output), Received::Fine);
+    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert_eq!(sent(&mut output), ">1\r\n+push\r\n*1\r\n:2\r\n:3\r\n");
     let mut replies = b":4\r\n".to_vec();
-    assert_eq!(machine.received(&mut replies, &mut output), Received::Broken, "nobody asked for it");
+    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Broken, "nobody asked for it");
 }
 
 #[test]
 fn a_node_that_does_not_lead_has_executed_nothing() {
     for refusal in [NOT_PRIMARY.to_owned(), format!("{NOT_PRIMARY_EXEC}{NOT_PRIMARY}")] {
-        let (mut machine, mut output) = (Machine::default(), Output::default());
+        let (mut machine, mut output) = (RelayQueue::default(), Output::default());
         ready(&mut machine);
         (1..4).for_each(|number| machine.carry(&request(number), RequestTraits::default()));
         let wire = write(&mut machine, 100, 1000);
         let mut replies = format!(":1\r\n-{refusal}\r\n:3\r\n").into_bytes();
-        assert_eq!(machine.received(&mut replies, &mut output), Received::NotPrimary);
+        assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::NotPrimary);
         machine.refused();
         ready(&mut machine);
         let again = write(&mut machine, 100, 1000);
         assert_eq!(again, wire[wire.len() / 3..]);
         let mut replies = b":2\r\n:3\r\n".to_vec();
-        assert_eq!(machine.received(&mut replies, &mut output), Received::Fine);
+        assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
         assert_eq!(sent(&mut output), ":1\r\n:2\r\n:3\r\n");
     }
 }
 
 #[test]
 fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     machine.carry(b"GET", RequestTraits { reads: true, ..RequestTraits::default() });
     write(&mut machine, 100, 100);
@@ -131,15 +131,15 @@ fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
     let mut other = Output::default();
     assert_eq!(machine.lost(&mut other), None);
     let mut replies = rest.to_vec();
-    machine.phase = Phase::Ready;
-    assert_eq!(machine.received(&mut replies, &mut output), Received::Fine);
+    machine.phase = UpstreamPhase::Ready;
+    assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
     assert!(!machine.is_within_reply() && machine.is_idle());
     assert_eq!(sent(&mut output), reply);
 }
 
 #[test]
 fn reads_are_repeated_and_errors_keep_their_places() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     let nature = |reads, blocks| RequestTraits { reads, blocks, ..RequestTraits::default() };
     machine.carry(b"write1", nature(false, false));
@@ -163,7 +163,7 @@ fn reads_are_repeated_and_errors_keep_their_places() {
 
 #[test]
 fn a_read_that_ends_its_connection_is_not_repeated_for_ever() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     machine.carry(b"read", RequestTraits { reads: true, ..RequestTraits::default() });
     for _ in 0..REPEATS_MAX {
         ready(&mut machine);
@@ -179,7 +179,7 @@ fn a_read_that_ends_its_connection_is_not_repeated_for_ever() {
 
 #[test]
 fn what_comes_home_is_what_has_no_answer() {
-    let (mut machine, mut output) = (Machine::default(), Output::default());
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     machine.carry(b"read1", RequestTraits { reads: true, ..RequestTraits::default() });
     machine.carry(b"write2", RequestTraits::default());
@@ -193,12 +193,12 @@ fn what_comes_home_is_what_has_no_answer() {
 
 /// A primary of the model: executes whole requests in order, and counts how often each was.
 #[derive(Default)]
-struct Primary {
+struct ModelPrimary {
     wire: Vec<u8>,
     replies: Vec<u8>,
 }
 
-impl Primary {
+impl ModelPrimary {
     /// Executes what has arrived, `most` requests.
     fn run(&mut self, executed: &mut [usize], most: usize) {
         let len = request(0).len();
@@ -214,9 +214,9 @@ impl Primary {
     }
 }
 
-/// What happens next in a history.
+/// One event of a generated history.
 #[derive(Clone, Debug)]
-enum Step {
+enum RelayStep {
     /// The client asks for this many more; every so manieth reads.
     Ask(usize, usize),
     Write(usize, usize),
@@ -228,25 +228,26 @@ enum Step {
     Demote,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = RelayStep> {
     prop_oneof![
-        3 => (1..5usize, 1..4usize).prop_map(|(count, reads)| Step::Ask(count, reads)),
-        4 => (1..40usize, 1..200usize).prop_map(|(piece, most)| Step::Write(piece, most)),
-        4 => (1..5usize).prop_map(Step::Execute),
-        4 => (1..60usize).prop_map(Step::Receive),
-        1 => Just(Step::Kill),
-        1 => Just(Step::Demote),
+        3 => (1..5usize, 1..4usize).prop_map(|(count, reads)| RelayStep::Ask(count, reads)),
+        4 => (1..40usize, 1..200usize).prop_map(|(piece, most)| RelayStep::Write(piece, most)),
+        4 => (1..5usize).prop_map(RelayStep::Execute),
+        4 => (1..60usize).prop_map(RelayStep::Receive),
+        1 => Just(RelayStep::Kill),
+        1 => Just(RelayStep::Demote),
     ]
 }
 
 /// Runs a history; `home` at its end instead of a last primary.
-fn history(steps: &[Step]) -> (Vec<bool>, Vec<usize>, String) {
-    let (mut machine, mut output, mut primary) = (Machine::default(), Output::default(), Primary::default());
+fn history(steps: &[RelayStep]) -> (Vec<bool>, Vec<usize>, String) {
+    let (mut machine, mut output, mut primary) =
+        (RelayQueue::default(), Output::default(), ModelPrimary::default());
     let (mut reads, mut executed, mut told, mut buf) = (Vec::new(), Vec::new(), String::new(), Vec::new());
     ready(&mut machine);
     for step in steps {
         match *step {
-            Step::Ask(count, every) => {
+            RelayStep::Ask(count, every) => {
                 let mut input = Vec::new();
                 let mut run = Vec::new();
                 for _ in 0..count {
@@ -262,19 +263,19 @@ fn history(steps: &[Step]) -> (Vec<bool>, Vec<usize>, String) {
                 }
                 machine.carry_run(&mut input, &run);
             }
-            Step::Write(piece, most) => primary.wire.extend(write(&mut machine, piece, most)),
-            Step::Execute(most) => primary.run(&mut executed, most),
-            Step::Receive(most) => {
+            RelayStep::Write(piece, most) => primary.wire.extend(write(&mut machine, piece, most)),
+            RelayStep::Execute(most) => primary.run(&mut executed, most),
+            RelayStep::Receive(most) => {
                 let some = primary.replies.len().min(most);
                 buf.extend(primary.replies.drain(..some));
-                assert_eq!(machine.received(&mut buf, &mut output), Received::Fine);
+                assert_eq!(machine.received(&mut buf, &mut output), ReceiveStatus::Fine);
             }
-            Step::Kill => {
+            RelayStep::Kill => {
                 machine.lost(&mut output).expect("replies are small");
-                (primary, buf) = (Primary::default(), Vec::new());
+                (primary, buf) = (ModelPrimary::default(), Vec::new());
                 ready(&mut machine);
             }
-            Step::Demote => {
+            RelayStep::Demote => {
                 let refusal = format!("-{NOT_PRIMARY}\r\n");
                 let asked = primary.wire.len() >= request(0).len();
                 if !asked {
@@ -282,9 +283,9 @@ fn history(steps: &[Step]) -> (Vec<bool>, Vec<usize>, String) {
                 }
                 buf.append(&mut primary.replies);
                 buf.extend_from_slice(refusal.as_bytes());
-                assert_eq!(machine.received(&mut buf, &mut output), Received::NotPrimary);
+                assert_eq!(machine.received(&mut buf, &mut output), ReceiveStatus::NotPrimary);
                 machine.refused();
-                (primary, buf) = (Primary::default(), Vec::new());
+                (primary, buf) = (ModelPrimary::default(), Vec::new());
                 ready(&mut machine);
             }
         }
@@ -293,7 +294,7 @@ fn history(steps: &[Step]) -> (Vec<bool>, Vec<usize>, String) {
     primary.wire.extend(write(&mut machine, 1000, usize::MAX));
     primary.run(&mut executed, usize::MAX);
     buf.append(&mut primary.replies);
-    assert_eq!(machine.received(&mut buf, &mut output), Received::Fine);
+    assert_eq!(machine.received(&mut buf, &mut output), ReceiveStatus::Fine);
     assert!(machine.is_idle());
     told.push_str(&sent(&mut output));
     (reads, executed, told)
@@ -318,7 +319,7 @@ proptest! {
                 prop_assert!(*reads, "{number} changes something");
             } else if let Some(rest) = answers.strip_prefix(&format!("-{UNANSWERED}\r\n")) {
                 answers = rest;
-                let losses = steps.iter().filter(|step| matches!(step, Step::Kill)).count();
+                let losses = steps.iter().filter(|step| matches!(step, RelayStep::Kill)).count();
                 prop_assert!(*reads && losses > REPEATS_MAX as usize, "{number} after {losses} losses");
             } else {
                 prop_assert!(false, "{} is not answered: {}", number, answers);
@@ -335,11 +336,11 @@ fn a_primary_may_be_lost_at_every_byte() {
         for executed in 0..=3 {
             for received in 0..=36 {
                 let steps = [
-                    Step::Ask(3, 4),
-                    Step::Write(7, cut),
-                    Step::Execute(executed),
-                    Step::Receive(received),
-                    Step::Kill,
+                    RelayStep::Ask(3, 4),
+                    RelayStep::Write(7, cut),
+                    RelayStep::Execute(executed),
+                    RelayStep::Receive(received),
+                    RelayStep::Kill,
                 ];
                 let (_, executed, told) = history(&steps);
                 assert!(executed[1..].iter().all(|times| *times <= 1), "{steps:?}: {executed:?}");

@@ -19,15 +19,15 @@ const INSTANCE: [&str; 11] = [
 ];
 const REPORTED: [&str; 3] = ["info-refresh", "role-reported", "role-reported-time"];
 
-fn at(now: Time) -> Moment {
-    Moment { now, unix_ms: 1_000_000, up_ms: 5000, failing_over: false }
+fn at(now: Time) -> ReportTime {
+    ReportTime { now, unix_ms: 1_000_000, up_ms: 5000, failing_over: false }
 }
 
-fn names(fields: &Fields) -> Vec<&'static str> {
+fn names(fields: &SentinelFields) -> Vec<&'static str> {
     fields.iter().map(|(name, _)| *name).collect()
 }
 
-fn value<'f>(fields: &'f Fields, name: &str) -> &'f str {
+fn value<'f>(fields: &'f SentinelFields, name: &str) -> &'f str {
     &fields.iter().find(|(known, _)| *known == name).expect("the field is there").1
 }
 
@@ -41,7 +41,7 @@ fn without(view: &View, node: u64) -> View {
 #[test]
 fn fields_stand_in_the_order_of_sentinel() {
     let view = sample(2);
-    let sentinels = Sentinels { view: &view, at: at(NOW) };
+    let sentinels = SentinelView { view: &view, at: at(NOW) };
     let of_masters =
         ["config-epoch", "num-slaves", "num-other-sentinels", "quorum", "failover-timeout", "parallel-syncs"];
     let of_replicas = [
@@ -62,7 +62,7 @@ fn fields_stand_in_the_order_of_sentinel() {
 #[test]
 fn a_healthy_deployment() {
     let view = sample(2);
-    let sentinels = Sentinels { view: &view, at: at(NOW) };
+    let sentinels = SentinelView { view: &view, at: at(NOW) };
     let master = sentinels.master();
     for (name, expected) in [
         ("name", "mymaster"),
@@ -105,7 +105,7 @@ fn a_healthy_deployment() {
 #[test]
 fn a_silent_primary_is_down_and_the_others_agree() {
     let view = without(&sample(2), 1);
-    let master = Sentinels { view: &view, at: at(NOW) }.master();
+    let master = SentinelView { view: &view, at: at(NOW) }.master();
     assert_eq!(value(&master, "flags"), "s_down,o_down,master,disconnected");
     let down = ["last-ping-reply", "s-down-time", "o-down-time", "down-after-milliseconds", "info-refresh"];
     assert_eq!(names(&master)[9..14], down);
@@ -113,7 +113,7 @@ fn a_silent_primary_is_down_and_the_others_agree() {
     assert_eq!(value(&master, "last-ping-sent"), "1000");
     // The controller is the one that fails it over.
     let view = without(&sample(3), 1);
-    let master = Sentinels { view: &view, at: at(NOW) }.master();
+    let master = SentinelView { view: &view, at: at(NOW) }.master();
     assert_eq!(value(&master, "flags"), "s_down,o_down,master,disconnected,failover_in_progress");
     assert_eq!(value(&master, "failover-state"), "select_slave");
 }
@@ -122,7 +122,7 @@ fn a_silent_primary_is_down_and_the_others_agree() {
 fn nobody_agrees_before_there_is_another_leader() {
     let mut view = without(&sample(2), 1);
     view.standing.leader = Some(NodeId(1));
-    let flags = |view: &View| value(&Sentinels { view, at: at(NOW) }.master(), "flags").to_owned();
+    let flags = |view: &View| value(&SentinelView { view, at: at(NOW) }.master(), "flags").to_owned();
     assert_eq!(flags(&view), "s_down,master,disconnected");
     view.standing.leader = Some(NodeId(3));
     view.is_cut_off = true;
@@ -137,7 +137,7 @@ fn nobody_agrees_before_there_is_another_leader() {
 #[test]
 fn a_planned_failover_is_in_progress() {
     let view = sample(2);
-    let sentinels = Sentinels { view: &view, at: Moment { failing_over: true, ..at(NOW) } };
+    let sentinels = SentinelView { view: &view, at: ReportTime { failing_over: true, ..at(NOW) } };
     let master = sentinels.master();
     assert_eq!(value(&master, "flags"), "master,failover_in_progress,force_failover");
     assert_eq!(value(&master, "failover-state"), "wait_promotion");
@@ -149,7 +149,7 @@ fn replicas_of_another_epoch_or_silent_ones_are_no_good() {
     let mut view = without(&sample(1), 2);
     let process = Process { node: NodeId(3), incarnation: Incarnation(30) };
     view.heard.insert(process.node, heard(process, 2, 90));
-    let sentinels = Sentinels { view: &view, at: at(NOW) };
+    let sentinels = SentinelView { view: &view, at: at(NOW) };
     let replicas = sentinels.replicas();
     assert_eq!(value(&replicas[0], "flags"), "s_down,slave,disconnected");
     assert_eq!(value(&replicas[0], "master-link-status"), "err");
@@ -162,13 +162,13 @@ fn replicas_of_another_epoch_or_silent_ones_are_no_good() {
     let view = changed(&view, |topology| {
         topology.members.get_mut(&NodeId(3)).expect("a member").announcement.priority = 0;
     });
-    assert!(!Sentinels { view: &view, at: at(NOW) }.has_candidate(), "2 is silent, 3 may never lead");
+    assert!(!SentinelView { view: &view, at: at(NOW) }.has_candidate(), "2 is silent, 3 may never lead");
 }
 
 #[test]
 fn before_there_is_a_deployment() {
     let view = View::new(&redoubt_config::Config::new().values().ha);
-    let sentinels = Sentinels { view: &view, at: at(NOW) };
+    let sentinels = SentinelView { view: &view, at: at(NOW) };
     let master = sentinels.master();
     assert_eq!(value(&master, "flags"), "s_down,master");
     assert_eq!((value(&master, "ip"), value(&master, "port"), value(&master, "runid")), ("?", "0", ""));

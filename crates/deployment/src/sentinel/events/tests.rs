@@ -5,15 +5,15 @@ use crate::ha::Failover;
 use crate::sentinel::sample::{NOW, changed, heard, sample};
 use proptest::prelude::*;
 use redoubt_ha::Process;
-use redoubt_ha::event::Cause;
+use redoubt_ha::event::FailoverCause;
 use redoubt_ha::topology::ONLY_SHARD;
 
-fn lines(before: &Sight, after: &Sight) -> Vec<String> {
+fn lines(before: &DeploymentSnapshot, after: &DeploymentSnapshot) -> Vec<String> {
     between(before, after).iter().map(|event| format!("{} {}", event.kind.channel(), event.text)).collect()
 }
 
-fn sight(view: &View) -> Sight {
-    Sight::of(view, NOW)
+fn sight(view: &View) -> DeploymentSnapshot {
+    DeploymentSnapshot::of(view, NOW)
 }
 
 fn silent(mut view: View, node: u64) -> View {
@@ -29,7 +29,7 @@ fn promoted(view: &View) -> View {
         shard.primary = Process { node: NodeId(2), incarnation: Incarnation(20) };
     });
     let (from, to) = (Some(NodeId(1)), NodeId(2));
-    view.failover = Some(Failover { at_ms: 0, from, to, cause: Cause::Planned, took_ms: None });
+    view.failover = Some(Failover { at_ms: 0, from, to, cause: FailoverCause::Planned, took_ms: None });
     view
 }
 
@@ -37,7 +37,7 @@ fn promoted(view: &View) -> View {
 fn the_first_look_announces_everybody() {
     let id = |node: u64| run_id(NodeId(node));
     assert_eq!(
-        lines(&Sight::default(), &sight(&sample(3))),
+        lines(&DeploymentSnapshot::default(), &sight(&sample(3))),
         [
             "+new-epoch 3".to_owned(),
             "+monitor master mymaster 10.0.0.1 6379 quorum 2".to_owned(),
@@ -160,7 +160,7 @@ fn happen(view: &View, what: usize, node: u64) -> View {
 }
 
 proptest! {
-    /// Whoever follows the messages knows where the primary is, whatever happens; and nothing is told when nothing happens.
+    /// A subscriber always knows the primary's address from the events, and no event is sent without a change.
     #[test]
     fn followers_of_the_messages_know_the_primary(steps in proptest::collection::vec((0..6usize, 1..4u64), 1..30)) {
         let mut view = sample(1);

@@ -1,11 +1,11 @@
 //! Clients whose certificate says who they are.
 
-use super::Connection;
-use redoubt_acl::Context;
+use super::ClientConnection;
+use redoubt_acl::DenialContext;
 use redoubt_config::CertificateName;
 use redoubt_system::tls;
 
-impl Connection {
+impl ClientConnection {
     /// Logs the client in as the user that its certificate names, if there is one who may log in (`tls-auth-clients-user`).
     #[cold]
     pub(super) fn log_in_certified(&mut self) {
@@ -23,7 +23,7 @@ impl Connection {
             let logins = shared.replication.nodes().all(&values.replication);
             self.state.forwarding.vouch(user.name(), logins);
         } else if let Some(name) = names.last() {
-            shared.acl.refused(&self.client, ("tls-cert", Context::Toplevel), b"", name);
+            shared.acl.refused(&self.client, ("tls-cert", DenialContext::Toplevel), b"", name);
         }
     }
 }

@@ -1,12 +1,12 @@
 //! A connection whose client is a replica: it is sent the stream as long as its socket takes it.
 
-use super::Connection;
+use super::ClientConnection;
 use redoubt_links::Refill;
 
 /// Bytes a replica is sent before others get their turn: of a snapshot there are always more at hand.
 const FEED_BYTES: usize = 256 * 1024;
 
-impl Connection {
+impl ClientConnection {
     /// Sends a replica what there is for it, as long as the socket takes it. False when the connection must end.
     pub(super) async fn feed(&mut self) -> bool {
         let mut fed = 0;

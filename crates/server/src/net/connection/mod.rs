@@ -10,18 +10,18 @@ mod writing;
 use super::turn::give_way;
 use super::worker_state::WorkerState;
 use crate::host::ClientState;
-use reading::{READ_BYTES, Requests};
+use reading::{READ_BYTES, RequestBuffer};
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Audience;
 use redoubt_deployment::Shared;
-use redoubt_deployment::forward::{Relay, UpstreamEvent};
+use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
 use redoubt_engine::local::{BATCH, recycled};
 use redoubt_engine::output::{self, FLUSH_BYTES, Output};
 use redoubt_engine::session::{Flow, Rights, Session, SessionStart, StatsSlot};
 use redoubt_links::WaitOutcome;
-use redoubt_resp::{Limits, Reply};
+use redoubt_resp::{Reply, RequestLimits};
 use redoubt_system::socket::Socket;
 use smallvec::SmallVec;
 use std::future::poll_fn;
@@ -33,7 +33,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep};
-use writing::Replies;
+use writing::ReplyBuffer;
 
 /// Output beyond which no further request of the client runs before some of it was taken, bytes.
 const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
@@ -42,13 +42,13 @@ const OUTPUT_PAUSE_BYTES: usize = 1024 * 1024;
 const AHEAD_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Batches one connection runs before others get their turn.
 const BATCHES_PER_TURN: usize = 32;
-/// How long the control thread may take to notice that the lease is over, milliseconds.
+/// Time that the control thread may take to notice that the lease has expired, milliseconds.
 const FENCED_WITHIN_MS: i64 = 1000;
-/// How long a connection beyond `maxclients` may take to say that it is another node's.
+/// Time within which a connection beyond `maxclients` must identify itself as another node's.
 const PROBATION: Duration = Duration::from_secs(1);
 
-/// Why the task was woken.
-enum Event {
+/// Reason why a connection's task was woken.
+enum ConnectionEvent {
     Read,
     Closed,
     Mail,
@@ -59,46 +59,46 @@ enum Event {
 }
 
 /// One connection: its socket, its client's session, what was read and not run, what was written and not sent.
-pub(crate) struct Connection {
+pub(crate) struct ClientConnection {
     socket: Socket,
     client: Arc<Client>,
     worker: Rc<WorkerState>,
     session: Session,
-    /// What the server's parts know of the client.
+    /// The client's state in the server's subsystems.
     state: ClientState,
-    requests: Requests,
-    replies: Replies,
+    requests: RequestBuffer,
+    replies: ReplyBuffer,
     /// Wakes at the deadline of a parked call, the end of a pause or of the idle time.
     timer: Option<Pin<Box<Sleep>>>,
-    /// When the idle time began that the timer measures, and the bytes that had come and gone by then.
+    /// Start of the idle period that the timer measures, and the total traffic in bytes at that time.
     quiet: (Instant, u64),
     /// No further request is read: close once the output is out.
     closing: bool,
     /// The client is carried to the primary.
-    relay: Option<Box<Relay>>,
+    relay: Option<Box<Forwarder>>,
     /// The client has sent its last byte, and not everything has run yet.
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
     draining: bool,
 }
 
-impl Connection {
+impl ClientConnection {
     pub(crate) fn new(
         socket: Socket,
         shared: Arc<Shared>,
         client: Arc<Client>,
         worker: Rc<WorkerState>,
-    ) -> Connection {
+    ) -> ClientConnection {
         let session = Session::new(shared.core(), Arc::clone(&client), beginning(&shared, &client));
         let is_surplus = client.has(flag::SURPLUS);
-        let connection = Connection {
+        let connection = ClientConnection {
             socket,
             client,
             worker,
             session,
             state: ClientState::new(shared),
-            requests: Requests::new(),
-            replies: Replies::default(),
+            requests: RequestBuffer::new(),
+            replies: ReplyBuffer::default(),
             timer: is_surplus.then(|| Box::pin(tokio::time::sleep(PROBATION))),
             quiet: (Instant::now(), 0),
             closing: false,
@@ -115,11 +115,11 @@ impl Connection {
         loop {
             let event = poll_fn(|cx| self.poll_event(cx)).await;
             let goes_on = match event {
-                Ok(Event::Read) | Ok(Event::Written) => self.work().await,
-                Ok(Event::Upstream(happened)) => self.on_upstream(happened) && self.work().await,
-                Ok(Event::Mail) => self.read_mail() && self.work().await,
-                Ok(Event::Timer) => self.on_timer() && self.work().await,
-                Ok(Event::Closed) => self.drains(),
+                Ok(ConnectionEvent::Read) | Ok(ConnectionEvent::Written) => self.work().await,
+                Ok(ConnectionEvent::Upstream(happened)) => self.on_upstream(happened) && self.work().await,
+                Ok(ConnectionEvent::Mail) => self.read_mail() && self.work().await,
+                Ok(ConnectionEvent::Timer) => self.on_timer() && self.work().await,
+                Ok(ConnectionEvent::Closed) => self.drains(),
                 Err(_) => false,
             };
             let is_over = self.closing || (self.draining && !self.drains());
@@ -130,13 +130,13 @@ impl Connection {
     }
 
     /// Waits for whatever comes first. Polls the socket last: on the busy path mail and timer are looked at cheaply.
-    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<ConnectionEvent>> {
         if self.client.mailbox.poll(cx.waker()) {
-            return Poll::Ready(Ok(Event::Mail));
+            return Poll::Ready(Ok(ConnectionEvent::Mail));
         }
         if self.replies.output.pending() > 0 {
             match self.poll_flush(cx) {
-                Poll::Ready(Ok(true)) => return Poll::Ready(Ok(Event::Written)),
+                Poll::Ready(Ok(true)) => return Poll::Ready(Ok(ConnectionEvent::Written)),
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Ready(Ok(false)) | Poll::Pending => {}
             }
@@ -145,7 +145,7 @@ impl Connection {
             && timer.as_mut().poll(cx).is_ready()
         {
             self.timer = None;
-            return Poll::Ready(Ok(Event::Timer));
+            return Poll::Ready(Ok(ConnectionEvent::Timer));
         }
         if self.closing {
             return Poll::Pending;
@@ -154,14 +154,14 @@ impl Connection {
         if let Some(relay) = &mut self.relay
             && let Poll::Ready(happened) = relay.poll(cx, takes_replies)
         {
-            return Poll::Ready(Ok(Event::Upstream(happened)));
+            return Poll::Ready(Ok(ConnectionEvent::Upstream(happened)));
         }
         // The end is told once: whoever is told it again and again would let nobody else run.
         if self.draining {
             return Poll::Pending;
         }
         if self.ended {
-            return if self.has_rest() { Poll::Pending } else { Poll::Ready(Ok(Event::Closed)) };
+            return if self.has_rest() { Poll::Pending } else { Poll::Ready(Ok(ConnectionEvent::Closed)) };
         }
         if !self.may_read() {
             return Poll::Pending;
@@ -169,7 +169,8 @@ impl Connection {
         self.poll_read(cx)
     }
 
-    /// Whether nothing runs until the client has taken some of its replies. What it sent before it ended runs in any case.
+    /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
+    /// run.
     fn is_held_up(&self) -> bool {
         let has_ended = self.ended || self.draining;
         self.replies.output.pending() >= OUTPUT_PAUSE_BYTES
@@ -177,7 +178,7 @@ impl Connection {
             && !has_ended
     }
 
-    /// Whether what comes cannot be run or carried on at once.
+    /// True if new requests can be neither run nor forwarded at once.
     fn is_behind(&self) -> bool {
         self.replies.output.pending() >= OUTPUT_PAUSE_BYTES || self.is_choked()
     }
@@ -197,7 +198,7 @@ impl Connection {
         flushed
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<ConnectionEvent>> {
         let ahead = self.is_behind() || self.requests.ahead() > 0;
         let (requests, socket) = (&mut self.requests, &mut self.socket);
         let read = if ahead {
@@ -211,15 +212,15 @@ impl Connection {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Ready(Ok(0)) if ahead => {
                 self.ended = true;
-                Poll::Ready(Ok(Event::Read))
+                Poll::Ready(Ok(ConnectionEvent::Read))
             }
-            Poll::Ready(Ok(0)) => Poll::Ready(Ok(Event::Closed)),
+            Poll::Ready(Ok(0)) => Poll::Ready(Ok(ConnectionEvent::Closed)),
             Poll::Ready(Ok(filled)) => {
                 if self.client.net_in.load(Relaxed) == 0 {
                     self.log_in_certified();
                 }
                 self.count_read(filled);
-                Poll::Ready(Ok(Event::Read))
+                Poll::Ready(Ok(ConnectionEvent::Read))
             }
         }
     }
@@ -318,7 +319,7 @@ impl Connection {
         self.worker.turn.borrow_mut().end_wait();
     }
 
-    /// Whether replies to others have waited long enough for batches like this one.
+    /// True if other connections' replies have waited too long for the end of the worker's turn.
     fn is_overdue(&self) -> bool {
         self.worker.turn.borrow().is_overdue(&self.worker.local.borrow().clock)
     }
@@ -375,12 +376,12 @@ impl Connection {
         progressed && (!waits || flow == Flow::Flush) && !self.closing
     }
 
-    fn limits(&self) -> Limits {
+    fn limits(&self) -> RequestLimits {
         let local = self.worker.local.borrow();
-        Limits {
+        RequestLimits {
             bulk_len_max: local.values.proto_max_bulk_len,
             authenticated: self.session.is_authenticated(),
-            ..Limits::default()
+            ..RequestLimits::default()
         }
     }
 
@@ -430,7 +431,7 @@ impl Connection {
         self.requests.discard(end, all, goes_on);
     }
 
-    /// False when the connection must end at once.
+    /// Handles the messages in the mailbox. False if the connection must end at once.
     fn read_mail(&mut self) -> bool {
         for mail in self.client.mailbox.take() {
             match mail {
@@ -529,7 +530,7 @@ impl Connection {
         }
     }
 
-    /// Takes over what others have sent. False when it was too much.
+    /// Moves the inbox to the output. False if the output limit was exceeded.
     fn read_inbox(&mut self) -> bool {
         let is_within_reply = self.relay.as_ref().is_some_and(|relay| relay.machine.is_within_reply());
         if !self.client.inbox.is_filled() || is_within_reply {
@@ -552,7 +553,7 @@ impl Connection {
         !taken.overflown
     }
 
-    /// False when the client was idle for too long.
+    /// Handles an expired timer. False if the client was idle for too long.
     fn on_timer(&mut self) -> bool {
         if self.client.has(flag::SURPLUS) {
             self.state.shared.stats.rejected_connection();
@@ -659,7 +660,7 @@ impl Connection {
 }
 
 /// The connection ends, of itself or because its task has panicked: nothing of it stays in the keyspace or in a count.
-impl Drop for Connection {
+impl Drop for ClientConnection {
     fn drop(&mut self) {
         self.state.shared.note_node(&self.client, false);
         self.state.close(&mut self.session);
@@ -667,7 +668,7 @@ impl Drop for Connection {
     }
 }
 
-/// How the session of a new client begins.
+/// Returns the initial session state of a new client.
 fn beginning(shared: &Shared, client: &Client) -> SessionStart {
     let values = shared.values();
     let sentinel = shared.sentinel.as_ref().filter(|_| client.has(flag::SENTINEL));

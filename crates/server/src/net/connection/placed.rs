@@ -1,13 +1,12 @@
-//! A client of a cluster that knows nothing of shards, carried to where its keys are: what its task does beside that of a
-//! relayed one.
+//! Forwarding in a cluster: routes the requests of a client that is not cluster-aware to the shards that own its keys.
 //!
 //! Requests for one shard go together, and those for the next when these are answered. So replies keep their order.
 
-use super::Connection;
-use super::reading::Request;
+use super::ClientConnection;
+use super::reading::ParsedRequest;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::forward::Split;
+use redoubt_deployment::forward::SplitCall;
 use redoubt_engine::scripts::Script;
 use redoubt_ha::ids::ShardId;
 use redoubt_resp::Reply;
@@ -15,34 +14,41 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The slot that a request is about; the script it names, and the command that runs it by its text.
-type Place = (Option<u16>, Option<(&'static [u8], Arc<Script>)>);
+type RequestTarget = (Option<u16>, Option<(&'static [u8], Arc<Script>)>);
 
 /// The shard that requests go to, in a cluster.
 #[derive(Default)]
-pub(super) struct Aim {
+pub(super) struct TargetShard {
     /// A slot of it; nothing: it is this node's own.
     pub(super) slot: Option<u16>,
     shard: Option<ShardId>,
 }
 
-impl Connection {
-    /// Where requests go that are under way; where there are none, the next one decides.
-    pub(super) fn aim(&self) -> Aim {
+impl ClientConnection {
+    /// Returns the shard of the requests in flight. If there are none, the next request decides.
+    pub(super) fn aim(&self) -> TargetShard {
         let shared = &self.state.shared;
         let Some(relay) = self.relay.as_ref().filter(|_| shared.slots.is_some()) else {
-            return Aim::default();
+            return TargetShard::default();
         };
-        let Some(ha) = shared.ha.as_ref().filter(|_| !relay.machine.is_idle()) else { return Aim::default() };
+        let Some(ha) = shared.ha.as_ref().filter(|_| !relay.machine.is_idle()) else {
+            return TargetShard::default();
+        };
         let view = ha.view();
         let shard = match relay.slot() {
             Some(slot) => view.topology.owner_of(slot),
             None => view.topology.shard_of(view.me.node).map(|(shard, _)| shard),
         };
-        Aim { slot: relay.slot(), shard }
+        TargetShard { slot: relay.slot(), shard }
     }
 
-    /// Whether a request goes to the same shard as those before it, or is the first and for another node.
-    pub(super) fn goes_along(&self, aim: &mut Aim, command: &Command, request: Request) -> bool {
+    /// True if a request goes to the same shard as those before it, or is the first and goes to another node.
+    pub(super) fn goes_along(
+        &self,
+        aim: &mut TargetShard,
+        command: &Command,
+        request: ParsedRequest,
+    ) -> bool {
         let Some(slots) = &self.state.shared.slots else { return true };
         let Ok((Some(slot), None)) = self.place_of(command, request) else { return false };
         let Some(ha) = &self.state.shared.ha else { return false };
@@ -54,7 +60,7 @@ impl Connection {
         // The session knows what becomes of the others.
         let is_elsewhere = !view.has_slot(slot) || !ha.gate.is_serving();
         if shard.is_some() && is_elsewhere && !slots.is_held(slot) {
-            *aim = Aim { slot: Some(slot), shard };
+            *aim = TargetShard { slot: Some(slot), shard };
             return true;
         }
         false
@@ -62,7 +68,11 @@ impl Connection {
 
     /// The slot of a request's keys, and the script that it names by its hash: each shard knows its own scripts, so that
     /// another is told the text.
-    pub(super) fn place_of(&self, command: &Command, request: Request) -> Result<Place, CommandError> {
+    pub(super) fn place_of(
+        &self,
+        command: &Command,
+        request: ParsedRequest,
+    ) -> Result<RequestTarget, CommandError> {
         if self.state.shared.slots.is_none() {
             return Ok((None, None));
         }
@@ -73,16 +83,16 @@ impl Connection {
     }
 
     /// Takes a call whose keys are in several slots.
-    pub(super) fn carry_apart(&mut self, command: &Command, request: Request, muted: bool) {
+    pub(super) fn carry_apart(&mut self, command: &Command, request: ParsedRequest, muted: bool) {
         let words = self.requests.words_of(request).collect::<Vec<_>>();
-        let split = Split::new(command, &words);
+        let split = SplitCall::new(command, &words);
         let Some(split) = split else { return };
         self.go_on_with(Box::new(split), muted);
         self.note_carried(1);
     }
 
     /// Sends the next parts of a call that is done in parts, or answers it.
-    pub(super) fn go_on_with(&mut self, mut split: Box<Split>, muted: bool) {
+    pub(super) fn go_on_with(&mut self, mut split: Box<SplitCall>, muted: bool) {
         split.take_replies();
         let Some(relay) = &mut self.relay else { return };
         if let Some(split) = relay.carry_parts(split, muted).filter(|_| !muted) {

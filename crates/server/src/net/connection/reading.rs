@@ -4,7 +4,7 @@ use super::super::ahead::ReadAhead;
 use bytes::Bytes;
 use redoubt_engine::local::BATCH;
 use redoubt_engine::output;
-use redoubt_resp::{Limits, ProtocolError, RequestParser, Span, Status};
+use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 use redoubt_system::socket::{Socket, poll_fill};
 use std::cell::Cell;
 use std::io;
@@ -23,31 +23,31 @@ const LENT_BYTES_MAX: usize = 64 * 1024;
 
 /// A parsed request: where its words stand in `spans`.
 #[derive(Clone, Copy)]
-pub(super) struct Request {
+pub(super) struct ParsedRequest {
     first: usize,
     pub(super) count: usize,
     /// Position after it.
     pub(super) end: usize,
 }
 
-/// What a client has sent and has not run yet.
-pub(super) struct Requests {
+/// Input buffer and parser for a client's requests that have not run yet.
+pub(super) struct RequestBuffer {
     pub(super) input: Vec<u8>,
-    /// What comes after `input`.
+    /// Bytes read ahead, which follow `input`.
     ahead: ReadAhead,
     parser: RequestParser,
-    /// How far what waits behind a parked call was looked through, if it was.
+    /// Parser that has scanned the requests behind a parked call, if any were scanned.
     scout: Option<Box<RequestParser>>,
     /// Bytes asked for in the next read.
     read_bytes: usize,
-    spans: Vec<Span>,
+    spans: Vec<WordSpan>,
     /// Those parsed last.
-    pub(super) batch: Vec<Request>,
+    pub(super) batch: Vec<ParsedRequest>,
 }
 
-impl Requests {
-    pub(super) fn new() -> Requests {
-        Requests {
+impl RequestBuffer {
+    pub(super) fn new() -> RequestBuffer {
+        RequestBuffer {
             input: Vec::new(),
             ahead: ReadAhead::default(),
             parser: RequestParser::new(),
@@ -134,7 +134,7 @@ impl Requests {
 
     /// Memory taken, bytes.
     pub(super) fn memory(&self) -> usize {
-        let words = self.spans.capacity() * size_of::<Span>() + self.parser.memory();
+        let words = self.spans.capacity() * size_of::<WordSpan>() + self.parser.memory();
         self.input.capacity() + self.ahead.memory() + words
     }
 
@@ -158,7 +158,7 @@ impl Requests {
     }
 
     /// Finds the next requests, up to `BATCH`.
-    pub(super) fn parse(&mut self, limits: &Limits) -> Result<(), ProtocolError> {
+    pub(super) fn parse(&mut self, limits: &RequestLimits) -> Result<(), ProtocolError> {
         self.spans.clear();
         self.batch.clear();
         // What a client may send changes with AUTH: until then, look again after each request.
@@ -170,11 +170,11 @@ impl Requests {
             }
             let first = self.spans.len();
             match self.parser.parse(&mut self.input, &mut self.spans, limits)? {
-                Status::Incomplete => break,
+                ParseStatus::Incomplete => break,
                 // A blank line or a call of no words asks for nothing.
-                Status::Complete { .. } if self.spans.len() == first => {}
-                Status::Complete { end } => {
-                    self.batch.push(Request { first, count: self.spans.len() - first, end });
+                ParseStatus::Complete { .. } if self.spans.len() == first => {}
+                ParseStatus::Complete { end } => {
+                    self.batch.push(ParsedRequest { first, count: self.spans.len() - first, end });
                 }
             }
             if quoted {
@@ -184,8 +184,8 @@ impl Requests {
         Ok(())
     }
 
-    /// Whether an inline request comes next that has quotes. Such a line is decoded in place, so it has a batch of its
-    /// own: after one that has to wait, the rest of a batch must be found as it came.
+    /// True if the next request is an inline one with quotes. It is decoded in place, so it gets its own batch: if a
+    /// request has to wait, the rest of its batch must still be unmodified.
     pub(super) fn is_quoted_line(&self) -> bool {
         let rest = &self.input[self.parser.consumed().min(self.input.len())..];
         if rest.first().is_none_or(|byte| *byte == b'*') {
@@ -229,7 +229,7 @@ impl Requests {
     }
 
     /// The words of one request.
-    pub(super) fn words_of(&self, request: Request) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn words_of(&self, request: ParsedRequest) -> impl Iterator<Item = &[u8]> {
         self.spans[request.first..request.first + request.count].iter().map(|span| span.of(&self.input))
     }
 
@@ -248,7 +248,7 @@ impl Requests {
         }
     }
 
-    /// Somebody has taken the bytes up to `end`, or is about to.
+    /// Marks the input up to `end` as consumed.
     pub(super) fn taken(&mut self, end: usize, all: bool) {
         if all {
             self.parser.rebase(end);
@@ -257,7 +257,7 @@ impl Requests {
         }
     }
 
-    /// Nothing was changed by looking at what is there: it will be parsed again.
+    /// Resets the parser, so that the unmodified input is parsed again.
     pub(super) fn rewind(&mut self) {
         self.parser = RequestParser::new();
     }
@@ -270,12 +270,12 @@ impl Requests {
     }
 
     /// Takes out the first request that is, byte by byte, one of these. Returns which.
-    pub(super) fn take_out(&mut self, sought: &[Vec<u8>], limits: &Limits) -> Option<usize> {
+    pub(super) fn take_out(&mut self, sought: &[Vec<u8>], limits: &RequestLimits) -> Option<usize> {
         while self.read_on() {}
         let mut spans = Vec::new();
         let scout = self.scout.get_or_insert_default();
         let mut from = scout.consumed();
-        while let Ok(Status::Complete { end }) = scout.parse(&mut self.input, &mut spans, limits) {
+        while let Ok(ParseStatus::Complete { end }) = scout.parse(&mut self.input, &mut spans, limits) {
             if let Some(found) = sought.iter().position(|request| *request == self.input[from..end]) {
                 self.input.drain(from..end);
                 self.scout = None;

@@ -3,9 +3,9 @@
 //! Commands that need the primary go there, as many as come. Any other runs here when nothing is under way any more, so
 //! that replies keep their order and the state of the connection has one owner: the session.
 
-use super::Connection;
-use super::placed::Aim;
-use super::reading::Request;
+use super::ClientConnection;
+use super::placed::TargetShard;
+use super::reading::ParsedRequest;
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, ServerOp};
 use redoubt_commands::spec::{Flags, Run};
@@ -13,8 +13,8 @@ use redoubt_commands::table::Command;
 use redoubt_config::Routing;
 use redoubt_deployment::down;
 use redoubt_deployment::forward::{
-    Received, Relay, RelayAction, RequestTraits, UpstreamEvent, bound_in, carries_freely, concerns_data,
-    exec_request, is_about_login, may_share, only_reads, traits_of, unblock_request,
+    Forwarder, ReceiveStatus, RelayAction, RequestTraits, UpstreamEvent, bound_in, carries_freely,
+    concerns_data, exec_request, is_about_login, may_share, only_reads, traits_of, unblock_request,
 };
 use redoubt_deployment::ha::Route;
 use redoubt_engine::client::flag;
@@ -33,7 +33,7 @@ const UNDER_WAY_BYTES_MAX: usize = 1024 * 1024;
 /// The answer to EXEC where the queue holds what only the client's own node can run.
 const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carried to the primary: ";
 
-impl Connection {
+impl ClientConnection {
     /// From now on the client is relayed. False if that is not possible.
     pub(super) fn enter_relay(&mut self) -> bool {
         if self.relay.is_none() {
@@ -41,7 +41,7 @@ impl Connection {
             if self.session.has_watches() && self.state.shared.slots.is_none() {
                 self.session.lose_watches();
             }
-            self.relay = Relay::new(&self.state.shared);
+            self.relay = Forwarder::new(&self.state.shared);
         }
         self.relay.is_some()
     }
@@ -50,35 +50,36 @@ impl Connection {
         self.state.shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving())
     }
 
-    /// Whether a call that another node has to run goes there, rather than the client being told.
+    /// True if a call for another node is forwarded instead of redirected.
     pub(super) fn is_carried(&self) -> bool {
         self.state.forwarding.relays || self.worker.local.borrow().values.ha.route == Routing::Forward
     }
 
-    /// Whether this node serves what is under way.
+    /// True if this node itself serves the pending requests.
     fn is_home(&self) -> bool {
         self.serves() && self.relay.as_ref().is_none_or(|relay| relay.is_home())
     }
 
-    /// Whether so much is under way that nothing more is carried to the primary.
+    /// True if so many bytes are unanswered that forwarding pauses.
     pub(super) fn is_choked(&self) -> bool {
         self.relay.as_ref().is_some_and(|relay| relay.machine.unanswered() >= UNDER_WAY_BYTES_MAX)
     }
 
-    /// Whether something the client sent before it ended is still to be carried to the primary.
+    /// True if requests that the client sent before closing its side have yet to be forwarded.
     pub(super) fn has_rest(&self) -> bool {
-        let waits = |relay: &Relay| !relay.machine.is_idle() && !relay.machine.may_block();
+        let waits = |relay: &Forwarder| !relay.machine.is_idle() && !relay.machine.may_block();
         !self.requests.is_empty() && self.relay.as_deref().is_some_and(waits)
     }
 
-    /// Notes that the client sends nothing more; whether it is still to be answered. Who waits in a blocking command is not
-    /// waited for: what it would be given would be lost.
+    /// Notes that the client has closed its side. Returns true if replies are still due. A blocking command is not
+    /// waited for, since the element it got would be lost.
     pub(super) fn drains(&mut self) -> bool {
         self.draining = true;
         self.relay.as_ref().is_some_and(|relay| !relay.machine.is_idle() && !relay.machine.may_block())
     }
 
-    /// Does what the deployment's state asks for. False when the connection must end.
+    /// Connects, disconnects or fails requests as the state of the deployment requires. False if the connection must
+    /// end.
     pub(super) fn steer(&mut self) -> bool {
         let is_held_up = self.is_held_up();
         loop {
@@ -132,7 +133,7 @@ impl Connection {
         true
     }
 
-    /// What was watched on the node that was left: a transaction that is still to run there must not run elsewhere.
+    /// Drops the watches on the node that was left, and aborts a pending transaction that relied on them.
     fn forget_watches(&mut self) {
         let watched = self.session.watches_elsewhere();
         self.session.lose_watches();
@@ -171,7 +172,7 @@ impl Connection {
         self.requests.put_first(requests);
     }
 
-    /// The request that had to be answered first is: `succeeded` if it was a transaction that ran.
+    /// Completes the exclusive request after its reply. `succeeded`: it was a transaction that ran.
     fn end_special(&mut self, succeeded: bool) {
         let Some(relay) = &mut self.relay else { return };
         let Some(special) = relay.special.take() else { return };
@@ -192,7 +193,7 @@ impl Connection {
         }
     }
 
-    /// Something happened to the connection to the primary. False when the client's must end.
+    /// Handles an event of the connection to the primary. False if the client must be disconnected.
     pub(super) fn on_upstream(&mut self, happened: UpstreamEvent) -> bool {
         let Some(relay) = &mut self.relay else { return true };
         match happened {
@@ -244,8 +245,8 @@ impl Connection {
             relay.note_progress();
         }
         match received {
-            Received::Fine => {}
-            Received::NotPrimary => {
+            ReceiveStatus::Fine => {}
+            ReceiveStatus::NotPrimary => {
                 relay.note_refusal(Instant::now());
                 relay.rest(Instant::now());
                 relay.machine.refused();
@@ -253,12 +254,12 @@ impl Connection {
                 self.forget_watches();
                 return true;
             }
-            Received::Refused(why) => {
+            ReceiveStatus::Refused(why) => {
                 tracing::debug!("the primary does not serve a relay: {why}");
                 let is_login = is_about_login(&why);
                 return self.on_upstream(if is_login { UpstreamEvent::Refused } else { UpstreamEvent::Lost });
             }
-            Received::Broken => return self.leave_upstream(),
+            ReceiveStatus::Broken => return self.leave_upstream(),
         }
         if relay.special.is_some() && relay.machine.is_idle() {
             let succeeded = relay.machine.has_succeeded();
@@ -319,7 +320,7 @@ impl Connection {
 
     /// The requests at the front of the batch that go to the primary as they are, and whether they may go there on a
     /// connection that others share. In a cluster they are all for one shard.
-    fn plain_run(&self) -> (SmallVec<[(usize, RequestTraits); BATCH]>, bool, Aim) {
+    fn plain_run(&self) -> (SmallVec<[(usize, RequestTraits); BATCH]>, bool, TargetShard) {
         let mut run = SmallVec::new();
         let mut shares = true;
         let mut aim = self.aim();
@@ -349,7 +350,7 @@ impl Connection {
         (run, shares, aim)
     }
 
-    fn command_of(&self, request: Request) -> Option<&'static Command> {
+    fn command_of(&self, request: ParsedRequest) -> Option<&'static Command> {
         let mut words = self.requests.words_of(request);
         let command = self.session.lookup(words.next()?)?;
         if command.subcommands.is_empty() { Some(command) } else { command.subcommand(words.next()?) }
@@ -400,7 +401,7 @@ impl Connection {
     /// This node was fenced while the first `ran` requests of the batch ran, or its lease ended, whose replies begin at `end`. If they only
     /// read, their replies are taken back: they run again, elsewhere.
     pub(super) fn takes_back(&mut self, ran: usize, end: u64) -> bool {
-        let reads = |request: &Request| {
+        let reads = |request: &ParsedRequest| {
             self.command_of(*request)
                 .is_some_and(|command| only_reads(command) && !command.spec.flags.has(Flags::BLOCKING))
         };
@@ -410,7 +411,7 @@ impl Connection {
     }
 
     /// Sends the first request of the batch on its way; no other goes before it is answered.
-    fn carry_special(&mut self, request: Request) {
+    fn carry_special(&mut self, request: ParsedRequest) {
         let Some(command) = self.command_of(request) else { return };
         let muted = self.session.reply_mode().step();
         let Ok((slot, script)) = self.place_of(command, request) else {
@@ -473,13 +474,13 @@ impl Connection {
         }
     }
 
-    /// Whether another node's client waits here, and there is more of what that node has said.
+    /// True if a client relayed by another node is blocked here and that node has sent more input.
     pub(super) fn is_blocked_relay(&self) -> bool {
         self.state.forwarding.relays && self.client.has(flag::BLOCKED) && !self.requests.is_empty()
     }
 
-    /// Takes the word of the node that relays the client out of what waits behind a parked call: it is to be parked no
-    /// longer. Whether there was one.
+    /// Takes the relaying node's unblock request out of the input behind a parked call and acts on it. True if there
+    /// was one.
     pub(super) fn take_unblock(&mut self) -> bool {
         let renames = self.state.shared.renamed.as_ref();
         let forms = [(false, 0), (true, 0), (false, 1), (true, 1)];

@@ -19,19 +19,19 @@ const STRANGER_OUTPUT_MAX: u64 = 16 * 1024;
 /// Most parts of the output sent in one write.
 const PARTS_MAX: usize = 64;
 
-/// What a client is to be sent.
+/// A client's pending output, with the state of its limits.
 #[derive(Default)]
-pub(super) struct Replies {
+pub(super) struct ReplyBuffer {
     pub(super) output: Output,
-    /// When the connection must end, unless its output falls below the soft limit before.
+    /// Deadline at which the connection is closed unless its output falls below the soft limit.
     pub(super) soft_until: Option<Instant>,
-    /// What the log was asked to wake the connection's task for last.
+    /// The last wait condition for which a wake-up was requested from the log.
     waits_for: Option<ReplyWait>,
     /// The buffer went back while the connection was quiet.
     pub(super) gave_back: bool,
 }
 
-impl Replies {
+impl ReplyBuffer {
     /// Sends what may be sent. True if it made room.
     pub(super) fn poll_flush(
         &mut self,
@@ -83,7 +83,7 @@ impl Replies {
         Poll::Ready(Ok(wrote))
     }
 
-    /// Whether the client may go on: not if more waits for it than the hard limit, or for too long more than the soft one.
+    /// True unless the pending output exceeds the hard limit, or has exceeded the soft limit for too long.
     pub(super) fn is_within(&mut self, pending: u64, limit: &OutputLimit, is_authenticated: bool) -> bool {
         let is_stranger = !is_authenticated && pending > STRANGER_OUTPUT_MAX;
         let hard = is_stranger || (limit.hard_bytes != 0 && pending > limit.hard_bytes);

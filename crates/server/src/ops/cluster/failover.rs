@@ -1,28 +1,28 @@
 //! CLUSTER FAILOVER: another primary, as planned. With FORCE a shard goes on without the nodes that have what it waits for, and with
 //! TAKEOVER a whole deployment without the majority of its nodes.
 
-use super::Call;
+use super::ServerCall;
 use redoubt_commands::CommandError;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::{Ha, Request, View, new_name};
-use redoubt_engine::session::{Outcome, RunStatus};
-use redoubt_ha::quorum_loss::{Loss, Missing, Survivors};
+use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_ha::quorum_loss::{LossExtent, ShardLoss, Survivors};
 use redoubt_ha::topology::Shard;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the nodes that are left may take to find each other, and to agree on primaries.
+/// Timeout for the surviving nodes to find each other and agree on primaries.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
 
-/// How sure whoever asks is that the others do not come back.
+/// Mode of CLUSTER FAILOVER: planned, FORCE (gives up nodes of the shard), or TAKEOVER (gives up the majority).
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Force {
+enum FailoverMode {
     No,
     Shard,
     Deployment,
 }
 
-pub(super) fn run(call: &mut Call<'_, '_>, ha: &Ha, view: &View) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResult {
     if let Some(outcome) = call.session.job_done() {
         outcome?;
         let missing = std::mem::take(&mut *ha.missing.lock());
@@ -31,23 +31,25 @@ pub(super) fn run(call: &mut Call<'_, '_>, ha: &Ha, view: &View) -> Outcome {
     }
     let args = call.args;
     let force = match args.len() {
-        2 => Force::No,
-        3 if args.is(2, "FORCE") => Force::Shard,
-        3 if args.is(2, "TAKEOVER") => Force::Deployment,
+        2 => FailoverMode::No,
+        3 if args.is(2, "FORCE") => FailoverMode::Shard,
+        3 if args.is(2, "TAKEOVER") => FailoverMode::Deployment,
         _ => return Err(CommandError::Syntax),
     };
     let now = redoubt_consensus::now();
     let has_primary =
         |shard: &Shard| view.topology.is_current(shard.primary) && !view.is_down(shard.primary.node, now);
     let work: fn(&Ha) -> Result<(), String> = match force {
-        Force::Deployment if view.is_cut_off => go_on_without_majority,
-        Force::Shard if view.is_cut_off => {
+        FailoverMode::Deployment if view.is_cut_off => go_on_without_majority,
+        FailoverMode::Shard if view.is_cut_off => {
             return Err(CommandError::text(
                 "ERR a majority of the deployment's nodes cannot be reached. If they are gone for good, CLUSTER FAILOVER \
                  TAKEOVER has the others go on without them",
             ));
         }
-        Force::Shard | Force::Deployment if !view.shard().is_some_and(has_primary) => go_on_without_members,
+        FailoverMode::Shard | FailoverMode::Deployment if !view.shard().is_some_and(has_primary) => {
+            go_on_without_members
+        }
         _ => return plan(call, ha, view),
     };
     if !call.batch.ctx.may_block {
@@ -60,7 +62,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, ha: &Ha, view: &View) -> Outcome {
     }))
 }
 
-fn plan(call: &mut Call<'_, '_>, ha: &Ha, view: &View) -> Outcome {
+fn plan(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResult {
     if !view.is_in_sync(view.me.node) || view.shard().is_some_and(|shard| shard.primary == view.me) {
         return Err(CommandError::text("ERR You should send CLUSTER FAILOVER to a replica"));
     }
@@ -110,10 +112,10 @@ fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
     Ok(())
 }
 
-fn describe(loss: &Loss) -> String {
+fn describe(loss: &ShardLoss) -> String {
     let missing = match loss.missing {
-        Missing::Everything => "all keys are lost",
-        Missing::LastWrites => "the last writes may be missing",
+        LossExtent::Everything => "all keys are lost",
+        LossExtent::LastWrites => "the last writes may be missing",
     };
     let ranges: Vec<String> = loss.slots.iter().map(|(first, last)| format!("{first}-{last}")).collect();
     format!("{missing} in the slots {}", ranges.join(" "))

@@ -1,18 +1,18 @@
-//! What people do who make a cluster by hand, or tools for them: slots are given to nodes, nodes meet, and hold copies of each
-//! other's shards. <https://redis.io/docs/latest/operate/oss_and_stack/management/scaling/>
+//! Commands for building a cluster by hand or with tools: assigning slots, introducing nodes, and attaching replicas.
+//! <https://redis.io/docs/latest/operate/oss_and_stack/management/scaling/>
 //!
 //! A node that knows nobody is a deployment of its own. By CLUSTER MEET it leaves that and joins another, with its slots and its keys.
 
-use super::{Call, NOT_QUEUED, named, slot};
+use super::{NOT_QUEUED, ServerCall, named, slot};
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::{Ha, Invitation, Request, Role, View};
 use redoubt_engine::foreign::filled_slots;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::claims::{claims, ranges};
-use redoubt_ha::entry::Entry;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{Shard, Topology};
 use redoubt_ha::{NodeId, ShardId};
 use redoubt_system::remote::{self, Client};
@@ -21,21 +21,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long another node may take to answer.
+/// Timeout for a reply from another node.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long this node may take to know what all have agreed on.
+/// Timeout for this node to apply a committed entry.
 const TAKE_OVER: Duration = Duration::from_secs(5);
-/// How long a request may take until it is made again.
+/// Time after which a request is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// How long a node may take to become one of another deployment.
+/// Timeout for a node to join another deployment.
 const JOINS_WITHIN: Duration = Duration::from_secs(20);
-/// How long it may take until it has heard every other, if all are there.
+/// Timeout for a joined node to hear from all others, if all are up.
 const HEARS_WITHIN: Duration = Duration::from_secs(2);
 /// The port for nodes, if nothing else is said, is that for clients and this.
 const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// Runs one of these. What all nodes have to agree on is waited for on another thread.
-pub(super) fn run(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcome {
+/// Runs a command that changes the cluster. Raft commits are awaited on another thread.
+pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -44,7 +44,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcom
     let work = match work {
         None => None,
         // In a transaction nobody waits for what all nodes have to agree on: they do right after it.
-        Some(Work::Claim(slots)) => {
+        Some(ClusterAction::Claim(slots)) => {
             let asked = shared.ha.as_ref().map_or(Ok(()), |ha| ha.claim(slots));
             asked.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
             None
@@ -62,10 +62,10 @@ pub(super) fn run(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcom
     }))
 }
 
-/// What is to be done.
-enum Work {
+/// The change that a validated CLUSTER command makes.
+enum ClusterAction {
     /// All nodes agree on these entries. They show in the facts by owners of slots, or by this node's shard.
-    Decide(Vec<Entry>),
+    Decide(Vec<TopologyEntry>),
     /// This node gets these slots, as far as nobody serves them.
     Claim(Vec<(u16, u16)>),
     /// This node joins the deployment of another, or the other way round.
@@ -75,7 +75,11 @@ enum Work {
 }
 
 /// Checks what is asked, in Redis's order and words. None: there is nothing to do.
-fn plan(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Result<Option<Work>, CommandError> {
+fn plan(
+    call: &mut ServerCall<'_, '_>,
+    view: &View,
+    op: ClusterOp,
+) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &*view.topology);
     let home = topology.shard_of(view.me.node).map(|(id, _)| id);
     match op {
@@ -106,7 +110,7 @@ fn add_slots(
     home: Option<ShardId>,
     slots: &BTreeSet<u16>,
     is_queued: bool,
-) -> Result<Work, CommandError> {
+) -> Result<ClusterAction, CommandError> {
     let is_lost = is_lost(view);
     let is_busy = |slot: &&u16| {
         let owner = view.topology.server_of(**slot).map(|id| &view.topology.shards[&id]);
@@ -118,8 +122,8 @@ fn add_slots(
     let home = home.ok_or(CommandError::text("ERR this node has no shard yet"))?;
     let slots = slots.iter().copied();
     Ok(match is_queued {
-        true => Work::Claim(ranges(slots)),
-        false => Work::Decide(claims(&view.topology, slots, Some(home), |_| false)),
+        true => ClusterAction::Claim(ranges(slots)),
+        false => ClusterAction::Decide(claims(&view.topology, slots, Some(home), |_| false)),
     })
 }
 
@@ -129,7 +133,7 @@ fn remove_slots(
     home: Option<ShardId>,
     slots: &BTreeSet<u16>,
     is_queued: bool,
-) -> Result<Option<Work>, CommandError> {
+) -> Result<Option<ClusterAction>, CommandError> {
     let (topology, is_lost) = (&view.topology, is_lost(view));
     if let Some(free) = slots.iter().find(|slot| topology.server_of(**slot).is_none()) {
         return Err(CommandError::owned(format!("ERR Slot {free} is already unassigned")));
@@ -144,7 +148,7 @@ fn remove_slots(
     let entries = claims(topology, slots.iter().copied(), None, |shard| is_own(shard) || is_lost(shard));
     let has_own = slots.iter().any(|slot| topology.owner_of(*slot) == home);
     // What is lost need not be given up before somebody takes it.
-    Ok((!is_queued || has_own).then_some(Work::Decide(entries)))
+    Ok((!is_queued || has_own).then_some(ClusterAction::Decide(entries)))
 }
 
 fn is_lost(view: &View) -> impl Fn(&Shard) -> bool + '_ {
@@ -153,10 +157,10 @@ fn is_lost(view: &View) -> impl Fn(&Shard) -> bool + '_ {
 }
 
 /// All slots of this node's shard.
-fn give_up_slots(topology: &Topology, home: Option<ShardId>) -> Option<Work> {
+fn give_up_slots(topology: &Topology, home: Option<ShardId>) -> Option<ClusterAction> {
     let own: Vec<(u16, u16)> = own_slots(topology, home).collect();
-    let entry = Entry::MoveSlots { ranges: own, from: home, to: None, epochs: Vec::new() };
-    own_slots(topology, home).next().is_some().then(|| Work::Decide(vec![entry]))
+    let entry = TopologyEntry::MoveSlots { ranges: own, from: home, to: None, epochs: Vec::new() };
+    own_slots(topology, home).next().is_some().then(|| ClusterAction::Decide(vec![entry]))
 }
 
 /// Epochs are counted by the deployment that the node will join.
@@ -173,7 +177,7 @@ fn check_epoch(args: &Args<'_>, topology: &Topology) -> Result<(), CommandError>
     Ok(())
 }
 
-fn plan_meeting(args: &Args<'_>) -> Result<Work, CommandError> {
+fn plan_meeting(args: &Args<'_>) -> Result<ClusterAction, CommandError> {
     let port = |at: usize| {
         let port = args.int(at).ok().and_then(|port| u16::try_from(port).ok()).filter(|port| *port != 0);
         let said = String::from_utf8_lossy(args.get(at));
@@ -184,14 +188,14 @@ fn plan_meeting(args: &Args<'_>) -> Result<Work, CommandError> {
     }
     let host = String::from_utf8_lossy(args.get(2)).into_owned();
     let bus_port = (args.len() == 5).then(|| port(4)).transpose()?;
-    Ok(Work::Meet { host, port: port(3)?, bus_port })
+    Ok(ClusterAction::Meet { host, port: port(3)?, bus_port })
 }
 
 fn plan_copy(
-    call: &mut Call<'_, '_>,
+    call: &mut ServerCall<'_, '_>,
     view: &View,
     home: Option<ShardId>,
-) -> Result<Option<Work>, CommandError> {
+) -> Result<Option<ClusterAction>, CommandError> {
     const NO_PRIMARY: CommandError = CommandError::text("ERR I can only replicate a master, not a replica.");
     if call.args.len() > 3 {
         return plan_own_shard(call.args, view, home);
@@ -210,23 +214,27 @@ fn plan_copy(
             "ERR To set a master the node must be empty and without assigned slots.",
         ));
     }
-    Ok(Some(Work::Decide(vec![Entry::Resettle { process: view.me, shard }])))
+    Ok(Some(ClusterAction::Decide(vec![TopologyEntry::Resettle { process: view.me, shard }])))
 }
 
 /// CLUSTER REPLICATE NO ONE: a replica gives up its copy, and begins a shard without slots.
-fn plan_own_shard(args: &Args<'_>, view: &View, home: Option<ShardId>) -> Result<Option<Work>, CommandError> {
+fn plan_own_shard(
+    args: &Args<'_>,
+    view: &View,
+    home: Option<ShardId>,
+) -> Result<Option<ClusterAction>, CommandError> {
     if args.len() != 4 || !args.is(2, "NO") || !args.is(3, "ONE") {
         return Err(CommandError::WrongArity("cluster|replicate".into()));
     }
-    let entry = Entry::Resettle { process: view.me, shard: view.topology.next_shard() };
-    Ok((!leads(view, home)).then(|| Work::Decide(vec![entry])))
+    let entry = TopologyEntry::Resettle { process: view.me, shard: view.topology.next_shard() };
+    Ok((!leads(view, home)).then(|| ClusterAction::Decide(vec![entry])))
 }
 
 fn plan_reset(
-    call: &mut Call<'_, '_>,
+    call: &mut ServerCall<'_, '_>,
     view: &View,
     home: Option<ShardId>,
-) -> Result<Option<Work>, CommandError> {
+) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &view.topology);
     if args.len() > 3 || (args.len() == 3 && !args.is(2, "SOFT") && !args.is(2, "HARD")) {
         return Err(CommandError::Syntax);
@@ -237,17 +245,17 @@ fn plan_reset(
         ));
     }
     match topology.members.len() > 1 || home.is_none() {
-        true => Ok(Some(Work::Leave)),
+        true => Ok(Some(ClusterAction::Leave)),
         false => Ok(give_up_slots(topology, home)),
     }
 }
 
-/// Whether this node is the primary of its shard.
+/// True if this node is the primary of its shard.
 fn leads(view: &View, home: Option<ShardId>) -> bool {
     home.is_some_and(|home| view.topology.shards[&home].primary.node == view.me.node)
 }
 
-fn count_keys(call: &mut Call<'_, '_>) -> usize {
+fn count_keys(call: &mut ServerCall<'_, '_>) -> usize {
     let counts = crate::ops::info::count_keys(&mut call.batch.ctx.txn, call.shared);
     counts.iter().map(|count| count.keys).sum()
 }
@@ -288,12 +296,12 @@ fn slots(args: &Args<'_>, by_range: bool) -> Result<BTreeSet<u16>, CommandError>
     Ok(slots)
 }
 
-fn carry_out(shared: &Shared, ha: &Ha, work: Work) -> Result<(), String> {
+fn carry_out(shared: &Shared, ha: &Ha, work: ClusterAction) -> Result<(), String> {
     match work {
-        Work::Decide(entries) => entries.iter().try_for_each(|entry| ha.decide(entry)),
-        Work::Claim(slots) => ha.request_blocking(|done| Request::Claim { slots, done }),
-        Work::Meet { host, port, bus_port } => meet(shared, ha, &host, port, bus_port),
-        Work::Leave => {
+        ClusterAction::Decide(entries) => entries.iter().try_for_each(|entry| ha.decide(entry)),
+        ClusterAction::Claim(slots) => ha.request_blocking(|done| Request::Claim { slots, done }),
+        ClusterAction::Meet { host, port, bus_port } => meet(shared, ha, &host, port, bus_port),
+        ClusterAction::Leave => {
             let node = ha.view().me.node;
             let is_gone = |view: &View| !view.topology.members.contains_key(&node);
             if !is_gone(&ha.view()) {
@@ -332,7 +340,7 @@ fn pass_shard_on(ha: &Ha) {
     }
 }
 
-/// Says what a node has to say.
+/// Logs in to another node with this node's credentials.
 pub(super) fn log_in(shared: &Shared, client: &mut Client) -> io::Result<()> {
     let values = shared.values();
     let replication = &values.replication;
@@ -343,18 +351,18 @@ pub(super) fn log_in(shared: &Shared, client: &mut Client) -> io::Result<()> {
     }
 }
 
-/// What a node says of its deployment.
-struct Neighbour {
+/// Another node's description of its deployment, for CLUSTER MEET.
+struct RemoteClusterInfo {
     cluster: String,
     is_alone: bool,
-    /// Where it talks to nodes.
+    /// The node's peer address.
     peers: String,
     /// Slots that somebody has there.
     slots: Vec<(u16, u16)>,
 }
 
-impl Neighbour {
-    fn ask(shared: &Shared, host: &str, port: u16, bus_port: Option<u16>) -> io::Result<Neighbour> {
+impl RemoteClusterInfo {
+    fn ask(shared: &Shared, host: &str, port: u16, bus_port: Option<u16>) -> io::Result<RemoteClusterInfo> {
         let other = |why: &str| io::Error::other(why.to_owned());
         let mut client = Client::connect_over(shared.tls.to_nodes(), host, port, PATIENCE)?;
         log_in(shared, &mut client)?;
@@ -378,7 +386,7 @@ impl Neighbour {
         let said = own.and_then(|words| words[1].rsplit_once('@')?.1.parse().ok());
         let bus_port = bus_port.or(said).unwrap_or(port.saturating_add(BUS_PORT_OFFSET));
         let slots = lines.iter().flat_map(|words| words.iter().skip(8));
-        Ok(Neighbour {
+        Ok(RemoteClusterInfo {
             cluster,
             is_alone: lines.len() == 1,
             peers: redoubt_config::join_host_port(host, bus_port),
@@ -397,7 +405,7 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
     ha.await_view(|view| view.cluster.is_some() && !view.topology.shards.is_empty(), TAKE_OVER)
         .map_err(|_| "this node has not begun a deployment yet".to_owned())?;
     let view = ha.view();
-    let neighbour = Neighbour::ask(shared, host, port, bus_port);
+    let neighbour = RemoteClusterInfo::ask(shared, host, port, bus_port);
     let neighbour = neighbour.map_err(|error| format!("{host}:{port} cannot be met: {error}"))?;
     if view.cluster.is_some_and(|own| neighbour.cluster == format!("{own:032x}")) {
         // It may have moved, and this one as well: from now on they find each other there.
@@ -427,7 +435,7 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
         ));
     }
     let invitation = Invitation { peers: vec![neighbour.peers], slots, keeps_data, ..Invitation::default() };
-    let Neighbour { cluster, .. } = neighbour;
+    let RemoteClusterInfo { cluster, .. } = neighbour;
     let slots = invitation.slots.clone();
     ha.request_blocking(|done| Request::Join { invitation, done })?;
     // Tools go on with the node as a member that has its slots.

@@ -11,19 +11,19 @@ mod taking;
 pub(super) use setslot::hand_over;
 pub(super) use taking::{begin as begin_taking, end as end_taking};
 
-use super::Call;
+use super::ServerCall;
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::ClusterOp;
 use redoubt_commands::{Args, CommandError, introspect};
 use redoubt_consensus::Traffic;
 use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{Description, shard_id};
+use redoubt_deployment::cluster::{ClusterDescription, shard_id};
 use redoubt_deployment::ha::{Ha, View};
 use redoubt_deployment::sentinel::run_id;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_store::{SLOTS, slot_of};
-use redoubt_system::page::Page;
+use redoubt_system::page::InfoPage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -31,11 +31,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// Longest time that a list of the nodes waits for slots that are on their way.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 
-/// What waits for other nodes cannot be part of a transaction.
+/// Error inside a transaction for a command that waits for other nodes.
 const NOT_QUEUED: CommandError =
     CommandError::text("ERR this CLUSTER command is not allowed inside a transaction");
 
-pub(super) fn run(call: &mut Call<'_, '_>, op: ClusterOp) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClusterOp) -> OpResult {
     let shared = Arc::clone(call.shared);
     let Some(ha) = &shared.ha else { return Err(CommandError::NO_CLUSTER) };
     let view = ha.view();
@@ -51,8 +51,8 @@ pub(super) fn run(call: &mut Call<'_, '_>, op: ClusterOp) -> Outcome {
     Ok(RunStatus::Done)
 }
 
-/// What only clusters have.
-fn describe(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcome {
+/// Runs the subcommands that exist only in cluster mode.
+fn describe(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> OpResult {
     let (args, shared) = (call.args, Arc::clone(call.shared));
     // Tools look at the nodes when they have changed who has which slots, and are to find that done.
     let is_due = op == ClusterOp::Nodes && call.session.job_done().is_none() && call.batch.ctx.may_block;
@@ -67,7 +67,7 @@ fn describe(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcome {
     }
     let cluster = &call.batch.values.ha.cluster;
     let now = redoubt_consensus::now();
-    let description = Description::new(view, (now, unix_ms()), cluster.preferred_endpoint_type);
+    let description = ClusterDescription::new(view, (now, unix_ms()), cluster.preferred_endpoint_type);
     match op {
         ClusterOp::Bumpepoch => call.reply().simple(&format!("STILL {}", description.own_epoch())),
         ClusterOp::CountFailureReports => {
@@ -77,7 +77,7 @@ fn describe(call: &mut Call<'_, '_>, view: &View, op: ClusterOp) -> Outcome {
         ClusterOp::Info => {
             let is_up = !view.is_cut_off
                 && (!cluster.require_full_coverage || view.is_covered(now, cluster.node_timeout));
-            let mut page = Page::default();
+            let mut page = InfoPage::default();
             description.info(is_up, &mut page);
             traffic(call.shared.ha.as_ref().map(Ha::traffic).unwrap_or_default(), &mut page);
             call.reply().verbatim("txt", page.text.as_bytes());
@@ -129,7 +129,7 @@ fn are_slots_moving(shared: &Shared) -> bool {
 }
 
 /// CLUSTER LINKS: where this node and another talk to each other, once for each direction, however many connections it takes.
-fn links(call: &mut Call<'_, '_>) {
+fn links(call: &mut ServerCall<'_, '_>) {
     let connections = call.shared.ha.as_ref().map(Ha::connections).unwrap_or_default();
     let mut links: BTreeMap<(u64, bool), (SystemTime, usize)> = BTreeMap::new();
     for connection in &connections {
@@ -156,8 +156,8 @@ fn links(call: &mut Call<'_, '_>) {
     }
 }
 
-/// What nodes say to each other, by the names of Redis: a question is a PING, and its answer a PONG.
-fn traffic(traffic: Traffic, page: &mut Page) {
+/// Prints the message counters of the nodes under Redis's names: a request counts as PING, its response as PONG.
+fn traffic(traffic: Traffic, page: &mut InfoPage) {
     let Traffic { asked, answered, heard, answers } = traffic;
     page.field("cluster_stats_messages_ping_sent", asked);
     page.field("cluster_stats_messages_pong_sent", answered);
@@ -168,7 +168,7 @@ fn traffic(traffic: Traffic, page: &mut Page) {
     page.field("total_cluster_links_buffer_limit_exceeded", 0);
 }
 
-fn reset(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
+fn reset(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     if args.len() > 3 || (args.len() == 3 && !args.is(2, "SOFT") && !args.is(2, "HARD")) {
         return Err(CommandError::Syntax);
@@ -183,7 +183,7 @@ fn reset(call: &mut Call<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// CLUSTER FORGET: answered when the node is no member any more.
-fn forget_node(call: &mut Call<'_, '_>, view: &View) -> Outcome {
+fn forget_node(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult {
     let args = call.args;
     if let Some(outcome) = call.job_answered() {
         return outcome;

@@ -1,12 +1,12 @@
 //! Moves of slots that people ask for. Valkey 9 asks the primary that has them (<https://valkey.io/commands/cluster-migrateslots/>), Redis 8.4
 //! the one that is to get them (<https://redis.io/docs/latest/commands/cluster-migration/>).
 
-use super::{Call, slot};
+use super::{ServerCall, slot};
 use redoubt_commands::{Args, CommandError};
-use redoubt_deployment::cluster::Plan;
+use redoubt_deployment::cluster::MigrationPlan;
 use redoubt_deployment::ha::View;
 use redoubt_deployment::sentinel::run_id;
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use std::collections::BTreeSet;
 use std::io;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 const NOT_PRIMARY: CommandError = CommandError::text("ERR Slot migration can only be used on primary nodes.");
 
 /// Each slot of some ranges.
-fn each(ranges: &[SlotRange]) -> impl Iterator<Item = u16> + '_ {
+fn each(ranges: &[SlotBounds]) -> impl Iterator<Item = u16> + '_ {
     ranges.iter().flat_map(|(first, last)| *first..=*last)
 }
 
@@ -31,7 +31,7 @@ fn no_thread(error: io::Error) -> CommandError {
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: begins, and answers at once. A primary that wants slots adds
 /// `NAME` and what it calls the move.
-pub(super) fn begin(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandError> {
+pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
     let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     if home.is_none_or(|home| view.topology.shards[&home].primary != view.me) {
         return Err(NOT_PRIMARY);
@@ -51,8 +51,8 @@ pub(super) fn begin(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandE
 }
 
 /// Reads the moves that a call asks for, and the name that comes last, if one does.
-fn plans(args: &Args<'_>, view: &View) -> Result<(Vec<Plan>, Option<String>), CommandError> {
-    let (mut plans, mut at): (Vec<Plan>, usize) = (Vec::new(), 2);
+fn plans(args: &Args<'_>, view: &View) -> Result<(Vec<MigrationPlan>, Option<String>), CommandError> {
+    let (mut plans, mut at): (Vec<MigrationPlan>, usize) = (Vec::new(), 2);
     while at < args.len() {
         if is(args, at, "NAME") && at + 2 == args.len() && plans.len() == 1 {
             return Ok((plans, Some(String::from_utf8_lossy(args.get(at + 1)).into_owned())));
@@ -65,7 +65,8 @@ fn plans(args: &Args<'_>, view: &View) -> Result<(Vec<Plan>, Option<String>), Co
             return Err(CommandError::Syntax);
         }
         let ranges = ranges(args, at + 1, end)?;
-        let overlaps = |(other, _): &Plan| each(other).any(|slot| each(&ranges).any(|own| own == slot));
+        let overlaps =
+            |(other, _): &MigrationPlan| each(other).any(|slot| each(&ranges).any(|own| own == slot));
         if plans.iter().any(overlaps) {
             return Err(CommandError::text("ERR Slot ranges in migrations overlap"));
         }
@@ -76,7 +77,7 @@ fn plans(args: &Args<'_>, view: &View) -> Result<(Vec<Plan>, Option<String>), Co
 }
 
 /// The ranges that stand there, first and last slot of each.
-fn ranges(args: &Args<'_>, from: usize, end: usize) -> Result<Vec<SlotRange>, CommandError> {
+fn ranges(args: &Args<'_>, from: usize, end: usize) -> Result<Vec<SlotBounds>, CommandError> {
     let mut seen = BTreeSet::new();
     for at in (from..end).step_by(2) {
         // An odd word is followed by one that is no slot.
@@ -85,7 +86,7 @@ fn ranges(args: &Args<'_>, from: usize, end: usize) -> Result<Vec<SlotRange>, Co
     if seen.is_empty() { Err(CommandError::Syntax) } else { Ok(seen.into_iter().collect()) }
 }
 
-fn add((first, last): SlotRange, seen: &mut BTreeSet<SlotRange>) -> Result<(), CommandError> {
+fn add((first, last): SlotBounds, seen: &mut BTreeSet<SlotBounds>) -> Result<(), CommandError> {
     if first > last {
         let text = format!("ERR Start slot number {first} is greater than end slot number {last}.");
         return Err(CommandError::owned(text));
@@ -117,7 +118,7 @@ fn target(id: &[u8], view: &View) -> Result<NodeId, CommandError> {
 }
 
 /// CLUSTER MIGRATION, of Redis 8.4.
-pub(super) fn migration(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandError> {
+pub(super) fn migration(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
     let (args, shared) = (call.args, Arc::clone(call.shared));
     if args.is(2, "IMPORT") {
         let (slots, source) = wanted(args, view)?;
@@ -141,7 +142,7 @@ pub(super) fn migration(call: &mut Call<'_, '_>, view: &View) -> Result<(), Comm
 }
 
 /// The slots that this node is to get, and who has them.
-fn wanted(args: &Args<'_>, view: &View) -> Result<(Vec<SlotRange>, NodeId), CommandError> {
+fn wanted(args: &Args<'_>, view: &View) -> Result<(Vec<SlotBounds>, NodeId), CommandError> {
     if args.len().is_multiple_of(2) {
         return Err(CommandError::WrongArity("cluster|migration".into()));
     }

@@ -3,7 +3,7 @@
 //! A cursor is `fingerprint-{tag}-place`. Clients and nodes send it where the slot of its tag is, as if it were a key. The place is within the
 //! slot, and holds only for the process that gave it: another begins the slot again.
 
-use super::{Call, slot};
+use super::{ServerCall, slot};
 use redoubt_commands::{CommandError, Cursor};
 use redoubt_deployment::ha::View;
 use redoubt_store::{SLOTS, glob, slot_of};
@@ -29,21 +29,21 @@ fn tags() -> &'static [u32] {
 
 /// Decoded cursor of CLUSTERSCAN: a slot, and the position in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct ClusterCursor {
     slot: usize,
     at: u64,
 }
 
-impl Place {
-    fn parse(word: &[u8], fingerprint: u32) -> Option<Place> {
+impl ClusterCursor {
+    fn parse(word: &[u8], fingerprint: u32) -> Option<ClusterCursor> {
         if word == b"0" {
-            return Some(Place { slot: 0, at: 0 });
+            return Some(ClusterCursor { slot: 0, at: 0 });
         }
         let text = std::str::from_utf8(word).ok()?;
         let (mark, rest) = text.split_once("-{")?;
         let (_, at) = rest.split_once("}-")?;
         let (mark, at) = (u32::from_str_radix(mark, 16).ok()?, at.parse().ok()?);
-        Some(Place { slot: slot_of(word).into(), at: if mark == fingerprint { at } else { 0 } })
+        Some(ClusterCursor { slot: slot_of(word).into(), at: if mark == fingerprint { at } else { 0 } })
     }
 
     /// The cursor, unless nothing is left.
@@ -55,17 +55,17 @@ impl Place {
     }
 }
 
-/// Options of a call.
-struct Options<'a> {
+/// Options of CLUSTERSCAN.
+struct ClusterScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     kind: Option<&'a [u8]>,
     count: usize,
     slot: Option<usize>,
 }
 
-impl<'a> Options<'a> {
-    fn parse(call: &Call<'a, '_>) -> Result<Options<'a>, CommandError> {
-        let mut options = Options { pattern: None, kind: None, count: 10, slot: None };
+impl<'a> ClusterScanOptions<'a> {
+    fn parse(call: &ServerCall<'a, '_>) -> Result<ClusterScanOptions<'a>, CommandError> {
+        let mut options = ClusterScanOptions { pattern: None, kind: None, count: 10, slot: None };
         let mut words: Cursor<'a> = call.args.cursor(2);
         while !words.is_done() {
             if words.remaining() < 2 {
@@ -89,15 +89,15 @@ impl<'a> Options<'a> {
 }
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
-pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandError> {
-    let options = Options::parse(call)?;
+pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
+    let options = ClusterScanOptions::parse(call)?;
     let txn = &mut call.batch.ctx.txn;
     if !txn.held().is_empty() {
         return Err(CommandError::text("ERR CLUSTERSCAN is not allowed inside a transaction"));
     }
     let fingerprint = txn.key(b"").hash as u32;
     let begins = call.args.get(1) == b"0";
-    let mut place = Place::parse(call.args.get(1), fingerprint).ok_or(CommandError::BAD_CURSOR)?;
+    let mut place = ClusterCursor::parse(call.args.get(1), fingerprint).ok_or(CommandError::BAD_CURSOR)?;
     if let Some(only) = options.slot {
         if !begins && place.slot != only {
             return Err(CommandError::BAD_CURSOR);
@@ -124,9 +124,9 @@ pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandErr
         txn.release();
         // Those that have expired go when somebody looks for them.
         txn.lapsed.clear();
-        place = Place { slot: (next & 0x3fff) as usize, at: next >> 14 };
+        place = ClusterCursor { slot: (next & 0x3fff) as usize, at: next >> 14 };
         if next == 0 || place.slot >= end {
-            place = Place { slot: if options.slot.is_some() { SLOTS } else { end }, at: 0 };
+            place = ClusterCursor { slot: if options.slot.is_some() { SLOTS } else { end }, at: 0 };
         }
     }
     let cursor = place.cursor(fingerprint);
@@ -145,14 +145,18 @@ mod tests {
     #[test]
     fn cursors_are_in_the_slots_that_they_name() {
         for slot in [0, 1, 5000, SLOTS - 1] {
-            let place = Place { slot, at: 77 };
+            let place = ClusterCursor { slot, at: 77 };
             let cursor = place.cursor(0xab);
-            assert_eq!(Place::parse(cursor.as_bytes(), 0xab), Some(place), "{cursor}");
-            assert_eq!(Place::parse(cursor.as_bytes(), 0xac), Some(Place { slot, at: 0 }), "{cursor}");
+            assert_eq!(ClusterCursor::parse(cursor.as_bytes(), 0xab), Some(place), "{cursor}");
+            assert_eq!(
+                ClusterCursor::parse(cursor.as_bytes(), 0xac),
+                Some(ClusterCursor { slot, at: 0 }),
+                "{cursor}"
+            );
         }
-        assert_eq!(Place { slot: SLOTS, at: 0 }.cursor(1), "0");
+        assert_eq!(ClusterCursor { slot: SLOTS, at: 0 }.cursor(1), "0");
         for wrong in ["", "1", "x-{1}-0", "1-{1}-x", "1-1-0"] {
-            assert_eq!(Place::parse(wrong.as_bytes(), 1), None, "{wrong}");
+            assert_eq!(ClusterCursor::parse(wrong.as_bytes(), 1), None, "{wrong}");
         }
     }
 }

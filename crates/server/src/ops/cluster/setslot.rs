@@ -2,16 +2,16 @@
 //!
 //! They say where a slot is to go, ask for its keys, send some of them, and so on, and name the new owner at the end. Here the
 //! whole slot moves when the first key is sent, or at the end if it has none: then all that they find left to do is done. Many such slots
-//! move together (`SlotQueue`).
+//! move together (`SlotMoveQueue`).
 
-use super::{Call, NOT_QUEUED, named};
+use super::{NOT_QUEUED, ServerCall, named};
 use redoubt_commands::CommandError;
 use redoubt_deployment::ha::View;
-use redoubt_engine::session::{Outcome, RunStatus};
+use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;
 
-pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Outcome {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -52,7 +52,7 @@ fn known(view: &View, id: &[u8]) -> Result<NodeId, CommandError> {
 }
 
 /// The slot belongs to this node from now on.
-fn give(call: &mut Call<'_, '_>, view: &View, slot: u16, to: NodeId) -> Outcome {
+fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> OpResult {
     let shard = view.topology.shard_of(to).filter(|(_, shard)| shard.primary.node == to);
     let Some((shard, _)) = shard else {
         return Err(CommandError::text("ERR Target node is not a master"));
@@ -69,7 +69,7 @@ fn give(call: &mut Call<'_, '_>, view: &View, slot: u16, to: NodeId) -> Outcome 
 }
 
 /// Has a slot move. The tool waits for it if it is the first.
-pub(in crate::ops) fn hand_over(call: &mut Call<'_, '_>, slot: u16, to: NodeId) -> Outcome {
+pub(in crate::ops) fn hand_over(call: &mut ServerCall<'_, '_>, slot: u16, to: NodeId) -> OpResult {
     let failed = |why| CommandError::owned(format!("ERR {why}"));
     let shared = Arc::clone(call.shared);
     let Some(whose) = shared.jobs.queue().add(&shared, slot, to).map_err(failed)? else {

@@ -1,27 +1,27 @@
 //! CLUSTER SLOT-STATS: <https://valkey.io/commands/cluster-slot-stats/>. Keys are counted, as with
 //! `cluster-slot-stats-enabled no`; processor time and traffic are not.
 
-use super::{Call, slot};
+use super::{ServerCall, slot};
 use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::ha::View;
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_store::SLOTS;
 use std::cmp::Reverse;
 
-/// What is asked for.
-enum Query {
+/// The slots that CLUSTER SLOT-STATS is asked for.
+enum SlotStatsQuery {
     /// These slots, in their order.
-    Range(SlotRange),
+    Range(SlotBounds),
     /// So many slots by their number of keys.
     ByCount { limit: usize, ascends: bool },
 }
 
-pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandError> {
+pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
     let query = query(call.args)?;
     let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     let (first, last) = match query {
-        Query::Range(range) => range,
-        Query::ByCount { .. } => (0, SLOTS as u16 - 1),
+        SlotStatsQuery::Range(range) => range,
+        SlotStatsQuery::ByCount { .. } => (0, SLOTS as u16 - 1),
     };
     let own = (first..=last).filter(|slot| home.is_some() && view.topology.owner_of(*slot) == home);
     let txn = &mut call.batch.ctx.txn;
@@ -32,7 +32,7 @@ pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandErr
         (slot, count)
     };
     let mut counts: Vec<(u16, usize)> = own.map(count).collect();
-    if let Query::ByCount { limit, ascends } = query {
+    if let SlotStatsQuery::ByCount { limit, ascends } = query {
         match ascends {
             true => counts.sort_by_key(|(_, count)| *count),
             false => counts.sort_by_key(|(_, count)| Reverse(*count)),
@@ -51,14 +51,14 @@ pub(super) fn run(call: &mut Call<'_, '_>, view: &View) -> Result<(), CommandErr
     Ok(())
 }
 
-fn query(args: &Args<'_>) -> Result<Query, CommandError> {
+fn query(args: &Args<'_>) -> Result<SlotStatsQuery, CommandError> {
     if args.is(2, "SLOTSRANGE") && args.len() == 5 {
         let (first, last) = (slot(args, 3)?, slot(args, 4)?);
         if first > last {
             let text = format!("ERR Start slot number {first} is greater than end slot number {last}");
             return Err(CommandError::owned(text));
         }
-        return Ok(Query::Range((first, last)));
+        return Ok(SlotStatsQuery::Range((first, last)));
     }
     if !args.is(2, "ORDERBY") {
         return Err(CommandError::owned(format!(
@@ -88,5 +88,5 @@ fn query(args: &Args<'_>) -> Result<Query, CommandError> {
         }
         at += 1;
     }
-    Ok(Query::ByCount { limit: limit.unwrap_or(SLOTS), ascends: ascends.unwrap_or(false) })
+    Ok(SlotStatsQuery::ByCount { limit: limit.unwrap_or(SLOTS), ascends: ascends.unwrap_or(false) })
 }

@@ -1,24 +1,24 @@
 //! The other side of a move of slots: REPLCONF from the primary that has them.
 
-use super::{Call, slot};
+use super::{ServerCall, slot};
 use redoubt_commands::CommandError;
 use redoubt_deployment::cluster::{empty, new_name};
 use redoubt_deployment::ha::View;
 use redoubt_engine::client::flag;
 use redoubt_engine::foreign::filled_slots;
-use redoubt_engine::session::{Outcome, RunStatus};
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::slot_move::SlotMove;
 use redoubt_ha::{Epoch, ShardId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long this node may take to know what all have agreed on.
+/// Timeout for this node to apply a committed entry.
 const TAKE_OVER: Duration = Duration::from_secs(3);
 
 /// `REPLCONF redoubt 1 slot-stream <deployment> <shard> <epoch> <first> <last> <from shard> <from epoch> [<move> <its slots>]`: this
 /// connection fills these slots from now on. The arguments begin at index `at`.
-pub(in crate::ops) fn begin(call: &mut Call<'_, '_>, at: usize) -> Outcome {
+pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;
     }
@@ -61,20 +61,20 @@ pub(in crate::ops) fn begin(call: &mut Call<'_, '_>, at: usize) -> Outcome {
 }
 
 /// The name of the move, and all its slots. Earlier versions do not say them.
-fn task(words: &[&[u8]], group: SlotRange) -> Result<(String, Vec<SlotRange>), CommandError> {
+fn task(words: &[&[u8]], group: SlotBounds) -> Result<(String, Vec<SlotBounds>), CommandError> {
     let [name, all] = words else { return Ok((new_name(), vec![group])) };
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let range = |range: &str| {
         let (first, last) = range.split_once('-')?;
         Some((first.parse().ok()?, last.parse().ok()?))
     };
-    let ranges: Option<Vec<SlotRange>> = text(all).split(' ').map(range).collect();
+    let ranges: Option<Vec<SlotBounds>> = text(all).split(' ').map(range).collect();
     Ok((text(name), ranges.ok_or(CommandError::Syntax)?))
 }
 
 /// `REPLCONF redoubt 1 slots-end <first> <last> [void]`: answered when this node knows that the slots are its own; `void`: they never will
 /// be by what was sent.
-pub(in crate::ops) fn end(call: &mut Call<'_, '_>, at: usize, is_void: bool) -> Outcome {
+pub(in crate::ops) fn end(call: &mut ServerCall<'_, '_>, at: usize, is_void: bool) -> OpResult {
     let answered = call.job_answered();
     if is_void || answered.as_ref().is_some_and(Result::is_ok) {
         call.shared.jobs.imports().end(call.client().id, !is_void);

@@ -6,17 +6,17 @@ use redoubt_commands::operation::ServerOp;
 use redoubt_commands::spec::Run;
 use redoubt_deployment::sentinel::sample;
 
-fn moment() -> Moment {
-    Moment { now: redoubt_ha::Time(10_000_000), unix_ms: 0, up_ms: 0, failing_over: false }
+fn moment() -> ReportTime {
+    ReportTime { now: redoubt_ha::Time(10_000_000), unix_ms: 0, up_ms: 0, failing_over: false }
 }
 
-/// What a node answers that sees this.
+/// Returns the reply of a node with this view.
 fn ask(view: &View, line: &str) -> String {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let args = Args::new(&words);
     let command = find(&args).expect("a subcommand");
     let Run::Server(ServerOp::Sentinel(SentinelOp::Ask(query))) = command.spec.run else { panic!("{line}") };
-    let sentinels = Sentinels { view, at: moment() };
+    let sentinels = SentinelView { view, at: moment() };
     let mut out = Vec::new();
     let values = redoubt_config::Config::new().values();
     let mut reply = Reply::new(&mut out, false);

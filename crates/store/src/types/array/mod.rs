@@ -15,7 +15,7 @@ pub const SLICE_LEN: u64 = PLACES;
 /// Stands for the place of the last insertion where there was none.
 const NEVER: u64 = u64::MAX;
 
-/// An array.
+/// A sparse array value: strings by index.
 #[derive(Clone, Debug)]
 pub struct Array {
     /// Slices with elements, by index / 64.

@@ -10,24 +10,24 @@ pub(super) const PLACES: u64 = 64;
 /// Elements that take more bytes together are kept apart: a change moves those behind it.
 const PACKED_BYTES_MAX: usize = 8 * 1024;
 
-/// Elements of 64 places.
+/// The elements at 64 consecutive indexes of an array.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slice {
     /// Places that have an element, one bit each.
     used: u64,
-    values: Values,
+    values: SliceValues,
 }
 
-/// Elements without the holes between them.
+/// The elements of one slice of a sparse array, stored without the gaps.
 #[derive(Clone, Debug)]
-enum Values {
+enum SliceValues {
     Packed(Packed),
     Apart(Vec<ThinBytes>),
 }
 
-impl Default for Values {
-    fn default() -> Values {
-        Values::Packed(Packed::new())
+impl Default for SliceValues {
+    fn default() -> SliceValues {
+        SliceValues::Packed(Packed::new())
     }
 }
 
@@ -66,8 +66,8 @@ impl Slice {
         }
         let at = self.before(place);
         match &self.values {
-            Values::Packed(packed) => packed.get(at as isize),
-            Values::Apart(texts) => Some(PackedValue::Bytes(&texts[at])),
+            SliceValues::Packed(packed) => packed.get(at as isize),
+            SliceValues::Apart(texts) => Some(PackedValue::Bytes(&texts[at])),
         }
     }
 
@@ -76,7 +76,7 @@ impl Slice {
     pub(super) fn set(&mut self, place: u32, value: &[u8]) -> bool {
         let (at, is_new) = (self.before(place), !self.has(place));
         self.used |= 1 << place;
-        if let Values::Packed(packed) = &mut self.values {
+        if let SliceValues::Packed(packed) = &mut self.values {
             if packed.byte_len() + value.len() <= PACKED_BYTES_MAX {
                 if is_new {
                     packed.insert(at, value);
@@ -85,9 +85,10 @@ impl Slice {
                 }
                 return is_new;
             }
-            self.values = Values::Apart(packed.iter().map(|value| ThinBytes::new(&value.to_vec())).collect());
+            self.values =
+                SliceValues::Apart(packed.iter().map(|value| ThinBytes::new(&value.to_vec())).collect());
         }
-        if let Values::Apart(texts) = &mut self.values {
+        if let SliceValues::Apart(texts) = &mut self.values {
             if is_new {
                 texts.insert(at, ThinBytes::new(value));
             } else {
@@ -103,8 +104,8 @@ impl Slice {
         let (at, count) = (self.before(first), (self.used & places).count_ones() as usize);
         self.used &= !places;
         match &mut self.values {
-            Values::Packed(packed) => packed.remove(at, count),
-            Values::Apart(texts) => drop(texts.drain(at..at + count)),
+            SliceValues::Packed(packed) => packed.remove(at, count),
+            SliceValues::Apart(texts) => drop(texts.drain(at..at + count)),
         }
         count as u64
     }
@@ -112,17 +113,17 @@ impl Slice {
     /// Elements with their places, in ascending order.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (u32, PackedValue<'_>)> {
         let values = match &self.values {
-            Values::Packed(packed) => Iter::Packed(packed.iter()),
-            Values::Apart(texts) => Iter::Apart(texts.iter()),
+            SliceValues::Packed(packed) => SliceIter::Packed(packed.iter()),
+            SliceValues::Apart(texts) => SliceIter::Apart(texts.iter()),
         };
-        Places(self.used).zip(values)
+        SetBits(self.used).zip(values)
     }
 
     /// Bytes on the heap.
     pub(super) fn mem_usage(&self) -> usize {
         match &self.values {
-            Values::Packed(packed) => packed.mem_usage(),
-            Values::Apart(texts) => {
+            SliceValues::Packed(packed) => packed.mem_usage(),
+            SliceValues::Apart(texts) => {
                 let each: usize = texts.iter().map(ThinBytes::mem_usage).sum();
                 each + alloc_size(texts.capacity() * size_of::<ThinBytes>())
             }
@@ -130,10 +131,10 @@ impl Slice {
     }
 }
 
-/// Numbers of the bits that are set.
-struct Places(u64);
+/// Iterator over the positions of the set bits of a word.
+struct SetBits(u64);
 
-impl Iterator for Places {
+impl Iterator for SetBits {
     type Item = u32;
 
     #[inline]
@@ -150,7 +151,7 @@ impl Iterator for Places {
     }
 }
 
-impl DoubleEndedIterator for Places {
+impl DoubleEndedIterator for SetBits {
     #[inline]
     fn next_back(&mut self) -> Option<u32> {
         let place = self.0.checked_ilog2()?;
@@ -159,9 +160,9 @@ impl DoubleEndedIterator for Places {
     }
 }
 
-impl ExactSizeIterator for Places {}
+impl ExactSizeIterator for SetBits {}
 
-enum Iter<'a> {
+enum SliceIter<'a> {
     Packed(packed::Iter<'a>),
     Apart(slice::Iter<'a, ThinBytes>),
 }
@@ -170,33 +171,33 @@ fn text(bytes: &ThinBytes) -> PackedValue<'_> {
     PackedValue::Bytes(bytes)
 }
 
-impl<'a> Iterator for Iter<'a> {
+impl<'a> Iterator for SliceIter<'a> {
     type Item = PackedValue<'a>;
 
     #[inline]
     fn next(&mut self) -> Option<PackedValue<'a>> {
         match self {
-            Iter::Packed(values) => values.next(),
-            Iter::Apart(texts) => texts.next().map(text),
+            SliceIter::Packed(values) => values.next(),
+            SliceIter::Apart(texts) => texts.next().map(text),
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         match self {
-            Iter::Packed(values) => values.size_hint(),
-            Iter::Apart(texts) => texts.size_hint(),
+            SliceIter::Packed(values) => values.size_hint(),
+            SliceIter::Apart(texts) => texts.size_hint(),
         }
     }
 }
 
-impl DoubleEndedIterator for Iter<'_> {
+impl DoubleEndedIterator for SliceIter<'_> {
     #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         match self {
-            Iter::Packed(values) => values.next_back(),
-            Iter::Apart(texts) => texts.next_back().map(text),
+            SliceIter::Packed(values) => values.next_back(),
+            SliceIter::Apart(texts) => texts.next_back().map(text),
         }
     }
 }
 
-impl ExactSizeIterator for Iter<'_> {}
+impl ExactSizeIterator for SliceIter<'_> {}

@@ -3,7 +3,7 @@
 use super::*;
 use proptest::prelude::*;
 
-type Model = BTreeMap<u64, Vec<u8>>;
+type ArrayModel = BTreeMap<u64, Vec<u8>>;
 
 fn texts<'a>(elements: impl Iterator<Item = (u64, PackedValue<'a>)>) -> Vec<(u64, Vec<u8>)> {
     elements.map(|(index, value)| (index, value.to_vec())).collect()
@@ -27,13 +27,13 @@ proptest! {
     fn an_array_is_a_map_of_numbers(
         steps in proptest::collection::vec((0..4u8, index(), index(), value()), 1..150),
     ) {
-        let (mut array, mut model) = (Array::new(), Model::new());
+        let (mut array, mut model) = (Array::new(), ArrayModel::new());
         for (kind, first, last, value) in steps {
             let range = first.min(last)..=first.max(last);
             if kind > 0 {
                 prop_assert_eq!(array.set(first, &value), model.insert(first, value).is_none());
             } else {
-                let kept: Model =
+                let kept: ArrayModel =
                     model.iter().filter(|(at, _)| !range.contains(at)).map(|(at, text)| (*at, text.clone())).collect();
                 prop_assert_eq!(array.remove(range.clone()), (model.len() - kept.len()) as u64);
                 model = kept;

@@ -11,23 +11,23 @@ mod timed;
 use crate::encoding::EncodingLimits;
 use crate::member_table::MemberTable;
 use crate::packed::{Packed, PackedValue};
-use pair::Pair;
-use timed::{Fate, Fields, Keep, NEVER, Timed, TimedTable, Triples};
+use pair::FieldPair;
+use timed::{ExpiryAction, KeepTtl, NEVER, TimedHash, TimedHashRepr, TimedTable, Triples};
 
-/// A hash value.
+/// The Redis hash type: fields with values.
 #[derive(Clone, Debug)]
 pub struct Hash {
-    repr: Repr,
+    repr: HashRepr,
 }
 
 #[derive(Clone, Debug)]
-enum Repr {
+enum HashRepr {
     /// Encoding "listpack": field, value, field, value...
     Packed(Packed),
     /// Encoding "hashtable".
-    Table(Box<MemberTable<Pair>>),
+    Table(Box<MemberTable<FieldPair>>),
     /// Fields may expire. Once a hash is one of these it stays one.
-    Timed(Box<Timed>),
+    Timed(Box<TimedHash>),
 }
 
 /// A field, its value and its expiry, Unix ms.
@@ -35,7 +35,7 @@ pub type TimedField<'a> = (PackedValue<'a>, PackedValue<'a>, Option<i64>);
 
 impl Default for Hash {
     fn default() -> Hash {
-        Hash { repr: Repr::Packed(Packed::new()) }
+        Hash { repr: HashRepr::Packed(Packed::new()) }
     }
 }
 
@@ -48,20 +48,20 @@ impl Hash {
     /// A hash of these pairs: field, value, field, value... No field may be there twice, and the caller has looked at the
     /// limits.
     pub fn from_packed(pairs: Packed) -> Hash {
-        Hash { repr: Repr::Packed(pairs) }
+        Hash { repr: HashRepr::Packed(pairs) }
     }
 
-    /// Number of fields, those that are due but still there included.
+    /// Number of fields, including expired ones that are not removed yet.
     #[inline]
     pub fn len(&self) -> usize {
         match &self.repr {
-            Repr::Packed(pairs) => pairs.len() / 2,
-            Repr::Table(table) => table.len(),
-            Repr::Timed(timed) => timed.len(),
+            HashRepr::Packed(pairs) => pairs.len() / 2,
+            HashRepr::Table(table) => table.len(),
+            HashRepr::Timed(timed) => timed.len(),
         }
     }
 
-    /// Whether there are no fields.
+    /// True if there are no fields.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -71,15 +71,15 @@ impl Hash {
     #[inline]
     pub fn live_len(&self, now_ms: i64) -> usize {
         match &self.repr {
-            Repr::Timed(timed) => timed.len() - timed.due(now_ms),
+            HashRepr::Timed(timed) => timed.len() - timed.due(now_ms),
             _ => self.len(),
         }
     }
 
-    /// Moves a few fields on, if the table is on its way to another size: reads do so too, so that it gets there.
+    /// Advances a running rehash by a few fields. Reads call this too, so that the rehash finishes.
     #[inline]
     pub(crate) fn settle(&mut self) {
-        if let Repr::Table(table) = &mut self.repr {
+        if let HashRepr::Table(table) = &mut self.repr {
             table.settle();
         }
     }
@@ -87,49 +87,49 @@ impl Hash {
     /// Name that OBJECT ENCODING answers.
     pub fn encoding(&self) -> &'static str {
         match &self.repr {
-            Repr::Packed(_) => "listpack",
-            Repr::Table(_) => "hashtable",
-            Repr::Timed(timed) => timed.encoding(),
+            HashRepr::Packed(_) => "listpack",
+            HashRepr::Table(_) => "hashtable",
+            HashRepr::Timed(timed) => timed.encoding(),
         }
     }
 
     /// Bytes on the heap; those of a table are estimated from a sample.
     pub fn mem_usage(&self) -> usize {
         match &self.repr {
-            Repr::Packed(pairs) => pairs.mem_usage(),
-            Repr::Table(table) => size_of::<MemberTable<Pair>>() + table.mem_usage(),
-            Repr::Timed(timed) => timed.mem_usage(),
+            HashRepr::Packed(pairs) => pairs.mem_usage(),
+            HashRepr::Table(table) => size_of::<MemberTable<FieldPair>>() + table.mem_usage(),
+            HashRepr::Timed(timed) => timed.mem_usage(),
         }
     }
 
-    /// The pairs as they are packed, while they are: field, value, field, value...
+    /// Returns the packed form, if the hash has it: field, value, field, value...
     pub fn as_packed(&self) -> Option<&Packed> {
         match &self.repr {
-            Repr::Packed(pairs) => Some(pairs),
+            HashRepr::Packed(pairs) => Some(pairs),
             _ => None,
         }
     }
 
-    /// The same for change.
+    /// Returns the packed form for modification, if the hash has it.
     pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
         match &mut self.repr {
-            Repr::Packed(packed) => Some(packed),
+            HashRepr::Packed(packed) => Some(packed),
             _ => None,
         }
     }
 
-    /// Whether the hash is small enough to be walked for a single field.
+    /// True if the hash is small enough for a linear search.
     pub fn is_compact(&self) -> bool {
         match &self.repr {
-            Repr::Packed(_) => true,
-            Repr::Table(_) => false,
-            Repr::Timed(timed) => matches!(timed.fields, Fields::Packed(_)),
+            HashRepr::Packed(_) => true,
+            HashRepr::Table(_) => false,
+            HashRepr::Timed(timed) => matches!(timed.fields, TimedHashRepr::Packed(_)),
         }
     }
 
     /// Asks the processor for the memory that finding these fields takes.
     pub fn look_ahead(&self, fields: &[&[u8]]) {
-        if let Repr::Table(table) = &self.repr {
+        if let HashRepr::Table(table) = &self.repr {
             table.look_ahead(fields);
         }
     }
@@ -138,30 +138,30 @@ impl Hash {
     #[inline]
     pub fn get(&self, field: &[u8], now_ms: i64) -> Option<PackedValue<'_>> {
         match &self.repr {
-            Repr::Packed(pairs) => {
+            HashRepr::Packed(pairs) => {
                 let value = pairs.after(pairs.find(field, 1)?);
                 pairs.at(value).map(|(value, _)| value)
             }
-            Repr::Table(table) => table.get(field).map(|pair| PackedValue::Bytes(pair.value())),
-            Repr::Timed(timed) => timed.get(field).filter(|(_, at)| *at > now_ms).map(|(value, _)| value),
+            HashRepr::Table(table) => table.get(field).map(|pair| PackedValue::Bytes(pair.value())),
+            HashRepr::Timed(timed) => timed.get(field).filter(|(_, at)| *at > now_ms).map(|(value, _)| value),
         }
     }
 
     /// Returns the value of `field` without a copy, if it is long and has an allocation of its own.
     pub(crate) fn share(&self, field: &[u8]) -> Option<bytes::Bytes> {
         match &self.repr {
-            Repr::Table(table) => table.get(field)?.share(),
-            Repr::Timed(timed) => timed.pair(field)?.share(),
-            Repr::Packed(_) => None,
+            HashRepr::Table(table) => table.get(field)?.share(),
+            HashRepr::Timed(timed) => timed.pair(field)?.share(),
+            HashRepr::Packed(_) => None,
         }
     }
 
-    /// Whether `field` is there and not due by `now_ms`.
+    /// True if `field` exists and has not expired by `now_ms`.
     pub fn contains(&self, field: &[u8], now_ms: i64) -> bool {
         match &self.repr {
-            Repr::Packed(pairs) => pairs.find(field, 1).is_some(),
-            Repr::Table(table) => table.contains(field),
-            Repr::Timed(timed) => timed.get(field).is_some_and(|(_, at)| at > now_ms),
+            HashRepr::Packed(pairs) => pairs.find(field, 1).is_some(),
+            HashRepr::Table(table) => table.contains(field),
+            HashRepr::Timed(timed) => timed.get(field).is_some_and(|(_, at)| at > now_ms),
         }
     }
 
@@ -171,32 +171,32 @@ impl Hash {
             return;
         }
         match &mut self.repr {
-            Repr::Packed(_) => self.convert(fields),
-            Repr::Table(_) => {}
-            Repr::Timed(timed) => timed.convert(fields),
+            HashRepr::Packed(_) => self.convert(fields),
+            HashRepr::Table(_) => {}
+            HashRepr::Timed(timed) => timed.convert(fields),
         }
     }
 
     /// Sets `field` to `value`; its expiry goes. Returns whether the field is new, or false for one that was due.
     #[inline]
     pub fn insert(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
-        self.set(field, value, Keep::No, limits)
+        self.set(field, value, KeepTtl::No, limits)
     }
 
     /// Sets `field` to `value`; its expiry stays. Returns as `insert` does.
     #[inline]
     pub fn insert_keeping(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
-        self.set(field, value, Keep::Yes, limits)
+        self.set(field, value, KeepTtl::Yes, limits)
     }
 
     #[inline]
-    fn set(&mut self, field: &[u8], value: &[u8], keep: Keep, limits: &EncodingLimits) -> bool {
+    fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl, limits: &EncodingLimits) -> bool {
         let longest = field.len().max(value.len());
-        if longest > limits.hash_listpack_value && matches!(self.repr, Repr::Packed(_)) {
+        if longest > limits.hash_listpack_value && matches!(self.repr, HashRepr::Packed(_)) {
             self.convert(1);
         }
         match &mut self.repr {
-            Repr::Packed(pairs) => {
+            HashRepr::Packed(pairs) => {
                 if let Some(at) = pairs.find(field, 1) {
                     let at = pairs.after(at);
                     pairs.replace_at(at, value);
@@ -209,36 +209,36 @@ impl Hash {
                 }
                 true
             }
-            Repr::Table(table) => insert_pair(table, field, value),
-            Repr::Timed(timed) => timed.set(field, value, keep, limits),
+            HashRepr::Table(table) => insert_pair(table, field, value),
+            HashRepr::Timed(timed) => timed.set(field, value, keep, limits),
         }
     }
 
     /// Turns packed pairs into a table with room for `extra` more.
     #[cold]
     fn convert(&mut self, extra: usize) {
-        let Repr::Packed(pairs) = &self.repr else { return };
+        let HashRepr::Packed(pairs) = &self.repr else { return };
         let mut table = Box::new(MemberTable::with_capacity(pairs.len() / 2 + extra));
         let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
         let mut texts = pairs.iter();
         while let (Some(field), Some(value)) = (texts.next(), texts.next()) {
-            table.insert(Pair::new(field.as_bytes(&mut a), value.as_bytes(&mut b)));
+            table.insert(FieldPair::new(field.as_bytes(&mut a), value.as_bytes(&mut b)));
         }
-        self.repr = Repr::Table(table);
+        self.repr = HashRepr::Table(table);
     }
 
     /// Removes `field`. Returns whether it was there.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.repr {
-            Repr::Packed(pairs) => {
+            HashRepr::Packed(pairs) => {
                 let at = pairs.find(field, 1);
                 if let Some(at) = at {
                     pairs.remove_at(at, 2);
                 }
                 at.is_some()
             }
-            Repr::Table(table) => table.remove(field).is_some(),
-            Repr::Timed(timed) => timed.remove(field),
+            HashRepr::Table(table) => table.remove(field).is_some(),
+            HashRepr::Timed(timed) => timed.remove(field),
         }
     }
 
@@ -246,9 +246,9 @@ impl Hash {
     /// that expire soonest first, and in no order beyond.
     pub fn iter(&self, now_ms: i64) -> impl Iterator<Item = (PackedValue<'_>, PackedValue<'_>)> {
         let (packed, table, timed) = match &self.repr {
-            Repr::Packed(pairs) => (Some(pairs.iter()), None, None),
-            Repr::Table(table) => (None, Some(table.iter().map(Pair::parts)), None),
-            Repr::Timed(timed) => {
+            HashRepr::Packed(pairs) => (Some(pairs.iter()), None, None),
+            HashRepr::Table(table) => (None, Some(table.iter().map(FieldPair::parts)), None),
+            HashRepr::Timed(timed) => {
                 let live = timed.iter().filter(move |(_, _, at)| *at > now_ms);
                 (None, None, Some(live.map(|(field, value, _)| (field, value))))
             }
@@ -259,20 +259,20 @@ impl Hash {
             .chain(timed.into_iter().flatten())
     }
 
-    /// Visits what `iter` gives, in the same order; quicker.
+    /// Visits the same fields as `iter` in the same order, but faster.
     #[inline]
     pub fn visit(&self, now_ms: i64, mut visit: impl FnMut(PackedValue<'_>, PackedValue<'_>)) {
         match &self.repr {
-            Repr::Packed(pairs) => {
+            HashRepr::Packed(pairs) => {
                 let mut texts = pairs.iter();
                 while let (Some(field), Some(value)) = (texts.next(), texts.next()) {
                     visit(field, value);
                 }
             }
-            Repr::Table(table) => {
-                table.iter().map(Pair::parts).for_each(|(field, value)| visit(field, value))
+            HashRepr::Table(table) => {
+                table.iter().map(FieldPair::parts).for_each(|(field, value)| visit(field, value))
             }
-            Repr::Timed(timed) => timed
+            HashRepr::Timed(timed) => timed
                 .iter()
                 .filter(|(_, _, at)| *at > now_ms)
                 .for_each(|(field, value, _)| visit(field, value)),
@@ -282,7 +282,7 @@ impl Hash {
     /// All fields, due ones included, with their values and expiries.
     pub fn timed_fields(&self) -> impl Iterator<Item = TimedField<'_>> {
         let (plain, timed) = match &self.repr {
-            Repr::Timed(timed) => (None, Some(timed.iter())),
+            HashRepr::Timed(timed) => (None, Some(timed.iter())),
             _ => (Some(self.iter(NEVER)), None),
         };
         let plain = plain.into_iter().flatten().map(|(field, value)| (field, value, None));
@@ -290,8 +290,8 @@ impl Hash {
         plain.chain(timed.map(|(field, value, at)| (field, value, (at != NEVER).then_some(at))))
     }
 
-    /// Visits a part of the fields that are not due by `now_ms`; begins at cursor 0 and is complete when it returns
-    /// 0. Whatever is there from the first call to the last is visited, whatever happens between calls.
+    /// Visits some of the fields that have not expired by `now_ms`. Starts at cursor 0 and is complete when it returns
+    /// 0. Fields present throughout are visited, regardless of changes between calls.
     pub fn scan(
         &self,
         cursor: u64,
@@ -299,12 +299,12 @@ impl Hash {
         mut visit: impl FnMut(PackedValue<'_>, PackedValue<'_>),
     ) -> u64 {
         match &self.repr {
-            Repr::Packed(_) => {
+            HashRepr::Packed(_) => {
                 self.visit(now_ms, visit);
                 0
             }
-            Repr::Table(table) => table.scan(cursor, |pair| visit(pair.parts().0, pair.parts().1)),
-            Repr::Timed(timed) => timed.scan(cursor, |(field, value, at)| {
+            HashRepr::Table(table) => table.scan(cursor, |pair| visit(pair.parts().0, pair.parts().1)),
+            HashRepr::Timed(timed) => timed.scan(cursor, |(field, value, at)| {
                 if at > now_ms {
                     visit(field, value);
                 }
@@ -319,7 +319,7 @@ impl Hash {
         mut visit: impl FnMut(PackedValue<'_>, PackedValue<'_>, Option<i64>),
     ) -> u64 {
         match &self.repr {
-            Repr::Timed(timed) => {
+            HashRepr::Timed(timed) => {
                 timed.scan(cursor, |(field, value, at)| visit(field, value, (at != NEVER).then_some(at)))
             }
             _ => self.scan(cursor, i64::MIN, |field, value| visit(field, value, None)),
@@ -329,13 +329,13 @@ impl Hash {
     /// A field, chosen with equal chances from all that are there, and its value.
     pub fn random(&self, rng: &mut fastrand::Rng) -> Option<(PackedValue<'_>, PackedValue<'_>)> {
         match &self.repr {
-            Repr::Packed(pairs) if pairs.is_empty() => None,
-            Repr::Packed(pairs) => {
+            HashRepr::Packed(pairs) if pairs.is_empty() => None,
+            HashRepr::Packed(pairs) => {
                 let (field, value) = pairs.at(pairs.seek(2 * rng.usize(..pairs.len() / 2) as isize)?)?;
                 pairs.at(value).map(|(value, _)| (field, value))
             }
-            Repr::Table(table) => table.random(rng).map(Pair::parts),
-            Repr::Timed(timed) => timed.random(rng),
+            HashRepr::Table(table) => table.random(rng).map(FieldPair::parts),
+            HashRepr::Timed(timed) => timed.random(rng),
         }
     }
 
@@ -344,17 +344,19 @@ impl Hash {
     /// Makes room for expiries; the encoding is another from then on.
     pub fn make_timed(&mut self) {
         let fields = match &mut self.repr {
-            Repr::Packed(pairs) => Fields::Packed(Triples::from_pairs(pairs)),
-            Repr::Table(table) => Fields::Table(Box::new(TimedTable::new(std::mem::take(&mut **table)))),
-            Repr::Timed(_) => return,
+            HashRepr::Packed(pairs) => TimedHashRepr::Packed(Triples::from_pairs(pairs)),
+            HashRepr::Table(table) => {
+                TimedHashRepr::Table(Box::new(TimedTable::new(std::mem::take(&mut **table))))
+            }
+            HashRepr::Timed(_) => return,
         };
-        self.repr = Repr::Timed(Box::new(Timed::new(fields)));
+        self.repr = HashRepr::Timed(Box::new(TimedHash::new(fields)));
     }
 
     /// Expiry of a field, Unix ms: `None` without field (one that is due is there), `Some(None)` without expiry.
     pub fn expiry_of(&self, field: &[u8]) -> Option<Option<i64>> {
         match &self.repr {
-            Repr::Timed(timed) => timed.get(field).map(|(_, at)| (at != NEVER).then_some(at)),
+            HashRepr::Timed(timed) => timed.get(field).map(|(_, at)| (at != NEVER).then_some(at)),
             _ => self.contains(field, 0).then_some(None),
         }
     }
@@ -365,7 +367,9 @@ impl Hash {
             self.make_timed();
         }
         match &mut self.repr {
-            Repr::Timed(timed) => timed.change(field, |_| Fate::Expire(at.unwrap_or(NEVER))).is_some(),
+            HashRepr::Timed(timed) => {
+                timed.change(field, |_| ExpiryAction::Expire(at.unwrap_or(NEVER))).is_some()
+            }
             _ => self.contains(field, 0),
         }
     }
@@ -381,29 +385,29 @@ impl Hash {
         allows: impl FnOnce(Option<i64>) -> bool,
     ) -> Option<bool> {
         self.make_timed();
-        let Repr::Timed(timed) = &mut self.repr else { return None };
+        let HashRepr::Timed(timed) = &mut self.repr else { return None };
         let fate = timed.change(field, |before| match allows((before != NEVER).then_some(before)) {
-            false => Fate::Stay,
-            true if remove => Fate::Remove,
-            true => Fate::Expire(at),
+            false => ExpiryAction::Stay,
+            true if remove => ExpiryAction::Remove,
+            true => ExpiryAction::Expire(at),
         });
-        fate.map(|fate| fate != Fate::Stay)
+        fate.map(|fate| fate != ExpiryAction::Stay)
     }
 
     /// The soonest expiry of a field.
     #[inline]
     pub fn next_expiry(&self) -> Option<i64> {
         match &self.repr {
-            Repr::Timed(timed) => Some(timed.next_expiry()).filter(|at| *at != NEVER),
+            HashRepr::Timed(timed) => Some(timed.next_expiry()).filter(|at| *at != NEVER),
             _ => None,
         }
     }
 
-    /// Whether a field is due by `now_ms`.
+    /// True if a field has expired by `now_ms`.
     #[inline]
     pub fn has_due(&self, now_ms: i64) -> bool {
         match &self.repr {
-            Repr::Timed(timed) => timed.next_expiry() <= now_ms,
+            HashRepr::Timed(timed) => timed.next_expiry() <= now_ms,
             _ => false,
         }
     }
@@ -417,7 +421,7 @@ impl Hash {
     /// Takes out a field that is due by `now_ms`, the soonest first.
     pub fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
         match &mut self.repr {
-            Repr::Timed(timed) => timed.pop_due(now_ms),
+            HashRepr::Timed(timed) => timed.pop_due(now_ms),
             _ => None,
         }
     }
@@ -426,26 +430,26 @@ impl Hash {
     #[inline]
     pub(crate) fn registered(&self) -> Option<i64> {
         match &self.repr {
-            Repr::Timed(timed) => Some(timed.registered).filter(|at| *at != NEVER),
+            HashRepr::Timed(timed) => Some(timed.registered).filter(|at| *at != NEVER),
             _ => None,
         }
     }
 
     pub(crate) fn set_registered(&mut self, at: Option<i64>) {
-        if let Repr::Timed(timed) = &mut self.repr {
+        if let HashRepr::Timed(timed) = &mut self.repr {
             timed.registered = at.unwrap_or(NEVER);
         }
     }
 }
 
-fn insert_pair(table: &mut MemberTable<Pair>, field: &[u8], value: &[u8]) -> bool {
+fn insert_pair(table: &mut MemberTable<FieldPair>, field: &[u8], value: &[u8]) -> bool {
     match table.get_mut(field) {
         Some(pair) => {
             pair.set_value(value);
             false
         }
         None => {
-            table.insert(Pair::new(field, value));
+            table.insert(FieldPair::new(field, value));
             true
         }
     }

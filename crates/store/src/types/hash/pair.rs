@@ -4,9 +4,9 @@ use crate::member_table::Member;
 use crate::packed::PackedValue;
 use crate::thin::ThinBytes;
 
-/// When a field expires, and a number that makes it differ from all others of that time.
+/// A field's expiry time, with a number that makes it unique among equal times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Ticket {
+pub(super) struct ExpiryKey {
     /// Unix time, milliseconds.
     pub(super) at: i64,
     pub(super) number: u32,
@@ -16,16 +16,17 @@ const TICKET_LEN: usize = 12;
 /// Longest head: 64 bits in groups of seven.
 const HEAD_MAX: usize = 10;
 
-/// `[2 x length of the field, plus 1 if it expires; 7 bits per byte][ticket, if it expires][field][value]`.
+/// A hash field and its value in one allocation: `[2 x length of the field, plus 1 if it expires; 7 bits per
+/// byte][expiry key, if it expires][field][value]`.
 #[derive(Clone)]
-pub(super) struct Pair(ThinBytes);
+pub(super) struct FieldPair(ThinBytes);
 
-impl Pair {
-    pub(super) fn new(field: &[u8], value: &[u8]) -> Pair {
-        Pair::with_ticket(field, value, None)
+impl FieldPair {
+    pub(super) fn new(field: &[u8], value: &[u8]) -> FieldPair {
+        FieldPair::with_ticket(field, value, None)
     }
 
-    pub(super) fn with_ticket(field: &[u8], value: &[u8], ticket: Option<Ticket>) -> Pair {
+    pub(super) fn with_ticket(field: &[u8], value: &[u8], ticket: Option<ExpiryKey>) -> FieldPair {
         let mut head = [0u8; HEAD_MAX + TICKET_LEN];
         let mut used = 0;
         let mut number = field.len() << 1 | usize::from(ticket.is_some());
@@ -41,7 +42,7 @@ impl Pair {
             head[used + 8..used + TICKET_LEN].copy_from_slice(&ticket.number.to_le_bytes());
             used += TICKET_LEN;
         }
-        Pair(ThinBytes::from_parts(&[&head[..used], field, value]))
+        FieldPair(ThinBytes::from_parts(&[&head[..used], field, value]))
     }
 
     /// Length of the head without its ticket, the field's length, and whether there is a ticket.
@@ -57,7 +58,7 @@ impl Pair {
         (0, 0, false)
     }
 
-    /// Where the field begins and ends.
+    /// Returns the start and end offsets of the field.
     #[inline]
     fn bounds(&self) -> (usize, usize) {
         let (head, len, timed) = self.head();
@@ -81,24 +82,24 @@ impl Pair {
         if self.0.len() - end == value.len() {
             self.0[end..].copy_from_slice(value);
         } else {
-            *self = Pair::with_ticket(self.key(), value, self.ticket());
+            *self = FieldPair::with_ticket(self.key(), value, self.ticket());
         }
     }
 
     #[inline]
-    pub(super) fn ticket(&self) -> Option<Ticket> {
+    pub(super) fn ticket(&self) -> Option<ExpiryKey> {
         let (head, _, timed) = self.head();
         if !timed {
             return None;
         }
         let (at, number) = self.0[head..head + TICKET_LEN].split_at(8);
-        Some(Ticket {
+        Some(ExpiryKey {
             at: i64::from_le_bytes(at.try_into().ok()?),
             number: u32::from_le_bytes(number.try_into().ok()?),
         })
     }
 
-    pub(super) fn set_ticket(&mut self, ticket: Option<Ticket>) {
+    pub(super) fn set_ticket(&mut self, ticket: Option<ExpiryKey>) {
         let (head, _, timed) = self.head();
         if let Some(ticket) = ticket
             && timed
@@ -107,7 +108,7 @@ impl Pair {
             self.0[head + 8..head + TICKET_LEN].copy_from_slice(&ticket.number.to_le_bytes());
             return;
         }
-        *self = Pair::with_ticket(self.key(), self.value(), ticket);
+        *self = FieldPair::with_ticket(self.key(), self.value(), ticket);
     }
 
     #[inline]
@@ -116,7 +117,7 @@ impl Pair {
     }
 }
 
-impl Member for Pair {
+impl Member for FieldPair {
     #[inline]
     fn key(&self) -> &[u8] {
         let (start, end) = self.bounds();
@@ -131,7 +132,7 @@ impl Member for Pair {
     }
 }
 
-impl std::fmt::Debug for Pair {
+impl std::fmt::Debug for FieldPair {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}={}", self.key().escape_ascii(), self.value().escape_ascii())
     }

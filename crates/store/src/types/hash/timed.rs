@@ -1,6 +1,6 @@
 //! Hashes whose fields may expire: packed triples while small, a table with an index of expiries beyond.
 
-use super::pair::{Pair, Ticket};
+use super::pair::{ExpiryKey, FieldPair};
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
 use crate::packed::{Packed, PackedValue, Pos};
@@ -10,36 +10,36 @@ use std::collections::btree_map::Entry;
 /// Expiry of a field that has none: later than any.
 pub(super) const NEVER: i64 = i64::MAX;
 
-/// What a field's own expiry becomes when its value is set.
+/// Selects whether a field keeps its expiry when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keep {
-    /// It goes.
+pub(super) enum KeepTtl {
+    /// The expiry is cleared.
     No,
-    /// It stays.
+    /// The expiry is kept.
     Yes,
 }
 
-/// What becomes of a field whose expiry is looked at.
+/// The action to take on a field after inspecting its expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum ExpiryAction {
     /// Nothing.
     Stay,
-    /// It goes.
+    /// Remove the field.
     Remove,
-    /// It expires then (`NEVER`: not any more).
+    /// Set this expiry; `NEVER` clears it.
     Expire(i64),
 }
 
-/// A hash with expiries, and what the keyspace knows of them.
+/// A hash with field expiries, and the time under which the keyspace has registered it.
 #[derive(Clone, Debug)]
-pub(super) struct Timed {
-    pub(super) fields: Fields,
+pub(super) struct TimedHash {
+    pub(super) fields: TimedHashRepr,
     /// Time under which the keyspace looks after this hash, `NEVER` when it does not.
     pub(super) registered: i64,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Fields {
+pub(super) enum TimedHashRepr {
     /// Encoding "listpackex".
     Packed(Triples),
     /// Encoding "hashtable".
@@ -133,13 +133,13 @@ impl Triples {
     }
 
     /// Sets a field. Returns whether it is new.
-    fn set(&mut self, field: &[u8], value: &[u8], keep: Keep) -> bool {
+    fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl) -> bool {
         let Some(pos) = self.find(field) else {
             self.add(field, value, NEVER);
             return true;
         };
         let expires = self.triple_at(pos).is_some_and(|((_, _, at), _)| at != NEVER);
-        if expires && keep == Keep::No {
+        if expires && keep == KeepTtl::No {
             self.0.remove_at(pos, 3);
             self.add(field, value, NEVER);
         } else {
@@ -149,15 +149,15 @@ impl Triples {
         false
     }
 
-    /// Does to a field what `decide` makes of its expiry.
-    fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> Fate) -> Option<Fate> {
+    /// Passes the field's expiry to `decide` and applies the returned action.
+    fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> ExpiryAction) -> Option<ExpiryAction> {
         let pos = self.find(field)?;
         let ((_, _, before), next) = self.triple_at(pos)?;
         let fate = decide(before);
         match fate {
-            Fate::Stay => {}
-            Fate::Remove => self.0.remove_at(pos, 3),
-            Fate::Expire(at) => self.set_expiry(pos, next, before, at),
+            ExpiryAction::Stay => {}
+            ExpiryAction::Remove => self.0.remove_at(pos, 3),
+            ExpiryAction::Expire(at) => self.set_expiry(pos, next, before, at),
         }
         Some(fate)
     }
@@ -190,20 +190,20 @@ impl Triples {
     }
 }
 
-/// A table of pairs, and those that expire by time.
+/// A hash table of fields, with an index of the expiring ones by time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TimedTable {
-    pub(super) pairs: MemberTable<Pair>,
+    pub(super) pairs: MemberTable<FieldPair>,
     /// Hash of the field of each ticket: with it the pair is found that has the ticket.
-    due: BTreeMap<Ticket, u64>,
+    due: BTreeMap<ExpiryKey, u64>,
     next_number: u32,
 }
 
 /// A ticket for the time that no field has.
-fn ticket(due: &mut BTreeMap<Ticket, u64>, next_number: &mut u32, at: i64, hash: u64) -> Ticket {
+fn ticket(due: &mut BTreeMap<ExpiryKey, u64>, next_number: &mut u32, at: i64, hash: u64) -> ExpiryKey {
     loop {
         *next_number = next_number.wrapping_add(1);
-        let ticket = Ticket { at, number: *next_number };
+        let ticket = ExpiryKey { at, number: *next_number };
         // The counter may have gone round.
         if let Entry::Vacant(entry) = due.entry(ticket) {
             entry.insert(hash);
@@ -213,37 +213,37 @@ fn ticket(due: &mut BTreeMap<Ticket, u64>, next_number: &mut u32, at: i64, hash:
 }
 
 impl TimedTable {
-    pub(super) fn new(pairs: MemberTable<Pair>) -> TimedTable {
+    pub(super) fn new(pairs: MemberTable<FieldPair>) -> TimedTable {
         TimedTable { pairs, ..TimedTable::default() }
     }
 
-    fn set(&mut self, field: &[u8], value: &[u8], keep: Keep) -> bool {
+    fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl) -> bool {
         match self.pairs.get_mut(field) {
             Some(pair) => {
                 if let Some(ticket) = pair.ticket()
-                    && keep == Keep::No
+                    && keep == KeepTtl::No
                 {
                     self.due.remove(&ticket);
-                    *pair = Pair::new(field, value);
+                    *pair = FieldPair::new(field, value);
                 } else {
                     pair.set_value(value);
                 }
                 false
             }
             None => {
-                self.pairs.insert(Pair::new(field, value));
+                self.pairs.insert(FieldPair::new(field, value));
                 true
             }
         }
     }
 
-    /// Does to a field what `decide` makes of its expiry.
-    fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> Fate) -> Option<Fate> {
+    /// Passes the field's expiry to `decide` and applies the returned action.
+    fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> ExpiryAction) -> Option<ExpiryAction> {
         let pair = self.pairs.get_mut(field)?;
         let old = pair.ticket();
         let fate = decide(old.map_or(NEVER, |old| old.at));
         match fate {
-            Fate::Expire(at) if old.map_or(NEVER, |old| old.at) != at => {
+            ExpiryAction::Expire(at) if old.map_or(NEVER, |old| old.at) != at => {
                 if let Some(old) = old {
                     self.due.remove(&old);
                 }
@@ -251,15 +251,15 @@ impl TimedTable {
                 let ticket = (at != NEVER).then(|| ticket(&mut self.due, &mut self.next_number, at, hash));
                 pair.set_ticket(ticket);
             }
-            Fate::Stay | Fate::Expire(_) => {}
-            Fate::Remove => drop(self.remove(field)),
+            ExpiryAction::Stay | ExpiryAction::Expire(_) => {}
+            ExpiryAction::Remove => drop(self.remove(field)),
         }
         Some(fate)
     }
 
     fn remove(&mut self, field: &[u8]) -> bool {
         let removed = self.pairs.remove(field);
-        if let Some(ticket) = removed.as_ref().and_then(Pair::ticket) {
+        if let Some(ticket) = removed.as_ref().and_then(FieldPair::ticket) {
             self.due.remove(&ticket);
         }
         removed.is_some()
@@ -274,52 +274,52 @@ impl TimedTable {
 
     fn mem_usage(&self) -> usize {
         // A B-tree's nodes are two thirds full on average, and name their children.
-        const INDEX_BYTES: usize = (size_of::<Ticket>() + size_of::<u64>()) * 3 / 2 + 2;
+        const INDEX_BYTES: usize = (size_of::<ExpiryKey>() + size_of::<u64>()) * 3 / 2 + 2;
         size_of::<TimedTable>() + self.pairs.mem_usage() + self.due.len() * INDEX_BYTES
     }
 }
 
-fn expiry_of(pair: &Pair) -> i64 {
+fn expiry_of(pair: &FieldPair) -> i64 {
     pair.ticket().map_or(NEVER, |ticket| ticket.at)
 }
 
-fn triple_of(pair: &Pair) -> Triple<'_> {
+fn triple_of(pair: &FieldPair) -> Triple<'_> {
     let (field, value) = pair.parts();
     (field, value, expiry_of(pair))
 }
 
-impl Timed {
-    pub(super) fn new(fields: Fields) -> Timed {
-        Timed { fields, registered: NEVER }
+impl TimedHash {
+    pub(super) fn new(fields: TimedHashRepr) -> TimedHash {
+        TimedHash { fields, registered: NEVER }
     }
 
     pub(super) fn len(&self) -> usize {
         match &self.fields {
-            Fields::Packed(triples) => triples.len(),
-            Fields::Table(table) => table.pairs.len(),
+            TimedHashRepr::Packed(triples) => triples.len(),
+            TimedHashRepr::Table(table) => table.pairs.len(),
         }
     }
 
     /// Returns the pair of a field, unless the hash is packed.
-    pub(super) fn pair(&self, field: &[u8]) -> Option<&Pair> {
+    pub(super) fn pair(&self, field: &[u8]) -> Option<&FieldPair> {
         match &self.fields {
-            Fields::Packed(_) => None,
-            Fields::Table(table) => table.pairs.get(field),
+            TimedHashRepr::Packed(_) => None,
+            TimedHashRepr::Table(table) => table.pairs.get(field),
         }
     }
 
     pub(super) fn encoding(&self) -> &'static str {
         match &self.fields {
-            Fields::Packed(_) => "listpackex",
-            Fields::Table(_) => "hashtable",
+            TimedHashRepr::Packed(_) => "listpackex",
+            TimedHashRepr::Table(_) => "hashtable",
         }
     }
 
     pub(super) fn mem_usage(&self) -> usize {
-        size_of::<Timed>()
+        size_of::<TimedHash>()
             + match &self.fields {
-                Fields::Packed(triples) => triples.0.mem_usage(),
-                Fields::Table(table) => table.mem_usage(),
+                TimedHashRepr::Packed(triples) => triples.0.mem_usage(),
+                TimedHashRepr::Table(table) => table.mem_usage(),
             }
     }
 
@@ -327,58 +327,62 @@ impl Timed {
     #[inline]
     pub(super) fn get(&self, field: &[u8]) -> Option<(PackedValue<'_>, i64)> {
         match &self.fields {
-            Fields::Packed(triples) => triples.get(field).map(|(_, value, at)| (value, at)),
-            Fields::Table(table) => {
+            TimedHashRepr::Packed(triples) => triples.get(field).map(|(_, value, at)| (value, at)),
+            TimedHashRepr::Table(table) => {
                 table.pairs.get(field).map(|pair| (PackedValue::Bytes(pair.value()), expiry_of(pair)))
             }
         }
     }
 
-    pub(super) fn set(&mut self, field: &[u8], value: &[u8], keep: Keep, limits: &EncodingLimits) -> bool {
+    pub(super) fn set(&mut self, field: &[u8], value: &[u8], keep: KeepTtl, limits: &EncodingLimits) -> bool {
         let longest = field.len().max(value.len());
         if longest > limits.hash_listpack_value {
             self.convert(1);
         }
         match &mut self.fields {
-            Fields::Packed(triples) => {
+            TimedHashRepr::Packed(triples) => {
                 let added = triples.set(field, value, keep);
                 if triples.len() > limits.hash_listpack_entries {
                     self.convert(0);
                 }
                 added
             }
-            Fields::Table(table) => table.set(field, value, keep),
+            TimedHashRepr::Table(table) => table.set(field, value, keep),
         }
     }
 
     /// Turns triples into a table with room for `extra` more.
     #[cold]
     pub(super) fn convert(&mut self, extra: usize) {
-        let Fields::Packed(triples) = &self.fields else { return };
+        let TimedHashRepr::Packed(triples) = &self.fields else { return };
         let mut table = Box::new(TimedTable::new(MemberTable::with_capacity(triples.len() + extra)));
         let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
         for (field, value, at) in triples.iter() {
             let field = field.as_bytes(&mut a);
             let hash = member_hash(field);
             let ticket = (at != NEVER).then(|| ticket(&mut table.due, &mut table.next_number, at, hash));
-            table.pairs.insert(Pair::with_ticket(field, value.as_bytes(&mut b), ticket));
+            table.pairs.insert(FieldPair::with_ticket(field, value.as_bytes(&mut b), ticket));
         }
-        self.fields = Fields::Table(table);
+        self.fields = TimedHashRepr::Table(table);
     }
 
-    /// Does to a field what `decide` makes of its expiry; `None` if it is not there.
+    /// Passes the field's expiry to `decide` and applies the returned action; `None` if the field is missing.
     #[inline]
-    pub(super) fn change(&mut self, field: &[u8], decide: impl FnOnce(i64) -> Fate) -> Option<Fate> {
+    pub(super) fn change(
+        &mut self,
+        field: &[u8],
+        decide: impl FnOnce(i64) -> ExpiryAction,
+    ) -> Option<ExpiryAction> {
         match &mut self.fields {
-            Fields::Packed(triples) => triples.change(field, decide),
-            Fields::Table(table) => table.change(field, decide),
+            TimedHashRepr::Packed(triples) => triples.change(field, decide),
+            TimedHashRepr::Table(table) => table.change(field, decide),
         }
     }
 
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.fields {
-            Fields::Packed(triples) => triples.remove(field),
-            Fields::Table(table) => table.remove(field),
+            TimedHashRepr::Packed(triples) => triples.remove(field),
+            TimedHashRepr::Table(table) => table.remove(field),
         }
     }
 
@@ -386,57 +390,57 @@ impl Timed {
     #[inline]
     pub(super) fn next_expiry(&self) -> i64 {
         match &self.fields {
-            Fields::Packed(triples) => triples.first().map_or(NEVER, |(_, _, at)| at),
-            Fields::Table(table) => table.due.first_key_value().map_or(NEVER, |(ticket, _)| ticket.at),
+            TimedHashRepr::Packed(triples) => triples.first().map_or(NEVER, |(_, _, at)| at),
+            TimedHashRepr::Table(table) => table.due.first_key_value().map_or(NEVER, |(ticket, _)| ticket.at),
         }
     }
 
     /// Number of fields due by `now_ms`.
     pub(super) fn due(&self, now_ms: i64) -> usize {
         match &self.fields {
-            Fields::Packed(triples) => triples.iter().take_while(|(_, _, at)| *at <= now_ms).count(),
-            Fields::Table(table) => table.due.keys().take_while(|ticket| ticket.at <= now_ms).count(),
+            TimedHashRepr::Packed(triples) => triples.iter().take_while(|(_, _, at)| *at <= now_ms).count(),
+            TimedHashRepr::Table(table) => table.due.keys().take_while(|ticket| ticket.at <= now_ms).count(),
         }
     }
 
     /// Takes out a field that is due by `now_ms`, the soonest first.
     pub(super) fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
         match &mut self.fields {
-            Fields::Packed(triples) => {
+            TimedHashRepr::Packed(triples) => {
                 let field = triples.first().filter(|(_, _, at)| *at <= now_ms)?.0.to_vec();
                 triples.0.remove_at(triples.0.first(), 3);
                 Some(field)
             }
-            Fields::Table(table) => table.pop_due(now_ms),
+            TimedHashRepr::Table(table) => table.pop_due(now_ms),
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Triple<'_>> {
         let (packed, table) = match &self.fields {
-            Fields::Packed(triples) => (Some(triples.iter()), None),
-            Fields::Table(table) => (None, Some(table.pairs.iter().map(triple_of))),
+            TimedHashRepr::Packed(triples) => (Some(triples.iter()), None),
+            TimedHashRepr::Table(table) => (None, Some(table.pairs.iter().map(triple_of))),
         };
         packed.into_iter().flatten().chain(table.into_iter().flatten())
     }
 
     pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Triple<'_>)) -> u64 {
         match &self.fields {
-            Fields::Packed(triples) => {
+            TimedHashRepr::Packed(triples) => {
                 triples.iter().for_each(visit);
                 0
             }
-            Fields::Table(table) => table.pairs.scan(cursor, |pair| visit(triple_of(pair))),
+            TimedHashRepr::Table(table) => table.pairs.scan(cursor, |pair| visit(triple_of(pair))),
         }
     }
 
     pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<(PackedValue<'_>, PackedValue<'_>)> {
         match &self.fields {
-            Fields::Packed(triples) if triples.len() == 0 => None,
-            Fields::Packed(triples) => {
+            TimedHashRepr::Packed(triples) if triples.len() == 0 => None,
+            TimedHashRepr::Packed(triples) => {
                 let pos = triples.0.seek(3 * rng.usize(..triples.len()) as isize)?;
                 triples.triple_at(pos).map(|((field, value, _), _)| (field, value))
             }
-            Fields::Table(table) => table.pairs.random(rng).map(Pair::parts),
+            TimedHashRepr::Table(table) => table.pairs.random(rng).map(FieldPair::parts),
         }
     }
 }

@@ -16,25 +16,25 @@ pub struct ScoreRange {
 }
 
 impl ScoreRange {
-    /// Whether no score can be in it.
+    /// True if the range contains no score.
     pub fn is_empty(&self) -> bool {
         self.min > self.max || (self.min == self.max && (self.min_exclusive || self.max_exclusive))
     }
 
-    /// Whether `score` is not below the range.
+    /// True if `score` is not below the range.
     #[inline]
     pub(crate) fn reaches_min(&self, score: f64) -> bool {
         if self.min_exclusive { score > self.min } else { score >= self.min }
     }
 
-    /// Whether `score` is not above the range.
+    /// True if `score` is not above the range.
     #[inline]
     pub(crate) fn reaches_max(&self, score: f64) -> bool {
         if self.max_exclusive { score < self.max } else { score <= self.max }
     }
 }
 
-/// One end of a range of members.
+/// One end of a lexicographic range of a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LexBound<'a> {
     /// `-`: before all.
@@ -57,7 +57,7 @@ pub struct LexRange<'a> {
 }
 
 impl LexRange<'_> {
-    /// Whether a member is not below the range.
+    /// True if `member` is not below the range.
     #[inline]
     pub(crate) fn reaches_min(&self, member: &[u8]) -> bool {
         match self.min {
@@ -68,7 +68,7 @@ impl LexRange<'_> {
         }
     }
 
-    /// Whether a member is not above the range.
+    /// True if `member` is not above the range.
     #[inline]
     pub(crate) fn reaches_max(&self, member: &[u8]) -> bool {
         match self.max {

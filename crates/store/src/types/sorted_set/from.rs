@@ -1,55 +1,57 @@
 //! Walking a sorted set from scores upwards, for callers that look at many scores and few members.
 
-use super::{Numbered, Repr, Scored, SortedSet, Tree, Walk};
+use super::{NumberedMembers, ScoreTree, Scored, SortedSet, SortedSetRepr, TreeIter};
 use crate::packed::PackedValue;
 
-/// A member that is looked up when it is wanted.
+/// A reference to a sorted set member whose bytes are looked up on demand.
 #[derive(Clone, Copy)]
-pub struct MemberRef<'s>(Kind<'s>);
+pub struct MemberRef<'s>(MemberRefRepr<'s>);
 
 #[derive(Clone, Copy)]
-enum Kind<'s> {
+enum MemberRefRepr<'s> {
     Here(PackedValue<'s>),
-    Number(&'s Numbered<Scored>, u32),
+    Number(&'s NumberedMembers<Scored>, u32),
 }
 
 impl<'s> MemberRef<'s> {
     /// The member.
     pub fn get(&self) -> PackedValue<'s> {
         match self.0 {
-            Kind::Here(member) => member,
-            Kind::Number(members, id) => PackedValue::Bytes(&members.get(id).name),
+            MemberRefRepr::Here(member) => member,
+            MemberRefRepr::Number(members, id) => PackedValue::Bytes(&members.get(id).name),
         }
     }
 }
 
 /// A sorted set prepared for several walks: a listpack is read once.
-pub struct ByScore<'s>(Source<'s>);
+pub struct ByScore<'s>(ByScoreRepr<'s>);
 
-enum Source<'s> {
+enum ByScoreRepr<'s> {
     Listed(Vec<(PackedValue<'s>, f64)>),
-    Tree(&'s Numbered<Scored>, &'s Tree),
+    Tree(&'s NumberedMembers<Scored>, &'s ScoreTree),
 }
 
 impl<'s> ByScore<'s> {
     /// Members with a score of at least `least`, ascending.
     pub fn from(&self, least: f64) -> FromScore<'s, '_> {
         FromScore(match &self.0 {
-            Source::Listed(all) => {
+            ByScoreRepr::Listed(all) => {
                 let first = all.partition_point(|(_, score)| *score < least);
-                Walking::Listed(all[first..].iter())
+                FromScoreRepr::Listed(all[first..].iter())
             }
-            Source::Tree(members, tree) => Walking::Tree(members, tree.walk_from(|score, _| score < least)),
+            ByScoreRepr::Tree(members, tree) => {
+                FromScoreRepr::Tree(members, tree.walk_from(|score, _| score < least))
+            }
         })
     }
 }
 
-/// Members with their scores, ascending.
-pub struct FromScore<'s, 'b>(Walking<'s, 'b>);
+/// Iterator over a sorted set's members and scores, ascending from a given score.
+pub struct FromScore<'s, 'b>(FromScoreRepr<'s, 'b>);
 
-enum Walking<'s, 'b> {
+enum FromScoreRepr<'s, 'b> {
     Listed(std::slice::Iter<'b, (PackedValue<'s>, f64)>),
-    Tree(&'s Numbered<Scored>, Walk<'s>),
+    Tree(&'s NumberedMembers<Scored>, TreeIter<'s>),
 }
 
 impl<'s> Iterator for FromScore<'s, '_> {
@@ -58,13 +60,13 @@ impl<'s> Iterator for FromScore<'s, '_> {
     #[inline]
     fn next(&mut self) -> Option<(MemberRef<'s>, f64)> {
         match &mut self.0 {
-            Walking::Listed(all) => {
+            FromScoreRepr::Listed(all) => {
                 let &(member, score) = all.next()?;
-                Some((MemberRef(Kind::Here(member)), score))
+                Some((MemberRef(MemberRefRepr::Here(member)), score))
             }
-            Walking::Tree(members, walk) => {
+            FromScoreRepr::Tree(members, walk) => {
                 let (score, id) = walk.next()?;
-                Some((MemberRef(Kind::Number(members, id)), score))
+                Some((MemberRef(MemberRefRepr::Number(members, id)), score))
             }
         }
     }
@@ -74,8 +76,8 @@ impl SortedSet {
     /// Prepares for walks from scores upwards.
     pub fn by_score(&self) -> ByScore<'_> {
         ByScore(match &self.repr {
-            Repr::Packed(_) => Source::Listed(self.iter().collect()),
-            Repr::Tree(big) => Source::Tree(&big.members, &big.tree),
+            SortedSetRepr::Packed(_) => ByScoreRepr::Listed(self.iter().collect()),
+            SortedSetRepr::Tree(big) => ByScoreRepr::Tree(&big.members, &big.tree),
         })
     }
 }

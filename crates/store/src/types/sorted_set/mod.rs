@@ -9,32 +9,32 @@ mod tree;
 pub use bounds::{LexBound, LexRange, ScoreRange};
 pub use from::{ByScore, FromScore, MemberRef};
 
-use super::numbered::Numbered;
+use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::member_table::Member;
 use crate::packed::{self, Packed, PackedValue};
 use crate::prefetch::{NOW, prefetch};
 use crate::thin::ThinBytes;
 use std::ops::Range;
-use tree::{Names, Tree, Walk, compare};
+use tree::{MemberNames, ScoreTree, TreeIter, compare};
 
 /// A sorted set value. Scores are never NaN: callers refuse it.
 #[derive(Clone)]
 pub struct SortedSet {
-    repr: Repr,
+    repr: SortedSetRepr,
 }
 
 #[derive(Clone)]
-enum Repr {
+enum SortedSetRepr {
     /// Member, score, member, score... in order.
     Packed(Packed),
-    Tree(Box<Big>),
+    Tree(Box<LargeSortedSet>),
 }
 
 #[derive(Clone)]
-struct Big {
-    members: Numbered<Scored>,
-    tree: Tree,
+struct LargeSortedSet {
+    members: NumberedMembers<Scored>,
+    tree: ScoreTree,
 }
 
 /// A member and its score.
@@ -58,7 +58,7 @@ impl Member for Scored {
     }
 }
 
-impl Names for Numbered<Scored> {
+impl MemberNames for NumberedMembers<Scored> {
     #[inline]
     fn name(&self, id: u32) -> &[u8] {
         &self.get(id).name
@@ -67,7 +67,7 @@ impl Names for Numbered<Scored> {
 
 impl Default for SortedSet {
     fn default() -> SortedSet {
-        SortedSet { repr: Repr::Packed(Packed::new()) }
+        SortedSet { repr: SortedSetRepr::Packed(Packed::new()) }
     }
 }
 
@@ -116,26 +116,26 @@ impl SortedSet {
             packed.push_back(member.as_bytes(&mut buffer));
             write_score(score, |text| packed.push_back(text));
         }
-        SortedSet { repr: Repr::Packed(packed) }
+        SortedSet { repr: SortedSetRepr::Packed(packed) }
     }
 
     /// A sorted set that `as_packed` gave.
     pub(crate) fn from_packed(packed: Packed) -> SortedSet {
-        SortedSet { repr: Repr::Packed(packed) }
+        SortedSet { repr: SortedSetRepr::Packed(packed) }
     }
 
-    /// The elements as they are packed, while they are.
+    /// Returns the packed form, if the sorted set has it.
     pub(crate) fn as_packed(&self) -> Option<&Packed> {
         match &self.repr {
-            Repr::Packed(packed) => Some(packed),
+            SortedSetRepr::Packed(packed) => Some(packed),
             _ => None,
         }
     }
 
-    /// The same for change.
+    /// Returns the packed form for modification, if the sorted set has it.
     pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
         match &mut self.repr {
-            Repr::Packed(packed) => Some(packed),
+            SortedSetRepr::Packed(packed) => Some(packed),
             _ => None,
         }
     }
@@ -144,12 +144,12 @@ impl SortedSet {
     #[inline]
     pub fn len(&self) -> usize {
         match &self.repr {
-            Repr::Packed(packed) => packed.len() / 2,
-            Repr::Tree(big) => big.members.len(),
+            SortedSetRepr::Packed(packed) => packed.len() / 2,
+            SortedSetRepr::Tree(big) => big.members.len(),
         }
     }
 
-    /// Whether there are no members.
+    /// True if there are no members.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -157,8 +157,8 @@ impl SortedSet {
     /// Name that OBJECT ENCODING answers.
     pub fn encoding(&self) -> &'static str {
         match &self.repr {
-            Repr::Packed(_) => "listpack",
-            Repr::Tree(_) => "skiplist",
+            SortedSetRepr::Packed(_) => "listpack",
+            SortedSetRepr::Tree(_) => "skiplist",
         }
     }
 
@@ -174,7 +174,7 @@ impl SortedSet {
 
     /// Asks the processor for the memory that finding these members takes.
     pub fn look_ahead(&self, members: &[&[u8]]) {
-        if let Repr::Tree(big) = &self.repr {
+        if let SortedSetRepr::Tree(big) = &self.repr {
             big.members.look_ahead(members);
         }
     }
@@ -183,11 +183,11 @@ impl SortedSet {
     #[inline]
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match &self.repr {
-            Repr::Packed(packed) => {
+            SortedSetRepr::Packed(packed) => {
                 let pos = packed.find(member, 1)?;
                 packed.at(packed.after(pos)).map(|(value, _)| read_score(value))
             }
-            Repr::Tree(big) => big.members.find(member).map(|id| big.members.get(id).score),
+            SortedSetRepr::Tree(big) => big.members.find(member).map(|id| big.members.get(id).score),
         }
     }
 
@@ -196,7 +196,7 @@ impl SortedSet {
         debug_assert!(!score.is_nan());
         let fits = self.len() < limits.zset_listpack_entries && member.len() <= limits.zset_listpack_value;
         match &mut self.repr {
-            Repr::Packed(packed) => {
+            SortedSetRepr::Packed(packed) => {
                 let old = packed.find(member, 1);
                 if old.is_none() && !fits {
                     self.become_tree();
@@ -214,29 +214,29 @@ impl SortedSet {
                 insert_packed(packed, member, score);
                 before
             }
-            Repr::Tree(big) => big.insert(member, score),
+            SortedSetRepr::Tree(big) => big.insert(member, score),
         }
     }
 
     fn become_tree(&mut self) {
-        let mut big = Box::new(Big { members: Numbered::new(), tree: Tree::new() });
+        let mut big = Box::new(LargeSortedSet { members: NumberedMembers::new(), tree: ScoreTree::new() });
         let mut buffer = itoa::Buffer::new();
         for (member, score) in self.iter() {
             big.add(member.as_bytes(&mut buffer), score);
         }
-        self.repr = Repr::Tree(big);
+        self.repr = SortedSetRepr::Tree(big);
     }
 
     /// Takes a member out; the score it had.
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         match &mut self.repr {
-            Repr::Packed(packed) => {
+            SortedSetRepr::Packed(packed) => {
                 let pos = packed.find(member, 1)?;
                 let score = packed.at(packed.after(pos)).map(|(value, _)| read_score(value));
                 packed.remove_at(pos, 2);
                 score
             }
-            Repr::Tree(big) => {
+            SortedSetRepr::Tree(big) => {
                 let id = big.members.find(member)?;
                 Some(big.remove(id).score)
             }
@@ -246,12 +246,12 @@ impl SortedSet {
     /// Rank (0 is the lowest) and score of a member.
     pub fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
         match &self.repr {
-            Repr::Packed(_) => self
+            SortedSetRepr::Packed(_) => self
                 .iter()
                 .enumerate()
                 .find(|(_, (other, _))| other.eq(member))
                 .map(|(rank, (_, score))| (rank, score)),
-            Repr::Tree(big) => {
+            SortedSetRepr::Tree(big) => {
                 let score = big.members.get(big.members.find(member)?).score;
                 let rank = big.tree.rank_where(|other, id| {
                     other < score || (other == score && big.members.name(id) < member)
@@ -266,12 +266,14 @@ impl SortedSet {
         let end = ranks.end.min(self.len());
         let left = end.saturating_sub(ranks.start);
         let kind = match &self.repr {
-            Repr::Packed(packed) => Kind::Packed(packed.range(ranks.start * 2, left * 2), reverse),
-            Repr::Tree(big) if left > 0 => {
-                let walk = big.tree.walk(if reverse { end - 1 } else { ranks.start }, reverse);
-                Kind::Tree(&big.members, walk)
+            SortedSetRepr::Packed(packed) => {
+                SortedIterRepr::Packed(packed.range(ranks.start * 2, left * 2), reverse)
             }
-            Repr::Tree(big) => Kind::Tree(&big.members, big.tree.walk(usize::MAX, false)),
+            SortedSetRepr::Tree(big) if left > 0 => {
+                let walk = big.tree.walk(if reverse { end - 1 } else { ranks.start }, reverse);
+                SortedIterRepr::Tree(&big.members, walk)
+            }
+            SortedSetRepr::Tree(big) => SortedIterRepr::Tree(&big.members, big.tree.walk(usize::MAX, false)),
         };
         Iter { kind, left }
     }
@@ -289,8 +291,10 @@ impl SortedSet {
     /// Number of members for which `before` holds; it must hold for a prefix of the order.
     fn rank_where(&self, before: impl Fn(f64, PackedValue<'_>) -> bool) -> usize {
         match &self.repr {
-            Repr::Packed(_) => self.iter().take_while(|(member, score)| before(*score, *member)).count(),
-            Repr::Tree(big) => {
+            SortedSetRepr::Packed(_) => {
+                self.iter().take_while(|(member, score)| before(*score, *member)).count()
+            }
+            SortedSetRepr::Tree(big) => {
                 big.tree.rank_where(|score, id| before(score, PackedValue::Bytes(big.members.name(id))))
             }
         }
@@ -319,8 +323,8 @@ impl SortedSet {
         let end = ranks.end.min(self.len());
         let count = end.saturating_sub(ranks.start);
         match &mut self.repr {
-            Repr::Packed(packed) => packed.remove(ranks.start * 2, count * 2),
-            Repr::Tree(big) => {
+            SortedSetRepr::Packed(packed) => packed.remove(ranks.start * 2, count * 2),
+            SortedSetRepr::Tree(big) => {
                 for _ in 0..count {
                     let (_, id) = big.tree.walk(ranks.start, false).next().expect("a rank below the length");
                     big.remove(id);
@@ -334,7 +338,7 @@ impl SortedSet {
     pub fn pop(&mut self, highest: bool) -> Option<(Vec<u8>, f64)> {
         let last = self.len().checked_sub(1)?;
         let rank = if highest { last } else { 0 };
-        if let Repr::Tree(big) = &mut self.repr {
+        if let SortedSetRepr::Tree(big) = &mut self.repr {
             let mut walk = big.tree.walk(rank, highest);
             let (_, id) = walk.next()?;
             // Pops come in rows: what the next three will read can be on its way meanwhile.
@@ -360,10 +364,10 @@ impl SortedSet {
     /// visited whole, trees `count` members at a time; every member that is there all along is visited.
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(PackedValue<'_>, f64)) -> u64 {
         match &self.repr {
-            Repr::Tree(big) => big
+            SortedSetRepr::Tree(big) => big
                 .members
                 .scan(cursor, count, |member| visit(PackedValue::Bytes(&member.name), member.score)),
-            Repr::Packed(_) => {
+            SortedSetRepr::Packed(_) => {
                 self.iter().for_each(|(member, score)| visit(member, score));
                 0
             }
@@ -378,8 +382,10 @@ impl SortedSet {
     /// As `mem_usage`, estimated from this many parts where there are more.
     pub(crate) fn mem_estimate(&self, samples: usize) -> usize {
         match &self.repr {
-            Repr::Packed(packed) => packed.mem_usage(),
-            Repr::Tree(big) => size_of::<Big>() + big.members.mem_usage(samples) + big.tree.mem_usage(),
+            SortedSetRepr::Packed(packed) => packed.mem_usage(),
+            SortedSetRepr::Tree(big) => {
+                size_of::<LargeSortedSet>() + big.members.mem_usage(samples) + big.tree.mem_usage()
+            }
         }
     }
 }
@@ -400,7 +406,7 @@ fn insert_packed(packed: &mut Packed, member: &[u8], score: f64) {
     packed.insert_at(pos, member);
 }
 
-impl Big {
+impl LargeSortedSet {
     fn add(&mut self, member: &[u8], score: f64) {
         let id = self.members.push(Scored { score, name: ThinBytes::new(member) });
         self.tree.insert(&self.members, score, id);
@@ -437,17 +443,17 @@ impl std::fmt::Debug for SortedSet {
     }
 }
 
-/// Members and scores of a range.
+/// Iterator over the members and scores in a range of a sorted set.
 #[derive(Clone)]
 pub struct Iter<'s> {
-    kind: Kind<'s>,
+    kind: SortedIterRepr<'s>,
     left: usize,
 }
 
 #[derive(Clone)]
-enum Kind<'s> {
+enum SortedIterRepr<'s> {
     Packed(packed::Iter<'s>, bool),
-    Tree(&'s Numbered<Scored>, Walk<'s>),
+    Tree(&'s NumberedMembers<Scored>, TreeIter<'s>),
 }
 
 impl<'s> Iterator for Iter<'s> {
@@ -457,12 +463,12 @@ impl<'s> Iterator for Iter<'s> {
     fn next(&mut self) -> Option<(PackedValue<'s>, f64)> {
         self.left = self.left.checked_sub(1)?;
         match &mut self.kind {
-            Kind::Packed(iter, false) => Some((iter.next()?, read_score(iter.next()?))),
-            Kind::Packed(iter, true) => {
+            SortedIterRepr::Packed(iter, false) => Some((iter.next()?, read_score(iter.next()?))),
+            SortedIterRepr::Packed(iter, true) => {
                 let score = read_score(iter.next_back()?);
                 Some((iter.next_back()?, score))
             }
-            Kind::Tree(members, walk) => {
+            SortedIterRepr::Tree(members, walk) => {
                 let (score, id) = walk.next()?;
                 Some((PackedValue::Bytes(&members.get(id).name), score))
             }

@@ -16,28 +16,28 @@ const LIMITS: EncodingLimits = EncodingLimits {
     stream_node_entries: 100,
 };
 
-type Model = Vec<(f64, Vec<u8>)>;
+type SortedSetModel = Vec<(f64, Vec<u8>)>;
 
-fn model_insert(model: &mut Model, member: &[u8], score: f64) -> Option<f64> {
+fn model_insert(model: &mut SortedSetModel, member: &[u8], score: f64) -> Option<f64> {
     let before = model_remove(model, member);
     let at = model.partition_point(|(s, m)| compare((*s, m), (score, member)).is_lt());
     model.insert(at, (score, member.to_vec()));
     before
 }
 
-fn model_remove(model: &mut Model, member: &[u8]) -> Option<f64> {
+fn model_remove(model: &mut SortedSetModel, member: &[u8]) -> Option<f64> {
     let at = model.iter().position(|(_, m)| m == member)?;
     Some(model.remove(at).0)
 }
 
-fn contents(set: &SortedSet) -> Model {
+fn contents(set: &SortedSet) -> SortedSetModel {
     set.iter().map(|(member, score)| (score, member.to_vec())).collect()
 }
 
-fn check(set: &SortedSet, model: &Model) {
+fn check(set: &SortedSet, model: &SortedSetModel) {
     assert_eq!(set.len(), model.len());
     assert_eq!(&contents(set), model);
-    let mut back: Model = set.range(0..model.len(), true).map(|(m, s)| (s, m.to_vec())).collect();
+    let mut back: SortedSetModel = set.range(0..model.len(), true).map(|(m, s)| (s, m.to_vec())).collect();
     back.reverse();
     assert_eq!(&back, model);
     for (rank, (score, member)) in model.iter().enumerate().step_by(7) {
@@ -90,7 +90,7 @@ fn encodings_change_at_the_limits() {
 #[test]
 fn many_members_up_and_down() {
     let mut set = SortedSet::new();
-    let mut model = Model::new();
+    let mut model = SortedSetModel::new();
     let mut rng = fastrand::Rng::with_seed(7);
     for round in 0..20_000u32 {
         let member = format!("m{}", rng.u32(0..6000)).into_bytes();
@@ -133,7 +133,7 @@ fn inserts_in_order_fill_the_leaves() {
 #[test]
 fn either_end_may_go_at_any_time() {
     for rising in [true, false] {
-        let (mut set, mut model) = (SortedSet::new(), Model::new());
+        let (mut set, mut model) = (SortedSet::new(), SortedSetModel::new());
         let number = |at: u32| if rising { at } else { 99_999 - at };
         for at in 0..9000u32 {
             let (gone, kept) = (format!("m{:05}a", number(at)), format!("m{:05}b", number(at)));
@@ -201,7 +201,7 @@ proptest! {
         operations in prop::collection::vec((0u8..10, 0u16..400, -6i8..6), 0..600)
     ) {
         let mut set = SortedSet::new();
-        let mut model = Model::new();
+        let mut model = SortedSetModel::new();
         for (kind, seed, score) in operations {
             let member = name(seed);
             match kind {
@@ -238,7 +238,7 @@ proptest! {
         }
         let (min, max, min_exclusive, max_exclusive) = ends;
         let range = ScoreRange { min: min.into(), max: max.into(), min_exclusive, max_exclusive };
-        let found: Model = set.range(set.score_ranks(&range), false).map(|(m, s)| (s, m.to_vec())).collect();
+        let found: SortedSetModel = set.range(set.score_ranks(&range), false).map(|(m, s)| (s, m.to_vec())).collect();
         let mut expected = contents(&set);
         expected.retain(|(score, _)| range.reaches_min(*score) && range.reaches_max(*score));
         prop_assert_eq!(found, expected);
@@ -246,7 +246,7 @@ proptest! {
         let (low, high) = (name(names.0), name(names.1));
         let bound = |text, exclusive| if exclusive { LexBound::Exclusive(text) } else { LexBound::Inclusive(text) };
         let range = LexRange { min: bound(&low[..], min_exclusive), max: bound(&high[..], max_exclusive) };
-        let found: Model = flat.range(flat.lex_ranks(&range), false).map(|(m, s)| (s, m.to_vec())).collect();
+        let found: SortedSetModel = flat.range(flat.lex_ranks(&range), false).map(|(m, s)| (s, m.to_vec())).collect();
         let mut expected = contents(&flat);
         expected.retain(|(_, member)| range.reaches_min(member) && range.reaches_max(member));
         prop_assert_eq!(found, expected);

@@ -17,13 +17,13 @@ const INNER_LEN_MIN: usize = INNER_LEN / 3;
 const NONE: u32 = u32::MAX;
 
 /// Resolves ids to member bytes: the tree stores none itself.
-pub(crate) trait Names {
+pub(crate) trait MemberNames {
     /// Bytes of the member `id`.
     fn name(&self, id: u32) -> &[u8];
 }
 
 /// An entry: score and member id.
-pub(crate) type Entry = (f64, u32);
+pub(crate) type ScoreEntry = (f64, u32);
 
 /// Order of two (score, member) pairs; scores are never NaN, and -0 equals 0.
 #[inline]
@@ -41,7 +41,7 @@ struct Leaf {
 }
 
 #[derive(Clone)]
-struct Inner {
+struct InnerNode {
     len: u32,
     ids: [u32; INNER_LEN],
     children: [u32; INNER_LEN],
@@ -56,10 +56,10 @@ fn prefetch_node<T>(node: &T) {
     (0..size_of::<T>()).step_by(64).for_each(|offset| prefetch::<NOW>(start.wrapping_add(offset)));
 }
 
-/// What an inner node holds about a child.
+/// An inner node's record of one child: its least entry, index and entry count.
 #[derive(Clone, Copy)]
 struct Child {
-    least: Entry,
+    least: ScoreEntry,
     node: u32,
     count: u32,
 }
@@ -70,11 +70,11 @@ impl Leaf {
     }
 
     #[inline]
-    fn entry(&self, at: usize) -> Entry {
+    fn entry(&self, at: usize) -> ScoreEntry {
         (self.scores[at], self.ids[at])
     }
 
-    fn insert(&mut self, at: usize, entry: Entry) {
+    fn insert(&mut self, at: usize, entry: ScoreEntry) {
         let len = self.len as usize;
         self.scores.copy_within(at..len, at + 1);
         self.ids.copy_within(at..len, at + 1);
@@ -89,11 +89,11 @@ impl Leaf {
         self.len -= 1;
     }
 
-    fn entries(&self) -> Vec<Entry> {
+    fn entries(&self) -> Vec<ScoreEntry> {
         (0..self.len as usize).map(|at| self.entry(at)).collect()
     }
 
-    fn fill(&mut self, entries: &[Entry]) {
+    fn fill(&mut self, entries: &[ScoreEntry]) {
         self.len = entries.len() as u32;
         for (at, entry) in entries.iter().enumerate() {
             (self.scores[at], self.ids[at]) = *entry;
@@ -101,9 +101,9 @@ impl Leaf {
     }
 }
 
-impl Inner {
-    fn new() -> Box<Inner> {
-        Box::new(Inner {
+impl InnerNode {
+    fn new() -> Box<InnerNode> {
+        Box::new(InnerNode {
             len: 0,
             ids: [0; INNER_LEN],
             children: [0; INNER_LEN],
@@ -174,12 +174,12 @@ impl Inner {
     }
 }
 
-/// The tree. Nodes live in two arenas and name each other by index.
+/// The counted B+tree that orders a sorted set. Nodes live in two arenas and refer to each other by index.
 #[derive(Clone)]
-pub(crate) struct Tree {
+pub(crate) struct ScoreTree {
     /// `None` where the number is free.
     leaves: Vec<Option<Box<Leaf>>>,
-    inners: Vec<Option<Box<Inner>>>,
+    inners: Vec<Option<Box<InnerNode>>>,
     free_leaves: Vec<u32>,
     free_inners: Vec<u32>,
     root: u32,
@@ -188,10 +188,10 @@ pub(crate) struct Tree {
     len: usize,
 }
 
-impl Tree {
+impl ScoreTree {
     /// An empty tree.
-    pub(crate) fn new() -> Tree {
-        Tree {
+    pub(crate) fn new() -> ScoreTree {
+        ScoreTree {
             leaves: vec![Some(Leaf::new())],
             inners: Vec::new(),
             free_leaves: Vec::new(),
@@ -205,7 +205,7 @@ impl Tree {
     /// Bytes allocated.
     pub(crate) fn mem_usage(&self) -> usize {
         let leaves = (self.leaves.len() - self.free_leaves.len()) * alloc_size(size_of::<Leaf>());
-        let inners = (self.inners.len() - self.free_inners.len()) * alloc_size(size_of::<Inner>());
+        let inners = (self.inners.len() - self.free_inners.len()) * alloc_size(size_of::<InnerNode>());
         let lists = (self.leaves.capacity() + self.inners.capacity()) * size_of::<usize>();
         leaves + inners + lists + (self.free_leaves.capacity() + self.free_inners.capacity()) * 4
     }
@@ -221,12 +221,12 @@ impl Tree {
     }
 
     #[inline]
-    fn inner(&self, number: u32) -> &Inner {
+    fn inner(&self, number: u32) -> &InnerNode {
         self.inners[number as usize].as_deref().expect("a number that is linked is in use")
     }
 
     #[inline]
-    fn inner_mut(&mut self, number: u32) -> &mut Inner {
+    fn inner_mut(&mut self, number: u32) -> &mut InnerNode {
         self.inners[number as usize].as_deref_mut().expect("a number that is linked is in use")
     }
 
@@ -243,7 +243,7 @@ impl Tree {
     }
 
     /// Entries from the first on that does not pass `before`, which must hold for a prefix of the order.
-    pub(crate) fn walk_from(&self, before: impl Fn(f64, u32) -> bool) -> Walk<'_> {
+    pub(crate) fn walk_from(&self, before: impl Fn(f64, u32) -> bool) -> TreeIter<'_> {
         let mut node = self.root;
         for _ in 0..self.height {
             let inner = self.inner(node);
@@ -252,7 +252,7 @@ impl Tree {
         let at = self.leaf_position(node, &before);
         let leaf = self.leaf(node);
         let (leaf, at) = if at < leaf.len as usize { (node, at) } else { (leaf.next, 0) };
-        Walk { tree: self, leaf, at, reverse: false }
+        TreeIter { tree: self, leaf, at, reverse: false }
     }
 
     /// Entries of the leaf that pass `before`.
@@ -288,22 +288,22 @@ impl Tree {
     }
 
     /// Entries from `rank` on, forward or (when `reverse`) from `rank` down.
-    pub(crate) fn walk(&self, rank: usize, reverse: bool) -> Walk<'_> {
+    pub(crate) fn walk(&self, rank: usize, reverse: bool) -> TreeIter<'_> {
         if rank >= self.len {
-            return Walk { tree: self, leaf: NONE, at: 0, reverse };
+            return TreeIter { tree: self, leaf: NONE, at: 0, reverse };
         }
         let (leaf, at) = self.locate(rank);
-        Walk { tree: self, leaf, at, reverse }
+        TreeIter { tree: self, leaf, at, reverse }
     }
 
     /// Adds an entry that is not in the tree.
-    pub(crate) fn insert(&mut self, names: &impl Names, score: f64, id: u32) {
+    pub(crate) fn insert(&mut self, names: &impl MemberNames, score: f64, id: u32) {
         let name = names.name(id);
         let before =
             |other: f64, other_id: u32| other < score || (other == score && names.name(other_id) < name);
         if let Some(split) = self.insert_below(self.root, self.height, (score, id), &before) {
             let first = self.describe(self.root, self.height);
-            let mut inner = Inner::new();
+            let mut inner = InnerNode::new();
             inner.fill(&[first, split]);
             self.root = self.add_inner(inner);
             self.height += 1;
@@ -316,7 +316,7 @@ impl Tree {
         &mut self,
         node: u32,
         level: u32,
-        entry: Entry,
+        entry: ScoreEntry,
         before: &impl Fn(f64, u32) -> bool,
     ) -> Option<Child> {
         if level == 0 {
@@ -343,13 +343,18 @@ impl Tree {
             _ => children.len() / 2,
         };
         inner.fill(&children[..cut]);
-        let mut right = Inner::new();
+        let mut right = InnerNode::new();
         right.fill(&children[cut..]);
         let right = self.add_inner(right);
         Some(self.describe(right, level))
     }
 
-    fn insert_leaf(&mut self, node: u32, entry: Entry, before: &impl Fn(f64, u32) -> bool) -> Option<Child> {
+    fn insert_leaf(
+        &mut self,
+        node: u32,
+        entry: ScoreEntry,
+        before: &impl Fn(f64, u32) -> bool,
+    ) -> Option<Child> {
         let at = self.leaf_position(node, before);
         let leaf = self.leaf_mut(node);
         if (leaf.len as usize) < LEAF_LEN {
@@ -379,7 +384,7 @@ impl Tree {
     }
 
     /// Removes an entry; false if it is not there.
-    pub(crate) fn remove(&mut self, names: &impl Names, score: f64, id: u32) -> bool {
+    pub(crate) fn remove(&mut self, names: &impl MemberNames, score: f64, id: u32) -> bool {
         let name = names.name(id);
         let before =
             |other: f64, other_id: u32| other < score || (other == score && names.name(other_id) < name);
@@ -496,7 +501,7 @@ impl Tree {
     }
 
     /// Gives the entry (score, old) the id `new`; both ids name the same bytes or `old` still does.
-    pub(crate) fn rename(&mut self, names: &impl Names, score: f64, old: u32, new: u32) {
+    pub(crate) fn rename(&mut self, names: &impl MemberNames, score: f64, old: u32, new: u32) {
         let name = names.name(old);
         let until = |other: f64, other_id: u32| {
             other < score || (other == score && (other_id == old || names.name(other_id) < name))
@@ -518,7 +523,7 @@ impl Tree {
         }
     }
 
-    /// What a parent has to know of a node.
+    /// Returns the record that a parent keeps for this node.
     fn describe(&self, node: u32, level: u32) -> Child {
         if level == 0 {
             let leaf = self.leaf(node);
@@ -538,7 +543,7 @@ impl Tree {
         (self.leaves.len() - 1) as u32
     }
 
-    fn add_inner(&mut self, inner: Box<Inner>) -> u32 {
+    fn add_inner(&mut self, inner: Box<InnerNode>) -> u32 {
         if let Some(free) = self.free_inners.pop() {
             self.inners[free as usize] = Some(inner);
             return free;
@@ -560,18 +565,18 @@ impl Tree {
 
 /// Walks entries in order, or backwards.
 #[derive(Clone)]
-pub(crate) struct Walk<'t> {
-    tree: &'t Tree,
+pub(crate) struct TreeIter<'t> {
+    tree: &'t ScoreTree,
     leaf: u32,
     at: usize,
     reverse: bool,
 }
 
-impl Iterator for Walk<'_> {
-    type Item = Entry;
+impl Iterator for TreeIter<'_> {
+    type Item = ScoreEntry;
 
     #[inline]
-    fn next(&mut self) -> Option<Entry> {
+    fn next(&mut self) -> Option<ScoreEntry> {
         if self.leaf == NONE {
             return None;
         }

@@ -10,7 +10,7 @@
 
 use super::id::StreamId;
 use crate::alloc_size::alloc_size;
-use crate::packed::{Encoded, PackedValue, decode};
+use crate::packed::{EncodedEntry, PackedValue, decode};
 
 /// Every so many entries, the place of one is noted.
 const MARK_EVERY: u32 = 16;
@@ -23,7 +23,7 @@ const SLACK_MIN: u32 = 16;
 
 /// A run of stream entries in one buffer.
 #[derive(Clone, Debug)]
-pub(super) struct Block {
+pub(super) struct StreamBlock {
     /// Id of the first entry the block ever had; all others count from it.
     base: StreamId,
     /// Newest id, be its entry deleted or not.
@@ -35,7 +35,7 @@ pub(super) struct Block {
     stored: u32,
     /// Bytes that the elements of the entries take in a Redis listpack: it decides when a block is full.
     listed: u32,
-    /// Where the entries begin.
+    /// Offset of the first entry.
     entries: u32,
     /// The first live entry.
     start: u32,
@@ -44,9 +44,9 @@ pub(super) struct Block {
     marks: Vec<u32>,
 }
 
-/// Place of an entry, and what its head says.
+/// The decoded header of a stream entry, and its offsets in the block.
 #[derive(Clone, Copy)]
-struct Head {
+struct EntryHeader {
     /// Right after the head.
     body: usize,
     /// The next entry.
@@ -54,13 +54,13 @@ struct Head {
     bits: u64,
 }
 
-impl Head {
+impl EntryHeader {
     fn is_live(self) -> bool {
         self.bits & DELETED == 0
     }
 }
 
-/// Fields and values of an entry.
+/// Iterator over the fields and values of a stream entry.
 #[derive(Clone, Debug)]
 pub struct Fields<'a> {
     /// Names shared by the block, or nothing when names and values alternate.
@@ -138,7 +138,7 @@ fn fill_varint(out: &mut [u8], mut value: u64) {
 /// Appends a name or value; returns the bytes of its listpack element.
 #[inline]
 fn push_value(out: &mut Vec<u8>, text: &[u8]) -> u32 {
-    let encoded = Encoded::new(text);
+    let encoded = EncodedEntry::new(text);
     out.extend_from_slice(&encoded.head[..usize::from(encoded.head_len)]);
     out.extend_from_slice(encoded.payload);
     encoded.len() as u32
@@ -156,9 +156,9 @@ fn listed_int(value: i64) -> u32 {
     }
 }
 
-impl Block {
+impl StreamBlock {
     /// A block whose entries share the names of `pairs` (name, value, name, value...), without an entry yet.
-    pub(super) fn new(base: StreamId, pairs: &[&[u8]]) -> Block {
+    pub(super) fn new(base: StreamId, pairs: &[&[u8]]) -> StreamBlock {
         let mut data = Vec::new();
         push_varint(&mut data, (pairs.len() / 2) as u64);
         // The count of names and the mark behind them are elements too.
@@ -167,7 +167,7 @@ impl Block {
             listed += push_value(&mut data, name);
         }
         let entries = data.len() as u32;
-        Block {
+        StreamBlock {
             base,
             last: base,
             live: 0,
@@ -212,7 +212,7 @@ impl Block {
         alloc_size(self.data.capacity()) + alloc_size(self.marks.capacity() * size_of::<u32>())
     }
 
-    /// Gives back what is not used: no entry is added any more.
+    /// Releases spare capacity once no more entries will be added.
     pub(super) fn seal(&mut self) {
         self.data.shrink_to_fit();
         self.marks.shrink_to_fit();
@@ -282,7 +282,7 @@ impl Block {
         }
     }
 
-    /// Whether the names among `pairs` are those of the block.
+    /// True if the field names in `pairs` equal those of the block.
     fn has_names(&self, pairs: &[&[u8]]) -> bool {
         let mut at = 0;
         if varint(&self.data, &mut at) as usize != pairs.len() / 2 {
@@ -353,10 +353,10 @@ impl Block {
     // --- reading -------------------------------------------------------------------------------------------------
 
     #[inline]
-    fn head(&self, place: usize) -> Head {
+    fn head(&self, place: usize) -> EntryHeader {
         let mut body = place;
         let head = varint(&self.data, &mut body);
-        Head { body, next: body + (head >> 2) as usize, bits: head & 3 }
+        EntryHeader { body, next: body + (head >> 2) as usize, bits: head & 3 }
     }
 
     #[inline]
@@ -473,7 +473,7 @@ mod tests {
         for exponent in 0..63 {
             for value in [1i64 << exponent, (1 << exponent) - 1, -(1 << exponent), -(1 << exponent) - 1] {
                 let text = value.to_string();
-                assert_eq!(listed_int(value), Encoded::new(text.as_bytes()).len() as u32, "{value}");
+                assert_eq!(listed_int(value), EncodedEntry::new(text.as_bytes()).len() as u32, "{value}");
             }
         }
     }

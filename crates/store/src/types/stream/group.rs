@@ -1,4 +1,4 @@
-//! Consumer groups: what was delivered, to whom, and not yet acknowledged.
+//! Consumer groups and their pending entries: delivered but not yet acknowledged.
 
 use super::id::StreamId;
 use super::id_map::IdMap;
@@ -8,19 +8,20 @@ use std::collections::BTreeSet;
 /// Times of delivery below this one, Unix milliseconds, are turns: the order in which entries were released. No entry was ever
 /// delivered in January 1970.
 const TURNS_END: i64 = 1 << 31;
-/// The consumer that released entries are noted for. Servers without releases show it as any other consumer, who never comes.
+/// Name of the placeholder consumer that owns released entries. Servers without releases show it as an ordinary,
+/// inactive consumer.
 const NOBODY: &[u8] = b"";
 
-/// A consumer of a group, for as long as it is there.
+/// Identifies a consumer within its group, until the consumer is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerId(u32);
 
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// When it was delivered last, Unix milliseconds.
+    /// Time of the last delivery, Unix milliseconds.
     pub delivered_ms: i64,
-    /// How often it was delivered.
+    /// Number of deliveries.
     pub deliveries: u64,
     consumer: u32,
 }
@@ -36,25 +37,25 @@ impl Pending {
         self.deliveries.saturating_add(1).min(i64::MAX as u64)
     }
 
-    /// Who has it.
+    /// Returns the consumer that owns the entry.
     pub fn consumer(&self) -> ConsumerId {
         ConsumerId(self.consumer)
     }
 }
 
-/// A reader of a group.
+/// A consumer in a stream's consumer group.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     name: Box<[u8]>,
-    /// When it last asked for anything, Unix milliseconds.
+    /// Time of the consumer's last attempt to get entries, Unix milliseconds.
     pub seen_ms: i64,
-    /// When it last got anything, Unix milliseconds.
+    /// Time at which the consumer last got entries, Unix milliseconds.
     pub active_ms: Option<i64>,
     pending: IdMap<()>,
 }
 
 impl Consumer {
-    /// Its name.
+    /// Returns the consumer's name.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
@@ -97,7 +98,7 @@ impl Group {
         Group { name: name.into(), last_id, entries_read, ..Group::default() }
     }
 
-    /// Its name.
+    /// Returns the group's name.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
@@ -107,17 +108,17 @@ impl Group {
         self.last_id
     }
 
-    /// Sets what was delivered.
+    /// Sets the id of the last delivered entry.
     pub fn set_last_id(&mut self, id: StreamId) {
         self.last_id = id;
     }
 
-    /// How many entries the stream ever had up to `last_id`, where that is known.
+    /// Number of entries ever added to the stream up to `last_id`, if known.
     pub fn entries_read(&self) -> Option<u64> {
         self.entries_read
     }
 
-    /// Sets what `entries_read` answers.
+    /// Sets the group's count of entries read.
     pub fn set_entries_read(&mut self, count: Option<u64>) {
         self.entries_read = count;
     }
@@ -194,7 +195,7 @@ impl Group {
         (ConsumerId(place as u32), true)
     }
 
-    /// Removes a consumer and what is pending for it; returns how many entries that were.
+    /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let at = self.find(name).ok()?;
         let place = self.order.remove(at);
@@ -226,12 +227,12 @@ impl Group {
         self.pending.from(from)
     }
 
-    /// What is known of a pending entry.
+    /// Returns the pending entry with this id.
     pub fn pending_at(&self, id: StreamId) -> Option<&Pending> {
         self.pending.get(id)
     }
 
-    /// Notes an entry as pending for a consumer, taking it from whoever had it.
+    /// Marks an entry as pending for a consumer, taking it from its previous owner.
     pub fn assign(&mut self, id: StreamId, consumer: ConsumerId, pending: Pending) {
         let new = Pending { consumer: consumer.0, ..pending };
         let old = self.pending.insert(id, new);
@@ -286,14 +287,15 @@ impl Group {
             .get_or_insert_with(|| pending.map(|(id, pending)| (pending.delivered_ms, id)).collect())
     }
 
-    /// Notes an entry as pending for nobody: it is the last of those that were released. `deliveries` is how often it was delivered.
+    /// Marks an entry as pending without an owner, last in the order of released entries. `deliveries` is its delivery
+    /// count.
     pub fn release(&mut self, id: StreamId, deliveries: u64) {
         let last = self.index().range(..(TURNS_END, StreamId::MIN)).next_back();
         let turn = last.map_or(0, |(turn, _)| (turn + 1).min(TURNS_END - 1));
         self.release_at(id, Pending { delivered_ms: turn, deliveries, consumer: 0 });
     }
 
-    /// The same with the turn that `release` gave the entry on another server, in the place of a time.
+    /// Like `release`, with the rank that another server gave the entry in place of the delivery time.
     pub fn release_at(&mut self, id: StreamId, pending: Pending) {
         let (nobody, _) = self.create_consumer(NOBODY, 0);
         self.assign(id, nobody, pending);

@@ -14,12 +14,12 @@ const MERGED_LEN_MAX: usize = RUN_LEN_MAX / 2;
 /// An ordered map from stream ids to values.
 #[derive(Clone, Debug)]
 pub(crate) struct IdMap<V> {
-    runs: VecDeque<Run<V>>,
+    runs: VecDeque<IdRun<V>>,
     len: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Run<V> {
+struct IdRun<V> {
     /// No item of the run is below, none of the run before is above.
     from: StreamId,
     /// Sorted, never empty.
@@ -38,7 +38,7 @@ impl<V> IdMap<V> {
         self.len
     }
 
-    /// Whether there are no items.
+    /// True if there are no items.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
@@ -96,7 +96,7 @@ impl<V> IdMap<V> {
         } else {
             let upper = items.split_off(RUN_LEN_MAX / 2);
             let from = upper[0].0;
-            self.runs.insert(run + 1, Run { from, items: upper });
+            self.runs.insert(run + 1, IdRun { from, items: upper });
             return self.insert(id, value);
         }
         let first = &mut self.runs[run];
@@ -105,7 +105,7 @@ impl<V> IdMap<V> {
     }
 
     fn push_run(&mut self, id: StreamId, value: V) {
-        self.runs.push_back(Run { from: id, items: vec![(id, value)] });
+        self.runs.push_back(IdRun { from: id, items: vec![(id, value)] });
         self.len += 1;
     }
 
@@ -163,7 +163,7 @@ impl<V> IdMap<V> {
 
     /// Bytes on the heap.
     pub(crate) fn mem_usage(&self) -> usize {
-        let index = alloc_size(self.runs.capacity() * size_of::<Run<V>>());
+        let index = alloc_size(self.runs.capacity() * size_of::<IdRun<V>>());
         index
             + sampled_sum(self.runs.len(), SAMPLES, |at| {
                 alloc_size(self.runs[at].items.capacity() * size_of::<(StreamId, V)>())
@@ -178,19 +178,19 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[derive(Clone, Debug)]
-    enum Step {
+    enum IdMapOp {
         Insert(u64, u32),
         Append(u32),
         Remove(u64),
         RemoveFirst,
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn step() -> impl Strategy<Value = IdMapOp> {
         prop_oneof![
-            3 => (0u64..400, any::<u32>()).prop_map(|(id, value)| Step::Insert(id, value)),
-            3 => any::<u32>().prop_map(Step::Append),
-            3 => (0u64..400).prop_map(Step::Remove),
-            1 => Just(Step::RemoveFirst),
+            3 => (0u64..400, any::<u32>()).prop_map(|(id, value)| IdMapOp::Insert(id, value)),
+            3 => any::<u32>().prop_map(IdMapOp::Append),
+            3 => (0u64..400).prop_map(IdMapOp::Remove),
+            1 => Just(IdMapOp::RemoveFirst),
         ]
     }
 
@@ -202,15 +202,15 @@ mod tests {
             let id = |seq| StreamId::new(1, seq);
             for step in steps {
                 match step {
-                    Step::Insert(seq, value) => {
+                    IdMapOp::Insert(seq, value) => {
                         prop_assert_eq!(map.insert(id(seq), value), model.insert(id(seq), value));
                     }
-                    Step::Append(value) => {
+                    IdMapOp::Append(value) => {
                         let next = model.last_key_value().map_or(id(0), |(last, _)| id(last.seq + 1));
                         prop_assert_eq!(map.insert(next, value), model.insert(next, value));
                     }
-                    Step::Remove(seq) => prop_assert_eq!(map.remove(id(seq)), model.remove(&id(seq))),
-                    Step::RemoveFirst => {
+                    IdMapOp::Remove(seq) => prop_assert_eq!(map.remove(id(seq)), model.remove(&id(seq))),
+                    IdMapOp::RemoveFirst => {
                         if let Some((first, value)) = model.pop_first() {
                             prop_assert_eq!(map.remove(first), Some(value));
                         }

@@ -23,7 +23,7 @@ pub use trim::{Gone, References, Trim, TrimTo};
 
 use crate::alloc_size::alloc_size;
 use crate::encoding::EncodingLimits;
-use block::Block;
+use block::StreamBlock;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -35,15 +35,15 @@ const SAMPLED_BLOCKS: usize = 128;
 /// A stream value. Unlike other collections it may be empty.
 #[derive(Clone, Debug, Default)]
 pub struct Stream {
-    inner: Box<Inner>,
+    inner: Box<StreamInner>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Inner {
+struct StreamInner {
     /// All blocks but the newest, by the id they count from.
-    older: BTreeMap<StreamId, Box<Block>>,
+    older: BTreeMap<StreamId, Box<StreamBlock>>,
     /// The newest block. None only when there is no entry; no block is ever empty.
-    tail: Option<Box<Block>>,
+    tail: Option<Box<StreamBlock>>,
     len: u64,
     last_id: StreamId,
     max_deleted_id: StreamId,
@@ -66,7 +66,7 @@ impl Stream {
         self.inner.len
     }
 
-    /// Whether there are no entries.
+    /// True if there are no entries.
     pub fn is_empty(&self) -> bool {
         self.inner.len == 0
     }
@@ -86,7 +86,7 @@ impl Stream {
         self.inner.max_deleted_id
     }
 
-    /// Sets what `max_deleted_id` answers.
+    /// Sets the greatest deleted id.
     pub fn set_max_deleted_id(&mut self, id: StreamId) {
         self.inner.max_deleted_id = id;
     }
@@ -96,7 +96,7 @@ impl Stream {
         self.inner.entries_added
     }
 
-    /// Sets what `entries_added` answers.
+    /// Sets the number of entries ever added.
     pub fn set_entries_added(&mut self, count: u64) {
         self.inner.entries_added = count;
     }
@@ -113,22 +113,22 @@ impl Stream {
 
     /// The ids that blocks begin at, in order: every entry from one on, up to the next, is in that block.
     pub fn block_starts(&self) -> impl Iterator<Item = StreamId> {
-        let tail = self.inner.tail.as_deref().map(Block::base);
+        let tail = self.inner.tail.as_deref().map(StreamBlock::base);
         self.inner.older.keys().copied().chain(tail)
     }
 
     /// The first of `block_starts` that is not below `from`.
     pub fn block_start_from(&self, from: StreamId) -> Option<StreamId> {
-        let tail = self.inner.tail.as_deref().map(Block::base).filter(|base| *base >= from);
+        let tail = self.inner.tail.as_deref().map(StreamBlock::base).filter(|base| *base >= from);
         self.inner.older.range(from..).next().map(|(base, _)| *base).or(tail)
     }
 
     /// Bytes on the heap; a long stream's are estimated from its oldest blocks.
     pub fn mem_usage(&self) -> usize {
         // A node of the index holds 11 keys and boxes, and is two thirds full.
-        const INDEXED: usize = (size_of::<StreamId>() + size_of::<Box<Block>>() + 2) * 3 / 2;
+        const INDEXED: usize = (size_of::<StreamId>() + size_of::<Box<StreamBlock>>() + 2) * 3 / 2;
         let inner = &*self.inner;
-        let of_block = |block: &Block| alloc_size(size_of::<Block>()) + block.mem_usage();
+        let of_block = |block: &StreamBlock| alloc_size(size_of::<StreamBlock>()) + block.mem_usage();
         let sampled = inner.older.len().min(SAMPLED_BLOCKS);
         let sample: usize = inner.older.values().take(sampled).map(|block| INDEXED + of_block(block)).sum();
         let older = (sample as u128 * inner.older.len() as u128 / sampled.max(1) as u128) as usize;
@@ -138,7 +138,7 @@ impl Stream {
             groups + inner.groups.iter().map(|group| size_of::<Group>() + group.mem_usage()).sum::<usize>();
         let producers =
             inner.producers.as_ref().map_or(0, |known| size_of::<Producers>() + known.mem_usage());
-        alloc_size(size_of::<Inner>()) + older + tail + groups + producers
+        alloc_size(size_of::<StreamInner>()) + older + tail + groups + producers
     }
 
     /// Returns the remembered messages of idempotent producers; `None` if there never were any.
@@ -164,7 +164,7 @@ impl Stream {
             full.seal();
             inner.older.insert(full.base(), full);
         }
-        inner.tail.get_or_insert_with(|| Box::new(Block::new(id, pairs))).push(id, pairs);
+        inner.tail.get_or_insert_with(|| Box::new(StreamBlock::new(id, pairs))).push(id, pairs);
         inner.len += 1;
         inner.entries_added += 1;
         inner.last_id = id;
@@ -193,7 +193,7 @@ impl Stream {
         (place < block.end_place() && block.id_at(place) == id).then(|| Entry::at(block, place))
     }
 
-    /// Whether there is an entry of this id.
+    /// True if there is an entry with this id.
     pub fn contains(&self, id: StreamId) -> bool {
         self.get(id).is_some()
     }
@@ -215,20 +215,20 @@ impl Stream {
 
     // --- the index -----------------------------------------------------------------------------------------------
 
-    fn first_block(&self) -> Option<&Block> {
+    fn first_block(&self) -> Option<&StreamBlock> {
         let oldest = self.inner.older.first_key_value().map(|(_, block)| &**block);
         oldest.or(self.inner.tail.as_deref())
     }
 
     /// The block that holds `id` if any does.
-    fn block_of(&self, id: StreamId) -> Option<&Block> {
+    fn block_of(&self, id: StreamId) -> Option<&StreamBlock> {
         match &self.inner.tail {
             Some(tail) if tail.base() <= id => Some(tail),
             _ => self.inner.older.range(..=id).next_back().map(|(_, block)| &**block),
         }
     }
 
-    fn block_of_mut(&mut self, id: StreamId) -> Option<&mut Block> {
+    fn block_of_mut(&mut self, id: StreamId) -> Option<&mut StreamBlock> {
         let inner = &mut *self.inner;
         match &mut inner.tail {
             Some(tail) if tail.base() <= id => Some(tail),
@@ -236,13 +236,13 @@ impl Stream {
         }
     }
 
-    fn block_after(&self, base: StreamId) -> Option<&Block> {
+    fn block_after(&self, base: StreamId) -> Option<&StreamBlock> {
         let tail = self.inner.tail.as_deref().filter(|tail| tail.base() > base);
         let mut older = self.inner.older.range((Excluded(base), Unbounded));
         older.next().map(|(_, block)| &**block).or(tail)
     }
 
-    fn block_before(&self, base: StreamId) -> Option<&Block> {
+    fn block_before(&self, base: StreamId) -> Option<&StreamBlock> {
         self.inner.older.range(..base).next_back().map(|(_, block)| &**block)
     }
 
@@ -352,12 +352,12 @@ impl Stream {
         group.set_last_id(id);
     }
 
-    /// Whether an entry at `id` or above was deleted on its own.
+    /// True if an entry at `id` or above was deleted individually.
     fn has_gap_after(&self, id: StreamId) -> bool {
         !self.is_empty() && self.max_deleted_id() != StreamId::MIN && id <= self.max_deleted_id()
     }
 
-    /// How many entries were ever added up to `id`, itself included, where that can be told.
+    /// Number of entries ever added up to and including `id`, if it can be determined.
     pub fn entries_up_to(&self, id: StreamId) -> Option<u64> {
         let added = self.entries_added();
         if added == 0 {
@@ -380,7 +380,7 @@ impl Stream {
         }
     }
 
-    /// How many entries a group has yet to deliver, where that can be told.
+    /// Number of entries that a group has yet to deliver, if it can be determined.
     pub fn lag(&self, group: &Group) -> Option<i64> {
         let added = self.entries_added() as i64;
         if added == 0 || self.is_empty() {
@@ -397,8 +397,8 @@ impl Stream {
     }
 }
 
-/// Whether an entry of these names and values goes to a new block.
-fn is_full(block: &Block, pairs: &[&[u8]], limits: &EncodingLimits) -> bool {
+/// True if an entry with these fields and values needs a new block.
+fn is_full(block: &StreamBlock, pairs: &[&[u8]], limits: &EncodingLimits) -> bool {
     let bytes_max = match limits.stream_node_bytes as u64 {
         0 => BLOCK_BYTES_MAX,
         bytes => bytes.min(BLOCK_BYTES_MAX),

@@ -6,14 +6,14 @@ use crate::alloc_size::alloc_size;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
-/// Messages of one producer, the oldest first.
+/// The idempotency IDs that one producer has used in XADD, the oldest first.
 #[derive(Clone, Debug, Default)]
-struct Sent {
+struct ProducerHistory {
     ids: HashMap<Arc<[u8]>, StreamId, foldhash::quality::RandomState>,
     order: VecDeque<(Arc<[u8]>, StreamId)>,
 }
 
-impl Sent {
+impl ProducerHistory {
     fn forget_oldest(&mut self) {
         if let Some((message, id)) = self.order.pop_front()
             && self.ids.get(&message) == Some(&id)
@@ -30,7 +30,7 @@ impl Sent {
     }
 }
 
-/// Messages that producers have sent to a stream, by the names that they gave themselves and the messages.
+/// Deduplication table of idempotent XADD: entry IDs by producer ID and idempotency ID.
 #[derive(Clone, Debug)]
 pub struct Producers {
     /// Time for which a message is remembered, seconds.
@@ -41,7 +41,7 @@ pub struct Producers {
     pub added: u64,
     /// Messages that came again.
     pub repeated: u64,
-    sent: BTreeMap<Box<[u8]>, Sent>,
+    sent: BTreeMap<Box<[u8]>, ProducerHistory>,
     /// Messages since those of all producers were looked through for what is too old.
     unswept: usize,
 }
@@ -58,7 +58,7 @@ impl Producers {
     /// See `DURATION_MAX_S`.
     pub const COUNT_MAX: usize = 10_000;
 
-    /// None yet, with these limits as far as they are possible.
+    /// Creates an empty history, with these limits clamped to the allowed range.
     pub fn new(duration_s: u64, max: usize) -> Producers {
         Producers {
             duration_s: duration_s.clamp(1, Producers::DURATION_MAX_S),
@@ -129,10 +129,13 @@ impl Producers {
     pub fn mem_usage(&self) -> usize {
         // Behind an Arc stand its counts; a message is known to the map and to the queue.
         const MESSAGE: usize = 2 * size_of::<(Arc<[u8]>, StreamId)>() + 16;
-        let texts = |sent: &Sent| {
+        let texts = |sent: &ProducerHistory| {
             sent.order.iter().map(|(message, _)| alloc_size(message.len() + MESSAGE)).sum::<usize>()
         };
-        self.sent.iter().map(|(name, sent)| alloc_size(name.len()) + size_of::<Sent>() + texts(sent)).sum()
+        self.sent
+            .iter()
+            .map(|(name, sent)| alloc_size(name.len()) + size_of::<ProducerHistory>() + texts(sent))
+            .sum()
     }
 }
 

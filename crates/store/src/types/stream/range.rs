@@ -1,6 +1,6 @@
 //! Walks over a stream's entries, from either end.
 
-use super::block::{Block, Fields};
+use super::block::{Fields, StreamBlock};
 use super::{Stream, StreamId};
 
 /// An entry of a stream.
@@ -13,17 +13,17 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn at(block: &'a Block, place: usize) -> Entry<'a> {
+    pub(super) fn at(block: &'a StreamBlock, place: usize) -> Entry<'a> {
         let (id, fields) = block.entry(place);
         Entry { id, fields }
     }
 }
 
-/// Entries between two ids, oldest first.
+/// Iterator over the stream entries between two IDs, oldest first.
 #[derive(Clone)]
 pub struct Range<'a> {
     stream: &'a Stream,
-    block: Option<&'a Block>,
+    block: Option<&'a StreamBlock>,
     place: usize,
     to: StreamId,
 }
@@ -56,11 +56,11 @@ impl<'a> Iterator for Range<'a> {
     }
 }
 
-/// Entries between two ids, newest first.
+/// Iterator over the stream entries between two IDs, newest first.
 #[derive(Clone)]
 pub struct RevRange<'a> {
     stream: &'a Stream,
-    block: Option<&'a Block>,
+    block: Option<&'a StreamBlock>,
     /// Entries of the block before this place are still to come.
     place: usize,
     from: StreamId,

@@ -4,11 +4,11 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-type Pairs = Vec<Vec<u8>>;
-type Model = BTreeMap<StreamId, Pairs>;
+type ModelFields = Vec<Vec<u8>>;
+type StreamModel = BTreeMap<StreamId, ModelFields>;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum StreamOp {
     /// Appends that far above the last id.
     Add(u64, u64, usize),
     Delete(usize),
@@ -17,7 +17,7 @@ enum Step {
     DeleteRun(usize, usize),
 }
 
-fn texts(shape: usize) -> Pairs {
+fn texts(shape: usize) -> ModelFields {
     let text = |text: &str| text.as_bytes().to_vec();
     match shape % 6 {
         0..=2 => vec![text("field"), text("12"), text("name"), vec![b'x'; shape % 90]],
@@ -27,31 +27,31 @@ fn texts(shape: usize) -> Pairs {
     }
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = StreamOp> {
     prop_oneof![
         6 => (prop_oneof![Just(0), Just(1), Just(200), Just(1 << 40)], 1u64..300, 0usize..120)
-            .prop_map(|(ms, seq, shape)| Step::Add(ms, seq, shape)),
-        3 => any::<prop::sample::Index>().prop_map(|at| Step::Delete(at.index(1000))),
-        1 => (0usize..60, any::<bool>(), any::<bool>()).prop_map(|(keep, id, about)| Step::Trim(keep, id, about)),
-        1 => (any::<prop::sample::Index>(), 1usize..40).prop_map(|(at, len)| Step::DeleteRun(at.index(1000), len)),
+            .prop_map(|(ms, seq, shape)| StreamOp::Add(ms, seq, shape)),
+        3 => any::<prop::sample::Index>().prop_map(|at| StreamOp::Delete(at.index(1000))),
+        1 => (0usize..60, any::<bool>(), any::<bool>()).prop_map(|(keep, id, about)| StreamOp::Trim(keep, id, about)),
+        1 => (any::<prop::sample::Index>(), 1usize..40).prop_map(|(at, len)| StreamOp::DeleteRun(at.index(1000), len)),
     ]
 }
 
-fn owned(entry: Entry<'_>) -> (StreamId, Pairs) {
+fn owned(entry: Entry<'_>) -> (StreamId, ModelFields) {
     assert_eq!(entry.fields.len(), entry.fields.clone().count());
     (entry.id, entry.fields.flat_map(|(name, value)| [name.to_vec(), value.to_vec()]).collect())
 }
 
-fn nth(model: &Model, at: usize) -> Option<StreamId> {
+fn nth(model: &StreamModel, at: usize) -> Option<StreamId> {
     if model.is_empty() { None } else { model.keys().nth(at % model.len()).copied() }
 }
 
-fn delete(stream: &mut Stream, model: &mut Model, id: StreamId) {
+fn delete(stream: &mut Stream, model: &mut StreamModel, id: StreamId) {
     assert_eq!(stream.delete(id), model.remove(&id).is_some());
     assert!(!stream.delete(id));
 }
 
-fn trim(stream: &mut Stream, model: &mut Model, keep: usize, by_id: bool, approximate: bool) {
+fn trim(stream: &mut Stream, model: &mut StreamModel, keep: usize, by_id: bool, approximate: bool) {
     let first_kept = model.keys().rev().nth(keep).copied().unwrap_or(StreamId::MIN);
     let to = if by_id { TrimTo::MinId(first_kept) } else { TrimTo::MaxLen(keep as u64) };
     let before = model.len();
@@ -67,7 +67,7 @@ fn trim(stream: &mut Stream, model: &mut Model, keep: usize, by_id: bool, approx
     });
 }
 
-fn check(stream: &Stream, model: &Model) {
+fn check(stream: &Stream, model: &StreamModel) {
     let expected: Vec<_> = model.iter().map(|(id, pairs)| (*id, pairs.clone())).collect();
     assert_eq!(stream.iter().map(owned).collect::<Vec<_>>(), expected);
     let reversed: Vec<_> = stream.rev_range(StreamId::MIN, StreamId::MAX).map(owned).collect();
@@ -93,11 +93,11 @@ fn check(stream: &Stream, model: &Model) {
     }
 }
 
-fn run(steps: Vec<Step>, limits: &EncodingLimits) {
-    let (mut stream, mut model) = (Stream::new(), Model::new());
+fn run(steps: Vec<StreamOp>, limits: &EncodingLimits) {
+    let (mut stream, mut model) = (Stream::new(), StreamModel::new());
     for step in steps {
         match step {
-            Step::Add(ms, seq, shape) => {
+            StreamOp::Add(ms, seq, shape) => {
                 let last = stream.last_id();
                 let base = if ms == 0 { last.seq } else { 0 };
                 let (id, pairs) = (StreamId::new(last.ms + ms, base + seq), texts(shape));
@@ -106,13 +106,15 @@ fn run(steps: Vec<Step>, limits: &EncodingLimits) {
                 assert!(!stream.add(id, &words, limits));
                 model.insert(id, pairs);
             }
-            Step::Delete(at) => {
+            StreamOp::Delete(at) => {
                 if let Some(id) = nth(&model, at) {
                     delete(&mut stream, &mut model, id);
                 }
             }
-            Step::Trim(keep, by_id, approximate) => trim(&mut stream, &mut model, keep, by_id, approximate),
-            Step::DeleteRun(at, len) => {
+            StreamOp::Trim(keep, by_id, approximate) => {
+                trim(&mut stream, &mut model, keep, by_id, approximate)
+            }
+            StreamOp::DeleteRun(at, len) => {
                 let from = nth(&model, at).unwrap_or(StreamId::MAX);
                 let run: Vec<_> = model.range(from..).take(len).map(|(id, _)| *id).collect();
                 run.into_iter().for_each(|id| delete(&mut stream, &mut model, id));

@@ -1,9 +1,9 @@
 //! Trimming, and deleting with regard to what consumer groups still refer to.
 
-use super::block::Block;
+use super::block::StreamBlock;
 use super::{Stream, StreamId};
 
-/// What becomes of the references that consumer groups hold to a deleted entry.
+/// The treatment of consumer groups' references to a deleted entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum References {
     /// They stay: the entry is pending, though it is gone.
@@ -15,7 +15,7 @@ pub enum References {
     Acked,
 }
 
-/// What trimming leaves.
+/// The threshold of a trim: a maximum length or a minimum id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimTo {
     /// This many entries.
@@ -24,20 +24,20 @@ pub enum TrimTo {
     MinId(StreamId),
 }
 
-/// How to trim.
+/// Parameters for trimming a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// What is left.
+    /// The threshold.
     pub to: TrimTo,
     /// Only whole blocks are removed, unless references decide.
     pub approximate: bool,
     /// Most entries to remove, blocks that would exceed it being left; 0 is no limit.
     pub limit: u64,
-    /// What becomes of references.
+    /// The treatment of consumer groups' references.
     pub references: References,
 }
 
-/// What a copy of the stream has to be told after a trim that looked at references.
+/// The entries and references that a reference-aware trim removed, for replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gone {
     /// Entries that went out of the middle.
@@ -86,7 +86,7 @@ impl Stream {
 
     /// Ids of the entries of the first block that trimming removes.
     fn ids_to_trim(&self, trim: &Trim, whole: bool) -> Vec<StreamId> {
-        let end = self.first_block().map_or(StreamId::MIN, Block::last);
+        let end = self.first_block().map_or(StreamId::MIN, StreamBlock::last);
         let ids = self.range(StreamId::MIN, end).map(|entry| entry.id);
         match trim.to {
             _ if whole => ids.collect(),
@@ -147,7 +147,7 @@ impl Stream {
         count
     }
 
-    /// Whether a group has yet to deliver the entry or to see it acknowledged.
+    /// True if a group has yet to deliver the entry or to see it acknowledged.
     pub fn is_needed(&self, id: StreamId) -> bool {
         self.groups().any(|group| id > group.last_id() || group.pending_at(id).is_some())
     }

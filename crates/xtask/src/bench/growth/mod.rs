@@ -3,10 +3,10 @@
 
 mod workloads;
 
-use super::link::{Link, encode};
-use super::options::Options;
-use super::report::Table;
-use super::server::{Contender, Running};
+use super::link::{BenchClient, encode};
+use super::options::BenchOptions;
+use super::report::MarkdownTable;
+use super::server::{BenchServer, Contender};
 use anyhow::{Context, Result};
 use std::time::Instant;
 use workloads::{GrowthStep, GrowthWorkload, SAMPLE, WORKLOADS};
@@ -26,7 +26,13 @@ fn words(call: &str, number: u64) -> Vec<String> {
 }
 
 /// Sends the calls of a step. Connections that it opens are added to `clients`.
-fn send(step: &GrowthStep, count: u64, port: u16, link: &mut Link, clients: &mut Vec<Link>) -> Result<()> {
+fn send(
+    step: &GrowthStep,
+    count: u64,
+    port: u16,
+    link: &mut BenchClient,
+    clients: &mut Vec<BenchClient>,
+) -> Result<()> {
     match *step {
         GrowthStep::Each(call) => link.fill(count, |number| words(call, number)),
         GrowthStep::Sample(call) => link.fill(SAMPLE, |number| words(call, number * count / SAMPLE)),
@@ -39,7 +45,7 @@ fn send(step: &GrowthStep, count: u64, port: u16, link: &mut Link, clients: &mut
         }),
         GrowthStep::Clients(call) => (0..count).try_for_each(|number| {
             // The call may block: the reply that shows its arrival is that of a PING in the same packet.
-            let (mut client, mut bytes) = (Link::open(port)?, b"PING\r\n".to_vec());
+            let (mut client, mut bytes) = (BenchClient::open(port)?, b"PING\r\n".to_vec());
             encode(&mut bytes, &words(call, number).iter().map(String::as_str).collect::<Vec<_>>());
             client.send(&bytes)?;
             client.reply(&mut Vec::new())?;
@@ -51,8 +57,8 @@ fn send(step: &GrowthStep, count: u64, port: u16, link: &mut Link, clients: &mut
 
 /// Returns the milliseconds of each step: the caller's wait or the server's CPU time, whichever is less. Other programs add to the
 /// first, and background threads to the second.
-fn measure(server: &Running, steps: &[GrowthStep], count: u64) -> Result<Vec<f64>> {
-    let (mut link, mut clients) = (Link::open(server.port)?, Vec::new());
+fn measure(server: &BenchServer, steps: &[GrowthStep], count: u64) -> Result<Vec<f64>> {
+    let (mut link, mut clients) = (BenchClient::open(server.port)?, Vec::new());
     let time = |step| {
         let (cpu_us, started) = (server.cpu_us()?, Instant::now());
         send(step, count, server.port, &mut link, &mut clients)
@@ -82,12 +88,12 @@ fn growth([once, tenfold]: [f64; 2]) -> f64 {
 }
 
 /// Measures and prints the table.
-pub(super) fn run(options: &Options, contenders: &[Contender]) -> Result<()> {
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "Time at a number of things and at ten times the number, milliseconds, and what it has grown by\n"
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut table = Table::new(&["things", "calls"], &names);
+    let mut table = MarkdownTable::new(&["things", "calls"], &names);
     let (mut rows, mut faster) = (0, Vec::new());
     let is_chosen = |things| options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == things));
     for workload in WORKLOADS.iter().filter(|workload| is_chosen(workload.things)) {

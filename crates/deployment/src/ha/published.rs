@@ -1,19 +1,19 @@
-//! What was last shown of a node, and what has changed since.
+//! The last published state of a node, and the changes since.
 
 use super::events::name;
 use super::view::{Failover, Role};
 use redoubt_clock::unix_ms;
-use redoubt_ha::event::Cause;
+use redoubt_ha::event::FailoverCause;
 use redoubt_ha::topology::Topology;
 use redoubt_ha::{NodeId, Process, Time};
 
-/// What was shown last, and what the node does not know of itself.
+/// The last published state, and facts that the node's state machine does not keep, such as past failovers.
 #[derive(Debug)]
-pub(super) struct Shown {
+pub(super) struct LastPublished {
     pub(super) role: Role,
-    /// When that was.
+    /// Time of the last publication.
     pub(super) at: Option<Time>,
-    /// Whether something else than the role may have to be shown anew.
+    /// True if something other than the role may need to be published again.
     pub(super) may_differ: bool,
     pub(super) failover: Option<Failover>,
     pub(super) failovers: u64,
@@ -25,9 +25,9 @@ pub(super) struct Shown {
     pub(super) is_there: bool,
 }
 
-impl Default for Shown {
-    fn default() -> Shown {
-        Shown {
+impl Default for LastPublished {
+    fn default() -> LastPublished {
+        LastPublished {
             role: Role::Nobody,
             at: None,
             may_differ: true,
@@ -40,7 +40,7 @@ impl Default for Shown {
     }
 }
 
-impl Shown {
+impl LastPublished {
     pub(super) fn may_differ(&mut self) {
         self.may_differ = true;
     }
@@ -61,14 +61,14 @@ impl Shown {
             tracing::info!("{} is the primary of epoch {}: {}", name(after, to), shard.epoch, shard.cause);
             if old.is_some() {
                 self.failovers += 1;
-                self.unplanned += u64::from(shard.cause != Cause::Planned);
+                self.unplanned += u64::from(shard.cause != FailoverCause::Planned);
                 self.failover =
                     Some(Failover { at_ms: unix_ms(), from, to, cause: shard.cause, took_ms: None });
             }
         }
     }
 
-    /// How long the change of primary that made this node one took, once it serves.
+    /// Records and logs the duration of the failover that promoted this node, once it serves.
     pub(super) fn note_recovery(&mut self, me: NodeId, role: Role) {
         let Some(failover) = &mut self.failover else { return };
         if failover.took_ms.is_none()
@@ -84,11 +84,13 @@ impl Shown {
     }
 }
 
-/// How long the old primary was silent before the change was decided.
-fn silence_ms(cause: Cause) -> u64 {
+/// Returns how long the old primary was silent before the failover was decided, milliseconds.
+fn silence_ms(cause: FailoverCause) -> u64 {
     match cause {
-        Cause::Silent(span) | Cause::Stalled(span) | Cause::Blocked(span) => span.0 / 1000,
-        Cause::First | Cause::Restarted | Cause::Forgotten => 0,
-        Cause::Planned | Cause::AllRestarted | Cause::Unwritable => 0,
+        FailoverCause::Silent(span) | FailoverCause::Stalled(span) | FailoverCause::Blocked(span) => {
+            span.0 / 1000
+        }
+        FailoverCause::First | FailoverCause::Restarted | FailoverCause::Forgotten => 0,
+        FailoverCause::Planned | FailoverCause::AllRestarted | FailoverCause::Unwritable => 0,
     }
 }

@@ -1,16 +1,16 @@
-//! What a snapshot says of the append-only file beside it.
+//! The position of the append-only file, as recorded in a snapshot.
 
 use redoubt_persistence::aof::Mark;
 
 /// The field of a snapshot that says `AppendPosition`.
 pub const FIELD: &str = "redoubt-aof";
 
-/// What a snapshot says of the append-only file at its time.
+/// State of the append-only file at the time of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendPosition {
-    /// It was written, and had got this far at least.
+    /// The file was being written, and had reached at least this position.
     Written(Mark),
-    /// It was not written any more: whatever it had was older.
+    /// The file was no longer being written, so its contents are older.
     Idle(Mark),
 }
 

@@ -1,8 +1,8 @@
 //! Extra facts about a value that its RDB type cannot hold. They stand in an auxiliary field before the value, which other servers
 //! skip.
 
-use super::input::{Input, Result};
-use super::output::Output;
+use super::input::{RdbInput, RdbResult};
+use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use super::write_stream::write_producers;
 use super::{EXPIRIES, FIELD_EXPIRY_MAX, PRODUCERS};
@@ -10,17 +10,17 @@ use crate::error::Error;
 use redoubt_store::{EncodingLimits, Set, Value, ValueRef};
 use std::io;
 
-/// A field that belongs to the value that follows it.
+/// An RDB auxiliary field that belongs to the value after it.
 #[derive(Debug)]
-pub(super) struct Beside {
+pub(super) struct ValueAuxField {
     name: &'static [u8],
     text: Vec<u8>,
 }
 
-impl Beside {
+impl ValueAuxField {
     /// Returns the auxiliary field that has to stand before a value, if it needs one.
-    pub(super) fn of(value: ValueRef<'_>) -> std::result::Result<Option<Beside>, Error> {
-        let mut output = Output::new(Vec::new(), false, false);
+    pub(super) fn of(value: ValueRef<'_>) -> std::result::Result<Option<ValueAuxField>, Error> {
+        let mut output = RdbOutput::new(Vec::new(), false, false);
         let name = match value {
             ValueRef::Stream(stream) => {
                 let Some(known) = stream.producers() else { return Ok(None) };
@@ -36,13 +36,16 @@ impl Beside {
             }
             _ => return Ok(None),
         };
-        Ok(Some(Beside { name, text: output.into_inner()? }))
+        Ok(Some(ValueAuxField { name, text: output.into_inner()? }))
     }
 
     /// A field of a file; its name and text again if it belongs to no value.
-    pub(super) fn read(name: Vec<u8>, text: Vec<u8>) -> std::result::Result<Beside, (Vec<u8>, Vec<u8>)> {
+    pub(super) fn read(
+        name: Vec<u8>,
+        text: Vec<u8>,
+    ) -> std::result::Result<ValueAuxField, (Vec<u8>, Vec<u8>)> {
         match [PRODUCERS, EXPIRIES].into_iter().find(|known| *known == name) {
-            Some(name) => Ok(Beside { name, text }),
+            Some(name) => Ok(ValueAuxField { name, text }),
             None => Err((name, text)),
         }
     }
@@ -51,9 +54,9 @@ impl Beside {
         (self.name, &self.text)
     }
 
-    /// Adds it to the value that it stood before, which ends at `position`.
-    pub(super) fn apply(&self, value: &mut Value, limits: &EncodingLimits, position: u64) -> Result<()> {
-        let mut input = Input::within(&self.text, position);
+    /// Applies the field to the value that followed it, which ends at `position`.
+    pub(super) fn apply(&self, value: &mut Value, limits: &EncodingLimits, position: u64) -> RdbResult<()> {
+        let mut input = RdbInput::within(&self.text, position);
         match value {
             Value::Stream(stream) if self.name == PRODUCERS => {
                 ValueReader { input: &mut input, limits }.producers(stream)
@@ -66,7 +69,7 @@ impl Beside {
     }
 }
 
-fn expiries(set: &mut Set, input: &mut Input<io::Empty>, end: u64) -> Result<()> {
+fn expiries(set: &mut Set, input: &mut RdbInput<io::Empty>, end: u64) -> RdbResult<()> {
     while input.position() < end {
         let member = input.string()?;
         let at = input.millis()?;

@@ -1,13 +1,13 @@
 //! INFO replication, with Redis's fields in Redis's order.
 
-use super::{Replication, ReportedRole, refusals};
+use super::{Replication, ReportedRole, incompatible};
 use crate::Replicated;
 use redoubt_config::Values;
-use redoubt_system::page::Page;
+use redoubt_system::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Prints the section.
-pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &mut Page) {
+pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &mut InfoPage) {
     let replication = &shared.replication;
     page.field("role", if *role == ReportedRole::Primary { "master" } else { "slave" });
     if let Some(link) = &*replication.link.lock() {
@@ -29,8 +29,8 @@ pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &m
     page.field("repl_backlog_histlen", range.map_or(0, |(first, end)| end - first));
 }
 
-/// What a replica prints, for one that has no link.
-fn print_lonely(host: &str, port: u16, shared: &Replicated, values: &Values, page: &mut Page) {
+/// Prints the replica fields of INFO for a replica that has no link.
+fn print_lonely(host: &str, port: u16, shared: &Replicated, values: &Values, page: &mut InfoPage) {
     page.field("master_host", host);
     page.field("master_port", port);
     page.field("master_link_status", "down");
@@ -45,7 +45,7 @@ fn print_lonely(host: &str, port: u16, shared: &Replicated, values: &Values, pag
 }
 
 impl Replication {
-    fn print_replicas(&self, values: &Values, page: &mut Page) {
+    fn print_replicas(&self, values: &Values, page: &mut InfoPage) {
         let feeds = self.feeds();
         page.field("connected_slaves", feeds.len());
         if values.replication.min_replicas_to_write != 0 && values.replication.min_replicas_max_lag != 0 {
@@ -65,7 +65,10 @@ impl Replication {
             page.field(&format!("slave{number}"), line);
         }
         for (number, name) in self.refusals.names().iter().enumerate() {
-            page.field(&format!("refused_snapshot{number}"), format_args!("{name}: {}", refusals::REASON));
+            page.field(
+                &format!("refused_snapshot{number}"),
+                format_args!("{name}: {}", incompatible::REASON),
+            );
         }
     }
 

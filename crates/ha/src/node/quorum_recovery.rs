@@ -1,21 +1,21 @@
-//! A majority of the voters is gone for good, and whoever runs the deployment says so. The nodes that are left go on: the one
-//! that was asked begins the deployment anew, with all facts that it knows, and the others join it with their data. The
-//! deployment has another name from then on, so that nobody who comes back after all is taken for one of it.
+//! Recovery after the operator declares a majority of the voters permanently lost. The node that was asked founds the
+//! deployment anew from its topology, and the other survivors join with their data. The deployment gets a new id, so
+//! that a returning node is not taken for a member.
 
-use super::{Effect, Node};
-use crate::message::Message;
+use super::{HaNode, NodeEffect};
+use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::time::Time;
 
-/// The deployment is about to begin anew.
+/// A pending restart of the deployment under a new id, after a permanent loss of quorum.
 #[derive(Debug)]
-pub(super) struct Refounding {
+pub(super) struct QuorumRecovery {
     cluster: u128,
     left: Survivors,
     since: Time,
 }
 
-impl Node {
+impl HaNode {
     /// The nodes that were heard a moment ago, this one included.
     #[must_use]
     pub fn survivors(&self, now: Time) -> Survivors {
@@ -31,23 +31,23 @@ impl Node {
             return Err("a majority of the nodes can be reached");
         }
         if self.refounding.is_none() {
-            self.refounding = Some(Refounding { cluster, left: self.survivors(now), since: now });
+            self.refounding = Some(QuorumRecovery { cluster, left: self.survivors(now), since: now });
         }
         Ok(())
     }
 
-    /// The others are told until they are heard no more: they have gone ahead.
-    pub(super) fn pursue_refounding(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let Some(Refounding { cluster, left, since }) = &self.refounding else { return };
+    /// Keeps notifying the other survivors until they fall silent, which means that they have left for the new group.
+    pub(super) fn pursue_refounding(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let Some(QuorumRecovery { cluster, left, since }) = &self.refounding else { return };
         let there = self.survivors(now);
         let others: Vec<_> =
             left.keys().copied().filter(|node| *node != self.me().node && there.contains_key(node)).collect();
         if others.is_empty() || now.since(*since) > self.timing.handover {
-            effects.push(Effect::Refound(*cluster, left.clone()));
+            effects.push(NodeEffect::Refound(*cluster, left.clone()));
             self.refounding = None;
         } else {
             let address = self.agent().announcement().peers.clone();
-            effects.push(Effect::Tell(others, Message::Refounded(*cluster, address)));
+            effects.push(NodeEffect::Tell(others, ControlMessage::Refounded(*cluster, address)));
         }
     }
 }

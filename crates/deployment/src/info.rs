@@ -4,12 +4,12 @@ use super::Shared;
 use super::ha::{Role, View};
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
-use redoubt_ha::draining::Draining;
-use redoubt_system::page::Page;
+use redoubt_ha::draining::DrainPlan;
+use redoubt_system::page::InfoPage;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Prints the section; nothing where failover is switched off.
-pub fn print(shared: &Shared, page: &mut Page) {
+pub fn print(shared: &Shared, page: &mut InfoPage) {
     let Some(ha) = &shared.ha else { return page.field("ha_enabled", 0) };
     let view = ha.view();
     page.field("ha_enabled", 1);
@@ -55,7 +55,7 @@ pub fn print(shared: &Shared, page: &mut Page) {
     }
     print_forwarding(shared, page);
     page.field("ha_slots_leaving", shared.jobs.leaving());
-    let draining = Draining::new(&view.topology, shared.values().ha.cluster.copies());
+    let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
     print_members(&view, page);
 }
@@ -82,7 +82,7 @@ fn raft_role(view: &View) -> &'static str {
 }
 
 /// Prints a line for each node. `role` and `in_sync` are about this node's shard; what begins with `shard` is about the node's own.
-fn print_members(view: &View, page: &mut Page) {
+fn print_members(view: &View, page: &mut InfoPage) {
     let (now, shard) = (redoubt_consensus::now(), view.shard());
     page.field("ha_members", view.topology.members.len());
     for (number, (&node, member)) in view.topology.members.iter().enumerate() {
@@ -115,7 +115,7 @@ fn print_members(view: &View, page: &mut Page) {
 }
 
 /// Prints the counts into INFO ha.
-fn print_forwarding(shared: &Shared, page: &mut Page) {
+fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
     let figures = &shared.forward;
     page.field("ha_relayed_clients", figures.relayed.load(Relaxed));
     page.field("ha_relayed_clients_total", figures.total.load(Relaxed));

@@ -1,16 +1,16 @@
-//! How nodes find each other: by the addresses of `ha-peers`, before and after there is a deployment (rule 8).
+//! Peer discovery through the addresses in `ha-peers`, before and after a deployment exists (rule 8).
 
-use super::{Effect, Node, Sender};
-use crate::bootstrap::{Attempt, Bootstrap, Decision, Hello};
+use super::{HaNode, MessageSender, NodeEffect};
+use crate::bootstrap::{Bootstrap, BootstrapAttempt, BootstrapDecision, Hello};
 use crate::ids::{NodeId, Process};
-use crate::message::Message;
-use crate::rules::Rules;
-use crate::time::{Span, Time};
+use crate::message::ControlMessage;
+use crate::rules::SafetyRules;
+use crate::time::{Time, TimeSpan};
 use std::collections::BTreeMap;
 
 /// Nodes look for each other once in so many ticks.
 const ROUND: u64 = 16;
-/// The same, for who belongs to no deployment yet.
+/// Ticks between discovery rounds while the node belongs to no deployment.
 const ROUND_ALONE: u64 = 4;
 
 /// Hellos of a process before this version were counted by a clock; these come after all of them.
@@ -18,32 +18,32 @@ const AFTER_CLOCKS: u64 = 1 << 52;
 /// More hellos than a process says before the number of its life is that of the next: lives are counted in milliseconds.
 const LIFE: u32 = 20;
 
-/// How a node finds the others and lets itself be found.
+/// A node's peer discovery state: known addresses, received hellos and the bootstrap.
 #[derive(Debug)]
-pub(super) struct Meeting {
+pub(super) struct Discovery {
     /// While this node belongs to no deployment.
     bootstrap: Option<Bootstrap>,
-    /// Where this node listens.
+    /// This node's listening address.
     own: String,
-    /// Who said hello from an address, and when.
+    /// Time and sender of the last hello from each address.
     hellos: BTreeMap<String, (Time, NodeId)>,
-    /// Where peers listen, as names say now.
+    /// The addresses that the peers' names currently resolve to.
     pub(super) addresses: Vec<String>,
     ticks: u64,
     said: u64,
-    told: Option<Decision>,
+    told: Option<BootstrapDecision>,
 }
 
-impl Meeting {
+impl Discovery {
     pub(super) fn new(
         me: NodeId,
         own: String,
         expect: usize,
-        (tries, promised): (u64, Option<Attempt>),
+        (tries, promised): (u64, Option<BootstrapAttempt>),
         initialised: bool,
-        rules: Rules,
-    ) -> Meeting {
-        Meeting {
+        rules: SafetyRules,
+    ) -> Discovery {
+        Discovery {
             bootstrap: (!initialised).then(|| Bootstrap::new(me, expect, tries, promised, rules)),
             own,
             hellos: BTreeMap::new(),
@@ -68,7 +68,7 @@ impl Meeting {
         self.addresses.iter().filter(|address| **address != self.own).cloned().collect()
     }
 
-    fn silence(&mut self, now: Time, reachable: Span) {
+    fn silence(&mut self, now: Time, reachable: TimeSpan) {
         let Some(bootstrap) = &mut self.bootstrap else { return };
         for &(at, node) in self.hellos.values() {
             if now.since(at) > reachable {
@@ -77,7 +77,7 @@ impl Meeting {
         }
     }
 
-    fn heard(&mut self, now: Time, from: &Sender, hello: Hello) {
+    fn heard(&mut self, now: Time, from: &MessageSender, hello: Hello) {
         let former = self.hellos.insert(from.address.clone(), (now, hello.node));
         let Some(bootstrap) = &mut self.bootstrap else { return };
         if let Some((_, node)) = former.filter(|(_, node)| *node != hello.node) {
@@ -86,7 +86,7 @@ impl Meeting {
         bootstrap.heard(hello);
     }
 
-    /// Where these nodes are; nothing unless all are known.
+    /// Returns the addresses of these nodes; `None` unless all are known.
     fn places(
         &self,
         me: NodeId,
@@ -101,9 +101,9 @@ impl Meeting {
     }
 }
 
-impl Node {
-    /// Says hello while that is of use.
-    pub(super) fn meet(&mut self, now: Time, effects: &mut Vec<Effect>) {
+impl HaNode {
+    /// Sends hellos while discovery is needed.
+    pub(super) fn meet(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let has_begun = self.meeting.is_alone() && self.around.initialised;
         if has_begun {
             self.meeting.bootstrap = None;
@@ -132,38 +132,44 @@ impl Node {
         self.topology.members.keys().any(|node| *node != me && is_silent(node))
     }
 
-    fn bootstrap(&mut self, now: Time, effects: &mut Vec<Effect>) {
+    fn bootstrap(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         self.meeting.silence(now, self.timing.node_timeout.times(2));
         let Some(bootstrap) = &mut self.meeting.bootstrap else { return };
         let decision = bootstrap.decide();
         if self.meeting.told.as_ref() != Some(&decision) {
             self.meeting.told = Some(decision.clone());
-            effects.push(Effect::Meeting(decision.clone()));
+            effects.push(NodeEffect::Meeting(decision.clone()));
         }
         match decision {
-            Decision::Wait(_) => {}
-            Decision::Initialise(voters) => {
-                effects.extend(self.meeting.places(self.me().node, voters).map(Effect::Initialise));
+            BootstrapDecision::Wait(_) => {}
+            BootstrapDecision::Initialise(voters) => {
+                effects.extend(self.meeting.places(self.me().node, voters).map(NodeEffect::Initialise));
             }
-            Decision::Join(_) => self.ask_to_join(effects),
+            BootstrapDecision::Join(_) => self.ask_to_join(effects),
         }
         self.say_hello(self.meeting.others(), effects);
     }
 
-    fn say_hello(&mut self, to: Vec<String>, effects: &mut Vec<Effect>) {
+    fn say_hello(&mut self, to: Vec<String>, effects: &mut Vec<NodeEffect>) {
         let me = self.me();
         let seq = self.meeting.next_seq(me);
         effects.push(match &self.meeting.bootstrap {
-            Some(bootstrap) => Effect::Hello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
+            Some(bootstrap) => NodeEffect::Hello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
             None => {
                 let hello = Hello { node: me.node, seq, initialised: true, attempt: None, promised: None };
-                Effect::Hello(to, hello, None)
+                NodeEffect::Hello(to, hello, None)
             }
         });
     }
 
-    /// Somebody says hello. Who belongs to a deployment says so in return.
-    pub(super) fn on_hello(&mut self, now: Time, from: &Sender, hello: Hello, effects: &mut Vec<Effect>) {
+    /// Handles a hello. A member of a deployment replies that it is one.
+    pub(super) fn on_hello(
+        &mut self,
+        now: Time,
+        from: &MessageSender,
+        hello: Hello,
+        effects: &mut Vec<NodeEffect>,
+    ) {
         if hello.node != from.node {
             return;
         }
@@ -173,44 +179,44 @@ impl Node {
         }
     }
 
-    /// Members are asked, too: they tell the leader where this node is now.
-    fn ask_to_join(&self, effects: &mut Vec<Effect>) {
-        let join = || Message::Join(self.me(), self.meeting.own.clone());
+    /// Sends join requests, also to members, which tell the leader this node's current address.
+    fn ask_to_join(&self, effects: &mut Vec<NodeEffect>) {
+        let join = || ControlMessage::Join(self.me(), self.meeting.own.clone());
         effects.extend(self.tell_members(join()));
-        effects.extend(self.meeting.others().into_iter().map(|address| Effect::TellAt(address, join())));
+        effects.extend(self.meeting.others().into_iter().map(|address| NodeEffect::TellAt(address, join())));
     }
 
-    fn tell_members(&self, message: Message) -> Option<Effect> {
+    fn tell_members(&self, message: ControlMessage) -> Option<NodeEffect> {
         let others = self.topology.members.keys().copied().filter(|node| *node != self.me().node);
         let others: Vec<NodeId> = others.collect();
-        (!others.is_empty()).then_some(Effect::Tell(others, message))
+        (!others.is_empty()).then_some(NodeEffect::Tell(others, message))
     }
 
-    /// A node asks to be let in, or somebody passes that on.
+    /// Handles a join request, direct or forwarded.
     pub(super) fn on_join(
         &mut self,
         from: NodeId,
         process: Process,
         address: String,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<NodeEffect>,
     ) {
         if process.node == self.me().node || self.meeting.is_alone() {
             return;
         }
         if self.topology.forgotten.contains(&process.node) {
-            let message = self.around.cluster.map(|cluster| Message::Forgotten(process.node, cluster));
-            effects.extend(message.map(|message| Effect::TellAt(address, message)));
+            let message = self.around.cluster.map(|cluster| ControlMessage::Forgotten(process.node, cluster));
+            effects.extend(message.map(|message| NodeEffect::TellAt(address, message)));
             return;
         }
         // It may be a member that has moved.
-        effects.push(Effect::Learn(process, address.clone()));
+        effects.push(NodeEffect::Learn(process, address.clone()));
         if self.standing.leads {
             return self.changes.let_in(process, address);
         }
         // What came from somebody else goes no further, or it might go in a circle.
-        let message = Some(Message::Join(process, address)).filter(|_| from == process.node);
+        let message = Some(ControlMessage::Join(process, address)).filter(|_| from == process.node);
         match self.standing.leader.filter(|_| !self.is_lonely()) {
-            Some(leader) => effects.extend(message.map(|message| Node::tell(leader, message))),
+            Some(leader) => effects.extend(message.map(|message| HaNode::tell(leader, message))),
             // Voters that find each other choose one.
             None => effects.extend(message.and_then(|message| self.tell_members(message))),
         }

@@ -1,16 +1,16 @@
-//! Numbers that are yet to be joined.
+//! The buffer of values that a t-digest has yet to merge.
 
 use super::Centroid;
 
-/// Gathered centroids in the order in which they came. Nearly all are single numbers, which take no place for their weight.
+/// Unmerged centroids in order of arrival. Nearly all are single values, whose weight is not stored.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct UnmergedCentroids {
     means: Vec<f64>,
     /// Weights of the first centroids. All behind them are single numbers.
     weights: Vec<f64>,
 }
 
-impl Gathered {
+impl UnmergedCentroids {
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.means.len()

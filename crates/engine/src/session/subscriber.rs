@@ -5,9 +5,9 @@ use crate::pubsub::{ChannelKind, Hub, Subscriptions};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// What a client listens to, and what follows from that.
+/// A client's subscriptions and MONITOR state, and the restrictions that follow.
 #[derive(Default)]
-pub(super) struct Listening {
+pub(super) struct SubscriberState {
     subscriptions: Option<Subscriptions>,
     /// Others may send to it at any time: subscriptions or MONITOR.
     listens: bool,
@@ -15,14 +15,14 @@ pub(super) struct Listening {
     restricted: bool,
 }
 
-impl Listening {
-    /// Whether others may send to it at any time.
+impl SubscriberState {
+    /// True if messages may be pushed to the client at any time.
     #[inline]
     pub(super) fn listens(&self) -> bool {
         self.listens
     }
 
-    /// Whether not every command may run.
+    /// True if the client may run only some commands.
     #[inline]
     pub(super) fn is_restricted(&self) -> bool {
         self.restricted
@@ -33,7 +33,7 @@ impl Listening {
         self.restricted = true;
     }
 
-    /// Whether it has subscriptions.
+    /// True if the client has subscriptions.
     pub(super) fn is_subscribed(&self) -> bool {
         self.subscriptions.is_some()
     }
@@ -48,7 +48,7 @@ impl Listening {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(kind))
     }
 
-    /// Names it listens to.
+    /// Returns the subscribed channels or patterns of one kind.
     pub(super) fn names(&self, kind: ChannelKind) -> Vec<Bytes> {
         self.subscriptions.as_ref().map_or_else(Vec::new, |subscriptions| subscriptions.all(kind))
     }

@@ -1,8 +1,8 @@
 //! The heartbeats of the group's leader, and openraft's own timer. That timer ticks five times as often as heartbeats are sent, and each
 //! tick costs more than a heartbeat: it runs only while this node may have to stand for election.
 
-use super::promise::Promise;
-use super::storage::Machine;
+use super::promise::VotePromise;
+use super::storage::StateMachine;
 use super::types::Types;
 use openraft::Raft;
 use redoubt_ha::Timing;
@@ -12,26 +12,33 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, Sleep};
 
-/// Gives openraft its time.
-pub(super) struct Pulse {
-    raft: Raft<Types, Machine>,
-    promise: Arc<Promise>,
+/// Triggers the leader's heartbeats and switches openraft's timer on and off.
+pub(super) struct RaftTicker {
+    raft: Raft<Types, StateMachine>,
+    promise: Arc<VotePromise>,
     heartbeat: Duration,
     idle_heartbeat: Duration,
     is_idle: Arc<AtomicBool>,
     timer: AlignedTimer,
 }
 
-impl Pulse {
+impl RaftTicker {
     pub(super) fn new(
-        raft: Raft<Types, Machine>,
-        promise: Arc<Promise>,
+        raft: Raft<Types, StateMachine>,
+        promise: Arc<VotePromise>,
         timing: &Timing,
         is_idle: Arc<AtomicBool>,
-    ) -> Pulse {
+    ) -> RaftTicker {
         let [heartbeat, idle_heartbeat] =
             [timing.heartbeat, timing.idle_heartbeat()].map(|span| Duration::from_micros(span.0));
-        Pulse { raft, promise, heartbeat, idle_heartbeat, is_idle, timer: AlignedTimer::new(idle_heartbeat) }
+        RaftTicker {
+            raft,
+            promise,
+            heartbeat,
+            idle_heartbeat,
+            is_idle,
+            timer: AlignedTimer::new(idle_heartbeat),
+        }
     }
 
     /// Waits until the next heartbeat is due.
@@ -51,8 +58,8 @@ impl Pulse {
     }
 }
 
-/// The next moment that all nodes take for the beginning of a period, as far as their clocks agree: what they say to each other arrives
-/// together then, and wakes each once.
+/// Returns the start of the next period, aligned across nodes as far as their clocks agree, so that their messages
+/// arrive together and wake each node once.
 #[must_use]
 pub fn next_beat(period: Duration) -> tokio::time::Instant {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

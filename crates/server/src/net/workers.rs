@@ -1,9 +1,9 @@
-//! How connections come in: each is counted, and goes to the worker that has the fewest.
+//! Counts new connections and hands each to the worker that has the fewest.
 
 use redoubt_clock::unix_ms;
 use redoubt_deployment::Shared;
 use redoubt_engine::client::{Client, flag};
-use redoubt_system::socket::Accepted;
+use redoubt_system::socket::UnregisteredSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc::UnboundedSender;
@@ -12,39 +12,39 @@ use tokio::sync::mpsc::UnboundedSender;
 const SURPLUS_MAX: usize = 32;
 
 /// A connection on its way to a worker.
-pub(crate) struct Arrival {
-    pub(crate) socket: Accepted,
+pub(crate) struct NewConnection {
+    pub(crate) socket: UnregisteredSocket,
     pub(crate) client: Arc<Client>,
 }
 
-/// The way to one worker.
+/// Handle for giving connections to one worker thread.
 #[derive(Clone)]
-pub(crate) struct Door {
-    pub(crate) arrivals: UnboundedSender<Arrival>,
+pub(crate) struct WorkerHandle {
+    pub(crate) arrivals: UnboundedSender<NewConnection>,
     /// Connections that the worker serves.
     pub(crate) load: Arc<AtomicUsize>,
 }
 
-/// The way to all workers.
+/// Hands new connections to worker threads.
 #[derive(Clone)]
-pub(crate) struct Entrance {
+pub(crate) struct Workers {
     shared: Arc<Shared>,
-    doors: Arc<[Door]>,
+    doors: Arc<[WorkerHandle]>,
 }
 
-/// Where a connection comes from, for CLIENT LIST.
-pub(crate) struct Origin {
+/// Addresses, descriptor and flags of a new connection, for CLIENT LIST.
+pub(crate) struct ConnectionOrigin {
     pub(crate) addr: String,
     pub(crate) laddr: String,
     /// Its file descriptor; -1 if it has none.
     pub(crate) fd: i32,
-    /// What it is: `flag`.
+    /// Initial client flags; see `flag`.
     pub(crate) flags: u32,
 }
 
-impl Entrance {
-    pub(crate) fn new(shared: Arc<Shared>, doors: impl IntoIterator<Item = Door>) -> Entrance {
-        Entrance { shared, doors: doors.into_iter().collect() }
+impl Workers {
+    pub(crate) fn new(shared: Arc<Shared>, doors: impl IntoIterator<Item = WorkerHandle>) -> Workers {
+        Workers { shared, doors: doors.into_iter().collect() }
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
@@ -52,8 +52,12 @@ impl Entrance {
     }
 
     /// Has a worker serve the connection. Gives it back if there are too many.
-    pub(crate) fn admit(&self, socket: Accepted, origin: Origin) -> Result<(), Accepted> {
-        let (shared, Origin { addr, laddr, fd, flags }) = (&self.shared, origin);
+    pub(crate) fn admit(
+        &self,
+        socket: UnregisteredSocket,
+        origin: ConnectionOrigin,
+    ) -> Result<(), UnregisteredSocket> {
+        let (shared, ConnectionOrigin { addr, laddr, fd, flags }) = (&self.shared, origin);
         let has_room = shared.ha.is_none() || redoubt_system::process::is_for_clients(fd);
         let (count, most) = (shared.connected.fetch_add(1, Relaxed), shared.values().maxclients);
         let is_full = count >= most || !has_room;
@@ -71,7 +75,7 @@ impl Entrance {
         let door = self.doors.iter().min_by_key(|door| door.load.load(Relaxed)).expect("there is a worker");
         door.load.fetch_add(1, Relaxed);
         // A worker that is gone means that the server stops: the connection is dropped with it.
-        let _ = door.arrivals.send(Arrival { socket, client });
+        let _ = door.arrivals.send(NewConnection { socket, client });
         Ok(())
     }
 }

@@ -1,15 +1,15 @@
-//! What was asked to move, and how far it is.
+//! Requested slot migrations and their progress.
 
-use super::group::{Group, Way};
-use super::imports::Imports;
-use super::link::Link;
-use super::queue::SlotQueue;
-use super::task::{Direction, Move, Plan, State, new_name};
+use super::group::{GroupMigration, MigrationRoute};
+use super::imports::SlotImports;
+use super::link::MigrationLink;
+use super::queue::SlotMoveQueue;
+use super::task::{MigrationDirection, MigrationPlan, MigrationState, MigrationTask, new_name};
 use crate::Shared;
 use crate::ha::{Ha, View};
 use crate::sentinel::run_id;
 use parking_lot::Mutex;
-use redoubt_engine::slots::SlotRange;
+use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::NodeId;
 use redoubt_resp::Reply;
 use std::collections::VecDeque;
@@ -22,26 +22,26 @@ const GROUP: u16 = 64;
 /// Ended moves that are remembered.
 const REMEMBERED: usize = 1000;
 
-/// All moves from this node and to it, the newest first.
+/// All slot migrations from and to this node, the newest first.
 #[derive(Default)]
-pub struct Jobs {
-    moves: Mutex<VecDeque<Arc<Move>>>,
+pub struct Migrations {
+    moves: Mutex<VecDeque<Arc<MigrationTask>>>,
     /// Held by the one that is running.
     turn: Mutex<()>,
-    queue: SlotQueue,
-    imports: Imports,
+    queue: SlotMoveQueue,
+    imports: SlotImports,
 }
 
-impl Jobs {
-    pub fn imports(&self) -> &Imports {
+impl Migrations {
+    pub fn imports(&self) -> &SlotImports {
         &self.imports
     }
 
-    pub fn queue(&self) -> &SlotQueue {
+    pub fn queue(&self) -> &SlotMoveQueue {
         &self.queue
     }
 
-    fn remember(&self, one: Move) -> Arc<Move> {
+    fn remember(&self, one: MigrationTask) -> Arc<MigrationTask> {
         let (one, mut all) = (Arc::new(one), self.moves.lock());
         all.push_front(Arc::clone(&one));
         while all.len() > REMEMBERED && all.back().is_some_and(|oldest| oldest.is_over()) {
@@ -50,12 +50,12 @@ impl Jobs {
         one
     }
 
-    /// Begins to move slots, one plan after the other, on another thread. What is gentle rests half of the time. `name`: what the other node
-    /// calls it.
+    /// Starts migrating slots on another thread, one plan at a time. With `is_gentle` it pauses half of the time.
+    /// `name`: the migration's name on the other node.
     pub fn start(
         &self,
         shared: &Arc<Shared>,
-        plans: Vec<Plan>,
+        plans: Vec<MigrationPlan>,
         name: Option<String>,
         is_gentle: bool,
     ) -> io::Result<()> {
@@ -63,9 +63,9 @@ impl Jobs {
         let source = ha.view().me.node;
         let begin = |plan| {
             let name = name.clone().unwrap_or_else(new_name);
-            self.remember(Move::new(name, Direction::Export, plan, source))
+            self.remember(MigrationTask::new(name, MigrationDirection::Export, plan, source))
         };
-        let moves: Vec<Arc<Move>> = plans.into_iter().map(begin).collect();
+        let moves: Vec<Arc<MigrationTask>> = plans.into_iter().map(begin).collect();
         let shared = Arc::clone(shared);
         let work = move || moves.iter().for_each(|one| drop(run(&shared, one, is_gentle)));
         std::thread::Builder::new().name("slots".into()).spawn(work).map(drop)
@@ -75,9 +75,14 @@ impl Jobs {
     ///
     /// # Errors
     /// Why they have not, or not all of them.
-    pub(super) fn run(&self, shared: &Arc<Shared>, plan: Plan) -> Result<(), String> {
+    pub(super) fn run(&self, shared: &Arc<Shared>, plan: MigrationPlan) -> Result<(), String> {
         let Some(ha) = &shared.ha else { return Ok(()) };
-        let one = self.remember(Move::new(new_name(), Direction::Export, plan, ha.view().me.node));
+        let one = self.remember(MigrationTask::new(
+            new_name(),
+            MigrationDirection::Export,
+            plan,
+            ha.view().me.node,
+        ));
         run(shared, &one, false)
     }
 
@@ -85,14 +90,14 @@ impl Jobs {
     ///
     /// # Errors
     /// When there is no thread for it.
-    pub fn fetch(&self, shared: &Arc<Shared>, slots: Vec<SlotRange>, source: NodeId) -> io::Result<String> {
+    pub fn fetch(&self, shared: &Arc<Shared>, slots: Vec<SlotBounds>, source: NodeId) -> io::Result<String> {
         let Some(ha) = &shared.ha else { return Ok(String::new()) };
         let plan = (slots, ha.view().me.node);
-        let one = self.remember(Move::new(new_name(), Direction::Import, plan, source));
+        let one = self.remember(MigrationTask::new(new_name(), MigrationDirection::Import, plan, source));
         let (shared, name) = (Arc::clone(shared), one.name().to_owned());
         let work = move || {
             if let Err(why) = ask(&shared, &one) {
-                one.fail(State::Failed, &why);
+                one.fail(MigrationState::Failed, &why);
             }
         };
         std::thread::Builder::new().name("slots".into()).spawn(work).map(|_| name)
@@ -102,45 +107,51 @@ impl Jobs {
     ///
     /// # Errors
     /// If it was cancelled here.
-    pub fn arriving(&self, name: &str, plan: Plan, source: NodeId) -> Result<Arc<Move>, &'static str> {
+    pub fn arriving(
+        &self,
+        name: &str,
+        plan: MigrationPlan,
+        source: NodeId,
+    ) -> Result<Arc<MigrationTask>, &'static str> {
         let known = self.moves.lock().iter().find(|one| one.is_called(name)).cloned();
-        let one =
-            known.unwrap_or_else(|| self.remember(Move::new(name.into(), Direction::Import, plan, source)));
+        let one = known.unwrap_or_else(|| {
+            self.remember(MigrationTask::new(name.into(), MigrationDirection::Import, plan, source))
+        });
         if one.is_cancelled() {
             return Err("the move was cancelled at its target");
         }
         if !one.has_begun() {
-            one.enter(State::Moving, String::new());
+            one.enter(MigrationState::Moving, String::new());
         }
         Ok(one)
     }
 
     /// Moves that are not over.
-    fn running(&self) -> Vec<Arc<Move>> {
+    fn running(&self) -> Vec<Arc<MigrationTask>> {
         self.moves.lock().iter().filter(|one| !one.is_over()).cloned().collect()
     }
 
-    fn leaving_moves(&self) -> impl Iterator<Item = Arc<Move>> {
-        self.running().into_iter().filter(|one| one.direction == Direction::Export)
+    fn leaving_moves(&self) -> impl Iterator<Item = Arc<MigrationTask>> {
+        self.running().into_iter().filter(|one| one.direction == MigrationDirection::Export)
     }
 
-    /// How many slots are yet to move from here.
+    /// Returns the number of slots still to be migrated from this node.
     pub(crate) fn leaving(&self) -> u64 {
         self.leaving_moves().map(|one| one.left()).sum()
     }
 
-    /// Whether slots are moving from here, or are about to.
+    /// True if slots are migrating from this node, or are about to.
     pub(crate) fn are_busy(&self) -> bool {
         self.leaving() > 0
     }
 
     /// Ends the move of this name, or all, that are not over. Returns how many.
     pub fn cancel(&self, name: Option<&str>) -> usize {
-        let is_meant = |one: &Arc<Move>| name.is_none_or(|name| one.is_called(name));
-        let moves: Vec<Arc<Move>> = self.running().into_iter().filter(is_meant).collect();
+        let is_meant = |one: &Arc<MigrationTask>| name.is_none_or(|name| one.is_called(name));
+        let moves: Vec<Arc<MigrationTask>> = self.running().into_iter().filter(is_meant).collect();
         for one in &moves {
             one.cancel();
-            if one.direction == Direction::Import {
+            if one.direction == MigrationDirection::Import {
                 self.imports.refuse(one);
             }
         }
@@ -164,7 +175,7 @@ impl Jobs {
 }
 
 /// Asks the primary that has the slots for them.
-fn ask(shared: &Arc<Shared>, one: &Move) -> Result<(), String> {
+fn ask(shared: &Arc<Shared>, one: &MigrationTask) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Ok(()) };
     let endpoint = ha.view().endpoint(one.source).ok_or("the slots' owner has no address")?;
     let numbers = one.slots.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]);
@@ -172,43 +183,43 @@ fn ask(shared: &Arc<Shared>, one: &Move) -> Result<(), String> {
     let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
     words.extend(numbers.iter().map(String::as_bytes));
     words.extend([b"NODE", target.as_bytes(), b"NAME", one.name().as_bytes()]);
-    let asked = Link::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
+    let asked = MigrationLink::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
     asked.map_err(|error| format!("{}:{}: {error}", endpoint.host, endpoint.port))
 }
 
-fn run(shared: &Arc<Shared>, one: &Move, is_gentle: bool) -> Result<(), String> {
+fn run(shared: &Arc<Shared>, one: &MigrationTask, is_gentle: bool) -> Result<(), String> {
     let _turn = shared.jobs.turn.lock();
-    one.enter(State::Moving, String::new());
+    one.enter(MigrationState::Moving, String::new());
     let outcome = match &shared.ha {
         Some(ha) => move_all(shared, ha, one, is_gentle),
         None => Ok(()),
     };
     match &outcome {
-        Ok(()) => one.enter(State::Success, String::new()),
-        Err(_) if one.is_cancelled() => one.enter(State::Cancelled, String::new()),
+        Ok(()) => one.enter(MigrationState::Success, String::new()),
+        Err(_) if one.is_cancelled() => one.enter(MigrationState::Cancelled, String::new()),
         Err(why) => {
             tracing::warn!("slots did not move: {why}");
-            one.enter(State::Failed, why.clone());
+            one.enter(MigrationState::Failed, why.clone());
         }
     }
     outcome
 }
 
 /// The shards of two primaries, as they are now.
-fn way(view: &View, one: &Move) -> Result<Way, String> {
+fn way(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
     let led = |node: NodeId| {
         let found = view.topology.shard_of(node).filter(|(_, shard)| shard.primary.node == node);
         found.map(|(id, shard)| (id, shard.epoch))
     };
     let from = led(one.source).ok_or("this node is not the primary any more")?;
-    Ok(Way { from, to: led(one.target).ok_or("the other node is not the primary any more")? })
+    Ok(MigrationRoute { from, to: led(one.target).ok_or("the other node is not the primary any more")? })
 }
 
-fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &Move, is_gentle: bool) -> Result<(), String> {
+fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &MigrationTask, is_gentle: bool) -> Result<(), String> {
     let view = ha.view();
     let way = way(&view, one)?;
     let endpoint = view.endpoint(one.target).ok_or("the other node has no address")?;
-    let mut link = Link::connect(shared, &endpoint).map_err(|error| error.to_string())?;
+    let mut link = MigrationLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
     for &(first, last) in &one.slots {
         let mut slot = first;
         while slot <= last {
@@ -222,7 +233,7 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &Move, is_gentle: bool) -> Resul
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(way.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            Group { shared, ha, task: one, way, slots: (slot, end) }.run(&mut link)?;
+            GroupMigration { shared, ha, task: one, way, slots: (slot, end) }.run(&mut link)?;
             slot = end + 1;
             one.has_moved(u64::from(slot - begin));
             if is_gentle {

@@ -1,4 +1,4 @@
-//! What hangs on keys beside their values: WATCH marks and parked clients. One per partition, under its lock.
+//! WATCH marks and blocked clients of keys. One table per partition, under its lock.
 
 use hashbrown::HashMap;
 use std::any::Any;
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Release};
 
-/// A client parked on a key; the server knows its concrete type.
+/// A client blocked on a key; the server knows its concrete type.
 pub trait Waiter: Any + Send + Sync {}
 
-/// A key that parked clients wait for, and that changed.
+/// A changed key that blocked clients wait for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signal {
     /// Database.
@@ -23,25 +23,25 @@ pub struct Signal {
 /// Set when a WATCHed key changes.
 pub type WatchMark = Arc<AtomicBool>;
 
-type Name = (u16, Box<[u8]>);
-type Map<V> = HashMap<Name, V, foldhash::fast::RandomState>;
+type DbKey = (u16, Box<[u8]>);
+type DbKeyMap<V> = HashMap<DbKey, V, foldhash::fast::RandomState>;
 
 /// WATCH marks and parked clients of the keys of one partition.
 #[derive(Default)]
-pub(crate) struct Side {
-    watchers: Map<Vec<WatchMark>>,
+pub(crate) struct KeyWatchers {
+    watchers: DbKeyMap<Vec<WatchMark>>,
     /// Parked clients in order of arrival.
-    waiters: Map<BTreeMap<u64, Arc<dyn Waiter>>>,
+    waiters: DbKeyMap<BTreeMap<u64, Arc<dyn Waiter>>>,
     /// Log offset of the newest write to this partition.
     pub(crate) log_offset: u64,
 }
 
-fn name(db: usize, key: &[u8]) -> Name {
+fn name(db: usize, key: &[u8]) -> DbKey {
     (db as u16, key.into())
 }
 
-impl Side {
-    /// Whether any key is WATCHed.
+impl KeyWatchers {
+    /// True if any key is WATCHed.
     #[inline]
     pub(crate) fn is_watched(&self) -> bool {
         !self.watchers.is_empty()

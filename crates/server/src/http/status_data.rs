@@ -1,13 +1,13 @@
-//! What the server says of itself, asked as a client asks.
+//! Collects the server's status by running commands as a client.
 
 use crate::embed::{CallError, LocalClient, Value};
-use crate::net::entrance::Entrance;
+use crate::net::workers::Workers;
 use std::collections::BTreeMap;
 
 /// Calls of SLOWLOG that are shown.
 const SLOW: &str = "12";
 
-/// A call that took long.
+/// A slow log entry, as the status page shows it.
 #[derive(Default)]
 pub(super) struct SlowCall {
     pub(super) id: i64,
@@ -18,9 +18,9 @@ pub(super) struct SlowCall {
     pub(super) client: String,
 }
 
-/// Everything that metrics and the page are made of.
+/// The data from which metrics and the status page are rendered.
 #[derive(Default)]
-pub(super) struct Facts {
+pub(super) struct StatusData {
     /// The name of this machine.
     pub(super) host: String,
     /// The sections of INFO, with their fields in order.
@@ -33,14 +33,17 @@ pub(super) struct Facts {
     pub(super) slots: BTreeMap<String, String>,
 }
 
-impl Facts {
-    pub(super) async fn ask(entrance: &Entrance) -> Result<Facts, CallError> {
+impl StatusData {
+    pub(super) async fn ask(entrance: &Workers) -> Result<StatusData, CallError> {
         let mut client = LocalClient::observe(entrance)?;
         let info = client.call(["INFO", "EVERYTHING"]).await?;
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let host = host.trim().to_owned();
-        let mut facts =
-            Facts { host, sections: sections(info.as_str().unwrap_or_default()), ..Facts::default() };
+        let mut facts = StatusData {
+            host,
+            sections: sections(info.as_str().unwrap_or_default()),
+            ..StatusData::default()
+        };
         if facts.get("cluster_enabled") == "1" {
             let info = client.call(["CLUSTER", "INFO"]).await?;
             facts.sections.push(("Cluster info".into(), fields(info.as_str().unwrap_or_default())));

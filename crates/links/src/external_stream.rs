@@ -1,16 +1,16 @@
-//! What the log of a deployment has to do with a primary outside of it, as records in the log say. Pure.
+//! Relation of a deployment's log to an external primary's stream, as recorded in the log. No I/O.
 
 use redoubt_engine::log::frame;
 use redoubt_files::SOURCE_MARK;
 use redoubt_replication::ReplId;
-use redoubt_resp::{Limits, RequestParser, Status};
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
 
-/// What records of a deployment begin with. Those of an outside primary mean nothing here.
+/// Prefix of a deployment's records. Records from an external primary have no meaning here.
 const RECORD: &[u8] = b"redoubt-";
-/// The same, made harmless without another length.
+/// Replacement of equal length for `RECORD`, which disables a record.
 const VOID_RECORD: &[u8] = b"outside-";
 
-/// What the log of a deployment has to do with a primary outside of it.
+/// Relation of a deployment's log to the stream of an external primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutsideStream {
     /// Nothing: the data are the deployment's own.
@@ -20,7 +20,7 @@ pub enum OutsideStream {
     Partial,
     /// The log is its stream.
     Follows {
-        /// Whose stream.
+        /// Replication id of the external stream.
         id: ReplId,
         /// The byte of that stream ...
         offset: u64,
@@ -30,12 +30,12 @@ pub enum OutsideStream {
 }
 
 impl OutsideStream {
-    /// Whether the log is the deployment's own.
+    /// True if the log is the deployment's own.
     pub fn is_none(self) -> bool {
         self == OutsideStream::None
     }
 
-    /// Where the outside stream is when the log ends at `end`.
+    /// Returns the id and offset of the external stream that correspond to log offset `end`.
     pub fn at(&self, end: u64) -> Option<(ReplId, u64)> {
         match self {
             OutsideStream::Follows { id, offset, log } => Some((*id, offset + end.checked_sub(*log)?)),
@@ -43,7 +43,7 @@ impl OutsideStream {
         }
     }
 
-    /// As it stands in records and in the fields of snapshots. The length depends on the kind alone.
+    /// Returns the text form used in log records and snapshot fields. Its length depends only on the variant.
     pub(crate) fn text(&self) -> String {
         match self {
             OutsideStream::None => "none".into(),
@@ -52,7 +52,7 @@ impl OutsideStream {
         }
     }
 
-    /// The other direction.
+    /// Parses the output of `text`.
     pub(crate) fn parse(text: &[u8]) -> Option<OutsideStream> {
         match text {
             b"none" => Some(OutsideStream::None),
@@ -66,7 +66,7 @@ impl OutsideStream {
         }
     }
 
-    /// What the message of a PING says, if it is a record.
+    /// Parses the message of a PING, if it is such a record.
     pub(crate) fn said(message: &[u8]) -> Option<OutsideStream> {
         OutsideStream::parse(message.strip_prefix(SOURCE_MARK.as_bytes())?)
     }
@@ -81,11 +81,11 @@ impl OutsideStream {
 pub(super) fn without_records(bytes: &[u8]) -> Vec<u8> {
     let mut out = bytes.to_vec();
     let (mut parser, mut spans) = (RequestParser::new(), Vec::new());
-    let limits = Limits { bulk_len_max: usize::MAX >> 1, ..Limits::default() };
+    let limits = RequestLimits { bulk_len_max: usize::MAX >> 1, ..RequestLimits::default() };
     loop {
         spans.clear();
         match parser.parse(&mut out, &mut spans, &limits) {
-            Ok(Status::Complete { .. }) => {}
+            Ok(ParseStatus::Complete { .. }) => {}
             _ => return out,
         }
         if let [name, message] = spans[..]

@@ -5,17 +5,17 @@ use crate::Shared;
 use crate::ha::{Request, View};
 use parking_lot::Mutex;
 use redoubt_config::ClusterValues;
-use redoubt_ha::draining::Draining;
-use redoubt_ha::entry::Entry;
+use redoubt_ha::draining::DrainPlan;
+use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::{NodeId, Process, ShardId, placement};
 use std::time::{Duration, Instant};
 
-/// What seems best, and since when.
-type Intent = (NodeId, ShardId, Instant);
+/// A replica, the shard that it should move to, and since when that has been the best move.
+type PlannedReplicaMove = (NodeId, ShardId, Instant);
 
-/// What the node that decides is about to do with copies that can be spared.
+/// The move of a surplus replica that the Raft leader is about to make.
 #[derive(Default)]
-pub(crate) struct Spares(Mutex<Option<Intent>>);
+pub(crate) struct ReplicaMigration(Mutex<Option<PlannedReplicaMove>>);
 
 /// Looks for a copy that would do more good elsewhere. It moves when that has been so for `cluster-node-timeout`: nodes that only restart are
 /// waited for.
@@ -25,7 +25,7 @@ pub fn use_spares(shared: &Shared) {
     let cluster = &values.ha.cluster;
     let view = ha.view();
     let mut intent = shared.spares.0.lock();
-    let draining = Draining::new(&view.topology, cluster.copies());
+    let draining = DrainPlan::new(&view.topology, cluster.copies());
     let drains = !draining.nodes.is_empty();
     let Some((node, shard)) = best(&view, cluster, &draining).filter(|(_, shard)| {
         let is_new = *shard == view.topology.next_shard();
@@ -51,12 +51,12 @@ pub fn use_spares(shared: &Shared) {
         tracing::info!("{address} is to hold a copy of another shard, which has too few");
     }
     // If nothing comes of it, it is asked for again.
-    let _ = ha.ask(|done| Request::Decide { entry: Entry::Resettle { process, shard }, done });
+    let _ = ha.ask(|done| Request::Decide { entry: TopologyEntry::Resettle { process, shard }, done });
 }
 
 /// Only the node that leads the group decides. Where people have made the cluster, and no nodes are to leave, a primary that has lost its
 /// replicas gets one.
-fn best(view: &View, cluster: &ClusterValues, draining: &Draining) -> Option<(NodeId, ShardId)> {
+fn best(view: &View, cluster: &ClusterValues, draining: &DrainPlan) -> Option<(NodeId, ShardId)> {
     let topology = &view.topology;
     let now = redoubt_consensus::now();
     let is_live = |node: NodeId| !view.is_down(node, now);

@@ -1,4 +1,4 @@
-//! What a script returns as a reply.
+//! Converts the return value of a script to a RESP reply.
 
 use crate::fault::line;
 use crate::number::{self, to_int};
@@ -6,18 +6,18 @@ use crate::state::converts;
 use mlua::{Lua, Table, Value};
 use redoubt_resp::{DoubleBuffer, Reply};
 
-/// Tables in tables that are answered.
+/// Maximum nesting depth of tables in a reply.
 const NESTING_MAX: usize = 1000;
 
-/// Writes what a script returns.
-pub(crate) struct Answer<'a, 'r> {
+/// Writes the return value of a script as a RESP reply.
+pub(crate) struct ReturnValueWriter<'a, 'r> {
     pub(crate) lua: &'a Lua,
     pub(crate) reply: &'a mut Reply<'r>,
     /// The script asked for RESP3 itself.
     pub(crate) resp3: bool,
 }
 
-impl Answer<'_, '_> {
+impl ReturnValueWriter<'_, '_> {
     pub(crate) fn value(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
         converts(self.lua, self.reply.position())?;
         match value {
@@ -76,7 +76,7 @@ impl Answer<'_, '_> {
         self.reply.raw(&[&[mark], text, b"\r\n"].concat());
     }
 
-    /// A format has three bytes.
+    /// Writes a verbatim string. The format is cut or padded to three bytes.
     fn verbatim(&mut self, format: &[u8], text: &[u8]) {
         if !self.reply.is_resp3() {
             return self.reply.bulk(text);
@@ -87,7 +87,7 @@ impl Answer<'_, '_> {
         self.reply.raw(&[&frame[..], text, b"\r\n"].concat());
     }
 
-    /// What a table has up to its first gap.
+    /// Writes a table as an array, up to its first nil.
     fn array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
         let open = self.reply.open();
         let mut len = 0;

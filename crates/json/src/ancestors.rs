@@ -1,13 +1,13 @@
-//! The way from the outermost value to another: what has to know when that one changes its size.
+//! The chain of containers from the root to a value, which must be updated when that value changes size.
 
-use crate::form::{self, Head, NUMBERS_HEAD};
+use crate::form::{self, ContainerHeader, NUMBERS_HEAD};
 use crate::node::{Node, Place};
 use crate::packer::replace;
 use smallvec::SmallVec;
 
-/// An array or object on the way, and which of its values the way takes.
+/// An enclosing array or object, and the child that leads to the target value.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hop {
+pub(crate) struct Ancestor {
     /// Offset of the array or object.
     pub(crate) at: usize,
     /// Offset of the element or member that the path goes through.
@@ -16,26 +16,26 @@ pub(crate) struct Hop {
     index: usize,
 }
 
-impl Hop {
+impl Ancestor {
     /// Into the value at this place, to no element or member that is there already.
-    pub(crate) fn into_value(at: usize) -> Hop {
-        Hop { at, start: at, index: 0 }
+    pub(crate) fn into_value(at: usize) -> Ancestor {
+        Ancestor { at, start: at, index: 0 }
     }
 }
 
-pub(crate) type Trail = SmallVec<[Hop; 8]>;
+pub(crate) type AncestorChain = SmallVec<[Ancestor; 8]>;
 
-/// The way to a value.
-pub(crate) fn trail(bytes: &[u8], place: Place) -> Trail {
-    let (mut trail, target) = (Trail::new(), place.at());
+/// Returns the containers that enclose the value at `place`.
+pub(crate) fn trail(bytes: &[u8], place: Place) -> AncestorChain {
+    let (mut trail, target) = (AncestorChain::new(), place.at());
     let mut at = 0;
     while at != target {
         if let Some((lane, _)) = form::numbers(bytes, at) {
-            trail.push(Hop { at, start: target, index: (target - at - NUMBERS_HEAD) / lane.width() });
+            trail.push(Ancestor { at, start: target, index: (target - at - NUMBERS_HEAD) / lane.width() });
             break;
         }
-        let head = Head::read(bytes, at).expect("only arrays and objects have values in them");
-        let mut hop = Hop { at, start: at + head.size(), index: 0 };
+        let head = ContainerHeader::read(bytes, at).expect("only arrays and objects have values in them");
+        let mut hop = Ancestor { at, start: at + head.size(), index: 0 };
         loop {
             let value = if head.object {
                 let (name, len) = form::name(bytes, hop.start);
@@ -56,14 +56,15 @@ pub(crate) fn trail(bytes: &[u8], place: Place) -> Trail {
 }
 
 /// Tells all on the way that they have `len` more bytes, and the last one that it has `count` more elements or members.
-pub(crate) fn adjust(bytes: &mut Vec<u8>, trail: &[Hop], mut len: isize, mut count: isize) {
+pub(crate) fn adjust(bytes: &mut Vec<u8>, trail: &[Ancestor], mut len: isize, mut count: isize) {
     for hop in trail.iter().rev() {
         if let Some((_, numbers)) = form::numbers(bytes, hop.at) {
             let numbers = (numbers as isize + count) as u32;
             bytes[hop.at + 1..][..4].copy_from_slice(&numbers.to_le_bytes());
         } else {
-            let old = Head::read(bytes, hop.at).expect("only arrays and objects have values in them");
-            let new = Head {
+            let old =
+                ContainerHeader::read(bytes, hop.at).expect("only arrays and objects have values in them");
+            let new = ContainerHeader {
                 len: (old.len as isize + len) as usize,
                 count: (old.count as isize + count) as usize,
                 ..old
@@ -86,7 +87,7 @@ impl Node<'_> {
     pub fn route(self) -> Option<String> {
         let mut route = String::from("$");
         for hop in trail(self.bytes, self.place) {
-            let object = Head::read(self.bytes, hop.at).is_some_and(|head| head.object);
+            let object = ContainerHeader::read(self.bytes, hop.at).is_some_and(|head| head.object);
             if object {
                 let (name, len) = form::name(self.bytes, hop.start);
                 let name = std::str::from_utf8(&self.bytes[name..name + len]).ok()?;

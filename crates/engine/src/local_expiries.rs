@@ -6,22 +6,22 @@ use redoubt_store::GivenExpiry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-type Name = (usize, Arc<[u8]>);
+type LocalExpiryKey = (usize, Arc<[u8]>);
 
 #[derive(Default)]
-struct Inner {
+struct LocalExpiryQueue {
     /// Unix ms at which each is looked at: its expiry may have moved since.
-    times: HashMap<Name, i64>,
-    queue: BTreeSet<(i64, Name)>,
+    times: HashMap<LocalExpiryKey, i64>,
+    queue: BTreeSet<(i64, LocalExpiryKey)>,
 }
 
 /// Keys whose expiry was set by a replica's own clients. Names of keys by database; what became of a key otherwise is found out when its time comes.
 #[derive(Default)]
-pub struct OwnKeys {
-    inner: Mutex<Inner>,
+pub struct LocalExpiries {
+    inner: Mutex<LocalExpiryQueue>,
 }
 
-impl OwnKeys {
+impl LocalExpiries {
     /// Adds keys.
     pub fn note(&self, keys: Vec<GivenExpiry>) {
         for GivenExpiry { db, key, at_ms } in keys {
@@ -40,7 +40,7 @@ impl OwnKeys {
     }
 
     /// Takes out a key that may be due.
-    pub fn take_due(&self, now_ms: i64) -> Option<Name> {
+    pub fn take_due(&self, now_ms: i64) -> Option<LocalExpiryKey> {
         let mut inner = self.inner.lock();
         if inner.queue.first()?.0 > now_ms {
             return None;
@@ -50,17 +50,17 @@ impl OwnKeys {
         Some(name)
     }
 
-    /// Forgets all.
+    /// Removes all keys.
     pub fn clear(&self) {
-        *self.inner.lock() = Inner::default();
+        *self.inner.lock() = LocalExpiryQueue::default();
     }
 
-    /// Whether there are none.
+    /// True if no key is tracked.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many there are.
+    /// Returns the number of tracked keys.
     pub fn len(&self) -> usize {
         self.inner.lock().times.len()
     }
@@ -68,7 +68,7 @@ impl OwnKeys {
 
 #[cfg(test)]
 mod tests {
-    use super::OwnKeys;
+    use super::LocalExpiries;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ mod tests {
         fn each_key_is_due_once_at_its_last_time(
             steps in proptest::collection::vec((0usize..2, 0u8..6, 0i64..40, prop::bool::weighted(0.3)), 0..80),
         ) {
-            let (keys, mut model) = (OwnKeys::default(), BTreeMap::new());
+            let (keys, mut model) = (LocalExpiries::default(), BTreeMap::new());
             for (db, name, at, takes) in steps {
                 if takes {
                     let due: Vec<_> = std::iter::from_fn(|| keys.take_due(at)).collect();

@@ -4,8 +4,8 @@
 //! log as ever. So nothing about failover changes, and the next primary knows where to go on: a record in the log says which byte of
 //! the outside stream follows ([`OutsideStream`]). A snapshot of the outside primary goes into the log as commands.
 
-use super::link::Address;
-use super::outside_stream::OutsideStream;
+use super::external_stream::OutsideStream;
+use super::link::PrimaryAddress;
 use super::{OF_REPLICAS, Replication, deployment::settle_writes};
 use crate::Replicated;
 use parking_lot::Mutex;
@@ -19,22 +19,22 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-/// How long the outside primary's last bytes may take to be applied, once nobody follows it any more.
+/// Timeout for applying the external primary's last bytes when the deployment stops following it.
 const LAST_BYTES: Duration = Duration::from_secs(2);
-/// How long a server may take to say who it is.
+/// Timeout for a server to identify itself.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// The part of `Replication` that is about a primary outside of the deployment.
 #[derive(Default)]
-pub(super) struct Outside {
-    /// Whom the deployment has agreed to follow.
+pub(super) struct ExternalPrimary {
+    /// The external primary that the deployment has agreed to follow.
     wanted: Mutex<Option<Source>>,
     stream: Mutex<OutsideStream>,
     /// A record of the outside primary's own deployment was met, and is not in the log yet.
     pub(super) has_records: AtomicBool,
 }
 
-impl Outside {
+impl ExternalPrimary {
     pub(super) fn stream(&self) -> OutsideStream {
         *self.stream.lock()
     }
@@ -45,20 +45,20 @@ impl Outside {
 }
 
 impl Replication {
-    /// What the log is, as a record or a file says.
+    /// Sets the log's relation to the external stream, as read from a record or a file.
     pub fn note_outside(&self, stream: OutsideStream) {
         *self.outside.stream.lock() = stream;
         self.situation.set(Situation::PARTIAL, stream == OutsideStream::Partial);
     }
 
-    /// Whether this primary must not go on with the outside stream now: it may not lead any more, or hands its role over and the next
-    /// one needs an end of the log to reach.
+    /// True if this primary must pause the external stream: it may no longer lead, or it is handing over and its
+    /// successor needs a fixed offset to reach.
     pub(super) fn halts_outside(&self, shared: &Replicated) -> bool {
         shared.gate.as_ref().is_some_and(|gate| !gate.is_serving() || gate.holds_writes())
     }
 
-    /// Whether a server belongs to the deployment that this one leads, or follows it, over however many others: then it has the id of this
-    /// log. To follow it would be to follow ourselves.
+    /// True if following this server would form a cycle: it belongs to this deployment, or replicates it directly or
+    /// indirectly and so has its replication id.
     pub(super) fn leads_back(&self, remote: &Remote, host: &str, port: u16) -> bool {
         let Some(cluster) = self.deployment.role().cluster() else { return false };
         // A server that does not say is another one.
@@ -76,7 +76,7 @@ impl Replication {
         is("ha_cluster_id", &format!("{cluster:032x}")) || (is("role", "slave") && has_our_id)
     }
 
-    /// What the log is.
+    /// Returns the log's relation to the stream of an external primary.
     pub fn outside_stream(&self) -> OutsideStream {
         self.outside.stream()
     }
@@ -104,7 +104,7 @@ impl Replication {
         let db = shared.log.place().1.unwrap_or(0);
         let shown = source.shown();
         tracing::info!("This deployment follows {shown}");
-        if let Err(error) = self.start_link(shared, Address::Outside(source), db) {
+        if let Err(error) = self.start_link(shared, PrimaryAddress::Outside(source), db) {
             tracing::error!("the link to {shown} could not be started: {error}");
         }
     }
@@ -198,12 +198,12 @@ impl Replication {
         shared.while_all_held(|txn| self.say_outside(shared, txn, Vec::new(), None, OutsideStream::None));
     }
 
-    /// How far the outside primary's stream has come here when the log is at `end`.
+    /// Returns the external primary's replication offset that corresponds to log offset `end`.
     pub(super) fn outside_offset(&self, end: u64) -> u64 {
         self.outside.stream().at(end).map_or(0, |(_, offset)| offset)
     }
 
-    /// Whom this deployment follows, for INFO; nothing: nobody.
+    /// Returns the address of the external primary, if any, for INFO.
     pub fn shown_outside(&self) -> Option<String> {
         self.outside.wanted.lock().as_ref().map(Source::shown)
     }

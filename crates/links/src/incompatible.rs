@@ -4,13 +4,13 @@
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long such a replica is put off: at first, and at most.
+/// Initial and maximum backoff for such a replica.
 const PAUSE_FIRST: Duration = Duration::from_secs(2);
 const PAUSE_MOST: Duration = Duration::from_secs(60);
 /// Replicas that are remembered.
 const KEPT: usize = 32;
 
-struct Refusal {
+struct SyncBackoff {
     name: String,
     pause: Duration,
     until: Instant,
@@ -18,14 +18,14 @@ struct Refusal {
 
 /// Replicas that cannot read snapshots of this server.
 #[derive(Default)]
-pub(super) struct Refusals(Mutex<Vec<Refusal>>);
+pub(super) struct IncompatibleReplicas(Mutex<Vec<SyncBackoff>>);
 
-/// What both sides log, and INFO shows.
+/// Message that both sides log and INFO shows.
 pub(super) const REASON: &str = "fields of hashes expire, which only redis from 7.4 on and valkey from 9 on can read in a \
                                  snapshot; this replica has given one up";
 
-impl Refusals {
-    /// A replica has given up a snapshot. Whether that is news.
+impl IncompatibleReplicas {
+    /// Records that a replica has abandoned a snapshot. Returns true the first time.
     pub(super) fn note(&self, name: &str) -> bool {
         let mut all = self.0.lock();
         let before = all.iter().position(|refusal| refusal.name == name).map(|at| all.remove(at));
@@ -33,21 +33,21 @@ impl Refusals {
         if all.len() == KEPT {
             all.remove(0);
         }
-        all.push(Refusal { name: name.to_owned(), pause, until: Instant::now() + pause });
+        all.push(SyncBackoff { name: name.to_owned(), pause, until: Instant::now() + pause });
         before.is_none()
     }
 
-    /// It has loaded one.
+    /// Removes a replica that has loaded a snapshot.
     pub(super) fn forget(&self, name: &str) {
         self.0.lock().retain(|refusal| refusal.name != name);
     }
 
-    /// Whether it need not be sent another one yet.
+    /// True while the replica's next full sync is delayed by backoff.
     pub(super) fn puts_off(&self, name: &str) -> bool {
         self.0.lock().iter().any(|refusal| refusal.name == name && refusal.until > Instant::now())
     }
 
-    /// Those that have not loaded any since.
+    /// Returns the replicas that have loaded no snapshot since abandoning one.
     pub(super) fn names(&self) -> Vec<String> {
         self.0.lock().iter().map(|refusal| refusal.name.clone()).collect()
     }

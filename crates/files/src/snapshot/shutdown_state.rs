@@ -1,12 +1,12 @@
-//! Whether the server is about to end. What ends it is in `shutdown`; no snapshot begins by itself meanwhile.
+//! State of a shutdown in progress, which `shutdown` carries out. No automatic snapshot starts meanwhile.
 
 use super::Snapshots;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// Whether the server is about to end.
+/// State of a shutdown in progress.
 #[derive(Debug, Default)]
-pub struct Ending {
+pub struct ShutdownState {
     /// One attempt at a time.
     pub turn: Mutex<()>,
     pub running: AtomicBool,
@@ -19,7 +19,7 @@ pub struct Ending {
     pub waits_until_ms: AtomicI64,
 }
 
-impl Ending {
+impl ShutdownState {
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Relaxed)
     }
@@ -39,7 +39,7 @@ impl Snapshots {
         self.ending.hurried.store(true, Relaxed);
     }
 
-    /// Whether the server would have ended, had it been able to save its data.
+    /// True if the last shutdown was aborted because the data could not be saved.
     pub fn has_shutdown_failed_to_save(&self) -> bool {
         self.ending.save_failed.load(Relaxed)
     }
