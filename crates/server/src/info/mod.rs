@@ -142,7 +142,7 @@ mod tests {
         assert!(!titles(&[]).contains(&"Commandstats"));
         assert_eq!(titles(&[]), titles(&[b"default"]));
         assert_eq!(titles(&[b"everything"]).len(), SECTIONS.len());
-        assert_eq!(titles(&[b"all"]).len(), SECTIONS.len() - 1);
+        assert_eq!(titles(&[b"all"]).len(), SECTIONS.len() - 2);
         assert_eq!(titles(&[b"default", b"commandstats"]).len(), titles(&[]).len() + 1);
     }
 
