@@ -41,7 +41,7 @@ fn print_and_note(command: &mut Command, failed: &mut Vec<String>) -> Result<()>
 
 /// The test that this line says has failed.
 fn failed_test(line: &str) -> Option<&str> {
-    line.strip_prefix("test ")?.strip_suffix(" ... FAILED")
+    line.strip_prefix("test ")?.strip_suffix(" ... FAILED").map(str::trim_end)
 }
 
 impl FailedTests {
@@ -74,7 +74,7 @@ mod tests {
             command
         };
         assert!(run("tests", script("echo test a ... ok")).is_none());
-        let passes_alone = r#"echo "test a::b ... FAILED"; [ "$*" = "--exact a::b" ]"#;
+        let passes_alone = r#"echo "test a::b   ... FAILED"; [ "$*" = "--exact a::b" ]"#;
         assert!(run("tests", script(passes_alone)).expect("it fails").run_again().is_ok());
         let always_fails = r#"echo "test a::b ... FAILED"; false"#;
         assert!(run("tests", script(always_fails)).expect("it fails").run_again().is_err());
