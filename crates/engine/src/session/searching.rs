@@ -20,7 +20,7 @@ struct SearchServices {
     command: &'static Command,
     /// `None` for a client that may do everything.
     user: Option<Arc<User>>,
-    /// First argument of the call, which rules of the user may name.
+    /// First argument of the call, which rules of the user may name. Empty without a user.
     index: Vec<u8>,
     began: Instant,
     threads: usize,
@@ -59,7 +59,7 @@ impl Session {
     ) -> Box<LongCall> {
         let user = self.user().filter(|user| !user.may_do_all()).cloned();
         let (core, threads) = (Arc::clone(&self.core), batch.values.io_threads);
-        let index = args.words().get(1).map_or_else(Vec::new, |word| word.to_vec());
+        let index = user.as_ref().and(args.words().get(1)).map_or_else(Vec::new, |word| word.to_vec());
         let services =
             Arc::new(SearchServices { core, command, user, index, began: Instant::now(), threads });
         Box::new(LongCall { services, shards: None, may_unlock: false, may_move: false, moves: false })
