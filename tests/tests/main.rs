@@ -39,6 +39,7 @@ mod large_values;
 mod loading;
 mod loading_aof;
 mod logins;
+mod long_calls;
 mod manual;
 mod maxmemory;
 mod memory;

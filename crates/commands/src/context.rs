@@ -1,8 +1,9 @@
 //! The context of a handler: the transaction over its keys, the time, the settings and a source of randomness.
 
+use crate::budget::{READ_NS, WorkBudget};
 use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
-use crate::long_call::LongCall;
+use crate::search_call::SearchCall;
 use redoubt_store::{Array, Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
 
 /// Settings that change how data commands behave. Copied out of the configuration when it changes.
@@ -83,6 +84,8 @@ pub struct Context<'t> {
     pub rng: &'t mut fastrand::Rng,
     /// False inside MULTI and scripts: a blocking command then answers as if its timeout had passed.
     pub may_block: bool,
+    /// True on a worker thread, which a call that may block can leave for a thread of its own.
+    pub on_worker: bool,
     /// True if the client may read keys that the call does not name (SORT's patterns).
     pub reads_all: bool,
     /// Fieldsets that this connection has prepared with HIMPORT PREPARE.
@@ -90,7 +93,7 @@ pub struct Context<'t> {
     /// Set by `block`: park the call until a key of it changes.
     pub parked: Option<Park>,
     /// Conditions of a call whose row has the flag `SEARCHES`.
-    pub long_call: Option<Box<LongCall>>,
+    pub search_call: Option<SearchCall>,
 }
 
 impl<'t> Context<'t> {
@@ -101,10 +104,11 @@ impl<'t> Context<'t> {
             settings,
             rng,
             may_block: false,
+            on_worker: false,
             reads_all: true,
             fieldsets: None,
             parked: None,
-            long_call: None,
+            search_call: None,
         }
     }
 }
@@ -139,14 +143,23 @@ impl Context<'_> {
     }
 
     /// True if the call runs on a worker thread and could run on its own.
-    pub(crate) fn may_move(&self) -> bool {
-        self.long_call.as_ref().is_some_and(|call| call.may_move)
+    #[inline]
+    pub fn may_move(&self) -> bool {
+        self.on_worker && self.may_block
     }
 
-    /// Asks for the call to run again on its own thread. Returns true if it will; the handler then returns without a reply.
-    pub(crate) fn move_to_own_thread(&mut self) -> bool {
-        self.long_call.iter_mut().for_each(|call| call.moves = call.may_move);
-        self.may_move()
+    /// Returns the budget for the work of this call. Not for blocking commands, which also run when another client wakes them.
+    #[inline]
+    pub(crate) fn budget(&self) -> WorkBudget {
+        WorkBudget::new(self.may_move())
+    }
+
+    /// Returns the budget of a call that overwrites a key, less the time to free its old value.
+    pub(crate) fn budget_to_replace(&self, key: &Key<'_>) -> WorkBudget {
+        let budget = self.budget();
+        // An excess shows in the handler's own announcement.
+        let _ = budget.spend(self.txn.elements(key), READ_NS);
+        budget
     }
 
     /// Parks the call: nothing was written to the reply; the handler runs again when one of its keys is signalled,

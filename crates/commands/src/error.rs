@@ -106,6 +106,9 @@ pub enum CommandError {
     /// A timeout that ends after the last moment there is.
     #[error("ERR timeout is out of range")]
     TimeoutOutOfRange,
+    /// The call takes too long for a worker thread, and has changed nothing. The engine runs it again on a thread of its own.
+    #[error("ERR the call takes too long for this thread")]
+    OverBudget,
     /// Any other text, code included.
     #[error("{0}")]
     Text(Cow<'static, str>),

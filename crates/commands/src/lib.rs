@@ -1,23 +1,23 @@
 //! The command table and the data-command handlers: pure functions over a store transaction.
 
 pub mod args;
+mod budget;
 pub mod context;
 pub mod error;
 pub mod families;
 pub mod fieldsets;
 pub mod introspect;
 pub mod keys;
-pub mod long_call;
 mod long_double;
 pub mod needs;
 pub mod number;
 pub mod operation;
+pub mod search_call;
 pub mod spec;
 pub mod specs;
 pub mod table;
 #[cfg(test)]
 mod testing;
-pub mod work;
 
 pub use args::{Args, Cursor};
 pub use context::{Context, Deadline, Park, Settings};

@@ -4,7 +4,6 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::operation::{EngineOp, ServerOp};
-use crate::work::{self, WorkEstimate};
 use redoubt_resp::Reply;
 
 /// A data command's handler: reads arguments, works on the transaction in `Context`, writes one reply.
@@ -97,11 +96,9 @@ pub mod internal {
     /// Runs while data are being loaded, although Redis refuses it then: there the data of a new replica are in place before anybody can
     /// ask.
     pub const WHILE_LOADING: Flags = Flags(1 << 25);
-    /// Visits every element of its keys: where they have many, the call runs on a thread of its own.
-    pub const ALL_ELEMENTS: Flags = Flags(1 << 23);
     /// With `ALL_PARTITIONS`: outside a transaction its handler takes the partitions itself, one after the other (SCAN).
     pub const WALKS: Flags = Flags(1 << 30);
-    /// Its handler gets a `LongCall`, by which it can ask for a thread of its own.
+    /// Its handler gets a `SearchCall`, and may unlock its keys before it ends.
     pub const SEARCHES: Flags = Flags(1 << 31);
     /// With `SEARCHES`: in a cluster its handler asks all shards.
     pub const ALL_SHARDS: Flags = Flags(1 << 15);
@@ -481,8 +478,6 @@ pub struct CommandSpec {
     /// Position of the first element (field, member) it looks for in the collection at its key; 0 is none. Only a hint:
     /// the memory of the elements that a pipeline names is fetched ahead.
     pub element: usize,
-    /// Estimate of the elements that a call visits, with `ALL_ELEMENTS`.
-    pub work: WorkEstimate,
     /// The form in which the command is logged.
     pub propagate: Propagate,
     /// The code that runs the command.
@@ -528,7 +523,6 @@ impl CommandSpec {
         keys: &[],
         databases: DatabaseUse::Selected,
         element: 0,
-        work: work::all_keys,
         propagate: Propagate::Never,
         run: Run::Container,
         doc: Doc::new("", "", ""),

@@ -99,7 +99,7 @@ impl Drop for ScriptRun<'_> {
 pub(crate) enum LongCallKind {
     /// A script: after `busy-reply-threshold` others are refused instead of waiting.
     Script,
-    /// A command that visits every element of large keys: others wait, as in Redis.
+    /// A command on many elements: others wait, as in Redis.
     Command,
 }
 

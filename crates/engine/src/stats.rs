@@ -69,6 +69,8 @@ pub struct Stats {
     pub protocol_errors: AtomicU64,
     /// Errors that commands of the primary's stream were answered with.
     pub stream_errors: AtomicU64,
+    /// Calls that have moved to a thread of their own.
+    pub long_calls: AtomicU64,
     /// Panics caught.
     pub panics: AtomicU64,
     /// `blocked_clients`.
@@ -105,6 +107,7 @@ impl Stats {
             expired_stale: AtomicU64::new(0),
             protocol_errors: AtomicU64::new(0),
             stream_errors: AtomicU64::new(0),
+            long_calls: AtomicU64::new(0),
             panics: AtomicU64::new(0),
             blocked: AtomicI64::new(0),
             net_in: AtomicU64::new(0),
@@ -323,6 +326,7 @@ impl Stats {
             &self.expired_stale,
             &self.protocol_errors,
             &self.stream_errors,
+            &self.long_calls,
         ] {
             counter.store(0, Relaxed);
         }

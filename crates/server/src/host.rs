@@ -1,8 +1,8 @@
 //! The server's per-client state outside the session, and its implementation of the engine's `Host` trait.
 
 use crate::ops::{self, ServerCall};
-use redoubt_commands::long_call::ShardCaller;
 use redoubt_commands::operation::ServerOp;
+use redoubt_commands::search_call::ShardCaller;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;

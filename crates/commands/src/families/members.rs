@@ -26,6 +26,12 @@ pub(crate) fn random_count(args: &Args<'_>, at: usize) -> Result<i64, CommandErr
     Ok(count)
 }
 
+/// Returns the number of elements that such a count draws from a collection of `len`.
+pub(crate) fn draws(count: i64, len: usize) -> usize {
+    let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    if count < 0 { wanted } else { wanted.min(len) }
+}
+
 /// Longest reply to a negative count where no output limit ends the connection before, bytes: no call can ask for more
 /// than memory holds.
 const REPEATED_BYTES_MAX: usize = 512 << 20;

@@ -1,8 +1,9 @@
 //! Commands on sets. <https://redis.io/docs/latest/commands/?group=set>
 
-use super::members::{RepeatLimit, bulk, positive_count, random_count, sample};
+use super::members::{RepeatLimit, bulk, draws, positive_count, random_count, sample};
 use super::scan::{self, ExtraScanOption, ScanOptions};
 use crate::args::Args;
+use crate::budget::{LOOK_UP_NS, READ_NS, WorkBudget};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
@@ -104,9 +105,12 @@ pub fn scard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> H
 
 /// SMEMBERS key
 pub fn smembers(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     match ctx.set(&key)? {
-        Some(set) => reply_all(reply, set),
+        Some(set) => {
+            budget.spend(set.len(), READ_NS)?;
+            reply_all(reply, set);
+        }
         None => reply.set(0),
     }
     Ok(())
@@ -134,6 +138,7 @@ pub fn spop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Ha
         }
         return Ok(());
     };
+    ctx.budget().spend(count.map_or(0, |count| count.min(len)), LOOK_UP_NS)?;
     match count {
         Some(0) => reply.set(0),
         Some(count) if count >= len => pop_all(ctx, &key, len, reply),
@@ -216,6 +221,7 @@ pub fn srandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         }
         return Ok(());
     };
+    ctx.budget().spend(draws(count, len), LOOK_UP_NS)?;
     if count < 0 {
         return repeat_random(ctx, &key, len, count.unsigned_abs(), reply);
     }
@@ -282,10 +288,28 @@ pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> H
 
 /// An operation on several sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SetOperation {
+pub(super) enum SetOperation {
     Inter,
     Union,
     Diff,
+}
+
+/// Announces the work of an operation on inputs of these sizes.
+pub(super) fn announce(
+    budget: &WorkBudget,
+    how: SetOperation,
+    mut sizes: impl ExactSizeIterator<Item = usize>,
+) -> HandlerResult {
+    let inputs = sizes.len() as u64;
+    match how {
+        SetOperation::Inter => budget.spend(sizes.min().unwrap_or(0), inputs * LOOK_UP_NS),
+        SetOperation::Union => budget.spend(sizes.sum(), LOOK_UP_NS),
+        SetOperation::Diff => budget.spend(sizes.next().unwrap_or(0), inputs * LOOK_UP_NS),
+    }
+}
+
+fn sizes(sets: &[Option<&Set>]) -> impl ExactSizeIterator<Item = usize> {
+    sets.iter().map(|set| set.map_or(0, Set::len))
 }
 
 /// Looks up and type-checks every set. Those that do not exist are `None`; keys stay in their order.
@@ -297,13 +321,13 @@ fn load<'k>(ctx: &mut Context<'_>, words: &[&'k [u8]]) -> Result<Vec<Key<'k>>, C
     Ok(keys)
 }
 
-/// Calls `each` for the members of the intersection until it answers false.
-fn intersect(sets: &[Option<&Set>], mut each: impl FnMut(&[u8]) -> bool) {
+/// Calls `each` for the members of the intersection until it answers false, or the budget is spent.
+fn intersect(sets: &[Option<&Set>], budget: &WorkBudget, mut each: impl FnMut(&[u8]) -> bool) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<&Set>>>() else { return };
     // The fewest members are looked up in the others, small sets first.
     sets.sort_by_key(|set| set.len());
     let mut buffer = itoa::Buffer::new();
-    for member in sets[0].iter() {
+    for member in budget.meter(sets[0].iter(), sets.len() as u64 * LOOK_UP_NS) {
         let member = member.as_bytes(&mut buffer);
         if sets[1..].iter().all(|set| set.contains(member)) && !each(member) {
             return;
@@ -325,7 +349,7 @@ fn combine(how: SetOperation, sets: &[Option<&Set>], limits: &EncodingLimits) ->
         SetOperation::Inter => {
             let smallest = sets.iter().copied().flatten().min_by_key(|set| set.len());
             let mut result = collector(smallest, limits);
-            intersect(sets, |member| {
+            intersect(sets, &WorkBudget::new(false), |member| {
                 result.insert(member, limits);
                 true
             });
@@ -363,6 +387,7 @@ fn combine_and_reply(
 ) -> HandlerResult {
     let keys = load(ctx, words)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
+    announce(&ctx.budget(), how, sizes(&sets))?;
     let result = combine(how, &sets, &ctx.settings.encoding);
     reply_all(reply, &result);
     Ok(())
@@ -378,6 +403,7 @@ fn combine_and_store(
     let destination = ctx.key(args.get(1));
     let keys = load(ctx, args.rest(2))?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
+    announce(&ctx.budget_to_replace(&destination), how, sizes(&sets))?;
     let result = combine(how, &sets, &ctx.settings.encoding);
     reply.int(result.len() as i64);
     if !result.is_empty() {
@@ -393,9 +419,10 @@ fn combine_and_store(
 pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let keys = load(ctx, args.rest(1))?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
+    announce(&ctx.budget(), SetOperation::Inter, sizes(&sets))?;
     let open = reply.open();
     let mut found = 0;
-    intersect(&sets, |member| {
+    intersect(&sets, &WorkBudget::new(false), |member| {
         reply.bulk(member);
         found += 1;
         true
@@ -476,11 +503,12 @@ fn counting<'a>(
 pub fn sintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let CardinalityArgs { keys, limit, .. } = counting(ctx, args, false)?;
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
-    let mut found = 0usize;
-    intersect(&sets, |_| {
+    let (budget, mut found) = (ctx.budget(), 0usize);
+    intersect(&sets, &budget, |_| {
         found += 1;
         found != limit
     });
+    budget.check()?;
     reply.int(found as i64);
     Ok(())
 }
@@ -491,7 +519,8 @@ pub fn sunioncard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let most = if limit == 0 { usize::MAX } else { limit };
     let mut buffer = itoa::Buffer::new();
-    let members = sets.iter().copied().flatten().flat_map(Set::iter);
+    let budget = ctx.budget();
+    let members = budget.meter(sets.iter().copied().flatten().flat_map(Set::iter), LOOK_UP_NS);
     let count = if approximate {
         let mut estimate = hyperloglog::new();
         hyperloglog::to_dense(&mut estimate)?;
@@ -514,6 +543,7 @@ pub fn sunioncard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
         }
         count
     };
+    budget.check()?;
     reply.int(count.min(most) as i64);
     Ok(())
 }
@@ -524,11 +554,12 @@ pub fn sdiffcard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) 
     let sets = keys.iter().map(|key| ctx.set_view(key)).collect::<Result<Vec<_>, _>>()?;
     let most = if limit == 0 { usize::MAX } else { limit };
     let mut buffer = itoa::Buffer::new();
-    let members = sets[0].into_iter().flat_map(Set::iter);
+    let budget = ctx.budget();
+    let members = budget.meter(sets[0].into_iter().flat_map(Set::iter), sets.len() as u64 * LOOK_UP_NS);
     let left = members.filter(|member| {
         let member = member.as_bytes(&mut buffer);
         !sets[1..].iter().copied().flatten().any(|set| set.contains(member))
     });
     reply.int(left.take(most).count() as i64);
-    Ok(())
+    budget.check()
 }

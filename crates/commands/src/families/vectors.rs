@@ -5,8 +5,8 @@ use super::sorted_set::lex_range;
 use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
-use crate::long_call::WORKER_BUDGET_NS;
 use crate::number::parse_f64;
+use crate::search_call::WORKER_BUDGET_NS;
 use redoubt_resp::Reply;
 use redoubt_store::types::sorted_set::LexBound;
 use redoubt_store::vectors::{
@@ -523,7 +523,8 @@ pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
     let name = if cursor.token("ELE") { Some(cursor.word()?) } else { None };
     let vector = if name.is_none() { vector(&mut cursor)? } else { Vec::new() };
     let options = SimOptions::read(&mut cursor)?;
-    let may_unlock = ctx.long_call.as_ref().is_some_and(|call| call.may_unlock);
+    let (may_unlock, may_move) =
+        (ctx.search_call.as_ref().is_some_and(|call| call.may_unlock), ctx.may_move());
     let Some(set) = read(ctx, &key)? else {
         reply.array(0);
         return Ok(());
@@ -533,16 +534,17 @@ pub fn sim(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Han
         None => set.query(&vector).map_err(mismatch)?,
     };
     let cost_ns = options.cost_ns(set);
+    if may_move && cost_ns >= WORKER_BUDGET_NS {
+        return Err(CommandError::OverBudget);
+    }
     // The time of a filter depends on the attributes, so it cannot be told.
     if !may_unlock || (options.filter.is_none() && cost_ns < WORKER_BUDGET_NS / 2) {
         reply_similar(set, &query, &options, reply);
         return Ok(());
     }
     let snapshot = set.snapshot(&query);
-    if cost_ns < WORKER_BUDGET_NS || !ctx.move_to_own_thread() {
-        ctx.txn.release_after_reading();
-        reply_similar(&snapshot, &query, &options, reply);
-    }
+    ctx.txn.release_after_reading();
+    reply_similar(&snapshot, &query, &options, reply);
     Ok(())
 }
 

@@ -2,8 +2,7 @@
 
 use super::row::{KEY, RW_DELETE, RW_UPDATE, data, key};
 use crate::families::array;
-use crate::spec::{Arg, Categories, CommandSpec, Flags, internal::ALL_ELEMENTS};
-use crate::work;
+use crate::spec::{Arg, Categories, CommandSpec, Flags};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::ARRAY);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::ARRAY).keys(&[key(RW_UPDATE)]);
@@ -72,8 +71,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .doc("8.8.0", "Reads all places of a range of an array, used or not.")
         .complexity("O(N), N = places of the range")
         .args(&[KEY, START, END]),
-    data("argrep", -6, array::argrep, READ.with(ALL_ELEMENTS))
-        .work(work::index_range)
+    data("argrep", -6, array::argrep, READ)
         .doc("8.8.0", "Finds elements of an array by their text.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, Arg::string("start"), Arg::string("end"), CONDITIONS, SEARCH_OPTIONS]),
@@ -103,8 +101,7 @@ pub const ARRAY: &[CommandSpec] = &[
     data("arnext", 2, array::arnext, READ.fast())
         .doc("8.8.0", "Answers the index that ARINSERT takes next.")
         .args(&[KEY]),
-    data("arop", -5, array::arop, READ.with(ALL_ELEMENTS))
-        .work(work::index_range)
+    data("arop", -5, array::arop, READ)
         .doc("8.8.0", "Computes one answer from the elements of a range.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, OPERATION]),
@@ -112,8 +109,7 @@ pub const ARRAY: &[CommandSpec] = &[
         .doc("8.8.0", "Adds elements to an array that keeps so many of the latest.")
         .complexity("O(N), N = elements given; with another size also those there")
         .args(&[KEY, Arg::integer("size"), VALUES]),
-    data("arscan", -4, array::arscan, READ.with(ALL_ELEMENTS))
-        .work(work::index_range)
+    data("arscan", -4, array::arscan, READ)
         .doc("8.8.0", "Reads the elements of a range of an array with their indexes.")
         .complexity("O(N), N = elements in the range")
         .args(&[KEY, START, END, LIMIT]),

@@ -2,8 +2,7 @@
 
 use super::row::{KEY, OW_UPDATE, RO_ACCESS, RW_ACCESS_UPDATE, data, key};
 use crate::families::bitmap;
-use crate::spec::{Arg, Categories, CommandSpec, KeyFlags, KeySpec, Propagate, internal};
-use crate::work;
+use crate::spec::{Arg, Categories, CommandSpec, KeyFlags, KeySpec, Propagate};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::BITMAP);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::BITMAP);
@@ -14,8 +13,7 @@ const GET_BLOCK: Arg = Arg::block("get-block", &[Arg::string("encoding"), OFFSET
 
 /// Commands on bitmaps, by name.
 pub const BITMAP: &[CommandSpec] = &[
-    data("bitcount", -2, bitmap::bitcount, READ.with(internal::ALL_ELEMENTS))
-        .work(work::index_range)
+    data("bitcount", -2, bitmap::bitcount, READ)
         .doc("2.6.0", "Counts the bits that are one, over the whole string or a part of it.")
         .complexity("O(N), N = bytes looked at")
         .history(&[("7.0.0", "the range can be given in bits")])
@@ -77,7 +75,7 @@ pub const BITMAP: &[CommandSpec] = &[
         .doc("6.0.0", "Reads integers of any width packed into a string.")
         .complexity("O(1) per operation")
         .args(&[KEY, GET_BLOCK.token("GET").optional().multiple_token()]),
-    data("bitop", -4, bitmap::bitop, WRITE.with(internal::ALL_ELEMENTS))
+    data("bitop", -4, bitmap::bitop, WRITE)
         .keys(&[KeySpec::range(OW_UPDATE, 2, 0, 1), KeySpec::range(RO_ACCESS, 3, -1, 1)])
         .propagate(Propagate::Effects)
         .doc("2.6.0", "Combines strings bit by bit and stores the outcome.")

@@ -33,7 +33,7 @@ const CONDITION: Arg = Arg::one_of(
 
 /// Commands on keys of any type, by name.
 pub const GENERIC: &[CommandSpec] = &[
-    data("copy", -3, generic::copy, WRITE.with(internal::ALL_ELEMENTS))
+    data("copy", -3, generic::copy, WRITE)
         .keys(&[key(RO_ACCESS), KeySpec::range(OW_UPDATE, 2, 0, 1)])
         .databases(DatabaseUse::SelectedAndOption(3))
         .doc("6.2.0", "Copies a value to another key.")
@@ -50,7 +50,7 @@ pub const GENERIC: &[CommandSpec] = &[
         .complexity("O(N), N = keys, plus their elements where they are collections")
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
-    data("dump", 2, generic::dump, READ.with(internal::ALL_ELEMENTS))
+    data("dump", 2, generic::dump, READ)
         .doc("2.6.0", "Answers a key's value as bytes for RESTORE.")
         .complexity("O(N), N = elements and bytes")
         .args(&[KEY])
@@ -78,7 +78,7 @@ pub const GENERIC: &[CommandSpec] = &[
         .doc("7.0.0", "Answers the Unix time in seconds at which a key expires.")
         .args(&[KEY]),
     data("keys", 2, generic::keys, CommandSpec::EMPTY)
-        .flags(Flags::READONLY.with(internal::ALL_PARTITIONS).with(internal::ALL_ELEMENTS))
+        .flags(Flags::READONLY.with(internal::ALL_PARTITIONS))
         .categories(Categories::KEYSPACE.with(Categories::DANGEROUS))
         .doc("1.0.0", "Lists the keys whose names match a pattern.")
         .complexity("O(N), N = keys in the database")
@@ -207,13 +207,7 @@ pub const GENERIC: &[CommandSpec] = &[
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
         .keys(&[]),
     data("sort", -2, generic::sort, CommandSpec::EMPTY)
-        .flags(
-            Flags::WRITE
-                .with(Flags::DENYOOM)
-                .with(Flags::MOVABLEKEYS)
-                .with(internal::ALL_PARTITIONS)
-                .with(internal::ALL_ELEMENTS),
-        )
+        .flags(Flags::WRITE.with(Flags::DENYOOM).with(Flags::MOVABLEKEYS).with(internal::ALL_PARTITIONS))
         .categories(
             Categories::SET.with(Categories::SORTEDSET).with(Categories::LIST).with(Categories::DANGEROUS),
         )
@@ -223,7 +217,6 @@ pub const GENERIC: &[CommandSpec] = &[
             KeySpec::unknown(OW_UPDATE, "The STORE option may stand anywhere among the options"),
         ])
         .propagate(Propagate::Verbatim)
-        .work(generic::sort_work)
         .doc("1.0.0", "Sorts the elements of a list, set or sorted set; may store the outcome.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
         .args(&[
@@ -241,12 +234,7 @@ pub const GENERIC: &[CommandSpec] = &[
             Arg::key("destination", 2).token("STORE").optional(),
         ]),
     data("sort_ro", -2, generic::sort_ro, CommandSpec::EMPTY)
-        .flags(
-            Flags::READONLY
-                .with(Flags::MOVABLEKEYS)
-                .with(internal::ALL_PARTITIONS)
-                .with(internal::ALL_ELEMENTS),
-        )
+        .flags(Flags::READONLY.with(Flags::MOVABLEKEYS).with(internal::ALL_PARTITIONS))
         .categories(
             Categories::SET.with(Categories::SORTEDSET).with(Categories::LIST).with(Categories::DANGEROUS),
         )
@@ -254,7 +242,6 @@ pub const GENERIC: &[CommandSpec] = &[
             key(RO_ACCESS),
             KeySpec::unknown(RO_ACCESS, "Keys named by BY and GET patterns depend on the elements sorted"),
         ])
-        .work(generic::sort_work)
         .doc("7.0.0", "Sorts the elements of a list, set or sorted set.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
         .args(&[

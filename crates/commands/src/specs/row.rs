@@ -6,7 +6,6 @@ use crate::operation::{EngineOp, ServerOp};
 use crate::spec::{
     Arg, Categories, CommandSpec, DatabaseUse, Doc, Flags, Handler, KeyFlags, KeySpec, Propagate, Run,
 };
-use crate::work::WorkEstimate;
 
 /// The command reads the value.
 pub(super) const RO_ACCESS: KeyFlags = KeyFlags::RO.with(KeyFlags::ACCESS);
@@ -102,9 +101,6 @@ impl CommandSpec {
     }
     pub(super) const fn element(self, element: usize) -> Self {
         Self { element, ..self }
-    }
-    pub(super) const fn work(self, work: WorkEstimate) -> Self {
-        Self { work, ..self }
     }
     pub(super) const fn propagate(self, propagate: Propagate) -> Self {
         Self { propagate, ..self }

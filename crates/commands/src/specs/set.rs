@@ -4,8 +4,7 @@ use super::row::{
     KEY, NONDETERMINISTIC, OW_UPDATE, RO_ACCESS, RW_ACCESS_DELETE, RW_DELETE, RW_INSERT, UNORDERED, data, key,
 };
 use crate::families::set;
-use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate, internal};
-use crate::work;
+use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::SET);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::SET);
@@ -26,41 +25,35 @@ pub const SET: &[CommandSpec] = &[
         .keys(&[key(KeyFlags::RO)])
         .doc("1.0.0", "Counts the members of a set.")
         .args(&[KEY]),
-    data("sdiff", -2, set::sdiff, READ.with(internal::ALL_ELEMENTS))
+    data("sdiff", -2, set::sdiff, READ)
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
-        .work(work::difference)
         .doc("1.0.0", "Answers the members of the first set that no other has.")
         .complexity("O(N), N = members of all sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
-    data("sdiffcard", -3, set::sdiffcard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("sdiffcard", -3, set::sdiffcard, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
-        .work(work::difference)
         .doc("8.10.0", "Counts the members of the first set that no other one has.")
         .complexity("O(N*M), N = members of the first set, M = sets")
         .args(&[Arg::integer("numkeys"), KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
-    data("sdiffstore", -3, set::sdiffstore, WRITE.with(internal::ALL_ELEMENTS))
+    data("sdiffstore", -3, set::sdiffstore, WRITE)
         .keys(&[key(OW_UPDATE), KeySpec::range(RO_ACCESS, 2, -1, 1)])
-        .work(work::difference)
         .doc("1.0.0", "Stores the members of the first set that no other has.")
         .complexity("O(N), N = members of all sets")
         .args(&[Arg::key("destination", 0), Arg::key("key", 1).multiple()]),
-    data("sinter", -2, set::sinter, READ.with(internal::ALL_ELEMENTS))
+    data("sinter", -2, set::sinter, READ)
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
-        .work(work::intersection)
         .doc("1.0.0", "Answers the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
-    data("sintercard", -3, set::sintercard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("sintercard", -3, set::sintercard, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
-        .work(work::intersection)
         .doc("7.0.0", "Counts the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[Arg::integer("numkeys"), KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
-    data("sinterstore", -3, set::sinterstore, WRITE.with(internal::ALL_ELEMENTS))
+    data("sinterstore", -3, set::sinterstore, WRITE)
         .keys(&[key(OW_UPDATE), KeySpec::range(RO_ACCESS, 2, -1, 1)])
-        .work(work::intersection)
         .doc("1.0.0", "Stores the members all sets have.")
         .complexity("O(N*M), N = members of the smallest set, M = sets")
         .args(&[Arg::key("destination", 0), Arg::key("key", 1).multiple()]),
@@ -114,13 +107,13 @@ pub const SET: &[CommandSpec] = &[
             Arg::integer("count").token("COUNT").optional(),
         ])
         .tips(NONDETERMINISTIC),
-    data("sunion", -2, set::sunion, READ.with(internal::ALL_ELEMENTS))
+    data("sunion", -2, set::sunion, READ)
         .keys(&[KeySpec::range(RO_ACCESS, 1, -1, 1)])
         .doc("1.0.0", "Answers the members any of the sets has.")
         .complexity("O(N), N = members of all sets")
         .args(&[KEY.multiple()])
         .tips(UNORDERED),
-    data("sunioncard", -3, set::sunioncard, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("sunioncard", -3, set::sunioncard, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
         .doc("8.10.0", "Counts the members any of the sets has.")
         .complexity("O(N), N = members of all sets")
@@ -130,7 +123,7 @@ pub const SET: &[CommandSpec] = &[
             Arg::pure_token("approx", "APPROX").optional(),
             Arg::integer("limit").token("LIMIT").optional(),
         ]),
-    data("sunionstore", -3, set::sunionstore, WRITE.with(internal::ALL_ELEMENTS))
+    data("sunionstore", -3, set::sunionstore, WRITE)
         .keys(&[key(OW_UPDATE), KeySpec::range(RO_ACCESS, 2, -1, 1)])
         .doc("1.0.0", "Stores the members any of the sets has.")
         .complexity("O(N), N = members of all sets")

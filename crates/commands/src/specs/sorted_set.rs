@@ -4,8 +4,7 @@ use super::row::{
     KEY, NONDETERMINISTIC, OW_UPDATE, RO_ACCESS, RW_ACCESS_DELETE, RW_DELETE, RW_UPDATE, data, key,
 };
 use crate::families::sorted_set;
-use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate, internal};
-use crate::work;
+use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, KeySpec, Propagate};
 
 const READ: CommandSpec = CommandSpec::reader(Categories::SORTEDSET);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::SORTEDSET);
@@ -111,32 +110,24 @@ pub const SORTED_SET: &[CommandSpec] = &[
         .doc("2.0.0", "Counts the members with scores in a range.")
         .complexity("O(log(N)), N = members of the set")
         .args(&[KEY, Arg::double("min"), Arg::double("max")]),
-    data("zdiff", -3, sorted_set::zdiff, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("zdiff", -3, sorted_set::zdiff, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
-        .work(work::difference)
         .doc("6.2.0", "Answers the members of the first sorted set that no other has.")
         .complexity("O(L+(N-K)*log(N)), L = members of all sets, N = of the first, K = of the outcome")
         .args(&[NUMKEYS, KEY.multiple(), WITHSCORES.optional()]),
-    data(
-        "zdiffstore",
-        -4,
-        sorted_set::zdiffstore,
-        WRITE.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS),
-    )
-    .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
-    .propagate(Propagate::Effects)
-    .work(work::difference)
-    .doc("6.2.0", "Stores the members of the first sorted set that no other has.")
-    .complexity("O(L+(N-K)*log(N)), L = members of all sets, N = of the first, K = of the outcome")
-    .args(&[Arg::key("destination", 0), NUMKEYS, Arg::key("key", 1).multiple()]),
+    data("zdiffstore", -4, sorted_set::zdiffstore, WRITE.with(Flags::MOVABLEKEYS))
+        .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
+        .propagate(Propagate::Effects)
+        .doc("6.2.0", "Stores the members of the first sorted set that no other has.")
+        .complexity("O(L+(N-K)*log(N)), L = members of all sets, N = of the first, K = of the outcome")
+        .args(&[Arg::key("destination", 0), NUMKEYS, Arg::key("key", 1).multiple()]),
     data("zincrby", 4, sorted_set::zincrby, WRITE.fast())
         .element(3)
         .doc("1.2.0", "Adds to a member's score, which counts as 0 when missing.")
         .complexity("O(log(N)), N = members of the set")
         .args(&[KEY, Arg::integer("increment"), MEMBER]),
-    data("zinter", -3, sorted_set::zinter, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("zinter", -3, sorted_set::zinter, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
-        .work(work::intersection)
         .doc("6.2.0", "Answers the members all sorted sets have.")
         .complexity("O(N*K+M*log(M)), N = members of the smallest set, K = sets, M = members of the outcome")
         .args(&[
@@ -146,35 +137,23 @@ pub const SORTED_SET: &[CommandSpec] = &[
             AGGREGATE.token("AGGREGATE").optional(),
             WITHSCORES.optional(),
         ]),
-    data(
-        "zintercard",
-        -3,
-        sorted_set::zintercard,
-        READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS),
-    )
-    .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
-    .work(work::intersection)
-    .doc("7.0.0", "Counts the members all sorted sets have.")
-    .complexity("O(N*K), N = members of the smallest set, K = sets")
-    .args(&[NUMKEYS, KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
-    data(
-        "zinterstore",
-        -4,
-        sorted_set::zinterstore,
-        WRITE.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS),
-    )
-    .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
-    .propagate(Propagate::Effects)
-    .work(work::intersection)
-    .doc("2.0.0", "Stores the members all sorted sets have.")
-    .complexity("O(N*K+M*log(M)), N = members of the smallest set, K = sets, M = members of the outcome")
-    .args(&[
-        Arg::key("destination", 0),
-        NUMKEYS,
-        Arg::key("key", 1).multiple(),
-        WEIGHTS_OPTION.optional().multiple(),
-        AGGREGATE.token("AGGREGATE").optional(),
-    ]),
+    data("zintercard", -3, sorted_set::zintercard, READ.with(Flags::MOVABLEKEYS))
+        .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
+        .doc("7.0.0", "Counts the members all sorted sets have.")
+        .complexity("O(N*K), N = members of the smallest set, K = sets")
+        .args(&[NUMKEYS, KEY.multiple(), Arg::integer("limit").token("LIMIT").optional()]),
+    data("zinterstore", -4, sorted_set::zinterstore, WRITE.with(Flags::MOVABLEKEYS))
+        .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
+        .propagate(Propagate::Effects)
+        .doc("2.0.0", "Stores the members all sorted sets have.")
+        .complexity("O(N*K+M*log(M)), N = members of the smallest set, K = sets, M = members of the outcome")
+        .args(&[
+            Arg::key("destination", 0),
+            NUMKEYS,
+            Arg::key("key", 1).multiple(),
+            WEIGHTS_OPTION.optional().multiple(),
+            AGGREGATE.token("AGGREGATE").optional(),
+        ]),
     data("zlexcount", 4, sorted_set::zlexcount, READ.fast())
         .doc("2.8.9", "Counts the members between two strings, all scores being equal.")
         .complexity("O(log(N)), N = members of the set")
@@ -359,7 +338,7 @@ pub const SORTED_SET: &[CommandSpec] = &[
         .element(2)
         .doc("1.2.0", "Answers the score of a member.")
         .args(&[KEY, MEMBER]),
-    data("zunion", -3, sorted_set::zunion, READ.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS))
+    data("zunion", -3, sorted_set::zunion, READ.with(Flags::MOVABLEKEYS))
         .keys(&[KeySpec::keynum(RO_ACCESS, 1)])
         .doc("6.2.0", "Answers the members any of the sorted sets has.")
         .complexity("O(N+M*log(M)), N = members of all sets, M = members of the outcome")
@@ -370,21 +349,16 @@ pub const SORTED_SET: &[CommandSpec] = &[
             AGGREGATE.token("AGGREGATE").optional(),
             WITHSCORES.optional(),
         ]),
-    data(
-        "zunionstore",
-        -4,
-        sorted_set::zunionstore,
-        WRITE.with(Flags::MOVABLEKEYS).with(internal::ALL_ELEMENTS),
-    )
-    .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
-    .propagate(Propagate::Effects)
-    .doc("2.0.0", "Stores the members any of the sorted sets has.")
-    .complexity("O(N+M*log(M)), N = members of all sets, M = members of the outcome")
-    .args(&[
-        Arg::key("destination", 0),
-        NUMKEYS,
-        Arg::key("key", 1).multiple(),
-        WEIGHTS_OPTION.optional().multiple(),
-        AGGREGATE.token("AGGREGATE").optional(),
-    ]),
+    data("zunionstore", -4, sorted_set::zunionstore, WRITE.with(Flags::MOVABLEKEYS))
+        .keys(&[key(OW_UPDATE), KeySpec::keynum(RO_ACCESS, 2)])
+        .propagate(Propagate::Effects)
+        .doc("2.0.0", "Stores the members any of the sorted sets has.")
+        .complexity("O(N+M*log(M)), N = members of all sets, M = members of the outcome")
+        .args(&[
+            Arg::key("destination", 0),
+            NUMKEYS,
+            Arg::key("key", 1).multiple(),
+            WEIGHTS_OPTION.optional().multiple(),
+            AGGREGATE.token("AGGREGATE").optional(),
+        ]),
 ];

@@ -6,7 +6,7 @@ use crate::Shared;
 use crate::ha::{Endpoint, View};
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
-use redoubt_commands::long_call::ShardCaller;
+use redoubt_commands::search_call::ShardCaller;
 use redoubt_ha::ShardId;
 use std::collections::BTreeMap;
 use std::io;

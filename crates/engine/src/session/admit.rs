@@ -140,7 +140,7 @@ impl Session {
         if queues {
             // A queue takes memory without bound, so none grows while there is none.
             needs |= Needs::MEMORY;
-        } else if !self.long.is_there {
+        } else if !self.long.on_own_thread {
             situation |= self.occupation(command, &plan.args, batch);
         }
         match decide(needs, situation) {
@@ -165,7 +165,7 @@ impl Session {
                 self.pause(Some(self.core.pause.until_ms.load(Relaxed)));
                 self.client.last_command.store(command.id + 1, Relaxed);
             }
-            AdmissionVerdict::AwaitScript => drop(self.put_off()),
+            AdmissionVerdict::AwaitScript => drop(self.retry_soon()),
         }
         Ok(Admission::Wait)
     }

@@ -127,7 +127,7 @@ impl Session {
         let called = match call.denial(&self.core) {
             Some(text) => {
                 Reply::new(&mut frames, call.resp3).error(&text);
-                Ok(Some(text))
+                Ok(Some(CommandError::owned(text)))
             }
             None => call.with_args(|args| self.call(ctx, call.command, args, call.resp3, &mut frames)),
         };
@@ -149,8 +149,8 @@ impl Session {
             // Its client goes, as with any panic; the one whose write woke it has no part in it.
             return self.core.kill(&call.client);
         };
-        if let Some(text) = failed {
-            let _ = call.failed.set(text);
+        if let Some(error) = failed {
+            let _ = call.failed.set(error.to_string());
         }
         let log = &self.core.log;
         let hold = log.held(log.end());
@@ -299,7 +299,8 @@ impl Session {
             call.state.end();
             call.unpark(&mut batch.ctx.txn);
             self.end_parked();
-            self.account_parked(call, called.ok().flatten().as_deref(), batch.place());
+            let failed = called.ok().flatten().map(|error| error.to_string());
+            self.account_parked(call, failed.as_deref(), batch.place());
         }
         self.commit(batch, position);
         goes_on

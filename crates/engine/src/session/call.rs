@@ -5,9 +5,9 @@ use super::{Batch, OpResult, RunStatus, Session};
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
-use redoubt_commands::{Args, Context};
+use redoubt_commands::{Args, CommandError, Context};
 use redoubt_resp::Reply;
-use redoubt_store::{Key, PartitionSet, Txn, slot_of};
+use redoubt_store::{Counters, Key, PartitionSet, Txn, slot_of};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -55,7 +55,7 @@ impl Session {
     /// Locks the partitions. Waits as long as it takes if this thread serves nobody else.
     #[cold]
     fn lock_patiently(&self, txn: &mut Txn<'_>, partitions: PartitionSet) -> bool {
-        let waits = self.stream.is_some() || self.long.is_there;
+        let waits = self.stream.is_some() || self.long.on_own_thread;
         if waits {
             txn.acquire(partitions);
         }
@@ -83,20 +83,21 @@ impl Session {
     pub(super) fn run_data(
         &mut self,
         command: &'static Command,
-        args: &Args<'_>,
+        sent: &Args<'_>,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let position = batch.output.buffer.len();
-        let own = self.own_words(args);
+        let own = self.own_words(sent);
         let own = own.as_deref().map(Args::new);
-        let args = own.as_ref().unwrap_or(args);
-        let dirty = batch.ctx.txn.counters.dirty;
-        let failed = self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer);
-        let Ok(failed) = failed else { return RunStatus::Close };
-        if let Some(text) = failed
-            && self.failed(batch, command, args, &text) == RunStatus::Close
-        {
-            return RunStatus::Close;
+        let args = own.as_ref().unwrap_or(sent);
+        let Counters { dirty, hits, misses, .. } = batch.ctx.txn.counters;
+        match self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer) {
+            Ok(None) => {}
+            Ok(Some(CommandError::OverBudget)) => {
+                return self.leave_worker(sent, (hits, misses), position, batch);
+            }
+            Ok(Some(error)) if self.failed(batch, command, args, &error.to_string()) != RunStatus::Close => {}
+            Ok(Some(_)) | Err(()) => return RunStatus::Close,
         }
         if let Some(park) = batch.ctx.parked.take() {
             self.park(&mut batch.ctx, command, args, park);
@@ -140,7 +141,7 @@ impl Session {
         args: &Args<'_>,
         resp3: bool,
         out: &mut Vec<u8>,
-    ) -> Result<Option<String>, ()> {
+    ) -> Result<Option<CommandError>, ()> {
         let Run::Data(handler) = command.spec.run else { unreachable!("only data commands are called") };
         self.touched.set(true);
         ctx.txn.begin_call();
@@ -154,9 +155,8 @@ impl Session {
             self.panicked(ctx.txn.touched && command.spec.is_write(), command);
             return Err(());
         };
-        let text = error.to_string();
-        Reply::new(out, resp3).error(&text);
-        Ok(Some(text))
+        Reply::new(out, resp3).error(&error.to_string());
+        Ok(Some(error))
     }
 
     /// A command answered with an error.

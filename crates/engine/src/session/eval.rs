@@ -101,7 +101,7 @@ impl Session {
     }
 
     fn fcall(&mut self, args: &Args<'_>, read_only: bool, batch: &mut Batch<'_>) -> OpResult {
-        if let Some(step) = self.answer_from_apart(batch) {
+        if let Some(step) = self.take_long_reply(batch) {
             return step;
         }
         let name = String::from_utf8_lossy(args.get(1));
@@ -135,14 +135,14 @@ impl Session {
         (by_hash, read_only): (bool, bool),
         batch: &mut Batch<'_>,
     ) -> OpResult {
-        if let Some(step) = self.answer_from_apart(batch) {
+        if let Some(step) = self.take_long_reply(batch) {
             return step;
         }
         let (count, position) = (key_count(args.int(2)?, args)?, batch.output.buffer.len());
         // One that goes on here may have been forgotten meanwhile.
         let moved = self.long.moved.as_ref().map(|moved| Arc::clone(&moved.script));
         let known = moved.or_else(|| self.core.scripts.get(sha));
-        let is_new = known.is_none() || self.long.is_there;
+        let is_new = known.is_none() || self.long.on_own_thread;
         let script = match known {
             Some(script) => script,
             None if by_hash => return Err(NO_SCRIPT),
@@ -165,9 +165,9 @@ impl Session {
     ) -> OpResult {
         let script = named.1;
         // What others wait for, or begin, runs where it stands.
-        let may_move = batch.ctx.may_block && !self.long.is_there;
+        let may_move = batch.ctx.may_block && !self.long.on_own_thread;
         if may_move && script.is_slow.load(Relaxed) {
-            return Ok(self.run_apart(args, None, batch));
+            return Ok(self.run_on_own_thread(args, None, batch));
         }
         let words = args.rest(3).split_at(count);
         if self.core.hub.is_monitored()
@@ -181,7 +181,7 @@ impl Session {
             ScriptStatus::Status(status) => Ok(status),
             ScriptStatus::Moves(moved) => {
                 script.is_slow.store(true, Relaxed);
-                Ok(self.run_apart(args, Some(moved), batch))
+                Ok(self.run_on_own_thread(args, Some(moved), batch))
             }
         }
     }

@@ -110,7 +110,7 @@ impl Session {
         let runs = |multi: &&Multi| !multi.is_doomed() && !self.transaction.has_lost_watches();
         let partitions = self.multi().filter(runs).map(|multi| self.partitions_of_queue(multi));
         if !self.lock(&mut batch.ctx.txn, partitions.unwrap_or_default()) {
-            return Ok(self.put_off());
+            return Ok(self.retry_soon());
         }
         let Some(multi) = self.transaction.end(&self.client) else {
             return Err(CommandError::text("ERR EXEC without MULTI"));
@@ -194,14 +194,14 @@ impl Session {
     ) -> Result<(), ()> {
         batch.ctx.txn.set_db(self.db);
         if command.spec.flags.has(internal::SEARCHES) {
-            batch.ctx.long_call = Some(self.long_call(command, args, batch));
+            batch.ctx.search_call = Some(self.search_call(command, args, batch));
         }
         let own = self.own_words(args);
         let own = own.as_deref().map(Args::new);
         let args = own.as_ref().unwrap_or(args);
         let dirty = batch.ctx.txn.counters.dirty;
-        if let Some(text) = self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer)? {
-            self.failed(batch, command, args, &text);
+        if let Some(error) = self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer)? {
+            self.failed(batch, command, args, &error.to_string());
         }
         for name in std::mem::take(&mut batch.ctx.txn.lapsed) {
             batch.ctx.txn.remove_lapsed(&name, |_| unreachable!("whoever scans in a transaction holds all"));
@@ -237,7 +237,7 @@ impl Session {
             }
             let partition = self.core.keyspace.partition_of(batch.ctx.txn.key(name).slot);
             if !self.lock(&mut batch.ctx.txn, PartitionSet::of(partition)) {
-                return Ok(self.put_off());
+                return Ok(self.retry_soon());
             }
             self.record(&mut batch.ctx.txn);
             self.transaction.watch(&mut batch.ctx.txn, name, &self.client);

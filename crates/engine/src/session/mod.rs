@@ -14,7 +14,7 @@ mod commit;
 mod eval;
 mod exec;
 mod function;
-mod long_script;
+mod long_call;
 mod permit;
 mod placement;
 mod publish;
@@ -26,7 +26,6 @@ mod script;
 mod searching;
 mod stream;
 mod subscriber;
-mod thorough;
 mod tracking;
 mod transaction;
 mod waits;
@@ -46,7 +45,7 @@ use crate::output::Output;
 use crate::pubsub::{ChannelKind, Delivery, Hub, confirm};
 use crate::situation::Situation;
 use bytes::Bytes;
-use long_script::LongScript;
+use long_call::LongCallState;
 use permit::Permit;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::fieldsets::Fieldsets;
@@ -146,7 +145,7 @@ pub trait Host {
     fn another(&self) -> Box<dyn Host + Send>;
 
     /// Returns connections to all shards, in a cluster.
-    fn shards(&self) -> Option<Arc<dyn redoubt_commands::long_call::ShardCaller>> {
+    fn shards(&self) -> Option<Arc<dyn redoubt_commands::search_call::ShardCaller>> {
         None
     }
 }
@@ -218,8 +217,8 @@ pub struct Session {
     waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
     stream: Option<CommandStream>,
-    /// Scripts that take long.
-    long: LongScript,
+    /// State of a call that has left its worker.
+    long: LongCallState,
     /// Permit of the running transaction.
     permit: Option<Permit>,
     /// The command that ran and is not accounted for yet.
@@ -254,7 +253,7 @@ impl Session {
             read_elsewhere: None,
             waits: SessionWaits::default(),
             stream: None,
-            long: LongScript::default(),
+            long: LongCallState::default(),
             permit: None,
             ran: None,
             written: Cell::new(0),
@@ -568,7 +567,7 @@ impl Session {
 
     /// Puts what others have sent into the output, in the middle of a batch.
     pub fn take_inbox(&mut self, output: &mut Output, place: StatsSlot<'_>) {
-        if !self.client.inbox.is_filled() {
+        if !self.client.inbox.is_filled() || self.holds_back_invalidations() {
             return;
         }
         let taken = self.client.inbox.copy(output);
@@ -631,10 +630,11 @@ impl<'b> Batch<'b> {
                 settings: &values.commands,
                 rng: &mut local.rng,
                 may_block: true,
+                on_worker: false,
                 reads_all: true,
                 fieldsets: None,
                 parked: None,
-                long_call: None,
+                search_call: None,
             },
             values,
             worker: local.index,

@@ -7,6 +7,7 @@ use super::account::about_bytes;
 use super::admit::Admission;
 use super::placement::says_where;
 use super::{Batch, Flow, Host, RunStatus, Session, StreamProgress};
+use crate::client::flag;
 use crate::gate::LeaseCheck;
 use crate::local::{PlannedRequest, WorkerLocal, recycled};
 use crate::output::{FLUSH_BYTES, Output};
@@ -61,6 +62,8 @@ impl Session {
         let mut batch = Batch::new(&core, &values, local, output);
         batch.host = Some(host);
         batch.ctx.may_block = self.stream.is_none();
+        // The commands that fill a slot are admitted only on their own connection.
+        batch.ctx.on_worker = !self.long.on_own_thread && !self.client.has(flag::FILLS_SLOTS);
         batch.source = source.map(|source| source as &mut dyn StreamProgress);
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.fieldsets = self.fieldsets.take();
@@ -324,15 +327,12 @@ impl Session {
     ) -> RunStatus {
         self.ran = Some(command);
         match command.spec.run {
-            Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
-                self.run_search(command, plan, batch)
-            }
-            Run::Data(_) if command.spec.flags.has(internal::ALL_ELEMENTS) => {
-                self.run_thorough(command, plan, batch)
+            Run::Data(_) if self.long.has_moved() || command.spec.flags.has(internal::SEARCHES) => {
+                self.run_long_call(command, plan, batch)
             }
             Run::Data(_) => {
                 if !self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) {
-                    return self.put_off();
+                    return self.retry_soon();
                 }
                 batch.ctx.txn.prime(plan.key.as_ref());
                 self.run_data(command, &plan.args, batch)

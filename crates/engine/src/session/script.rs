@@ -1,6 +1,6 @@
 //! Running a script: it is a transaction over its keys, or over all where it could touch others.
 
-use super::long_script::{HeldTxn, LongCallGuard, MovedScript};
+use super::long_call::{HeldTxn, LongCallGuard, MovedScript};
 use super::permit::Permit;
 use super::placement::slot_of_call;
 use super::replay::{CallJournal, Replay};
@@ -60,7 +60,7 @@ impl Session {
         // Within EXEC everything is held already, and committed there.
         let is_own = self.permit.is_none();
         let Some(mut progress) = self.begin_script(script, words.0, read_only, batch)? else {
-            return Ok(ScriptStatus::Status(self.put_off()));
+            return Ok(ScriptStatus::Status(self.retry_soon()));
         };
         let began = Instant::now();
         progress.calls = may_move.then(|| std::mem::take(&mut self.long.journal).begin_anew());
@@ -146,16 +146,18 @@ impl Session {
         }
         self.record(&mut batch.ctx.txn);
         let mut permit = self.new_permit(batch.values);
-        permit.keep_slots(&self.core, !self.long.is_there);
+        permit.keep_slots(&self.core, !self.long.on_own_thread);
         let fits = self.check_flags(script, read_only, &permit);
         // Nobody waits for what is admitted on another thread: the keys may be another server's by now.
-        let is_late = self.long.is_there && !self.has_data_of(keys);
+        let is_late = self.long.on_own_thread && !self.has_data_of(keys);
         if fits.is_err() || is_late {
             batch.ctx.txn.release();
             return fits.map(|()| None);
         }
-        let occupation =
-            self.long.is_there.then(|| LongCallGuard::begin(&self.core, partitions, LongCallKind::Script));
+        let occupation = self
+            .long
+            .on_own_thread
+            .then(|| LongCallGuard::begin(&self.core, partitions, LongCallKind::Script));
         Ok(Some(progress(permit, None, occupation, 0)))
     }
 
@@ -230,7 +232,7 @@ impl Session {
             batch.ctx.txn.release();
         }
         match ending {
-            AbortReason::Moved if is_own => Ok(ScriptStatus::Status(self.put_off())),
+            AbortReason::Moved if is_own => Ok(ScriptStatus::Status(self.retry_soon())),
             AbortReason::Moved | AbortReason::Killed => Err(CommandError::text(KILLED)),
         }
     }

@@ -167,6 +167,7 @@ pub(super) const COUNTERS: &[(&str, &str)] = &[
     ("ha_recoveries", "redoubt_ha_recoveries_total"),
     ("ha_relayed_commands", "redoubt_ha_relayed_commands_total"),
     ("ha_relayed_unknown_outcomes", "redoubt_ha_relayed_unknown_outcomes_total"),
+    ("redoubt_long_calls", "redoubt_long_calls_total"),
     ("redoubt_protocol_errors", "redoubt_protocol_errors_total"),
     ("redoubt_caught_panics", "redoubt_caught_panics_total"),
 ];
@@ -230,6 +231,7 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
     ("redoubt_ha_node_silent_seconds", "For each node: seconds since this one has heard it"),
     ("redoubt_tls_certificate_expires_seconds", "Seconds for which the server's certificate is valid"),
     ("redoubt_memory_limit_bytes", "Bytes of memory that the machine or the container offers"),
+    ("redoubt_long_calls_total", "Commands and scripts that took long enough to get a thread of their own"),
     (
         "redoubt_protocol_errors_total",
         "Clients that were disconnected because they did not speak the protocol",

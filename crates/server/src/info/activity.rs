@@ -112,6 +112,7 @@ pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("acl_access_denied_tls_cert", refusals.certificates.load(Relaxed));
     page.field("acl_access_denied_db", refusals.databases.load(Relaxed));
     activity(facts, &rates, page);
+    page.field("redoubt_long_calls", stats.long_calls.load(Relaxed));
     page.field("redoubt_protocol_errors", stats.protocol_errors.load(Relaxed));
     page.field("redoubt_caught_panics", stats.panics.load(Relaxed));
 }

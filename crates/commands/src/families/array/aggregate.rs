@@ -2,6 +2,7 @@
 
 use super::{between, index, reply_u64};
 use crate::args::Args;
+use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number::parse_f64;
@@ -106,10 +107,10 @@ impl<'a> ArrayOperation<'a> {
 pub fn arop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
     let operation = ArrayOperation::parse(args)?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let array = ctx.array(&key)?;
     let values = array.into_iter().flat_map(|array| between(array, start.min(end), start.max(end)));
-    let values = values.map(|(_, value)| value);
+    let values = budget.meter(values, READ_NS).map(|(_, value)| value);
     match operation {
         ArrayOperation::Match(wanted) => {
             let wanted = Needle::new(wanted);
@@ -127,5 +128,5 @@ pub fn arop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             }
         }
     }
-    Ok(())
+    budget.check()
 }

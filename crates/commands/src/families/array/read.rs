@@ -2,6 +2,7 @@
 
 use super::{PLACES_MAX, TOO_MANY_PLACES, between, index, limit, reply_pair, reply_u64, reply_value};
 use crate::args::Args;
+use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -31,12 +32,13 @@ pub fn armget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
 /// ARGETRANGE key start end. <https://redis.io/docs/latest/commands/argetrange/>
 pub fn argetrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let array = ctx.array(&key)?;
     let places = start.abs_diff(end) + 1;
     if places > PLACES_MAX {
         return Err(TOO_MANY_PLACES);
     }
+    budget.spend(places as usize, READ_NS)?;
     reply.array(places as usize);
     let mut answered = 0;
     for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
@@ -60,15 +62,15 @@ pub fn arscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     if !cursor.is_done() {
         return Err(CommandError::Syntax);
     }
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let elements = ctx.array(&key)?.into_iter().flat_map(|array| between(array, start, end));
     let (open, mut count) = (reply.open(), 0);
-    for element in elements.take(most) {
+    for element in budget.meter(elements.take(most), 2 * READ_NS) {
         reply_pair(reply, element);
         count += 1;
     }
     reply.close_array(open, count);
-    Ok(())
+    budget.check()
 }
 
 /// ARLEN key. <https://redis.io/docs/latest/commands/arlen/>

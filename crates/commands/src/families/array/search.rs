@@ -2,6 +2,7 @@
 
 use super::{between, index, limit, reply_pair, reply_u64};
 use crate::args::{Args, Cursor};
+use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -119,11 +120,13 @@ pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     let search = GrepOptions::parse(&mut args.cursor(4))?;
     let conditions = search.conditions.iter().map(|(kind, text)| search.condition(*kind, text));
     let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let array = ctx.array(&key)?;
     let [start, end] = ends.map(|end| end.unwrap_or(array.map_or(0, Array::len).saturating_sub(1)));
     let (open, mut count) = (reply.open(), 0);
-    for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
+    for (index, value) in
+        budget.meter(array.into_iter().flat_map(|array| between(array, start, end)), 4 * READ_NS)
+    {
         let mut digits = itoa::Buffer::new();
         let text = value.as_bytes(&mut digits);
         let mut met = conditions.iter().map(|condition| search.is_met(condition, text));
@@ -141,5 +144,5 @@ pub fn argrep(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         }
     }
     reply.close_array(open, count);
-    Ok(())
+    budget.check()
 }

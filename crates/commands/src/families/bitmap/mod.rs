@@ -7,6 +7,7 @@ pub use field::{bitfield, bitfield_ro};
 pub use operation::bitop;
 
 use crate::args::Args;
+use crate::budget::{BYTES_PER_LOOK_UP, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
@@ -128,13 +129,16 @@ pub fn bitcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
         return Err(CommandError::Syntax);
     }
     let span = BitRange::parse(args, 2, RangeParseOrder::EndFirst)?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let mut digits = itoa::Buffer::new();
     let string = ctx.string(&key)?.unwrap_or(Str::Bytes(b""));
     let bytes = string.as_bytes(&mut digits);
     let backwards = span.end.is_some_and(|end| span.start < 0 && end < 0 && span.start > end);
     let count = match span.bits(bytes.len()).filter(|_| !backwards) {
-        Some(bits) => bitmap::count_ones_between(bytes, *bits.start(), *bits.end()),
+        Some(bits) => {
+            budget.spend((bits.end() - bits.start()) as usize / 8 / BYTES_PER_LOOK_UP, LOOK_UP_NS)?;
+            bitmap::count_ones_between(bytes, *bits.start(), *bits.end())
+        }
         None => 0,
     };
     reply.int(count as i64);

@@ -1,6 +1,7 @@
 //! BITOP. <https://redis.io/docs/latest/commands/bitop/>
 
 use crate::args::Args;
+use crate::budget::{BYTES_PER_LOOK_UP, LOOK_UP_NS};
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -39,6 +40,7 @@ pub fn bitop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
         len = len.max(ctx.string(&key)?.map_or(0, |string| string.len()));
     }
     let destination = ctx.key(args.get(2));
+    ctx.budget_to_replace(&destination).spend(len / BYTES_PER_LOOK_UP, sources.len() as u64 * LOOK_UP_NS)?;
     if len > 0 {
         let result = combine(ctx, combination, sources, len);
         match combination {

@@ -1,6 +1,7 @@
 //! DUMP and RESTORE: a value as bytes.
 
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_persistence::{ErrorKind, rdb};
@@ -10,6 +11,7 @@ use redoubt_store::{Class, Key};
 /// DUMP key: its value as RESTORE takes it, null without key. <https://redis.io/docs/latest/commands/dump/>
 pub fn dump(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let key = ctx.key(args.get(1));
+    ctx.budget().spend(ctx.txn.elements(&key), LOOK_UP_NS)?;
     match ctx.txn.get(&key) {
         None => reply.null(),
         Some(value) => {
@@ -69,6 +71,9 @@ pub fn restore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     if ttl < 0 {
         return Err(CommandError::text("ERR Invalid TTL value, must be >= 0"));
     }
+    // A string, whose type is 0, is only copied. An element of a collection has some 16 bytes.
+    let bytes_each = if args.get(3).starts_with(&[0]) { usize::MAX } else { 16 };
+    ctx.budget().spend(args.get(3).len() / bytes_each, LOOK_UP_NS)?;
     let restored = rdb::restore(args.get(3), &ctx.settings.encoding);
     let value = restored.map_err(|error| {
         match error.kind {

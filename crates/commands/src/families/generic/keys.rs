@@ -2,6 +2,7 @@
 
 use super::{db_index, db_number, look_up};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -146,6 +147,7 @@ pub fn copy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     if target == home && from.bytes == to.bytes {
         return Err(SAME_OBJECT);
     }
+    ctx.budget().spend(ctx.txn.elements(&from), LOOK_UP_NS)?;
     let copy = if look_up(ctx, &from) && ctx.txn.touch(&from) { ctx.txn.copy_of(&from) } else { None };
     let (mut copied, is_blessed) = (false, ctx.txn.is_blessed(&from));
     if let Some((value, expire_ms)) = copy {

@@ -18,7 +18,6 @@ pub use expire::{expire, expireat, expiretime, persist, pexpire, pexpireat, pexp
 pub use keys::{copy, del, exists, move_key, rename, renamenx, touch, type_of, unlink};
 pub use object::{memory_usage, object_encoding, object_freq, object_idletime, object_refcount};
 pub use scan::{keys, randomkey, scan};
-pub(crate) use sort::sort_work;
 pub use sort::{sort, sort_ro};
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! KEYS, SCAN, RANDOMKEY: walks over a database.
 
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::scan::{self, ExtraScanOption, ScanOptions};
@@ -9,6 +10,7 @@ use redoubt_store::{ValueRef, glob};
 
 /// KEYS pattern. <https://redis.io/docs/latest/commands/keys/>
 pub fn keys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
+    ctx.budget().spend(ctx.txn.visible_len(ctx.txn.db()), LOOK_UP_NS)?;
     let pattern = args.get(1);
     let everything = pattern == b"*";
     let open = reply.open();

@@ -3,6 +3,7 @@
 //! Rules: <https://redis.io/docs/latest/commands/sort/>
 
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::number;
@@ -28,15 +29,6 @@ pub fn sort_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     let rows = run(ctx, args.get(1), &options)?;
     answer(&rows, reply);
     Ok(())
-}
-
-/// Returns the number of elements that a call of SORT visits.
-pub(crate) fn sort_work(args: &Args<'_>, sizes: &[usize]) -> usize {
-    let len = sizes.first().copied().unwrap_or(0);
-    match SortOptions::parse(args, true) {
-        Ok(options) if options.unsorted() && options.store.is_none() => options.window(len).end,
-        _ => len,
-    }
 }
 
 #[derive(Default)]
@@ -141,6 +133,10 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &SortOptions<'_>) -> Result<
     if !ctx.reads_all && !options.get.is_empty() {
         return Err(CommandError::text("ERR GET option of SORT denied due to insufficient ACL permissions."));
     }
+    let len = ctx.txn.elements(&ctx.key(name));
+    let visited = if options.unsorted() && options.store.is_none() { options.window(len).end } else { len };
+    let budget = options.store.map_or_else(|| ctx.budget(), |key| ctx.budget_to_replace(&ctx.key(key)));
+    budget.spend(visited, (1 + options.get.len() as u64) * LOOK_UP_NS)?;
     let mut elements = elements(ctx, name, options)?;
     if !options.unsorted() {
         elements = sorted(ctx, elements, options)?;

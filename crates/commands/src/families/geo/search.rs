@@ -5,6 +5,7 @@ use super::options::{GeoOrder, GeoQuery, GeoSearchKind};
 use super::shape::GeoShape;
 use super::{HandlerResult, write_distance, write_point};
 use crate::args::Args;
+use crate::budget::{LOOK_UP_NS, WorkBudget};
 use crate::context::Context;
 use crate::families::generic::log_protection;
 use crate::families::members::bulk;
@@ -52,13 +53,13 @@ struct GeoMatch<'s> {
 }
 
 /// The members inside the shape, cell by cell, in ascending order of score within each; no more than `limit` if that
-/// is not 0.
-fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize) -> Vec<GeoMatch<'s>> {
+/// is not 0. The search ends early once the budget is spent.
+fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize, budget: &WorkBudget) -> Vec<GeoMatch<'s>> {
     let mut found = Vec::new();
     let walks = set.by_score();
     for cell in shape.cells() {
         let (low, high) = cell.scores();
-        for (member, score) in walks.from(low) {
+        for (member, score) in budget.meter(walks.from(low), LOOK_UP_NS) {
             if score >= high {
                 break;
             }
@@ -87,11 +88,12 @@ fn arrange(found: &mut Vec<GeoMatch<'_>>, query: &GeoQuery<'_>) {
 fn run(kind: GeoSearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let key = ctx.key(args.get(kind.source()));
     let query = GeoQuery::parse(kind, ctx, &key, args)?;
-    let set = ctx.sorted_set_view(&key)?;
+    let (budget, set) = (ctx.budget(), ctx.sorted_set_view(&key)?);
     let mut found = match (set, &query.shape) {
-        (Some(set), Some(shape)) => find(set, shape, if query.any { query.count } else { 0 }),
+        (Some(set), Some(shape)) => find(set, shape, if query.any { query.count } else { 0 }, &budget),
         _ => Vec::new(),
     };
+    budget.check()?;
     arrange(&mut found, &query);
     let Some(destination) = query.destination else {
         answer(&found, &query, reply);

@@ -2,9 +2,10 @@
 
 use super::write;
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::members::RepeatLimit;
+use crate::families::members::{RepeatLimit, draws};
 use hashbrown::HashSet;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
@@ -32,12 +33,13 @@ pub(crate) fn hrandfield(
     }
     let (count, values) = parse(args)?;
     let mut rng = ctx.rng.fork();
-    let settings = ctx.settings;
+    let (settings, budget) = (ctx.settings, ctx.budget());
     let Some(hash) = ctx.hash(&key)? else {
         reply.array(0);
         return Ok(());
     };
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    budget.spend(draws(count, hash.len()), LOOK_UP_NS)?;
     let mut writer = PairWriter { values, reply };
     if count < 0 {
         let repeats = RepeatLimit::new(settings, count.unsigned_abs(), writer.reply)?;

@@ -2,10 +2,12 @@
 
 use super::write;
 use crate::args::Args;
+use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::families::scan::{self, ExtraScanOption, ScanOptions, ScanStep};
 use redoubt_resp::Reply;
+use redoubt_store::Hash;
 
 /// HGET key field
 pub(crate) fn hget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
@@ -47,10 +49,18 @@ pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     Ok(())
 }
 
+/// Returns the hash of a call that visits all of its fields.
+#[inline]
+fn whole_hash<'c>(ctx: &'c mut Context<'_>, args: &Args<'_>) -> Result<Option<&'c Hash>, CommandError> {
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
+    let hash = ctx.hash(&key)?;
+    budget.spend(hash.map_or(0, Hash::len), 2 * READ_NS)?;
+    Ok(hash)
+}
+
 /// HGETALL key
 pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
-    let hash = ctx.hash(&key)?;
+    let (now_ms, hash) = (ctx.judged_ms(), whole_hash(ctx, args)?);
     reply.map(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
         hash.visit(now_ms, |field, value| {
@@ -63,8 +73,7 @@ pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 
 /// HKEYS key
 pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
-    let hash = ctx.hash(&key)?;
+    let (now_ms, hash) = (ctx.judged_ms(), whole_hash(ctx, args)?);
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
         hash.visit(now_ms, |field, _| write(reply, field));
@@ -74,8 +83,7 @@ pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
 
 /// HVALS key
 pub(crate) fn hvals(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (now_ms, key) = (ctx.judged_ms(), ctx.key(args.get(1)));
-    let hash = ctx.hash(&key)?;
+    let (now_ms, hash) = (ctx.judged_ms(), whole_hash(ctx, args)?);
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
         hash.visit(now_ms, |_, value| write(reply, value));

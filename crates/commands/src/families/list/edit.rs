@@ -2,6 +2,7 @@
 
 use super::{ListEnd, part, pop_many, removed, write};
 use crate::args::Args;
+use crate::budget::{COMPARE_NS, READ_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
@@ -89,7 +90,7 @@ fn pop(
         }
         _ => return Err(CommandError::WrongArity(Cow::Borrowed(name))),
     };
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let limits = &ctx.settings.encoding;
     let Some(list) = ctx.list_mut(&key)? else {
         match count {
@@ -99,7 +100,10 @@ fn pop(
         return Ok(());
     };
     let popped = match count {
-        Some(count) => pop_many(list, end, count, limits, reply),
+        Some(count) => {
+            budget.spend(count.min(list.len()), READ_NS)?;
+            pop_many(list, end, count, limits, reply)
+        }
         None => {
             if let Some(value) = end.peek(list) {
                 write(reply, value);
@@ -138,7 +142,7 @@ pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
         (_, true) => 1,
         _ => return Err(CommandError::Syntax),
     };
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let limits = &ctx.settings.encoding;
     let Some(list) = ctx.list_mut(&key)? else {
         reply.int(0);
@@ -146,7 +150,8 @@ pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     };
     list.convert_for(args.rest(4), limits);
     let pivot = Needle::new(args.get(3));
-    let Some(at) = list.iter().position(|value| pivot.matches(value)) else {
+    let Some(at) = budget.meter(list.iter(), COMPARE_NS).position(|value| pivot.matches(value)) else {
+        budget.check()?;
         reply.int(-1);
         return Ok(());
     };
@@ -159,12 +164,21 @@ pub(crate) fn linsert(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
 /// LREM key count element
 pub(crate) fn lrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let count = args.int(2)?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let limits = &ctx.settings.encoding;
-    let gone = match ctx.list_mut(&key)? {
-        Some(list) => list.remove_equal(args.get(3), count, limits),
-        None => 0,
+    let Some(list) = ctx.list_mut(&key)? else {
+        reply.int(0);
+        return Ok(());
     };
+    if !budget.covers(list.len(), COMPARE_NS) {
+        // Job queues remove an element near one end of a long list. Only a search tells how far the call has to go.
+        let (mut values, needle) = (list.iter(), Needle::new(args.get(3)));
+        let values = std::iter::from_fn(|| if count < 0 { values.next_back() } else { values.next() });
+        let last = (count.unsigned_abs() as usize).wrapping_sub(1);
+        budget.meter(values, COMPARE_NS).filter(|value| needle.matches(*value)).nth(last);
+        budget.check()?;
+    }
+    let gone = list.remove_equal(args.get(3), count, limits);
     reply.int(gone as i64);
     if gone > 0 {
         removed(ctx, &key, "lrem", gone);

@@ -2,6 +2,7 @@
 
 use super::{part, write};
 use crate::args::Args;
+use crate::budget::{COMPARE_NS, READ_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
@@ -32,12 +33,13 @@ pub(crate) fn lindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
 /// LRANGE key start stop
 pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (start, stop) = (args.int(2)?, args.int(3)?);
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let Some(list) = ctx.list(&key)? else {
         reply.array(0);
         return Ok(());
     };
     let (start, count) = part(start, stop, list.len());
+    budget.spend(count, READ_NS)?;
     reply.array(count);
     list.range(start, count).for_each(|value| write(reply, value));
     Ok(())
@@ -110,7 +112,7 @@ fn rank(rank: i64) -> Result<i64, CommandError> {
 /// LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
 pub(crate) fn lpos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let search = LposOptions::parse(args)?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let Some(list) = ctx.list(&key)? else {
         match search.count {
             Some(_) => reply.array(0),
@@ -120,11 +122,12 @@ pub(crate) fn lpos(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     };
     let needle = Needle::new(args.get(2));
     let found: Vec<usize> = if search.rank > 0 {
-        search.run(list.iter(), needle).collect()
+        search.run(budget.meter(list.iter(), COMPARE_NS), needle).collect()
     } else {
         let last = list.len().saturating_sub(1);
-        search.run(list.iter().rev(), needle).map(|at| last - at).collect()
+        search.run(budget.meter(list.iter().rev(), COMPARE_NS), needle).map(|at| last - at).collect()
     };
+    budget.check()?;
     match (search.count, found.first()) {
         (Some(_), _) => {
             reply.array(found.len());

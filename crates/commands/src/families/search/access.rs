@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::long_call::{CallServices, ShardCaller};
+use crate::search_call::{CallServices, ShardCaller};
 use redoubt_store::SLOTS;
 use redoubt_store::search::{Schema, SearchError};
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ impl From<SearchError> for CommandError {
 }
 
 pub(super) fn services(ctx: &Context<'_>) -> Option<Arc<dyn CallServices>> {
-    ctx.long_call.as_ref().map(|call| Arc::clone(&call.services))
+    ctx.search_call.as_ref().map(|call| Arc::clone(&call.services))
 }
 
 /// Returns a check that refuses an index unless the client may read, or with `writes` also change, all keys that it covers.
@@ -34,7 +34,7 @@ pub(super) fn permit(ctx: &Context<'_>, writes: bool) -> impl Fn(&Schema) -> Res
 
 /// Returns the connections to all shards, unless this server has all documents.
 pub(super) fn shards(ctx: &Context<'_>) -> Result<Option<Arc<dyn ShardCaller>>, CommandError> {
-    match ctx.long_call.as_ref().and_then(|call| call.shards.clone()) {
+    match ctx.search_call.as_ref().and_then(|call| call.shards.clone()) {
         _ if ctx.txn.db() != 0 => Ok(None),
         None if !ctx.applies() && !ctx.txn.keyspace().hidden().is_empty() => Err(CommandError::text(
             "ERR A search command asks all shards, so it cannot be part of a transaction or a script",

@@ -5,7 +5,7 @@ use super::read::ask_shards;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::long_call::ShardCaller;
+use crate::search_call::ShardCaller;
 use redoubt_resp::Reply;
 use redoubt_store::search::{CatalogChange, ChangeKind, Schema, SearchError, SearchIndex};
 use redoubt_store::{Class, ValueRef};

@@ -4,7 +4,7 @@ use super::access::{AskedSlots, permit, services, shards};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::long_call::{ShardCaller, WORKER_BUDGET_NS};
+use crate::search_call::{ShardCaller, WORKER_BUDGET_NS};
 use redoubt_resp::Reply;
 use redoubt_store::Txn;
 use redoubt_store::search::codec::{decode, encode};
@@ -82,35 +82,30 @@ fn run(
     request.run(index, &scope, &mut KeyspaceReader(&mut ctx.txn), slots.is_some())
 }
 
-/// Outcome of a query on this server.
-enum LocalQuery<'a> {
-    NoIndex,
-    /// The call runs again on its own thread.
-    Moved,
-    Found(Arc<Schema>, Box<SearchRequest<'a>>, Vec<Hits>),
-}
+/// Result of a query on this server: the definition of the index, the request and its hits.
+type LocalQuery<'a> = (Arc<Schema>, SearchRequest<'a>, Vec<Hits>);
 
-/// Parses and runs a query, whose arguments begin with the name of the index.
+/// Parses and runs a query, whose arguments begin with the name of the index. Returns `None` without such an index.
 fn query_here<'a>(
     ctx: &mut Context<'_>,
     kind: SearchKind,
     arguments: &'a [&'a [u8]],
     slots: Option<&AskedSlots>,
-) -> Result<LocalQuery<'a>, CommandError> {
+) -> Result<Option<LocalQuery<'a>>, CommandError> {
     let mut attempts = 0;
     loop {
         let generation = ctx.txn.search_generation();
-        let Some(index) = find(ctx, arguments[0])? else { return Ok(LocalQuery::NoIndex) };
+        let Some(index) = find(ctx, arguments[0])? else { return Ok(None) };
         let schema = index.schema();
-        let request = Box::new(SearchRequest::parse(kind, &schema, &arguments[1..])?);
+        let request = SearchRequest::parse(kind, &schema, &arguments[1..])?;
         let hits = match run(ctx, &index, &request, slots) {
-            Err(SearchError::OverBudget) if ctx.move_to_own_thread() => return Ok(LocalQuery::Moved),
+            Err(SearchError::OverBudget) => return Err(CommandError::OverBudget),
             hits => hits?,
         };
         if ctx.txn.search_generation() == generation
             && ctx.txn.keyspace().indexes().catalog().contains(&index)
         {
-            return Ok(LocalQuery::Found(schema, request, hits));
+            return Ok(Some((schema, request, hits)));
         }
         attempts += 1;
         if attempts == UNLOCKED_ATTEMPTS {
@@ -166,16 +161,12 @@ pub fn query(
         let hits = request.merge(answer.hits);
         (request, hits)
     } else {
-        match query_here(ctx, kind, args.rest(1), None)? {
-            LocalQuery::NoIndex => return Err(no_index(args.get(1))),
-            LocalQuery::Moved => return Ok(()),
-            LocalQuery::Found(..) if !ctx.txn.keyspace().hidden().is_empty() => {
-                return Err(CommandError::text(
-                    "TRYAGAIN Slots have moved to another shard during the search",
-                ));
-            }
-            LocalQuery::Found(_, request, hits) => (*request, hits),
+        let (_, request, hits) =
+            query_here(ctx, kind, args.rest(1), None)?.ok_or_else(|| no_index(args.get(1)))?;
+        if !ctx.txn.keyspace().hidden().is_empty() {
+            return Err(CommandError::text("TRYAGAIN Slots have moved to another shard during the search"));
         }
+        (request, hits)
     };
     Ok(request.reply(hits, services(ctx).map_or(0.0, |services| services.elapsed_ms()), reply)?)
 }
@@ -247,13 +238,8 @@ pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
         (None, [name]) if args.is(2, "INFO") => {
             find(ctx, name)?.map(|index| (index.schema().arguments().clone(), Vec::new(), index.statistics()))
         }
-        (Some((_, kind)), arguments @ [_, ..]) => match query_here(ctx, *kind, arguments, Some(&slots))? {
-            LocalQuery::NoIndex => None,
-            LocalQuery::Moved => return Ok(()),
-            LocalQuery::Found(schema, _, hits) => {
-                Some((schema.arguments().clone(), hits, IndexStatistics::default()))
-            }
-        },
+        (Some((_, kind)), arguments @ [_, ..]) => query_here(ctx, *kind, arguments, Some(&slots))?
+            .map(|(schema, _, hits)| (schema.arguments().clone(), hits, IndexStatistics::default())),
         _ => return Err(CommandError::Syntax),
     };
     slots.check(ctx)?;

@@ -2,20 +2,15 @@
 
 use super::{HandlerResult, log_added, open_members, store, write_member};
 use crate::args::{Args, Cursor};
+use crate::budget::{LOOK_UP_NS, WorkBudget};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::generic::log_protection;
+use crate::families::set::{SetOperation, announce};
 use hashbrown::HashMap;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::{Key, Set, SortedSet, ValueRef};
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CombineOp {
-    Union,
-    Inter,
-    Diff,
-}
 
 /// The AGGREGATE function that combines the scores of one member.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -89,7 +84,7 @@ impl<'s> CombineInput<'s> {
 
 /// Parsed arguments of ZUNION, ZINTER, ZDIFF and their variants.
 struct CombineArgs<'a> {
-    how: CombineOp,
+    how: SetOperation,
     keys: Vec<Key<'a>>,
     weights: Vec<f64>,
     aggregate: Aggregate,
@@ -109,7 +104,7 @@ enum CombineOutput {
 impl<'a> CombineArgs<'a> {
     /// Reads `numkeys key [key ...] [options]`; looks the keys up before the options, as Redis does.
     fn parse(
-        how: CombineOp,
+        how: SetOperation,
         kind: CombineOutput,
         command: &str,
         ctx: &mut Context<'_>,
@@ -138,7 +133,7 @@ impl<'a> CombineArgs<'a> {
     }
 
     fn option(&mut self, kind: CombineOutput, words: &mut Cursor<'a>) -> HandlerResult {
-        let combines = self.how != CombineOp::Diff && kind != CombineOutput::Counts;
+        let combines = self.how != SetOperation::Diff && kind != CombineOutput::Counts;
         if combines && words.remaining() > self.keys.len() && words.token("weights") {
             for weight in &mut self.weights {
                 *weight =
@@ -180,26 +175,27 @@ impl<'a> CombineArgs<'a> {
     }
 
     /// The members of the result, in order.
-    fn run(&self, ctx: &Context<'_>) -> Vec<(Vec<u8>, f64)> {
+    fn run(&self, ctx: &Context<'_>, budget: &WorkBudget) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
         let mut sources = self.sources(ctx);
+        announce(budget, self.how, sources.iter().map(|(source, _)| source.len()))?;
         let mut result = match self.how {
-            CombineOp::Diff => difference(&sources),
-            CombineOp::Inter => {
+            SetOperation::Diff => difference(&sources),
+            SetOperation::Inter => {
                 sources.sort_by_key(|(source, _)| source.len());
                 let mut found = Vec::new();
-                intersect(&sources, self.aggregate, |member, score| {
+                intersect(&sources, self.aggregate, &WorkBudget::new(false), |member, score| {
                     found.push((member.to_vec(), score));
                     true
                 });
                 found
             }
-            CombineOp::Union => {
+            SetOperation::Union => {
                 sources.sort_by_key(|(source, _)| source.len());
                 union(&sources, self.aggregate)
             }
         };
         result.sort_unstable_by(|a, b| a.1.compare_score(b.1).then_with(|| a.0.cmp(&b.0)));
-        result
+        Ok(result)
     }
 }
 
@@ -214,14 +210,18 @@ impl ScoreOrder for f64 {
     }
 }
 
-/// Calls `each` for the members all sources have, until it answers false. The smallest source comes first.
+/// Calls `each` for the members all sources have, until it answers false or the budget is spent. The smallest source comes first.
 fn intersect(
     sources: &[(CombineInput<'_>, f64)],
     aggregate: Aggregate,
+    budget: &WorkBudget,
     mut each: impl FnMut(&[u8], f64) -> bool,
 ) {
     let Some(((first, weight), others)) = sources.split_first() else { return };
     first.visit(|member, score| {
+        if budget.spend(sources.len(), LOOK_UP_NS).is_err() {
+            return false;
+        }
         let mut total = zero_if_nan(aggregate.part(*weight, score));
         for (other, weight) in others {
             let Some(score) = other.score(member) else { return true };
@@ -262,14 +262,14 @@ fn difference(sources: &[(CombineInput<'_>, f64)]) -> Vec<(Vec<u8>, f64)> {
 }
 
 fn answer(
-    how: CombineOp,
+    how: SetOperation,
     command: &str,
     ctx: &mut Context<'_>,
     args: &Args<'_>,
     reply: &mut Reply<'_>,
 ) -> HandlerResult {
     let query = CombineArgs::parse(how, CombineOutput::Answers, command, ctx, args.cursor(1))?;
-    let result = query.run(ctx);
+    let result = query.run(ctx, &ctx.budget())?;
     open_members(reply, result.len(), query.scores);
     for (member, score) in &result {
         write_member(reply, PackedValue::Bytes(member), *score, query.scores);
@@ -278,7 +278,7 @@ fn answer(
 }
 
 fn answer_store(
-    how: CombineOp,
+    how: SetOperation,
     command: &'static str,
     ctx: &mut Context<'_>,
     args: &Args<'_>,
@@ -286,7 +286,8 @@ fn answer_store(
 ) -> HandlerResult {
     let query = CombineArgs::parse(how, CombineOutput::Stores, command, ctx, args.cursor(2))?;
     let limits = &ctx.settings.encoding;
-    let members = query.run(ctx);
+    let destination = ctx.key(args.get(1));
+    let members = query.run(ctx, &ctx.budget_to_replace(&destination))?;
     let longest = members.iter().map(|(member, _)| member.len()).max().unwrap_or(0);
     let mut result = SortedSet::new();
     // On its way through a listpack a score of -0 would become 0.
@@ -294,7 +295,6 @@ fn answer_store(
     for (member, score) in &members {
         result.insert(member, *score, limits);
     }
-    let destination = ctx.key(args.get(1));
     let (replaces, dirty) = (ctx.txn.contains(&destination), ctx.txn.counters.dirty);
     store(ctx, &destination, result, command, reply);
     if query.aggregate == Aggregate::Count {
@@ -312,45 +312,45 @@ fn answer_store(
 
 /// ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]
 pub fn zunion(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer(CombineOp::Union, "zunion", ctx, args, reply)
+    answer(SetOperation::Union, "zunion", ctx, args, reply)
 }
 
 /// ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]
 pub fn zinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer(CombineOp::Inter, "zinter", ctx, args, reply)
+    answer(SetOperation::Inter, "zinter", ctx, args, reply)
 }
 
 /// ZDIFF numkeys key [key ...] [WITHSCORES]
 pub fn zdiff(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer(CombineOp::Diff, "zdiff", ctx, args, reply)
+    answer(SetOperation::Diff, "zdiff", ctx, args, reply)
 }
 
 /// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]
 pub fn zunionstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer_store(CombineOp::Union, "zunionstore", ctx, args, reply)
+    answer_store(SetOperation::Union, "zunionstore", ctx, args, reply)
 }
 
 /// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE <SUM | MIN | MAX | COUNT>]
 pub fn zinterstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer_store(CombineOp::Inter, "zinterstore", ctx, args, reply)
+    answer_store(SetOperation::Inter, "zinterstore", ctx, args, reply)
 }
 
 /// ZDIFFSTORE destination numkeys key [key ...]
 pub fn zdiffstore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    answer_store(CombineOp::Diff, "zdiffstore", ctx, args, reply)
+    answer_store(SetOperation::Diff, "zdiffstore", ctx, args, reply)
 }
 
 /// ZINTERCARD numkeys key [key ...] [LIMIT limit]
 pub fn zintercard(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let query =
-        CombineArgs::parse(CombineOp::Inter, CombineOutput::Counts, "zintercard", ctx, args.cursor(1))?;
+        CombineArgs::parse(SetOperation::Inter, CombineOutput::Counts, "zintercard", ctx, args.cursor(1))?;
     let mut sources = query.sources(ctx);
     sources.sort_by_key(|(source, _)| source.len());
-    let mut found = 0usize;
-    intersect(&sources, query.aggregate, |_, _| {
+    let (budget, mut found) = (ctx.budget(), 0usize);
+    intersect(&sources, query.aggregate, &budget, |_, _| {
         found += 1;
         found != query.limit
     });
     reply.int(found as i64);
-    Ok(())
+    budget.check()
 }

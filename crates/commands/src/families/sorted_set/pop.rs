@@ -2,6 +2,7 @@
 
 use super::{HandlerResult, drop_empty};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::families::blocking;
@@ -70,6 +71,9 @@ fn pop(end: PopEnd, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     let given = args.len() == 3;
     let count = if given { positive_count(args.get(2))? } else { 1 };
     let key = ctx.key(args.get(1));
+    if given {
+        ctx.budget().spend(count.min(ctx.txn.elements(&key)), LOOK_UP_NS)?;
+    }
     let popped = take(ctx, &key, end, count)?;
     // Pairs only where RESP3 meets an explicit count: <https://redis.io/docs/latest/commands/zpopmin/>
     let nested = given && reply.is_resp3();

@@ -2,6 +2,7 @@
 
 use super::{HandlerResult, bounds, open_members, store, write_member};
 use crate::args::{Args, Cursor};
+use crate::budget::{LOOK_UP_NS, READ_NS};
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -114,12 +115,13 @@ fn answer(
     reply: &mut Reply<'_>,
 ) -> HandlerResult {
     let query = RangeQuery::parse(args.cursor(2), form)?;
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let Some(set) = ctx.sorted_set(&key)? else {
         reply.array(0);
         return Ok(());
     };
     let ranks = query.ranks(set);
+    budget.spend(ranks.len(), if query.scores { 2 * READ_NS } else { READ_NS })?;
     open_members(reply, ranks.len(), query.scores);
     for (member, score) in set.range(ranks, query.reverse) {
         write_member(reply, member, score, query.scores);
@@ -166,9 +168,10 @@ pub fn zrangestore(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     let query = RangeQuery::parse(args.cursor(3), RangeVariant { by: None, reverse: None, stores: true })?;
     let (destination, source) = (ctx.key(args.get(1)), ctx.key(args.get(2)));
     let limits = &ctx.settings.encoding;
-    let mut result = SortedSet::new();
+    let (budget, mut result) = (ctx.budget_to_replace(&destination), SortedSet::new());
     if let Some(set) = ctx.sorted_set(&source)? {
         let ranks = query.ranks(set);
+        budget.spend(ranks.len(), LOOK_UP_NS)?;
         // As in Redis, and it can be seen: on its way through a listpack a score of -0 becomes 0.
         if matches!(query.bound, Bound::Rank(_)) {
             result.prepare(ranks.len(), 0, limits);

@@ -2,9 +2,10 @@
 
 use super::{HandlerResult, bounds, open_members, write_member};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::members::{RepeatLimit, bulk, random_count, sample};
+use crate::families::members::{RepeatLimit, bulk, draws, random_count, sample};
 use crate::families::scan::{self, ExtraScanOption, ScanOptions};
 use redoubt_resp::{DoubleBuffer, Reply};
 use redoubt_store::{Key, SortedSet};
@@ -125,6 +126,7 @@ pub fn zrandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         reply.array(0);
         return Ok(());
     };
+    ctx.budget().spend(draws(count, len), LOOK_UP_NS)?;
     if count < 0 {
         return repeat_random(ctx, &key, len, (count.unsigned_abs(), scores), reply);
     }

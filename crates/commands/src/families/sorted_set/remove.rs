@@ -2,6 +2,7 @@
 
 use super::{HandlerResult, bounds, drop_empty};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -11,7 +12,7 @@ use std::ops::Range;
 /// ZREM key member [member ...]
 pub fn zrem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     remove(ctx, args, "zrem", reply, |set| {
-        args.rest(2).iter().filter(|member| set.remove(member).is_some()).count()
+        Ok(args.rest(2).iter().filter(|member| set.remove(member).is_some()).count())
     })
 }
 
@@ -20,10 +21,10 @@ fn remove(
     args: &Args<'_>,
     event: &'static str,
     reply: &mut Reply<'_>,
-    take_out: impl FnOnce(&mut SortedSet) -> usize,
+    take_out: impl FnOnce(&mut SortedSet) -> Result<usize, CommandError>,
 ) -> HandlerResult {
     let key = ctx.key(args.get(1));
-    let removed = ctx.sorted_set_mut(&key)?.map_or(0, take_out);
+    let removed = ctx.sorted_set_mut(&key)?.map_or(Ok(0), take_out)?;
     if removed > 0 {
         ctx.txn.changed_times(&key, Class::SortedSet, event, removed);
         drop_empty(ctx, &key);
@@ -39,9 +40,11 @@ fn remove_range(
     reply: &mut Reply<'_>,
     ranks: impl FnOnce(&SortedSet) -> Range<usize>,
 ) -> Result<(), CommandError> {
+    let budget = ctx.budget();
     remove(ctx, args, event, reply, |set| {
         let ranks = ranks(set);
-        set.remove_ranks(ranks)
+        budget.spend(ranks.len(), LOOK_UP_NS)?;
+        Ok(set.remove_ranks(ranks))
     })
 }
 

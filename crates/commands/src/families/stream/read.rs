@@ -3,6 +3,7 @@
 use super::id::{self, parse_end, parse_start};
 use super::{HandlerResult, noted, write_entry};
 use crate::args::Args;
+use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
@@ -44,14 +45,18 @@ fn range(
         }
         count = Some(words.int()?.max(0) as usize);
     }
-    let key = ctx.key(args.get(1));
+    let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     match (ctx.stream(&key)?, count.unwrap_or(usize::MAX)) {
         (None, _) => reply.array(0),
         (_, 0) => reply.null_array(),
-        (Some(stream), count) if reverse => write_entries(reply, stream.rev_range(from, to).take(count)),
-        (Some(stream), count) => write_entries(reply, stream.range(from, to).take(count)),
+        (Some(stream), count) if reverse => {
+            write_entries(reply, budget.meter(stream.rev_range(from, to).take(count), LOOK_UP_NS))
+        }
+        (Some(stream), count) => {
+            write_entries(reply, budget.meter(stream.range(from, to).take(count), LOOK_UP_NS))
+        }
     }
-    Ok(())
+    budget.check()
 }
 
 /// An array of entries.

@@ -53,6 +53,8 @@ pub fn lcs(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     let (a, b) = (text(ctx, &first)?, text(ctx, &second)?);
     let (a, b) = (a.as_bytes(&mut first_digits), b.as_bytes(&mut second_digits));
     let options = LcsOptions::parse(args)?;
+    // A cell of the table takes about 2 ns.
+    ctx.budget().spend(a.len(), 2 * b.len() as u64)?;
     let lengths = Lengths::compute(a, b, ctx.settings.bulk_len_max)?;
     let total = lengths.at(a.len(), b.len());
     if options.len {

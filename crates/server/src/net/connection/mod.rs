@@ -533,7 +533,7 @@ impl ClientConnection {
     /// Moves the inbox to the output. False if the output limit was exceeded.
     fn read_inbox(&mut self) -> bool {
         let is_within_reply = self.relay.as_ref().is_some_and(|relay| relay.machine.is_within_reply());
-        if !self.client.inbox.is_filled() || is_within_reply {
+        if !self.client.inbox.is_filled() || is_within_reply || self.session.holds_back_invalidations() {
             return true;
         }
         if self.closing {

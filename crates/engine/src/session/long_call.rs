@@ -1,12 +1,12 @@
-//! Scripts that take long. Each is moved to a thread of its own, so that its worker goes on serving other clients. Calls on partitions
-//! that such a script holds wait for it, up to `busy-reply-threshold`.
+//! Scripts and commands that take long. Each is moved to a thread of its own, so that its worker goes on serving other clients. Calls on
+//! the partitions that it holds wait for it; for a script they wait up to `busy-reply-threshold`.
 
 use super::permit::Permit;
 use super::replay::CallJournal;
 use super::{Batch, Flow, Host, OpResult, RunStatus, Session, SessionStart};
 use crate::commit;
 use crate::core::Core;
-use crate::local::WorkerLocal;
+use crate::local::{PlannedRequest, WorkerLocal};
 use crate::log::ReplyWait;
 use crate::output::Output;
 use crate::scripts::{LongCallKind, Script};
@@ -14,18 +14,20 @@ use crate::situation::Situation;
 use parking_lot::Mutex;
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::Args;
+use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Run, internal};
 use redoubt_commands::table::Command;
-use redoubt_store::{PartitionSet, SuspendedTxn, Txn};
+use redoubt_store::{Class, PartitionSet, SuspendedTxn, Txn, slot_of};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Time between two looks at whether partitions are free, milliseconds.
 const LOOK_EVERY_MS: i64 = 5;
 
-/// Answer of a script that ran on its own thread.
-struct LongScriptReply {
+/// Reply of a call that ran on its own thread.
+struct LongCallReply {
     bytes: Vec<u8>,
     held: Vec<ReplyWait>,
     flow: Flow,
@@ -33,24 +35,30 @@ struct LongScriptReply {
     written: u64,
 }
 
-/// A session's state for a script that was moved to its own thread so that other clients go on.
+/// A session's state for a call that was moved to its own thread so that other clients go on.
 #[derive(Default)]
-pub(super) struct LongScript {
+pub(super) struct LongCallState {
     /// This session is on such a thread.
-    pub(super) is_there: bool,
+    pub(super) on_own_thread: bool,
     /// The script that this session is to go on with.
     pub(super) moved: Option<Box<MovedScript>>,
     /// Memory for the calls of the next script.
     pub(super) journal: CallJournal,
-    /// Slot for the reply of the script that this client waits for.
-    answer: Option<Arc<Mutex<Option<LongScriptReply>>>>,
+    /// Slot for the reply of the call that this client waits for.
+    answer: Option<Arc<Mutex<Option<LongCallReply>>>>,
 }
 
-impl LongScript {
-    /// True if the next call was admitted before, because its script has ended or goes on here.
+impl LongCallState {
+    /// True if the next call was admitted before, because it has ended on its own thread or goes on here.
     #[inline]
     pub(super) fn is_admitted(&self) -> bool {
         self.answer.is_some() || self.moved.is_some()
+    }
+
+    /// True if the next call has moved: it is to run on this thread, or its reply has come from another.
+    #[inline]
+    pub(super) fn has_moved(&self) -> bool {
+        self.on_own_thread || self.answer.is_some()
     }
 }
 
@@ -113,38 +121,117 @@ impl Drop for HeldTxn {
 }
 
 impl Session {
+    /// Runs a search, or a command that has moved to a thread of its own.
+    #[inline(never)]
+    pub(super) fn run_long_call(
+        &mut self,
+        command: &'static Command,
+        plan: &PlannedRequest<'_>,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
+        if let Some(outcome) = self.take_long_reply(batch) {
+            return outcome.unwrap_or_else(|error| self.refuse(&error, Some(command), &plan.args, batch));
+        }
+        if command.spec.flags.has(internal::SEARCHES) {
+            return self.run_search(command, plan, batch);
+        }
+        if !self.acquire_if_served(command, plan, batch) {
+            return self.retry_soon();
+        }
+        let _guard = LongCallGuard::begin(&self.core, batch.ctx.txn.held(), LongCallKind::Command);
+        batch.ctx.txn.prime(plan.key.as_ref());
+        let status = self.run_data(command, &plan.args, batch);
+        self.note_reads(command, &plan.args, false);
+        batch.ctx.txn.release();
+        status
+    }
+
+    /// Locks the keys of a call. False if they are held for long, or if the call runs on its own thread and this server has lost them
+    /// since it was admitted: nobody waits for such a thread.
+    pub(super) fn acquire_if_served(
+        &self,
+        command: &Command,
+        plan: &PlannedRequest<'_>,
+        batch: &mut Batch<'_>,
+    ) -> bool {
+        let is_locked = self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref());
+        if !is_locked || !self.long.on_own_thread {
+            return is_locked;
+        }
+        let mut keys = KeyList::new();
+        // Arguments that contradict the key specs make the handler answer with its own error.
+        let _ = keys_of(command.spec, &plan.args, &mut keys);
+        let keys: Vec<&[u8]> = keys.iter().map(|key| plan.args.get(key.index)).collect();
+        // A replica serves nothing, but answers the reads that it has admitted.
+        let is_served = match self.core.follows() && !command.spec.is_write() {
+            true => !keys.iter().any(|key| self.core.keyspace.hidden().has(slot_of(key))),
+            false => self.has_data_of(&keys),
+        };
+        if !is_served {
+            batch.ctx.txn.release();
+        }
+        is_served
+    }
+
+    /// Takes back a call that is over its budget, and runs it again on a thread of its own. Before the call the transaction had counted
+    /// these hits and misses, and the output ended at `position`.
+    #[cold]
+    pub(super) fn leave_worker(
+        &mut self,
+        args: &Args<'_>,
+        (hits, misses): (u64, u64),
+        position: usize,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
+        let txn = &mut batch.ctx.txn;
+        (txn.counters.hits, txn.counters.misses) = (hits, misses);
+        txn.events.retain(|event| event.class != Class::KeyMiss);
+        batch.output.buffer.truncate(position);
+        // It may have removed expired keys.
+        self.commit(batch, position);
+        batch.ctx.txn.release();
+        self.run_on_own_thread(args, None, batch)
+    }
+
+    /// True while a caching client waits for a call on another thread. An invalidation that overtook the reply would leave the old value
+    /// in the client's cache.
+    pub fn holds_back_invalidations(&self) -> bool {
+        self.long.answer.is_some() && self.tracking.is_some()
+    }
+
     /// Runs the call on a thread of its own, from where `moved` was if there is one. The client waits for it.
-    pub(super) fn run_apart(
+    pub(super) fn run_on_own_thread(
         &mut self,
         args: &Args<'_>,
         moved: Option<Box<MovedScript>>,
         batch: &Batch<'_>,
     ) -> RunStatus {
         let Some(mut host) = batch.host.as_ref().map(|host| host.another()) else {
-            unreachable!("the engine runs scripts, and the server is there meanwhile")
+            unreachable!("only a server command takes the host away")
         };
         let words: Vec<Box<[u8]>> = args.words().iter().map(|word| Box::from(*word)).collect();
         let (core, client) = (Arc::clone(&self.core), Arc::clone(&self.client));
-        let (db, resp3) = (self.db, self.resp3);
+        let (db, resp3, tracking) = (self.db, self.resp3, self.tracking.clone());
         let beginning = SessionStart {
             audience: self.audience,
             authenticated: true,
             rights: self.rights.clone(),
             hub: self.hub.clone(),
         };
-        let answer = Arc::<Mutex<Option<LongScriptReply>>>::default();
+        let answer = Arc::<Mutex<Option<LongCallReply>>>::default();
+        self.core.stats.long_calls.fetch_add(1, Relaxed);
         self.long.answer = Some(Arc::clone(&answer));
-        self.wait_for("script", move || {
+        self.wait_for("long-call", move || {
             let mut session = Session::new(Arc::clone(&core), client, beginning);
-            (session.db, session.resp3) = (db, resp3);
-            session.long = LongScript { is_there: true, moved, ..LongScript::default() };
+            (session.db, session.resp3, session.tracking) = (db, resp3, tracking);
+            session.long = LongCallState { on_own_thread: true, moved, ..LongCallState::default() };
             *answer.lock() = Some(run(&mut session, &core, &words, &mut *host));
             Ok(())
         })
     }
 
-    /// The answer of the script that this client has waited for, if it has.
-    pub(super) fn answer_from_apart(&mut self, batch: &mut Batch<'_>) -> Option<OpResult> {
+    /// Takes the reply of the call that this client has waited for, if it has.
+    pub(super) fn take_long_reply(&mut self, batch: &mut Batch<'_>) -> Option<OpResult> {
         let answer = self.long.answer.take()?;
         // Counted where it ran.
         self.ran = None;
@@ -152,14 +239,14 @@ impl Session {
             return Some(Err(error));
         }
         let answer = answer.lock().take().filter(|answer| !matches!(answer.flow, Flow::Lost | Flow::Close));
-        let Some(answer) = answer else { return Some(Ok(RunStatus::Close)) };
+        let Some(mut answer) = answer else { return Some(Ok(RunStatus::Close)) };
         if matches!(answer.flow, Flow::Wait | Flow::Elsewhere) {
             // It could not begin there: this server may not be the one any more that has to run it.
-            return Some(Ok(self.put_off()));
+            return Some(Ok(self.retry_soon()));
         }
         self.written.set(self.written.get().max(answer.written));
         let position = batch.output.buffer.len();
-        batch.output.buffer.extend_from_slice(&answer.bytes);
+        batch.output.append(&mut answer.bytes);
         let released = self.core.log.released();
         answer
             .held
@@ -184,7 +271,7 @@ impl Session {
     }
 
     /// Has the next call wait for a moment, because somebody holds its partitions, and then be admitted anew.
-    pub(super) fn put_off(&mut self) -> RunStatus {
+    pub(super) fn retry_soon(&mut self) -> RunStatus {
         self.waits.partitions_at = Some(steady_ms() + LOOK_EVERY_MS);
         // It is counted when it runs.
         self.ran = None;
@@ -206,12 +293,12 @@ impl Session {
     }
 }
 
-fn run(session: &mut Session, core: &Core, words: &[Box<[u8]>], host: &mut dyn Host) -> LongScriptReply {
+fn run(session: &mut Session, core: &Core, words: &[Box<[u8]>], host: &mut dyn Host) -> LongCallReply {
     let mut local = WorkerLocal::new(core.stats.stream(), core);
     let mut output = Output::default();
     let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
     let (_, flow) = session.run(&mut local, &words, &[(0, words.len())], &mut output, host);
-    LongScriptReply {
+    LongCallReply {
         held: output.all_holds(),
         flow,
         written: session.written.get(),

@@ -1,11 +1,11 @@
-//! The interface between the engine and handlers whose calls may take long or concern other shards: the searches.
+//! The interface between the engine and the handlers of searches, which unlock their keys early and may concern other shards.
 
 use crate::error::CommandError;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Estimated work, in nanoseconds, that a search may do on a worker thread.
-pub const WORKER_BUDGET_NS: u64 = 1_500_000;
+pub const WORKER_BUDGET_NS: u64 = 1_000_000;
 
 /// Services of the server for such a handler.
 pub trait CallServices: Send + Sync {
@@ -40,15 +40,11 @@ pub trait ShardCaller: Send + Sync {
 }
 
 /// The conditions of a call whose row has the flag `SEARCHES`.
-pub struct LongCall {
+pub struct SearchCall {
     /// Services of the server.
     pub services: Arc<dyn CallServices>,
     /// Set if the call has to ask all shards. It then runs on its own thread and holds no partition.
     pub shards: Option<Arc<dyn ShardCaller>>,
     /// True if the handler may unlock its keys before it ends.
     pub may_unlock: bool,
-    /// True if the call runs on a worker thread and could run on its own.
-    pub may_move: bool,
-    /// Set by a handler that has replied nothing and is to run again on its own thread.
-    pub moves: bool,
 }

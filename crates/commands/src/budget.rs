@@ -1,0 +1,66 @@
+//! The time that a call may take on a worker thread. A handler announces its work before it changes anything. If that is too much, the
+//! call runs again on a thread of its own, and the worker goes on serving other clients.
+
+use crate::error::{CommandError, HandlerResult};
+use std::cell::Cell;
+
+/// Estimated time for an element that is looked up, added, removed or sorted, nanoseconds.
+pub(crate) const LOOK_UP_NS: u64 = 100;
+/// Estimated time for an element that is read in order and replied, nanoseconds.
+pub(crate) const READ_NS: u64 = 25;
+/// Estimated time for an element that is only compared, nanoseconds.
+pub(crate) const COMPARE_NS: u64 = 10;
+/// Bytes of a string that take as long to count or combine as one look-up.
+pub(crate) const BYTES_PER_LOOK_UP: usize = 128;
+
+/// Estimated time from which on a call moves, nanoseconds. The move itself takes a thirtieth of that.
+const WORKER_NS: u64 = 5_000_000;
+
+/// The work that one call has announced, and the limit for it.
+pub(crate) struct WorkBudget {
+    limit_ns: u64,
+    spent_ns: Cell<u64>,
+}
+
+impl WorkBudget {
+    /// Creates the budget of a call. One that cannot move has no limit.
+    #[inline]
+    pub(crate) fn new(may_move: bool) -> WorkBudget {
+        WorkBudget { limit_ns: if may_move { WORKER_NS } else { u64::MAX }, spent_ns: Cell::new(0) }
+    }
+
+    /// Announces work on `count` elements.
+    ///
+    /// # Errors
+    /// As `check`.
+    #[inline]
+    pub(crate) fn spend(&self, count: usize, each_ns: u64) -> HandlerResult {
+        self.spent_ns.set(self.spent_ns.get().saturating_add((count as u64).saturating_mul(each_ns)));
+        self.check()
+    }
+
+    /// True if work on `count` elements alone would stay within the limit.
+    pub(crate) fn covers(&self, count: usize, each_ns: u64) -> bool {
+        (count as u64).saturating_mul(each_ns) <= self.limit_ns
+    }
+
+    /// Announces work on each element as it comes, for loops whose length is not known. The elements end early once the budget is spent,
+    /// so the caller must `check` it afterwards.
+    #[inline]
+    pub(crate) fn meter<T>(
+        &self,
+        elements: impl Iterator<Item = T>,
+        each_ns: u64,
+    ) -> impl Iterator<Item = T> {
+        elements.take_while(move |_| self.spend(1, each_ns).is_ok())
+    }
+
+    /// Compares the announced work with the limit.
+    ///
+    /// # Errors
+    /// `OverBudget`, which the handler returns.
+    #[inline]
+    pub(crate) fn check(&self) -> HandlerResult {
+        if self.spent_ns.get() > self.limit_ns { Err(CommandError::OverBudget) } else { Ok(()) }
+    }
+}
