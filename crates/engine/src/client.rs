@@ -40,6 +40,29 @@ pub trait Blocked: Send + Sync {
     fn named_keys(&self) -> Vec<(usize, Box<[u8]>)>;
 }
 
+/// Sums over all clients.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClientTotals {
+    /// Connections of replicas.
+    pub replicas: usize,
+    /// Largest query buffer, bytes.
+    pub input_max: usize,
+    /// Most unsent output of a client, bytes.
+    pub output_max: usize,
+    /// Memory of all clients, bytes.
+    pub memory: usize,
+    /// Clients that WATCH keys.
+    pub watching: usize,
+    /// Keys that they watch.
+    pub watched_keys: usize,
+    /// Blocked clients with a timeout.
+    pub with_timeout: usize,
+    /// Keys that blocked clients wait for.
+    pub blocking_keys: usize,
+    /// Those of them whose deletion wakes a client.
+    pub blocking_keys_on_nokey: usize,
+}
+
 /// Queue of messages to one connection's task.
 #[derive(Default)]
 pub struct Mailbox {

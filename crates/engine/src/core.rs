@@ -1,7 +1,7 @@
 //! State that all threads share to run requests: data, log, settings, clients and statistics.
 
 use crate::acl::Acl;
-use crate::client::{Client, Mail, flag};
+use crate::client::{Client, ClientTotals, Mail, flag};
 use crate::garbage::{LazyFreeQueue, LazyFreed};
 use crate::gate::Gate;
 use crate::hotkeys::HotKeys;
@@ -76,6 +76,8 @@ pub struct Core {
     pub loading: Loading,
     /// Connections by id.
     pub clients: DashMap<u64, Arc<Client>>,
+    /// The result of the last `count_clients`.
+    pub(crate) counted_clients: Mutex<ClientTotals>,
     /// The last check for clients to evict because `maxmemory` was exceeded.
     pub(crate) clients_looked_at: ClientEvictionCheck,
     /// Keys that go next if `maxmemory` is exceeded.
@@ -166,6 +168,7 @@ impl Core {
             refusal: Refusal::default(),
             loading: Loading::default(),
             clients: DashMap::new(),
+            counted_clients: Mutex::default(),
             clients_looked_at: ClientEvictionCheck::default(),
             evictable: Mutex::default(),
             port: AtomicUsize::new(0),

@@ -8,6 +8,7 @@ pub mod admission;
 pub mod apply;
 pub mod client;
 pub mod client_line;
+mod client_totals;
 mod commit;
 pub mod core;
 pub mod errors;

@@ -1,11 +1,11 @@
 //! Scripts that the server knows, and those that run.
 
 use crate::vm_memory::VmMemory;
-use dashmap::{DashMap, Entry};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use redoubt_script::{AbortReason, ScriptFlags};
 use redoubt_store::PartitionSet;
-use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{
     AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed,
     Ordering::SeqCst,
@@ -111,11 +111,13 @@ struct LongCallLocks {
     since: Instant,
 }
 
+/// Scripts by their hashes.
+type ScriptCache = HashMap<String, Arc<Script>, foldhash::fast::RandomState>;
+
 /// The script cache, and the state of running scripts.
 #[derive(Debug, Default)]
 pub struct Scripts {
-    /// By their hashes.
-    known: DashMap<String, Arc<Script>, foldhash::fast::RandomState>,
+    known: RwLock<ScriptCache>,
     /// Hashes of those that nobody has loaded, the oldest first.
     passing: Mutex<VecDeque<String>>,
     bytes: AtomicUsize,
@@ -156,24 +158,24 @@ impl Scripts {
     }
 
     pub(crate) fn get(&self, sha: &str) -> Option<Arc<Script>> {
-        self.known.get(sha).map(|script| Arc::clone(&script))
+        self.known.read().get(sha).cloned()
     }
 
     /// Pins a cached script until the cache is flushed. False if it is not cached.
     pub(crate) fn keep(&self, sha: &str) -> bool {
         // Looked up for as long as that takes: whoever evicts it meanwhile would not see this.
-        self.known.get(sha).map(|script| script.loaded.store(true, Relaxed)).is_some()
+        self.known.read().get(sha).map(|script| script.loaded.store(true, Relaxed)).is_some()
     }
 
     /// Adds a script to the cache. Returns the cached instance.
     pub(crate) fn add(&self, sha: &str, script: Script) -> Arc<Script> {
         let loaded = script.loaded.load(Relaxed);
-        let script = match self.known.entry(sha.to_owned()) {
+        let script = match self.known.write().entry(sha.to_owned()) {
             Entry::Occupied(known) => {
                 known.get().loaded.fetch_or(loaded, Relaxed);
                 return Arc::clone(known.get());
             }
-            Entry::Vacant(place) => Arc::clone(&place.insert(Arc::new(script))),
+            Entry::Vacant(place) => Arc::clone(place.insert(Arc::new(script))),
         };
         self.bytes.fetch_add(script.body.len(), Relaxed);
         if !loaded {
@@ -187,20 +189,22 @@ impl Scripts {
         let mut passing = self.passing.lock();
         while passing.len() > PASSING_MAX {
             let Some(oldest) = passing.pop_front() else { return };
-            let gone = self.known.remove_if(&oldest, |_, script| !script.loaded.load(Relaxed));
-            if let Some((_, script)) = gone {
-                self.bytes.fetch_sub(script.body.len(), Relaxed);
+            if let Entry::Occupied(known) = self.known.write().entry(oldest)
+                && !known.get().loaded.load(Relaxed)
+            {
+                self.bytes.fetch_sub(known.remove().body.len(), Relaxed);
                 self.evicted.fetch_add(1, Relaxed);
             }
         }
     }
 
-    /// Empties the script cache.
-    pub(crate) fn flush(&self) {
-        self.known.clear();
+    /// Empties the script cache, and returns its scripts for the caller to drop.
+    pub(crate) fn flush(&self) -> ScriptCache {
+        let flushed = std::mem::take(&mut *self.known.write());
         self.passing.lock().clear();
         self.bytes.store(0, Relaxed);
         self.generation.fetch_add(1, Relaxed);
+        flushed
     }
 
     /// A long call holds these partitions from now on.
@@ -263,12 +267,12 @@ impl Scripts {
 
     /// Returns all cached scripts.
     pub fn bodies(&self) -> Vec<Arc<Script>> {
-        self.known.iter().map(|script| Arc::clone(&script)).collect()
+        self.known.read().values().cloned().collect()
     }
 
     /// Returns the number of cached scripts, the bytes of their bodies, and the number of evicted scripts.
     pub fn figures(&self) -> (usize, usize, u64) {
-        (self.known.len(), self.bytes.load(Relaxed), self.evicted.load(Relaxed))
+        (self.known.read().len(), self.bytes.load(Relaxed), self.evicted.load(Relaxed))
     }
 }
 
@@ -291,7 +295,7 @@ mod tests {
         assert!(scripts.get("0").is_some() && scripts.get("1").is_some());
         assert!(scripts.get("2").is_none() && scripts.get("3").is_some());
         assert_eq!(scripts.figures(), (PASSING_MAX + 2, PASSING_MAX + 2, 1));
-        scripts.flush();
+        assert_eq!(scripts.flush().len(), PASSING_MAX + 2);
         assert_eq!(scripts.figures(), (0, 0, 1));
     }
 

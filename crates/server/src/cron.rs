@@ -77,6 +77,7 @@ fn run(shared: &Arc<Shared>) {
         if shrunk.elapsed() >= SHRINK_EVERY {
             shrunk = Instant::now();
             shared.shrink_idle();
+            shared.count_clients();
             shared.tls.follow_files(&values.tls);
             shared.limit_tracking(values.tracking_table_max);
             shared.snapshots.kept.look(shared, &values);

@@ -3,8 +3,6 @@
 use crate::alloc_size::SAMPLES;
 use crate::table::DetachedTable;
 use crate::value::Value;
-use redoubt_search::SearchIndex;
-use std::sync::Arc;
 
 /// Values that are out of the keyspace and have yet to be dropped.
 pub enum Garbage {
@@ -12,8 +10,8 @@ pub enum Garbage {
     Value(Value),
     /// The tables of a flushed database.
     Tables(FlushedTables),
-    /// Search indexes that were dropped.
-    Indexes(Vec<Arc<SearchIndex>>),
+    /// Anything else that takes long to free, such as search indexes.
+    Other(Box<dyn Send>),
 }
 
 impl Garbage {
@@ -29,14 +27,14 @@ impl Garbage {
             Garbage::Value(Value::Json(document)) => document.capacity(),
             Garbage::Value(Value::Vectors(set)) => set.mem_usage(),
             Garbage::Value(Value::Array(array)) => array.mem_usage(),
-            Garbage::Value(_) | Garbage::Tables(_) | Garbage::Indexes(_) => 0,
+            Garbage::Value(_) | Garbage::Tables(_) | Garbage::Other(_) => 0,
         }
     }
 
     /// Number of keys to be freed.
     pub fn objects(&self) -> u64 {
         match self {
-            Garbage::Value(_) | Garbage::Indexes(_) => 1,
+            Garbage::Value(_) | Garbage::Other(_) => 1,
             Garbage::Tables(tables) => tables.keys as u64,
         }
     }

@@ -10,10 +10,14 @@ use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use redoubt_script::sha1_hex;
+use redoubt_store::Garbage;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script. Please use EVAL.");
+
+/// Most scripts that SCRIPT FLUSH ASYNC frees itself, as in Redis.
+const LAZY_FLUSH_ABOVE: usize = 64;
 
 /// Validates `numkeys` and returns the number of keys.
 fn key_count(count: i64, args: &Args<'_>) -> Result<usize, CommandError> {
@@ -61,7 +65,12 @@ impl Session {
                 if args.len() > 3 || (args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC")) {
                     return Err(CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
                 }
-                scripts.flush();
+                let is_lazy =
+                    if args.len() == 3 { args.is(2, "ASYNC") } else { batch.ctx.settings.lazy_user_flush };
+                let flushed = scripts.flush();
+                if is_lazy && flushed.len() > LAZY_FLUSH_ABOVE {
+                    core.free_lazily(Garbage::Other(Box::new(flushed)));
+                }
                 self.tell_of_scripts(&mut batch.ctx, &[b"SCRIPT", b"FLUSH"]);
                 self.reply(batch).ok();
                 self.hold_beside_keys(batch, position, false);

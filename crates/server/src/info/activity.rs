@@ -4,9 +4,7 @@
 
 use super::{InfoContext, InfoPage, PerSecond};
 use redoubt_commands::table::{self, Command};
-use redoubt_engine::client::flag;
 use redoubt_engine::pubsub::ChannelKind;
-use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Commands and subcommands in the table's order.
@@ -15,40 +13,20 @@ fn all_commands() -> impl Iterator<Item = &'static Command> {
 }
 
 pub(super) fn clients(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let (mut input, mut output, mut watching, mut watched, mut timeouts) = (0, 0, 0, 0, 0);
-    let (mut blocking, mut on_no_key) = (HashSet::new(), HashSet::new());
-    let mut connected = 0;
-    for client in &facts.shared.clients {
-        connected += usize::from(!client.has(flag::REPLICA));
-        input = input.max(client.query_bytes.load(Relaxed) + client.query_room.load(Relaxed));
-        output = output.max(client.output_bytes.load(Relaxed) + client.inbox.waiting_bytes());
-        let keys = client.watch.load(Relaxed);
-        watching += usize::from(keys > 0);
-        watched += keys;
-        if client.has(flag::BLOCKED) {
-            let call = client.parked.lock();
-            timeouts += usize::from(call.as_ref().is_some_and(|call| call.has_deadline()));
-            if let Some(call) = &*call {
-                blocking.extend(call.named_keys());
-                if call.needs_keys() {
-                    on_no_key.extend(call.named_keys());
-                }
-            }
-        }
-    }
-    page.field("connected_clients", connected);
+    let totals = facts.shared.client_totals();
+    page.field("connected_clients", facts.shared.clients.len().saturating_sub(totals.replicas));
     page.field("cluster_connections", 0);
     page.field("maxclients", facts.values.maxclients);
-    page.field("client_recent_max_input_buffer", input);
-    page.field("client_recent_max_output_buffer", output);
+    page.field("client_recent_max_input_buffer", totals.input_max);
+    page.field("client_recent_max_output_buffer", totals.output_max);
     page.field("blocked_clients", facts.shared.stats.blocked.load(Relaxed));
     page.field("tracking_clients", facts.shared.tracking.figures()[0]);
     page.field("pubsub_clients", facts.hub().client_count());
-    page.field("watching_clients", watching);
-    page.field("clients_in_timeout_table", timeouts);
-    page.field("total_watched_keys", watched);
-    page.field("total_blocking_keys", blocking.len());
-    page.field("total_blocking_keys_on_nokey", on_no_key.len());
+    page.field("watching_clients", totals.watching);
+    page.field("clients_in_timeout_table", totals.with_timeout);
+    page.field("total_watched_keys", totals.watched_keys);
+    page.field("total_blocking_keys", totals.blocking_keys);
+    page.field("total_blocking_keys_on_nokey", totals.blocking_keys_on_nokey);
 }
 
 pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {

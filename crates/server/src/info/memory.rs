@@ -12,7 +12,7 @@ use tikv_jemalloc_ctl::{epoch, stats};
 pub(super) fn memory(facts: &InfoContext<'_>, page: &mut InfoPage) {
     let (used, peak) = (facts.shared.memory.measured(), facts.shared.memory.peak());
     let rss = resident_bytes();
-    let clients: usize = facts.shared.clients.iter().map(|client| client.memory_bytes()).sum();
+    let clients = facts.shared.client_totals().memory;
     let startup = facts.shared.memory.startup().min(used);
     let overhead = (startup + clients as u64).min(used);
     print_size(page, "used_memory", used);

@@ -173,7 +173,7 @@ impl Txn<'_> {
         self.assert_all_held();
         let index = self.space.indexes().change(|catalog| catalog.apply(change, permit))?;
         match change.kind {
-            ChangeKind::DropIndex => self.garbage.push(Garbage::Indexes(vec![Arc::clone(&index)])),
+            ChangeKind::DropIndex => self.garbage.push(Garbage::Other(Box::new(Arc::clone(&index)))),
             // The index of a few keys is complete at once.
             _ if self.len(0) <= SCAN_STEP_KEYS => while self.scan_for_index(&index) {},
             _ => {}
@@ -188,7 +188,7 @@ impl Txn<'_> {
             let replacement = replacement(&indexes.catalog());
             let old = indexes.change(|catalog| std::mem::replace(catalog, replacement));
             indexes.restart_searches();
-            self.garbage.push(Garbage::Indexes(old.iter().map(|(_, index)| Arc::clone(index)).collect()));
+            self.garbage.push(Garbage::Other(Box::new(old)));
         }
     }
 
