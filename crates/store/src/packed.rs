@@ -1,9 +1,10 @@
-//! Flat sequence of byte strings and integers in one buffer, walkable from both ends: what small collections and
-//! list nodes are made of.
+//! Flat sequence of byte strings and integers in one buffer: what small collections and list nodes are made of.
 //!
 //! An entry is `[head][payload][back length]`, laid out as in Redis's listpack so that snapshots can copy entries as
 //! they are (format: <https://github.com/antirez/listpack/blob/master/listpack.md>). A text that is a canonical
 //! decimal 64-bit integer is stored as a number and reads back as the same text.
+//!
+//! Hashes and sets are never walked from the back, and save the back lengths: a tenth of their bytes.
 //!
 //! The buffer may have a gap before the first entry, so that pushes and pops at the front move nothing.
 
@@ -16,11 +17,17 @@ pub(crate) use format::{EncodedEntry, decode};
 pub use format::{Needle, PackedValue, Pos};
 use format::{entry_at, entry_before};
 
-/// A sequence of strings and integers in one buffer, like Redis's listpack.
+/// A sequence of strings and integers in one buffer. With `BACK` its entries have back lengths.
 #[derive(Clone, Default)]
-pub struct Packed {
+pub struct PackedSequence<const BACK: bool> {
     inner: PackedInner,
 }
+
+/// A sequence that can be walked from both ends, like Redis's listpack.
+pub type Packed = PackedSequence<true>;
+
+/// A sequence that is only walked from the front.
+pub type ForwardPacked = PackedSequence<false>;
 
 #[derive(Default)]
 struct PackedInner {
@@ -131,10 +138,10 @@ impl PackedInner {
     }
 }
 
-impl Packed {
+impl<const BACK: bool> PackedSequence<BACK> {
     /// An empty sequence.
-    pub fn new() -> Packed {
-        Packed::default()
+    pub fn new() -> Self {
+        Self::default()
     }
 
     /// Number of entries.
@@ -155,14 +162,14 @@ impl Packed {
         self.inner.buf.len() - self.inner.start as usize
     }
 
-    /// The encoded entries, as in the body of a listpack (no header, no end mark).
+    /// The encoded entries. With back lengths they are the body of a listpack (no header, no end mark).
     pub fn as_encoded(&self) -> &[u8] {
         self.inner.entries()
     }
 
     /// `count` encoded entries, as `as_encoded` gave them.
-    pub(crate) fn from_parts(buf: Buffer, count: usize) -> Packed {
-        Packed { inner: PackedInner { buf, start: 0, count: count as u32 } }
+    pub(crate) fn from_parts(buf: Buffer, count: usize) -> Self {
+        Self { inner: PackedInner { buf, start: 0, count: count as u32 } }
     }
 
     /// The allocation of the entries.
@@ -175,10 +182,15 @@ impl Packed {
         alloc_size(self.inner.buf.capacity())
     }
 
+    #[inline]
+    fn encode(text: &[u8]) -> EncodedEntry<'_> {
+        EncodedEntry::new(text).with_back_if(BACK)
+    }
+
     /// Bytes an entry of `text` would take.
     #[inline]
     pub fn entry_size(text: &[u8]) -> usize {
-        EncodedEntry::new(text).len()
+        Self::encode(text).len()
     }
 
     /// Gives back memory that is not used.
@@ -198,7 +210,7 @@ impl Packed {
     /// Adds an entry at the end.
     #[inline]
     pub fn push_back(&mut self, text: &[u8]) {
-        let entry = EncodedEntry::new(text);
+        let entry = Self::encode(text);
         self.inner.reserve_back(entry.len());
         entry.append(self.inner.buf.to_mut());
         self.inner.count += 1;
@@ -207,7 +219,7 @@ impl Packed {
     /// Adds an entry at the beginning.
     #[inline]
     pub fn push_front(&mut self, text: &[u8]) {
-        let entry = EncodedEntry::new(text);
+        let entry = Self::encode(text);
         let size = entry.len();
         self.inner.reserve_front(size);
         let start = self.inner.start as usize;
@@ -230,27 +242,16 @@ impl Packed {
         Pos(self.byte_len())
     }
 
-    /// Place of the last entry.
-    pub fn last(&self) -> Option<Pos> {
-        self.before(self.end())
-    }
-
     /// The entry at `pos`, and the place after it.
     #[inline]
     pub fn at(&self, pos: Pos) -> Option<(PackedValue<'_>, Pos)> {
-        entry_at(self.inner.entries(), pos)
+        entry_at::<BACK>(self.inner.entries(), pos)
     }
 
     /// The place after the entry at `pos`; the end stays the end.
     #[inline]
     pub fn after(&self, pos: Pos) -> Pos {
         self.at(pos).map_or(pos, |(_, next)| next)
-    }
-
-    /// Place of the entry before `pos`.
-    #[inline]
-    pub fn before(&self, pos: Pos) -> Option<Pos> {
-        entry_before(self.inner.entries(), pos)
     }
 
     /// Place of the entry at `index` (negative: from the end, -1 is the last).
@@ -261,10 +262,10 @@ impl Packed {
         if index >= count {
             return None;
         }
-        if index <= count / 2 {
+        if !BACK || index <= count / 2 {
             Some((0..index).fold(self.first(), |pos, _| self.after(pos)))
         } else {
-            (index..count).try_fold(self.end(), |pos, _| self.before(pos))
+            (index..count).try_fold(self.end(), |pos, _| entry_before(self.inner.entries(), pos))
         }
     }
 
@@ -296,13 +297,13 @@ impl Packed {
         if pos >= self.end() {
             return self.push_back(text);
         }
-        self.put(pos, 0, &EncodedEntry::new(text));
+        self.put(pos, 0, &Self::encode(text));
         self.inner.count += 1;
     }
 
     /// An insertion before the first entry that leaves no gap for more: small maps do not grow at the front.
     fn push_front_compact(&mut self, text: &[u8]) {
-        let entry = EncodedEntry::new(text);
+        let entry = Self::encode(text);
         if self.inner.start as usize >= entry.len() {
             return self.push_front(text);
         }
@@ -313,7 +314,7 @@ impl Packed {
     /// Replaces the entry at `pos`; at the end it does nothing.
     pub fn replace_at(&mut self, pos: Pos, text: &[u8]) {
         if let Some((_, next)) = self.at(pos) {
-            self.put(pos, next.0 - pos.0, &EncodedEntry::new(text));
+            self.put(pos, next.0 - pos.0, &Self::encode(text));
         }
     }
 
@@ -423,8 +424,8 @@ impl Packed {
     }
 
     /// Splits off the entries from `index` on.
-    pub fn split_off(&mut self, index: usize) -> Packed {
-        let mut tail = Packed::new();
+    pub fn split_off(&mut self, index: usize) -> Self {
+        let mut tail = Self::new();
         let Some(pos) = isize::try_from(index).ok().and_then(|index| self.seek(index)) else {
             return tail;
         };
@@ -435,20 +436,20 @@ impl Packed {
     }
 
     /// Appends all entries of `other`.
-    pub fn append(&mut self, other: &Packed) {
+    pub fn append(&mut self, other: &Self) {
         self.inner.reserve_back(other.byte_len());
         self.inner.buf.to_mut().extend_from_slice(other.as_encoded());
         self.inner.count += other.inner.count;
     }
 
-    /// All entries, from both ends.
+    /// All entries.
     #[inline]
-    pub fn iter(&self) -> Iter<'_> {
+    pub fn iter(&self) -> Iter<'_, BACK> {
         Iter { data: self.as_encoded(), front: self.first(), back: self.end(), left: self.len() }
     }
 
     /// The `count` entries from index `from` on, or as many as there are.
-    pub fn range(&self, from: usize, count: usize) -> Iter<'_> {
+    pub fn range(&self, from: usize, count: usize) -> Iter<'_, BACK> {
         let left = count.min(self.len().saturating_sub(from));
         let seek = |index: usize| isize::try_from(index).ok().and_then(|index| self.seek(index));
         let front = seek(from).unwrap_or(self.end());
@@ -458,7 +459,20 @@ impl Packed {
     }
 }
 
-impl std::fmt::Debug for Packed {
+impl Packed {
+    /// Place of the last entry.
+    pub fn last(&self) -> Option<Pos> {
+        self.before(self.end())
+    }
+
+    /// Place of the entry before `pos`.
+    #[inline]
+    pub fn before(&self, pos: Pos) -> Option<Pos> {
+        entry_before(self.inner.entries(), pos)
+    }
+}
+
+impl<const BACK: bool> std::fmt::Debug for PackedSequence<BACK> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
@@ -467,22 +481,22 @@ impl std::fmt::Debug for Packed {
 /// Stands for a back end that is not known yet.
 const UNSOUGHT: Pos = Pos(usize::MAX);
 
-/// Entries of a `Packed`, from both ends.
+/// Entries of a sequence; from both ends if they have back lengths.
 #[derive(Clone, Default)]
-pub struct Iter<'a> {
+pub struct Iter<'a, const BACK: bool = true> {
     data: &'a [u8],
     front: Pos,
     back: Pos,
     left: usize,
 }
 
-impl<'a> Iterator for Iter<'a> {
+impl<'a, const BACK: bool> Iterator for Iter<'a, BACK> {
     type Item = PackedValue<'a>;
 
     #[inline]
     fn next(&mut self) -> Option<PackedValue<'a>> {
         self.left = self.left.checked_sub(1)?;
-        let (value, next) = entry_at(self.data, self.front)?;
+        let (value, next) = entry_at::<BACK>(self.data, self.front)?;
         self.front = next;
         Some(value)
     }
@@ -498,15 +512,15 @@ impl<'a> DoubleEndedIterator for Iter<'a> {
         let left = self.left.checked_sub(1)?;
         if self.back == UNSOUGHT {
             self.back = (0..self.left)
-                .fold(self.front, |pos, _| entry_at(self.data, pos).map_or(pos, |(_, next)| next));
+                .fold(self.front, |pos, _| entry_at::<true>(self.data, pos).map_or(pos, |(_, next)| next));
         }
         self.left = left;
         self.back = entry_before(self.data, self.back)?;
-        entry_at(self.data, self.back).map(|(value, _)| value)
+        entry_at::<true>(self.data, self.back).map(|(value, _)| value)
     }
 }
 
-impl ExactSizeIterator for Iter<'_> {}
+impl<const BACK: bool> ExactSizeIterator for Iter<'_, BACK> {}
 
 #[cfg(test)]
 #[path = "packed_tests.rs"]

@@ -4,13 +4,14 @@
 use crate::buffer::{Buffer, SPARE_BYTES};
 use crate::entry::{Collection, EntryKind, InitialPayload, InlineCollection, KeyEntry};
 use crate::inspect::{BYTES_EACH, ViewCell};
-use crate::packed::Packed;
+use crate::packed::{ForwardPacked, Packed, PackedSequence};
 use crate::table::EntryLocation;
 use crate::types::intset::IntSet;
 use crate::types::{hash::Hash, list::List, set::Set, sorted_set::SortedSet};
 use crate::value::ValueRef;
 use redoubt_json::Document;
 use std::cell::Cell;
+use std::mem::take;
 
 /// Most bytes of the elements of a small collection. Each change copies them twice.
 const BYTES_MAX: usize = 512;
@@ -31,8 +32,12 @@ impl InlineCollection<'_> {
         let count = usize::from(self.count);
         match self.kind {
             EntryKind::SmallList => Collection::List(List::from_packed(Packed::from_parts(buffer, count))),
-            EntryKind::SmallHash => Collection::Hash(Hash::from_packed(Packed::from_parts(buffer, count))),
-            EntryKind::SmallSet => Collection::Set(Set::from_packed(Packed::from_parts(buffer, count))),
+            EntryKind::SmallHash => {
+                Collection::Hash(Hash::from_packed(ForwardPacked::from_parts(buffer, count)))
+            }
+            EntryKind::SmallSet => {
+                Collection::Set(Set::from_packed(ForwardPacked::from_parts(buffer, count)))
+            }
             EntryKind::SmallInts => Collection::Set(Set::from_ints(IntSet::from_bytes(buffer, count))),
             _ => Collection::SortedSet(SortedSet::from_packed(Packed::from_parts(buffer, count))),
         }
@@ -65,26 +70,33 @@ impl<'a> ValueRef<'a> {
     /// The value as an entry holds it, if it is a small collection.
     #[inline]
     pub(crate) fn as_small(self) -> Option<InlineCollection<'a>> {
-        let (kind, packed) = match self {
-            ValueRef::List(list) => (EntryKind::SmallList, list.as_packed()?),
-            ValueRef::Hash(hash) => (EntryKind::SmallHash, hash.as_packed()?),
-            ValueRef::SortedSet(zset) => (EntryKind::SmallSortedSet, zset.as_packed()?),
+        match self {
+            ValueRef::List(list) => small_packed(EntryKind::SmallList, list.as_packed()?),
+            ValueRef::Hash(hash) => small_packed(EntryKind::SmallHash, hash.as_packed()?),
+            ValueRef::SortedSet(zset) => small_packed(EntryKind::SmallSortedSet, zset.as_packed()?),
             ValueRef::Set(set) => match set.as_ints() {
-                Some(ints) => return small(EntryKind::SmallInts, ints.len(), ints.as_bytes()),
-                None => (EntryKind::SmallSet, set.as_packed()?),
+                Some(ints) => small(EntryKind::SmallInts, ints.len(), ints.as_bytes()),
+                None => small_packed(EntryKind::SmallSet, set.as_packed()?),
             },
             ValueRef::Json(document) => {
                 let (first, rest) = document.document_bytes().split_first().expect("a value has a byte");
-                return small(EntryKind::SmallJson, usize::from(*first), rest);
+                small(EntryKind::SmallJson, usize::from(*first), rest)
             }
             ValueRef::Str(_)
             | ValueRef::Stream(_)
             | ValueRef::Sketch(_)
             | ValueRef::Vectors(_)
-            | ValueRef::Array(_) => return None,
-        };
-        small(kind, packed.len(), packed.as_encoded())
+            | ValueRef::Array(_) => None,
+        }
     }
+}
+
+#[inline]
+fn small_packed<const BACK: bool>(
+    kind: EntryKind,
+    packed: &PackedSequence<BACK>,
+) -> Option<InlineCollection<'_>> {
+    small(kind, packed.len(), packed.as_encoded())
 }
 
 #[inline]
@@ -110,41 +122,29 @@ impl Collection {
         }
     }
 
-    fn packed_mut(&mut self) -> Option<&mut Packed> {
-        match self {
-            Collection::List(list) => list.packed_mut(),
-            Collection::Hash(hash) => hash.packed_mut(),
-            Collection::Set(set) => set.packed_mut(),
-            Collection::SortedSet(zset) => zset.packed_mut(),
-            Collection::Stream(_)
-            | Collection::Sketch(_)
-            | Collection::Json(_)
-            | Collection::Vectors(_)
-            | Collection::Array(_) => None,
-        }
-    }
-
     /// The allocation behind a small collection.
-    pub(crate) fn into_vec(mut self) -> Option<Vec<u8>> {
-        if let Collection::Json(document) = self {
-            return Some(document.into_bytes());
+    pub(crate) fn into_vec(self) -> Option<Vec<u8>> {
+        match self {
+            Collection::List(mut list) => Some(take(list.packed_mut()?).into_vec()),
+            Collection::Hash(mut hash) => Some(take(hash.packed_mut()?).into_vec()),
+            Collection::Set(mut set) => set.take_ints().or_else(|| Some(take(set.packed_mut()?).into_vec())),
+            Collection::SortedSet(mut zset) => Some(take(zset.packed_mut()?).into_vec()),
+            Collection::Json(document) => Some(document.into_bytes()),
+            Collection::Stream(_) | Collection::Sketch(_) | Collection::Vectors(_) | Collection::Array(_) => {
+                None
+            }
         }
-        if let Collection::Set(set) = &mut self
-            && let Some(ints) = set.take_ints()
-        {
-            return Some(ints);
-        }
-        self.packed_mut().map(|packed| std::mem::take(packed).into_vec())
     }
 
     /// Releases the buffer's spare capacity.
     pub(crate) fn shrink(&mut self) {
         match self {
+            Collection::List(list) => list.packed_mut().into_iter().for_each(Packed::shrink),
+            Collection::Hash(hash) => hash.packed_mut().into_iter().for_each(ForwardPacked::shrink),
+            Collection::Set(set) => set.packed_mut().into_iter().for_each(ForwardPacked::shrink),
+            Collection::SortedSet(zset) => zset.packed_mut().into_iter().for_each(Packed::shrink),
             Collection::Json(document) => document.shrink(),
-            _ => {
-                if let Some(packed) = self.packed_mut() {
-                    packed.shrink();
-                }
+            Collection::Stream(_) | Collection::Sketch(_) | Collection::Vectors(_) | Collection::Array(_) => {
             }
         }
     }

@@ -1,7 +1,6 @@
-//! Small collections of a file taken over as they are: their listpacks are what the store keeps, where nothing speaks
-//! against it.
+//! Small collections of a file taken over whole, instead of element by element, where nothing speaks against it.
 
-use redoubt_store::packed::{Packed, PackedValue};
+use redoubt_store::packed::{ForwardPacked, Packed, PackedValue};
 use redoubt_store::{EncodingLimits, Hash, List, Set, SortedSet};
 
 /// Bytes before and after the entries of a listpack.
@@ -13,6 +12,11 @@ const ENTRIES_MAX: usize = 512;
 /// The entries of a listpack that holds these values.
 fn packed(blob: &[u8], values: &[PackedValue<'_>]) -> Option<Packed> {
     Packed::from_encoded(blob.get(HEAD..blob.len() - END)?, values)
+}
+
+/// The same without back lengths, most of which have one byte.
+fn forward(blob: &[u8], values: &[PackedValue<'_>]) -> ForwardPacked {
+    ForwardPacked::from_values(values.iter().copied(), blob.len().saturating_sub(HEAD + END + values.len()))
 }
 
 /// True if the hashes of the values prove them distinct. May return false for distinct values.
@@ -45,14 +49,14 @@ pub(super) fn hash(blob: &[u8], values: &[PackedValue<'_>], limits: &EncodingLim
     let fields = values.len() / 2;
     let fits = fields <= limits.hash_listpack_entries.min(ENTRIES_MAX)
         && longest(values) <= limits.hash_listpack_value;
-    (fits && differ(values.iter().step_by(2))).then(|| packed(blob, values).map(Hash::from_packed))?
+    (fits && differ(values.iter().step_by(2))).then(|| Hash::from_packed(forward(blob, values)))
 }
 
 /// A set of the members of a listpack.
 pub(super) fn set(blob: &[u8], values: &[PackedValue<'_>], limits: &EncodingLimits) -> Option<Set> {
     let fits = values.len() <= limits.set_listpack_entries.min(ENTRIES_MAX)
         && longest(values) <= limits.set_listpack_value;
-    (fits && differ(values.iter())).then(|| packed(blob, values).map(Set::from_packed))?
+    (fits && differ(values.iter())).then(|| Set::from_packed(forward(blob, values)))
 }
 
 /// A sorted set of members and scores that come in order.

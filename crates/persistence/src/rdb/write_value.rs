@@ -88,14 +88,9 @@ pub(super) fn write_node<W: Write>(out: &mut RdbOutput<W>, node: &Packed) -> Res
 }
 
 fn write_set<W: Write>(out: &mut RdbOutput<W>, kind: u8, set: &Set) -> Result<(), Error> {
-    let mut buffer = itoa::Buffer::new();
     match kind {
         kind::SET_INTSET => out.string(&intset(set)),
-        kind::SET_LISTPACK => {
-            let mut packed = Packed::new();
-            set.iter().for_each(|member| packed.push_back(member.as_bytes(&mut buffer)));
-            out.listpack(&packed)
-        }
+        kind::SET_LISTPACK => out.listpack(&Packed::from_values(set.iter(), 0)),
         _ => {
             out.length(set.len() as u64);
             set.iter().try_for_each(|member| out.value(member))
@@ -138,7 +133,9 @@ fn write_zset<W: Write>(out: &mut RdbOutput<W>, kind: u8, zset: &SortedSet) -> R
 
 fn write_hash<W: Write>(out: &mut RdbOutput<W>, kind: u8, hash: &Hash) -> Result<(), Error> {
     match (kind, hash.as_packed()) {
-        (kind::HASH_LISTPACK, Some(packed)) => out.listpack(packed),
+        (kind::HASH_LISTPACK, Some(pairs)) => {
+            out.listpack(&Packed::from_values(pairs.iter(), pairs.byte_len() + pairs.len()))
+        }
         (kind::HASH_LISTPACK, None) => out.listpack(&flat_hash(hash, false)),
         (kind::HASH_TIMED_LISTPACK, _) => {
             out.millis(hash.next_expiry().unwrap_or(0));

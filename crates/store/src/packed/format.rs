@@ -183,6 +183,12 @@ impl<'a> EncodedEntry<'a> {
         EncodedEntry { head, head_len: head_len as u8, back, back_len: back_len as u8, payload }
     }
 
+    /// Drops the back length unless it is wanted.
+    #[inline]
+    pub(super) fn with_back_if(self, is_wanted: bool) -> EncodedEntry<'a> {
+        if is_wanted { self } else { EncodedEntry { back_len: 0, ..self } }
+    }
+
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.head_len as usize + self.payload.len() + self.back_len as usize
@@ -268,13 +274,13 @@ fn little(bytes: &[u8]) -> u64 {
 
 /// The entry at `pos` of `data`, and the place after it.
 #[inline]
-pub(super) fn entry_at(data: &[u8], pos: Pos) -> Option<(PackedValue<'_>, Pos)> {
+pub(super) fn entry_at<const BACK: bool>(data: &[u8], pos: Pos) -> Option<(PackedValue<'_>, Pos)> {
     let data = data.get(pos.0..)?;
     if data.is_empty() {
         return None;
     }
     let (size, value) = decode(data);
-    Some((value, Pos(pos.0 + size + back_size(size))))
+    Some((value, Pos(pos.0 + size + if BACK { back_size(size) } else { 0 })))
 }
 
 /// Place of the entry of `data` before `pos`.

@@ -1,8 +1,24 @@
-//! Adopts entries that are already encoded, such as a listpack from a file.
+//! Sequences made of many entries at once, such as those of a listpack in a file.
 
-use super::Packed;
 use super::format::{EncodedEntry, PackedValue, parse_int};
+use super::{Packed, PackedSequence};
 use crate::buffer::Buffer;
+
+impl<const BACK: bool> PackedSequence<BACK> {
+    /// A sequence of these values, which are expected to take `bytes`.
+    pub fn from_values<'v>(values: impl Iterator<Item = PackedValue<'v>>, bytes: usize) -> Self {
+        let (mut entries, mut count) = (Vec::with_capacity(bytes), 0);
+        for value in values {
+            let entry = match value {
+                PackedValue::Int(int) => EncodedEntry::int(int),
+                PackedValue::Bytes(text) => EncodedEntry::new(text),
+            };
+            entry.with_back_if(BACK).append(&mut entries);
+            count += 1;
+        }
+        Self::from_parts(Buffer::Own(entries), count)
+    }
+}
 
 impl Packed {
     /// A copy of encoded entries (no header, no end mark), which are `values` and nothing else. `None` unless each is

@@ -10,7 +10,7 @@ use super::intset::IntSet;
 use super::numbered::NumberedMembers;
 use crate::EncodingLimits;
 use crate::number::parse_i64;
-use crate::packed::{self, Packed, PackedValue};
+use crate::packed::{self, ForwardPacked, PackedValue};
 use crate::thin::ThinBytes;
 
 /// A set value.
@@ -22,7 +22,7 @@ pub struct Set {
 #[derive(Clone)]
 enum SetRepr {
     Ints(IntSet),
-    Packed(Packed),
+    Packed(ForwardPacked),
     Table(Box<NumberedMembers<ThinBytes>>),
     /// Members may expire. Once a set is one of these it stays one.
     Timed(Box<TimedSet>),
@@ -48,7 +48,7 @@ impl Set {
     }
 
     /// A set of these members. None may be there twice, and the caller has looked at the limits.
-    pub fn from_packed(members: Packed) -> Set {
+    pub fn from_packed(members: ForwardPacked) -> Set {
         Set { repr: SetRepr::Packed(members) }
     }
 
@@ -57,7 +57,7 @@ impl Set {
     }
 
     /// Returns the packed form, if the set has it.
-    pub(crate) fn as_packed(&self) -> Option<&Packed> {
+    pub(crate) fn as_packed(&self) -> Option<&ForwardPacked> {
         match &self.repr {
             SetRepr::Packed(packed) => Some(packed),
             _ => None,
@@ -81,7 +81,7 @@ impl Set {
     }
 
     /// The packed members for change.
-    pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
+    pub(crate) fn packed_mut(&mut self) -> Option<&mut ForwardPacked> {
         match &mut self.repr {
             SetRepr::Packed(packed) => Some(packed),
             _ => None,
@@ -122,7 +122,7 @@ impl Set {
         self.repr = if parse_i64(first).is_some() && expected <= limits.set_intset_entries {
             SetRepr::Ints(IntSet::new())
         } else if expected <= limits.set_listpack_entries {
-            SetRepr::Packed(Packed::new())
+            SetRepr::Packed(ForwardPacked::new())
         } else {
             SetRepr::Table(Box::new(NumberedMembers::new()))
         };
@@ -189,7 +189,7 @@ impl Set {
         if ints.len() >= limits.set_listpack_entries || longest > limits.set_listpack_value {
             return self.become_table();
         }
-        let mut packed = Packed::new();
+        let mut packed = ForwardPacked::new();
         for value in ints.iter() {
             packed.push_back(itoa::Buffer::new().format(value).as_bytes());
         }
@@ -396,7 +396,7 @@ pub struct Iter<'s> {
 #[derive(Clone)]
 enum SetIterRepr<'s> {
     Ints(&'s IntSet, usize),
-    Packed(packed::Iter<'s>),
+    Packed(packed::Iter<'s, false>),
     Table(&'s NumberedMembers<ThinBytes>, usize),
 }
 

@@ -10,7 +10,7 @@ mod timed;
 
 use crate::encoding::EncodingLimits;
 use crate::member_table::MemberTable;
-use crate::packed::{Packed, PackedValue};
+use crate::packed::{ForwardPacked, PackedValue};
 use pair::FieldPair;
 use timed::{ExpiryAction, KeepTtl, NEVER, TimedHash, TimedHashRepr, TimedTable, Triples};
 
@@ -23,7 +23,7 @@ pub struct Hash {
 #[derive(Clone, Debug)]
 enum HashRepr {
     /// Encoding "listpack": field, value, field, value...
-    Packed(Packed),
+    Packed(ForwardPacked),
     /// Encoding "hashtable".
     Table(Box<MemberTable<FieldPair>>),
     /// Fields may expire. Once a hash is one of these it stays one.
@@ -35,7 +35,7 @@ pub type TimedField<'a> = (PackedValue<'a>, PackedValue<'a>, Option<i64>);
 
 impl Default for Hash {
     fn default() -> Hash {
-        Hash { repr: HashRepr::Packed(Packed::new()) }
+        Hash { repr: HashRepr::Packed(ForwardPacked::new()) }
     }
 }
 
@@ -47,7 +47,7 @@ impl Hash {
 
     /// A hash of these pairs: field, value, field, value... No field may be there twice, and the caller has looked at the
     /// limits.
-    pub fn from_packed(pairs: Packed) -> Hash {
+    pub fn from_packed(pairs: ForwardPacked) -> Hash {
         Hash { repr: HashRepr::Packed(pairs) }
     }
 
@@ -103,7 +103,7 @@ impl Hash {
     }
 
     /// Returns the packed form, if the hash has it: field, value, field, value...
-    pub fn as_packed(&self) -> Option<&Packed> {
+    pub fn as_packed(&self) -> Option<&ForwardPacked> {
         match &self.repr {
             HashRepr::Packed(pairs) => Some(pairs),
             _ => None,
@@ -111,7 +111,7 @@ impl Hash {
     }
 
     /// Returns the packed form for modification, if the hash has it.
-    pub(crate) fn packed_mut(&mut self) -> Option<&mut Packed> {
+    pub(crate) fn packed_mut(&mut self) -> Option<&mut ForwardPacked> {
         match &mut self.repr {
             HashRepr::Packed(packed) => Some(packed),
             _ => None,

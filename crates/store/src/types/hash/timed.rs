@@ -3,7 +3,7 @@
 use super::pair::{ExpiryKey, FieldPair};
 use crate::encoding::EncodingLimits;
 use crate::member_table::{Member, MemberTable, member_hash};
-use crate::packed::{Packed, PackedValue, Pos};
+use crate::packed::{ForwardPacked, Packed, PackedValue, Pos};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -63,7 +63,7 @@ fn expiry_text(at: i64, buffer: &mut itoa::Buffer) -> &[u8] {
 
 impl Triples {
     /// Pairs, each of which gets no expiry.
-    pub(super) fn from_pairs(pairs: &Packed) -> Triples {
+    pub(super) fn from_pairs(pairs: &ForwardPacked) -> Triples {
         let mut triples = Packed::new();
         let mut buffer = itoa::Buffer::new();
         for (index, text) in pairs.iter().enumerate() {
