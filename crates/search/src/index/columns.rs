@@ -4,7 +4,6 @@ use super::extract::ColumnValue;
 use crate::datum::Datum;
 use crate::schema::{FieldKind, SchemaField};
 use redoubt_vectors::VectorColumn;
-use roaring::RoaringBitmap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -68,18 +67,14 @@ impl NumberColumn {
         documents.truncate(kept);
     }
 
-    /// Returns the documents with a number in a range, unless there are more than `most`.
-    pub(crate) fn within(&self, range: &RangeInclusive<f64>, most: usize) -> Option<RoaringBitmap> {
+    /// Returns the document of each number in a range, unless there are more than `most`.
+    pub(crate) fn within(&self, range: &RangeInclusive<f64>, most: usize) -> Option<Vec<u32>> {
         if range.is_empty() {
-            return Some(RoaringBitmap::new());
+            return Some(Vec::new());
         }
         let entries = self.sorted.range(sort_key(*range.start(), 0)..=sort_key(*range.end(), u32::MAX));
-        let mut documents: Vec<u32> = entries.take(most + 1).map(|entry| entry.2).collect();
-        (documents.len() <= most).then(|| {
-            documents.sort_unstable();
-            documents.dedup();
-            RoaringBitmap::from_sorted_iter(documents).expect("they are sorted")
-        })
+        let documents: Vec<u32> = entries.take(most + 1).map(|entry| entry.2).collect();
+        (documents.len() <= most).then_some(documents)
     }
 
     fn set(&mut self, document: u32, numbers: &[f64]) {

@@ -7,8 +7,12 @@ use crate::schema::Schema;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use roaring::RoaringBitmap;
+use std::collections::VecDeque;
 use std::hash::BuildHasher;
 use std::sync::Arc;
+
+/// Number of changes whose documents an index remembers, for the searches that run meanwhile.
+const RECENT_CHANGES: usize = 1024;
 
 /// The key of a document, with the facts that decide if a search may return it.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +54,8 @@ pub(crate) struct IndexContents {
     pub(crate) sequence: u64,
     /// Sum of the lengths of all documents.
     pub(crate) length: u64,
+    /// The document of each of the last changes, oldest first.
+    recent: VecDeque<u32>,
     by_key: HashTable<u32>,
     hasher: RandomState,
     free: Vec<u32>,
@@ -67,6 +73,7 @@ impl IndexContents {
             dictionary: Dictionary::default(),
             sequence: 0,
             length: 0,
+            recent: VecDeque::new(),
             by_key: HashTable::new(),
             hasher: RandomState::default(),
             free: Vec::new(),
@@ -84,6 +91,21 @@ impl IndexContents {
         self.by_key.find(self.hasher.hash_one(key), |document| *self.record(*document).key == *key).copied()
     }
 
+    /// Returns documents among which are all that have changed after the change of this number.
+    pub(crate) fn changed_since(&self, sequence: u64) -> RoaringBitmap {
+        match self.recent.len().checked_sub((self.sequence - sequence) as usize) {
+            Some(first) => self.recent.range(first..).collect(),
+            None => self.live.clone(),
+        }
+    }
+
+    fn note_change(&mut self, document: u32) {
+        if self.recent.len() == RECENT_CHANGES {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(document);
+    }
+
     /// Gives a new key a document number and a place in the order. Searches find it after `put`.
     pub(super) fn reserve(&mut self, key: &[u8], sequence: u64) -> u32 {
         let document = self.free.pop().unwrap_or(self.records.len() as u32);
@@ -99,6 +121,7 @@ impl IndexContents {
     /// Adds a document, or replaces the one with this key.
     pub(super) fn put(&mut self, key: IndexedKey<'_>, extraction: Extraction<'_>) {
         let document = self.find(key.name).unwrap_or_else(|| self.reserve(key.name, self.sequence + 1));
+        self.note_change(document);
         let mut occurrences = Vec::with_capacity(extraction.terms.len());
         for run in extraction.terms.chunk_by(|a, b| a.0 == b.0) {
             let term = self.dictionary.add(&run[0].0, document);
@@ -144,6 +167,7 @@ impl IndexContents {
         self.record_bytes -= key.len();
         self.live.remove(document);
         self.free.push(document);
+        self.note_change(document);
         self.sequence += 1;
     }
 

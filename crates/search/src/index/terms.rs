@@ -87,11 +87,12 @@ impl Dictionary {
         }
     }
 
-    /// Adds the documents that have a term to a set.
-    pub(crate) fn collect(&self, term: u32, into: &mut RoaringBitmap) {
-        match &self.entry(term).1 {
-            Postings::One(document) => _ = into.insert(*document),
-            Postings::Many(documents) => *into |= &**documents,
+    /// Returns the documents that have the term of this number now, which may be another term than before, or none.
+    pub(crate) fn documents(&self, term: u32) -> RoaringBitmap {
+        match &self.terms[term as usize] {
+            Some((_, Postings::One(document))) => [*document].into(),
+            Some((_, Postings::Many(documents))) => (**documents).clone(),
+            None => RoaringBitmap::new(),
         }
     }
 

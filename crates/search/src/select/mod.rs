@@ -1,9 +1,10 @@
 //! Running a query on an index: finding, ranking and loading documents while writers go on.
 //!
-//! The candidates are those of one moment. Each is tested later, in one of many short slices. A document that has changed in between is
+//! A plan is of one moment. Its candidates are collected and tested later, in many short slices. A document that has changed in between is
 //! tested by a new plan, and so is one that has changed again by the time that its fields are loaded. So the score, the rank and the
 //! fields of a hit are of one version of its document, and that version matches.
 
+mod candidates;
 mod hits;
 mod nearest;
 mod plan;
@@ -74,8 +75,6 @@ impl HitSelection {
         is_shard: bool,
     ) -> Result<Hits> {
         let run = SearchRun { index, scope, timeout_ms: self.timeout_ms, spent_ns: 0.into() };
-        let expansions =
-            self.query.groups.iter().map(|group| plan::expand(&run, group)).collect::<Result<_>>()?;
         let page = if is_shard { 0..self.query.nearest.unwrap_or(self.page.end) } else { self.page.clone() };
         let rank_field = match (self.order.by, index.schema()) {
             (RankBy::Field(field), schema) if !schema.fields[field].sorts_in_index() => {
@@ -83,7 +82,7 @@ impl HitSelection {
             }
             _ => None,
         };
-        let finder = HitFinder { selection: self, run, expansions, page, rank_field };
+        let finder = HitFinder { selection: self, run, page, rank_field };
         for _ in 1..ATTEMPTS {
             if let (hits, true) = finder.attempt(reader)? {
                 return Ok(hits);
@@ -121,8 +120,6 @@ struct BestHits {
 struct HitFinder<'f> {
     selection: &'f HitSelection,
     run: SearchRun<'f>,
-    /// Dictionary keys that the patterns of each group stand for.
-    expansions: Vec<Vec<Vec<u8>>>,
     page: Range<usize>,
     /// The field of SORTBY, if only the documents have its values.
     rank_field: Option<LoadedField>,
@@ -132,18 +129,11 @@ impl HitFinder<'_> {
     /// Returns the hits, and true unless writers have taken some off the page.
     fn attempt(&self, reader: &mut dyn DocumentReader) -> Result<(Hits, bool)> {
         let HitSelection { query, order, fields, whole, .. } = self.selection;
-        let mut near = vec![None; query.vectors.len()];
-        nearest::find_ranges(&self.run, &query.vectors, &query.root, &mut near)?;
-        let contents = self.run.index.read();
-        let plan = self.plan(&contents, &[]);
-        let mut candidates = plan.candidates(&contents, &query.root, &near);
-        if query.nearest.is_none() {
-            candidates.get_or_insert_with(|| contents.live.clone());
-        }
-        drop(contents);
+        let plan = QueryPlan::new(&self.run, query)?;
+        let candidates = plan.candidates(&self.run)?;
         let candidates = match query.nearest {
             Some(count) => nearest::nearest(&self.run, &plan, count, candidates)?,
-            None => candidates.unwrap_or_default(),
+            None => candidates.unwrap_or_else(|| self.run.index.read().live.clone()),
         };
         let mut hits = self.rank(&plan, &candidates)?;
         let is_whole = query.nearest.is_none() || hits.total as u64 == candidates.len();
@@ -161,10 +151,6 @@ impl HitFinder<'_> {
         let has_all = query.nearest.is_none() && hits.total == hits.page.len();
         let is_whole = is_whole && (has_all || hits.page.len() == wanted);
         Ok((hits, is_whole))
-    }
-
-    fn plan(&self, contents: &IndexContents, changed: &[u32]) -> QueryPlan<'_> {
-        QueryPlan::new(contents, &self.selection.query, &self.expansions, changed)
     }
 
     /// Counts the candidates that match, and returns at least the best of them, in no order.
@@ -200,11 +186,8 @@ impl HitFinder<'_> {
 
     /// Tests documents by a new plan, and offers those that match.
     fn offer_changed(&self, best: &mut BestHits, contents: &IndexContents, documents: &[u32]) {
-        let plan = &self.plan(contents, documents);
-        let matches = |document: &u32| {
-            DocumentMatcher { plan, contents, document: *document }.matches(&plan.query.root)
-        };
-        self.offer_all(best, (plan, contents), documents.iter().copied().filter(matches).collect());
+        let plan = &QueryPlan::for_documents(contents, &self.selection.query, documents);
+        self.offer_all(best, (plan, contents), plan.matching(contents, documents));
     }
 
     /// Counts matching documents, and keeps those that may be on the page.

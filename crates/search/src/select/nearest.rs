@@ -4,7 +4,7 @@ use super::plan::{DocumentMatcher, QueryPlan};
 use super::scope::{SLICE_NS, SearchRun};
 use crate::error::Result;
 use crate::index::IndexContents;
-use crate::query::{Clause, VectorClause};
+use crate::query::VectorClause;
 use redoubt_vectors::Near;
 use roaring::RoaringBitmap;
 use std::collections::BinaryHeap;
@@ -39,30 +39,15 @@ fn explore(
     Ok(None)
 }
 
-/// Notes in `near`, by the number of its vector, the documents that the graph finds for each VECTOR_RANGE that can name candidates.
-pub(super) fn find_ranges(
+/// Searches for more and more neighbours, until half of them are beyond the radius. Returns `None` without a graph, or if a scan is
+/// cheaper.
+pub(super) fn within(
     run: &SearchRun<'_>,
-    vectors: &[VectorClause],
-    clause: &Clause,
-    near: &mut [Option<RoaringBitmap>],
-) -> Result<()> {
-    match clause {
-        Clause::Within { vector, radius } if vectors[*vector].options.graph.is_some() => {
-            near[*vector] = within(run, &vectors[*vector], *radius)?
-        }
-        Clause::And(clauses, _) | Clause::Or(clauses) => {
-            clauses.iter().try_for_each(|clause| find_ranges(run, vectors, clause, near))?
-        }
-        Clause::Weighted(_, clause) => find_ranges(run, vectors, clause, near)?,
-        _ => {}
-    }
-    Ok(())
-}
-
-/// Searches for more and more neighbours, until half of them are beyond the radius. Returns `None` if a scan is cheaper.
-fn within(run: &SearchRun<'_>, vector: &VectorClause, radius: f32) -> Result<Option<RoaringBitmap>> {
+    vector: &VectorClause,
+    radius: f32,
+) -> Result<Option<RoaringBitmap>> {
     let (all, mut count) = (run.index.read().live.len(), vector.options.effort.max(32));
-    while (count as u64) < all / DISTANCES_EACH {
+    while vector.options.graph.is_some() && (count as u64) < all / DISTANCES_EACH {
         let Some(near) = explore(run, vector, (count, all), 0, |_, _| true)? else { break };
         if near
             .get(count / 2)

@@ -1,4 +1,4 @@
-//! A query with the numbers of its terms: it names candidates, and tests one document at a time.
+//! A query with the numbers of its terms: it tests one document at a time.
 
 use super::scope::{SLICE_NS, SearchRun};
 use crate::error::Result;
@@ -6,16 +6,15 @@ use crate::geo::GeoPoint;
 use crate::index::{IndexContents, Occurrence};
 use crate::query::{Clause, Proximity, SearchQuery, TermGroup, TermPattern, VectorClause};
 use crate::text::TermKind;
-use roaring::RoaringBitmap;
 use std::ops::Bound;
 
 /// Most terms that one pattern stands for.
 const EXPANSIONS_MAX: usize = 5000;
-/// Most documents that are taken from the sorted numbers of a field. For more, a scan of the column is as quick.
-const RANGE_MAX: usize = 16_384;
+/// Estimated time for finding a term in the dictionary, nanoseconds.
+const FIND_NS: u64 = 500;
 
 /// Returns the dictionary keys that the patterns of a group stand for.
-pub(super) fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
+fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
     let mut found = Vec::new();
     for pattern in &group.patterns {
         let each_ns =
@@ -29,11 +28,14 @@ pub(super) fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u
                 .keys_from(Bound::Included(&from))
                 .take_while(|key| key.starts_with(&prefix));
             let slice: Vec<&[u8]> = keys.by_ref().take((SLICE_NS / each_ns) as usize).collect();
-            run.spend(each_ns * (1 + slice.len() as u64))?;
+            let spent_ns = each_ns * (1 + slice.len() as u64);
             found.extend(
                 slice.into_iter().filter(|key| pattern.matches(TermKind::text_of(key))).map(<[u8]>::to_vec),
             );
             next = keys.next().map(<[u8]>::to_vec);
+            drop(keys);
+            drop(contents);
+            run.spend(spent_ns)?;
         }
         found.truncate(most);
     }
@@ -50,6 +52,21 @@ pub(super) struct PlannedTerm {
     pub(super) bm25_idf: f64,
 }
 
+impl PlannedTerm {
+    /// Looks up a term of an index with `all` documents.
+    fn new(contents: &IndexContents, term: u32, all: u64) -> PlannedTerm {
+        let documents = contents.dictionary.count(term);
+        let (some, all) = (documents as f64, all.max(documents) as f64);
+        PlannedTerm {
+            term,
+            documents,
+            is_stem: TermKind::is_stem(contents.dictionary.key(term)),
+            idf: (1.0 + (all + 1.0) / some).log2().floor(),
+            bm25_idf: f64::from(1.0 + (all - some + 0.5) as f32 / (some + 0.5) as f32).ln(),
+        }
+    }
+}
+
 /// A query as it applies to an index at one moment. It is valid for all documents that have not changed since.
 pub(super) struct QueryPlan<'q> {
     pub(super) query: &'q SearchQuery,
@@ -57,91 +74,71 @@ pub(super) struct QueryPlan<'q> {
     pub(super) terms: Vec<Vec<PlannedTerm>>,
     /// Number of the last change of the index at that moment.
     pub(super) sequence: u64,
+    /// Number of documents at that moment.
+    pub(super) documents: u64,
     pub(super) average_length: f64,
 }
 
 impl<'q> QueryPlan<'q> {
-    /// Looks up the terms of a query, its `expansions`, and the terms of `changed` documents that fit its patterns.
-    pub(super) fn new(
+    /// Looks up the terms of a query, in slices. A term keeps its number for as long as an unchanged document has it, so writes between
+    /// the slices do no harm.
+    pub(super) fn new(run: &SearchRun<'_>, query: &'q SearchQuery) -> Result<QueryPlan<'q>> {
+        let mut plan = QueryPlan::without_terms(&run.index.read(), query);
+        for group in &query.groups {
+            let (expansions, mut terms) = (expand(run, group)?, Vec::new());
+            let each_slice = (SLICE_NS / FIND_NS) as usize;
+            for keys in group.keys.chunks(each_slice).chain(expansions.chunks(each_slice)) {
+                run.spend(FIND_NS * keys.len() as u64)?;
+                let contents = run.index.read();
+                let found = keys.iter().filter_map(|key| contents.dictionary.find(key));
+                terms.extend(found.map(|term| PlannedTerm::new(&contents, term, plan.documents)));
+            }
+            plan.add_group(terms);
+        }
+        Ok(plan)
+    }
+
+    /// Makes a plan that is valid for these documents only, while the index stays locked. Patterns stand for the documents' own terms.
+    pub(super) fn for_documents(
         contents: &IndexContents,
         query: &'q SearchQuery,
-        expansions: &[Vec<Vec<u8>>],
-        changed: &[u32],
+        documents: &[u32],
     ) -> QueryPlan<'q> {
-        let (dictionary, all) = (&contents.dictionary, contents.live.len() as f64);
-        let planned = |term| {
-            let documents = dictionary.count(term);
-            let some = documents as f64;
-            PlannedTerm {
-                term,
-                documents,
-                is_stem: TermKind::is_stem(dictionary.key(term)),
-                idf: (1.0 + (all + 1.0) / some).log2().floor(),
-                bm25_idf: f64::from(1.0 + (all - some + 0.5) as f32 / (some + 0.5) as f32).ln(),
-            }
-        };
-        let of_group = |(group, expansions): (&TermGroup, &Vec<Vec<u8>>)| {
-            let mut terms: Vec<u32> =
-                group.keys.iter().chain(expansions).filter_map(|key| dictionary.find(key)).collect();
+        let (mut plan, dictionary) = (QueryPlan::without_terms(contents, query), &contents.dictionary);
+        for group in &query.groups {
+            let mut terms: Vec<u32> = group.keys.iter().filter_map(|key| dictionary.find(key)).collect();
             for pattern in &group.patterns {
                 let kind = group.kind.key(b"");
-                let own = changed
-                    .iter()
-                    .flat_map(|document| &contents.record(*document).occurrences)
-                    .map(|at| at.term);
-                terms.extend(own.filter(|term| {
+                let own = documents.iter().flat_map(|document| &contents.record(*document).occurrences);
+                terms.extend(own.map(|at| at.term).filter(|term| {
                     dictionary.key(*term).strip_prefix(&*kind).is_some_and(|text| pattern.matches(text))
                 }));
             }
-            terms.sort_unstable();
-            terms.dedup();
-            terms.into_iter().map(planned).collect()
-        };
-        let terms = query.groups.iter().zip(expansions).map(of_group).collect();
-        QueryPlan {
-            query,
-            terms,
-            sequence: contents.sequence,
-            average_length: contents.length as f64 / all.max(1.0),
+            plan.add_group(
+                terms.into_iter().map(|term| PlannedTerm::new(contents, term, plan.documents)).collect(),
+            );
         }
+        plan
     }
 
-    /// Returns documents among which are all that match; `None` stands for all documents. `near` has those that a graph has found
-    /// for each vector.
-    pub(super) fn candidates(
-        &self,
-        contents: &IndexContents,
-        clause: &Clause,
-        near: &[Option<RoaringBitmap>],
-    ) -> Option<RoaringBitmap> {
-        match clause {
-            Clause::Nothing => Some(RoaringBitmap::new()),
-            Clause::Everything | Clause::Not(_) | Clause::Optional(_) => None,
-            Clause::Terms(group) => {
-                let mut documents = RoaringBitmap::new();
-                self.terms[*group]
-                    .iter()
-                    .for_each(|planned| contents.dictionary.collect(planned.term, &mut documents));
-                Some(documents)
-            }
-            Clause::Range { .. } | Clause::Circle { .. } => by_number(contents, clause, RANGE_MAX),
-            Clause::Within { vector, .. } => near[*vector].clone(),
-            Clause::Weighted(_, clause) => self.candidates(contents, clause, near),
-            Clause::Or(clauses) => clauses.iter().try_fold(RoaringBitmap::new(), |sum, clause| {
-                Some(sum | self.candidates(contents, clause, near)?)
-            }),
-            Clause::And(clauses, _) => {
-                let others = clauses.iter().filter(|clause| !is_numeric(clause));
-                let mut common =
-                    others.filter_map(|clause| self.candidates(contents, clause, near)).reduce(|a, b| a & b);
-                for clause in clauses.iter().filter(|clause| is_numeric(clause)) {
-                    let most =
-                        common.as_ref().map_or(RANGE_MAX, |common| RANGE_MAX.min(common.len() as usize / 16));
-                    common = common.into_iter().chain(by_number(contents, clause, most)).reduce(|a, b| a & b);
-                }
-                common
-            }
-        }
+    fn without_terms(contents: &IndexContents, query: &'q SearchQuery) -> QueryPlan<'q> {
+        let documents = contents.live.len();
+        let average_length = contents.length as f64 / documents.max(1) as f64;
+        QueryPlan { query, terms: Vec::new(), sequence: contents.sequence, documents, average_length }
+    }
+
+    fn add_group(&mut self, mut terms: Vec<PlannedTerm>) {
+        terms.sort_unstable_by_key(|planned| planned.term);
+        terms.dedup_by_key(|planned| planned.term);
+        self.terms.push(terms);
+    }
+
+    /// Returns those of the documents that match.
+    pub(super) fn matching(&self, contents: &IndexContents, documents: &[u32]) -> Vec<u32> {
+        let matches = |document: &u32| {
+            DocumentMatcher { plan: self, contents, document: *document }.matches(&self.query.root)
+        };
+        documents.iter().copied().filter(matches).collect()
     }
 
     /// Splits some of the candidates into those that match, and those that have changed since the plan was made.
@@ -206,18 +203,9 @@ impl<'q> QueryPlan<'q> {
     }
 }
 
-fn is_numeric(clause: &Clause) -> bool {
+/// True for a clause that compares the numbers of a column.
+pub(super) fn is_numeric(clause: &Clause) -> bool {
     matches!(clause, Clause::Range { .. } | Clause::Circle { .. })
-}
-
-fn by_number(contents: &IndexContents, clause: &Clause, most: usize) -> Option<RoaringBitmap> {
-    match clause {
-        Clause::Range { field, range, .. } => contents.columns[*field].numbers().within(range, most),
-        Clause::Circle { field, center, radius, unit } => {
-            contents.columns[*field].numbers().within(&center.band(radius * unit), most)
-        }
-        _ => None,
-    }
 }
 
 /// One document, to be tested against a plan.

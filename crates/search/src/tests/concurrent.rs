@@ -82,6 +82,29 @@ fn writers_get_the_index_between_the_slices_of_a_search() {
     assert_eq!(late.unwrap_err().to_string(), "Timeout limit was reached");
 }
 
+/// Between any two slices some documents change their word, to one that the query has too. None of them may be missed.
+#[test]
+fn a_document_that_always_matches_is_found_however_it_changes() {
+    // The second number of changes is more than an index remembers.
+    for (changes, query) in
+        [(5, "red*"), (5, "red0 | red1 | red*"), (1100, "red*"), (5, "@n:[0 9] | @n:[10 inf]")]
+    {
+        let (map, next) = (IndexedMap::new(SCHEMA), AtomicUsize::new(0));
+        (0..3000).for_each(|key| write(&map, key, 2 * key));
+        let elapsed_ms = &|| {
+            // Later slices see no changes, so that the search ends.
+            let round = next.fetch_add(1, Relaxed) as u32;
+            let keys = (round * changes..(round + 1) * changes).filter(|_| round < 12);
+            let number = |key| if query.starts_with('@') { 0 } else { 2 * (100_000 + key) };
+            keys.for_each(|key| write(&map, 2999 - key % 3000, number(key)));
+            0.0
+        };
+        let scope = SearchScope { elapsed_ms, threads: 1, ..SCOPE };
+        let hits = map.search(&scope, query, "LIMIT 0 0 TIMEOUT 1 NOCONTENT VERBATIM", b"").unwrap();
+        assert_eq!(hits.total, 3000, "{query}, {changes} changes");
+    }
+}
+
 #[test]
 fn rewriting_documents_takes_no_more_memory() {
     let map = IndexedMap::new(SCHEMA);
