@@ -1,7 +1,8 @@
 //! Copies of vectors with four bits for each number, an eighth of their size. A scan reads these, and only the few vectors that they
-//! cannot rule out. Each copy knows its rounding error, so the results are those of reading all.
+//! cannot rule out. Each copy knows its rounding error, so the results are those of reading all. A search of a graph, which is
+//! approximate anyway, also passes over vectors that are very unlikely to be near.
 
-use crate::kernel::{NIBBLE_BLOCK, kernels};
+use crate::kernel::{NIBBLE_BLOCK, kernels, prefetch};
 use crate::metric::{Metric, RawVector, VectorFormat};
 use crate::rows::Rows;
 
@@ -11,6 +12,8 @@ const MIDDLE: f32 = 7.5;
 const QUERY_MAX: f32 = 127.0;
 /// Allowance for the rounding of floats, as a share of the lengths of the vectors.
 const SLACK: f32 = 1e-3;
+/// Standard deviations of the rounding error by which an unlikely vector is too far.
+const DEVIATIONS: f32 = 4.0;
 
 /// The relation of rounded numbers to their vector.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,14 +34,14 @@ fn round(numbers: &[f32], most: f32, offset: f32) -> (Vec<i16>, Rounding) {
     let shift = most - offset;
     let mut codes: Vec<i16> =
         numbers.iter().map(|number| (number / step + most + 0.5) as i16 - shift as i16).collect();
-    let errors: Vec<f32> = numbers
-        .iter()
-        .zip(&codes)
-        .map(|(number, code)| number - step * (f32::from(*code) - offset))
-        .collect();
-    let length = |numbers| (kernels().dot)(numbers, numbers).sqrt();
+    let dot = kernels().dot;
+    let mut rounded: Vec<f32> = codes.iter().map(|code| f32::from(*code) - offset).collect();
+    // With this step the error is at a right angle to the vector, so it has no bias for the vectors near it.
+    let square = dot(numbers, numbers);
+    let step = Some(square / dot(numbers, &rounded)).filter(|step| step.is_normal()).unwrap_or(step);
+    rounded.iter_mut().zip(numbers).for_each(|(code, number)| *code = number - step * *code);
     codes.resize(numbers.len().next_multiple_of(NIBBLE_BLOCK), 0);
-    (codes, Rounding { step, length: length(numbers), error: length(&errors) })
+    (codes, Rounding { step, length: square.sqrt(), error: dot(&rounded, &rounded).sqrt() })
 }
 
 /// A query vector with eight bits for each number.
@@ -63,6 +66,8 @@ pub(crate) struct CoarseVectors {
     /// Each word has one code from each quarter of a block.
     codes: Rows<i16>,
     roundings: Rows<Rounding>,
+    /// Share of the greatest possible rounding error of a product that it is very unlikely to exceed.
+    likely_share: f32,
 }
 
 impl CoarseVectors {
@@ -73,6 +78,7 @@ impl CoarseVectors {
             format,
             codes,
             roundings: Rows::new(1),
+            likely_share: DEVIATIONS / (format.dimensions as f32).sqrt(),
         })
     }
 
@@ -99,16 +105,34 @@ impl CoarseVectors {
     /// True if the vector of a document is certain to be further from the query than `limit`.
     #[inline]
     pub(crate) fn is_beyond(&self, query: &CoarseQuery, document: u32, limit: f32) -> bool {
+        self.is_beyond_by(query, document, limit, 1.0)
+    }
+
+    /// True if it is very likely to be further: the errors of single numbers mostly cancel each other.
+    #[inline]
+    pub(crate) fn is_likely_beyond(&self, query: &CoarseQuery, document: u32, limit: f32) -> bool {
+        self.is_beyond_by(query, document, limit, self.likely_share)
+    }
+
+    /// Prefetches the copy of a document's vector.
+    #[inline]
+    pub(crate) fn prefetch(&self, document: u32) {
+        prefetch(self.roundings.get(document), 64);
+        prefetch(self.codes.get(document), 1024);
+    }
+
+    /// True if the vector is further than `limit` as long as the rounding error is at most this share of the greatest possible one.
+    #[inline]
+    fn is_beyond_by(&self, query: &CoarseQuery, document: u32, limit: f32, share: f32) -> bool {
         if document as usize >= self.codes.len() {
             return true;
         }
         let (a, b) = (query.rounding, self.roundings.get(document)[0]);
         let product = (kernels().dot_nibbles)(&query.codes, self.codes.get(document)) as f32
             - MIDDLE * query.sum as f32;
-        // By the Cauchy-Schwarz inequality the scalar product is at most this.
-        let most = a.step * b.step * product
-            + a.length * (b.error + SLACK * b.length)
-            + a.error * (b.length + b.error);
+        // By the Cauchy-Schwarz inequality the scalar product is off by at most this.
+        let error = a.length * b.error + a.error * (b.length + b.error);
+        let most = a.step * b.step * product + share * error + SLACK * a.length * b.length;
         let least = match self.format.metric {
             Metric::L2 => (1.0 - SLACK) * (a.length * a.length + b.length * b.length) - 2.0 * most,
             Metric::Cosine | Metric::InnerProduct => 1.0 - most,
@@ -158,5 +182,37 @@ mod tests {
             );
         }
         assert!(far > 750, "{far} of 1000");
+    }
+
+    /// Models give vectors with a few large numbers, with a common mean, with many zeros, or with a few different values.
+    #[test]
+    fn near_vectors_of_any_shape_are_hardly_ever_called_unlikely() {
+        let shapes: [fn(&mut fastrand::Rng, usize) -> f64; 5] = [
+            |rng, _| rng.f64() - 0.5,
+            |rng, at| if at < 2 { 20.0 } else { rng.f64() - 0.5 },
+            |rng, _| rng.f64() + 1.0,
+            |rng, _| if rng.u8(..8) == 0 { rng.f64() } else { 0.0 },
+            |rng, at| if at == 0 { 7.5 } else { 0.99 * f64::from(rng.i8(-1..=1)) },
+        ];
+        let rng = &mut fastrand::Rng::with_seed(2);
+        for (number, shape) in shapes.into_iter().enumerate() {
+            let mut missed = 0;
+            for round in 0..1500 {
+                let metric = [Metric::Cosine, Metric::L2, Metric::InnerProduct][round % 3];
+                let format = VectorFormat { float: FloatType::Single, dimensions: 256, metric };
+                let (mut a, mut b, kept) = (Vec::new(), Vec::new(), rng.f64());
+                for at in 0..format.dimensions {
+                    let own = shape(rng, at);
+                    format.push(&mut a, own);
+                    format.push(&mut b, if rng.f64() < kept { own } else { shape(rng, at) });
+                }
+                let [a, b] = [a, b].map(|bytes| format.read(bytes.into()).unwrap());
+                let mut coarse = CoarseVectors::new(format).unwrap();
+                coarse.set(0, &b);
+                let query = CoarseQuery::new(&format, &a);
+                missed += usize::from(coarse.is_likely_beyond(&query, 0, format.distance(&a, &b)));
+            }
+            assert!(missed <= 3, "{missed} of 1500 with shape {number}");
+        }
     }
 }

@@ -82,6 +82,25 @@ impl Probe for (&VectorTable, &RawVector) {
     }
 }
 
+impl Probe for (&VectorColumn, &QueryVector) {
+    #[inline]
+    fn distance(&self, document: u32) -> f32 {
+        (&self.0.table, &self.1.exact).distance(document)
+    }
+
+    #[inline]
+    fn prefetch(&self, document: u32, bytes: usize) {
+        (&self.0.table, &self.1.exact).prefetch(document, bytes);
+    }
+
+    #[inline]
+    fn screen(&self, documents: &mut Vec<u32>, limit: f32) {
+        let Some(coarse) = &self.0.coarse else { return };
+        documents.iter().for_each(|document| coarse.prefetch(*document));
+        documents.retain(|document| !coarse.is_likely_beyond(&self.1.coarse, *document, limit));
+    }
+}
+
 /// The vectors of one field of a search index. Once it has a graph, each vector is a node of it.
 #[derive(Debug)]
 pub struct VectorColumn {
@@ -93,12 +112,12 @@ pub struct VectorColumn {
 }
 
 impl VectorColumn {
-    /// Creates an empty column without a graph. One that `is_scanned` by all searches keeps coarse copies of its vectors.
-    pub fn new(format: VectorFormat, is_scanned: bool) -> VectorColumn {
+    /// Creates an empty column without a graph.
+    pub fn new(format: VectorFormat) -> VectorColumn {
         VectorColumn {
             table: VectorTable { format, rows: Vec::new() },
             len: 0,
-            coarse: CoarseVectors::new(format).filter(|_| is_scanned),
+            coarse: CoarseVectors::new(format),
             graph: None,
         }
     }
@@ -216,7 +235,7 @@ impl VectorColumn {
         filter: impl FnMut(u32) -> bool,
     ) -> Option<Exploration> {
         let (graph, _) = self.graph.as_ref()?;
-        let from = graph.descend(&(&self.table, &query.exact), 1);
+        let from = graph.descend(&(self, query), 1);
         Some(Exploration::new(graph, from.as_slice(), count, &mut Filtered { filter, left: usize::MAX }))
     }
 
@@ -229,9 +248,9 @@ impl VectorColumn {
         filter: impl FnMut(u32) -> bool,
     ) -> bool {
         let mut judge = Filtered { filter, left: usize::MAX };
-        self.graph.as_ref().is_none_or(|(graph, _)| {
-            search.step((graph, 0), &(&self.table, &query.exact), &mut judge, budget)
-        })
+        self.graph
+            .as_ref()
+            .is_none_or(|(graph, _)| search.step((graph, 0), &(self, query), &mut judge, budget))
     }
 
     /// Returns the node of a document, if it has one.

@@ -109,7 +109,7 @@ impl FieldColumn {
         match field.kind {
             FieldKind::Numeric | FieldKind::Geo => FieldColumn::Numbers(NumberColumn::default()),
             FieldKind::Vector(options) => {
-                let mut column = VectorColumn::new(options.format, options.graph.is_none());
+                let mut column = VectorColumn::new(options.format);
                 if let Some(graph) = options.graph.filter(|_| with_graph) {
                     column.restore_graph(graph, Vec::new());
                 }

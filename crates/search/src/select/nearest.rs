@@ -4,13 +4,15 @@ use super::plan::{DocumentMatcher, QueryPlan};
 use super::scope::{SLICE_NS, SearchRun};
 use crate::error::Result;
 use crate::index::IndexContents;
-use crate::query::VectorClause;
+use crate::query::{Clause, VectorClause};
 use redoubt_vectors::Near;
 use roaring::RoaringBitmap;
 use std::collections::BinaryHeap;
 
 /// Distances that a search of the graph computes for each result that it keeps, roughly.
 const DISTANCES_EACH: u64 = 30;
+/// Most results whose records are checked in one slice.
+const CHECKED_AT_ONCE: usize = 1000;
 
 /// Searches the graph for the nearest `count` documents that pass a filter, which costs `filter_ns` for each. Returns `None` without a
 /// graph, or after more than `most` distances.
@@ -80,6 +82,17 @@ pub(super) fn nearest(
     let some = candidates.as_ref().map_or(all, RoaringBitmap::len);
     // The fewer documents pass the filter, the more of the graph a search has to see.
     if vector.options.graph.is_some() && some * some > (effort as u64).saturating_mul(DISTANCES_EACH * all) {
+        // Few documents are expired or hidden, so without a filter only the records of the results are fetched from memory.
+        if matches!(plan.query.root, Clause::Everything)
+            && count <= CHECKED_AT_ONCE
+            && let Some(near) = explore(run, vector, (effort, some / 2), 0, |_, _| true)?
+        {
+            let contents = run.index.read();
+            if near.get(..count).is_some_and(|near| near.iter().all(|near| passes(&contents, near.element())))
+            {
+                return Ok(best(&near));
+            }
+        }
         let filter = |contents: &IndexContents, document| {
             candidates.as_ref().is_none_or(|some| some.contains(document)) && passes(contents, document)
         };

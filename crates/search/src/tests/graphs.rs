@@ -1,6 +1,7 @@
 //! Recall of HNSW fields beside exact search, and their images.
 
 use super::collection::IndexedMap;
+use crate::IndexedKey;
 use fastrand::Rng;
 use redoubt_vectors::{FloatType, Metric, VectorFormat};
 
@@ -68,6 +69,17 @@ fn the_graph_finds_the_nearest_after_updates_and_removals() {
             assert!(recall >= 0.95, "{metric} {query}: {recall}");
         }
     }
+}
+
+#[test]
+fn expired_documents_make_room_for_the_next_nearest() {
+    let (map, mut source) = (map_of("FLOAT32", "COSINE"), VectorSource(Rng::with_seed(3), FloatType::Single));
+    source.change(&map, DOCUMENTS);
+    let (query, vector) = ("*=>[KNN 10 @graph $v]", source.next());
+    let nearest = map.keys(query, &vector);
+    nearest.iter().for_each(|name| map.index.update_expiry(IndexedKey { name, slot: 0, expire_ms: Some(0) }));
+    let next = map.keys(query, &vector);
+    assert!(next.len() == 10 && next.iter().all(|key| !nearest.contains(key)));
 }
 
 /// Loads the documents of a map, in another order than they were written, behind the pieces of an image.

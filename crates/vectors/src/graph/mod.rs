@@ -35,6 +35,9 @@ pub(crate) trait Probe {
 
     /// Prefetches the first bytes of an element's vector.
     fn prefetch(&self, element: u32, bytes: usize);
+
+    /// Drops elements that a quick look shows to be further from the query vector than `limit`.
+    fn screen(&self, _elements: &mut Vec<u32>, _limit: f32) {}
 }
 
 /// The HNSW graph of a vector set.

@@ -113,22 +113,26 @@ impl Exploration {
         mut budget: usize,
     ) -> bool {
         self.seen.resize(graph.lowest.len().div_ceil(64), 0);
-        let mut buffer = vec![0; graph.links_most(level)];
+        let mut unseen = Vec::with_capacity(graph.links_most(level));
         while budget > 0 {
             let Some(Reverse(near)) = self.ahead.pop() else { return true };
             if self.is_too_far(near) || judge.is_spent() {
                 return true;
             }
             // Without a branch: nobody can predict which are new.
-            let mut count = 0;
-            for other in graph.linked(near.element(), level) {
-                buffer[count] = *other;
+            let (linked, mut count) = (graph.linked(near.element(), level), 0);
+            unseen.resize(linked.len(), 0);
+            for other in linked {
+                unseen[count] = *other;
                 count += usize::from(self.visit(*other));
             }
+            unseen.truncate(count);
             if let Some(Reverse(next)) = self.ahead.peek() {
                 prefetch(graph.slots(next.element(), level), FIRST_BYTES);
             }
-            let unseen = &buffer[..count];
+            if let Some(last) = self.found.peek().filter(|_| self.found.len() >= self.count) {
+                probe.screen(&mut unseen, last.distance());
+            }
             unseen.iter().for_each(|other| probe.prefetch(*other, FIRST_BYTES));
             for (at, other) in unseen.iter().enumerate() {
                 if let Some(next) = unseen.get(at + 1) {
@@ -136,7 +140,7 @@ impl Exploration {
                 }
                 self.offer(Near::new(probe.distance(*other), *other), judge);
             }
-            budget = budget.saturating_sub(1 + unseen.len());
+            budget = budget.saturating_sub(1 + count);
         }
         false
     }
@@ -151,10 +155,11 @@ impl Graph {
     /// Walks from the entry to ever nearer elements, down to the level `to`. Returns the last one, unless the graph is empty.
     pub(crate) fn descend(&self, probe: &impl Probe, to: usize) -> Option<Near> {
         let measure = |element: &u32| Near::new(probe.distance(*element), *element);
-        let mut near = measure(&self.entry?);
+        let (mut near, mut linked) = (measure(&self.entry?), Vec::new());
         for level in (to..=self.top()).rev() {
             loop {
-                let linked = self.linked(near.element(), level);
+                self.linked(near.element(), level).clone_into(&mut linked);
+                probe.screen(&mut linked, near.distance());
                 linked.iter().for_each(|other| probe.prefetch(*other, FIRST_BYTES));
                 match linked.iter().map(measure).min() {
                     Some(nearer) if nearer < near => near = nearer,
