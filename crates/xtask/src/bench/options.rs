@@ -6,7 +6,8 @@ use std::path::PathBuf;
 /// The usage text that `cargo xtask help` prints.
 pub(crate) const USAGE: &str = "\
   bench                         speed and memory beside the peers; a Markdown table on stdout
-      --only get,set            these tests of redis-benchmark's default run, or of streams, geo, fields and push
+      --only get,set            these tests of redis-benchmark's default run, or of streams, geo, fields and push;
+                                with --search: flat, hnsw, text
       --pipeline 1,16,64        requests in flight per connection
       --sizes 16,512,16384      value sizes of set and get, bytes
       --repeats 5               interleaved repeats

@@ -1,4 +1,5 @@
-//! Search indexes: CPU per write and per query, bytes per document, recall, and the time from a start to the first answer.
+//! Search indexes: CPU per write and per query, bytes per document, recall, the time from a start to the first answer, and the
+//! time that a search holds up a writer.
 
 use super::SERVER_CORE;
 use super::link::{BenchClient, encode_bytes};
@@ -7,11 +8,14 @@ use super::report::{MarkdownTable, row};
 use super::server::{BenchServer, Contender};
 use super::vectors::{COMPARED, NEAREST, VectorDataset, blob};
 use anyhow::{Result, ensure};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 const DIMENSIONS: usize = 384;
 /// Most documents, unless Redoubt is measured alone.
 const DOCUMENTS_MAX: u64 = 100_000;
+/// Writes whose latency is measured.
+const WRITES: usize = 2000;
 
 /// Names and values of the figures of one server.
 type NamedFigures = Vec<(String, f64)>;
@@ -64,6 +68,51 @@ fn search(
     Ok(((server.cpu_us()? - before) / vectors.len() as f64, found as f64 / (truth.len() * NEAREST) as f64))
 }
 
+/// Returns the 99th percentile of the microseconds that a write of an indexed field takes, while another client repeats a search.
+fn write_latency(server: &BenchServer, query: Option<(&str, &[Vec<f32>])>) -> Result<f64> {
+    let (mut link, is_done) = (BenchClient::open(server.port)?, AtomicBool::new(false));
+    let write = |number: usize| {
+        // Writes arrive at any moment of a search, and do not crowd it out.
+        std::thread::sleep(Duration::from_micros(500));
+        let began = Instant::now();
+        link.call(&["HSET", &format!("doc:{}", number % 1000), "n", &(number % 1000).to_string()])?;
+        Ok(began.elapsed().as_secs_f64() * 1e6)
+    };
+    let mut times: Vec<f64> = std::thread::scope(|scope| {
+        let searcher = scope.spawn(|| {
+            while let Some((query, vectors)) = query.filter(|_| !is_done.load(Relaxed)) {
+                search(server, query, &vectors[..1], &[])?;
+            }
+            anyhow::Ok(())
+        });
+        let times = (0..WRITES).map(write).collect::<Result<_>>();
+        is_done.store(true, Relaxed);
+        searcher.join().expect("the searcher does not panic").and(times)
+    })?;
+    times.sort_unstable_by(f64::total_cmp);
+    Ok(times[WRITES * 99 / 100])
+}
+
+/// Measures how long searches in texts hold up a writer. Each document has 20 of 50,000 words.
+fn measure_texts(contender: &Contender, data: &VectorDataset) -> Result<NamedFigures> {
+    let server = contender.start()?;
+    let mut link = BenchClient::open(server.port)?;
+    link.call(&["FT.CREATE", "i", "SCHEMA", "text", "TEXT", "n", "NUMERIC"])?;
+    link.fill(data.elements.len() as u64, |number| {
+        let mut rng = fastrand::Rng::with_seed(number);
+        let text: Vec<String> = (0..20).map(|_| format!("w{}", rng.u32(..50_000))).collect();
+        vec!["HSET".into(), format!("doc:{number}"), "text".into(), text.join(" ")]
+    })?;
+    let mut figures = vec![("p99 of a write, alone".into(), write_latency(&server, None)?)];
+    for query in ["w1*", "%%w1234%%", "-w7"] {
+        figures.push((
+            format!("p99 of a write beside `{query}`"),
+            write_latency(&server, Some((query, &data.sought)))?,
+        ));
+    }
+    Ok(figures)
+}
+
 fn measure(
     contender: &Contender,
     algorithm: &str,
@@ -100,6 +149,11 @@ fn measure(
     {
         figures.push((format!("`{query}`"), search(&server, query, &data.sought, truth)?.0));
     }
+    let nearest = format!("*=>[KNN {NEAREST} @v $v]");
+    figures.push((
+        format!("p99 of a write beside `KNN {NEAREST}`"),
+        write_latency(&server, Some((&nearest, vectors)))?,
+    ));
     link.call(&["SAVE"])?;
     drop(server);
     let (began, server) = (Instant::now(), contender.begin(SERVER_CORE, &settings)?);
@@ -111,7 +165,7 @@ fn measure(
         );
         std::thread::sleep(Duration::from_millis(10));
     }
-    figures.push(("CPU seconds from a start to the first answer".into(), server.cpu_us()? / 1e6));
+    figures.push(("seconds from a start to the first answer".into(), began.elapsed().as_secs_f64()));
     Ok(figures)
 }
 
@@ -131,12 +185,17 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         &contenders.iter().map(|contender| contender.name).collect::<Vec<_>>(),
     );
     let folder = std::env::temp_dir().join(format!("redoubt-bench-search-{}", std::process::id()));
-    for algorithm in ["FLAT", "HNSW"] {
+    let is_chosen =
+        |kind: &&str| options.only.as_ref().is_none_or(|only| only.contains(&kind.to_lowercase()));
+    for algorithm in ["FLAT", "HNSW", "TEXT"].into_iter().filter(is_chosen) {
         let mut all = Vec::new();
         for contender in contenders {
             eprintln!("{algorithm}: {}", contender.name);
             std::fs::create_dir(&folder)?;
-            let figures = measure(contender, algorithm, &data, &truth, &folder.to_string_lossy());
+            let figures = match algorithm {
+                "TEXT" => measure_texts(contender, &data),
+                _ => measure(contender, algorithm, &data, &truth, &folder.to_string_lossy()),
+            };
             std::fs::remove_dir_all(&folder)?;
             all.push(figures?);
         }
