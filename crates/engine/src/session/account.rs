@@ -94,7 +94,9 @@ impl Session {
     /// Wakes whom the batch sent something to, hands its counts to the statistics and its garbage to the background
     /// thread.
     pub(super) fn settle(&self, batch: &mut Batch<'_>, commands: usize) {
-        self.delivery.borrow_mut().wake_all();
+        if let Some(delivery) = self.delivery.borrow_mut().as_mut() {
+            delivery.wake_all();
+        }
         if self.core.log.is_read() {
             self.core.log.wake_reader();
         }
@@ -216,7 +218,7 @@ impl Session {
     #[cold]
     pub(super) fn show(&self, command: &'static Command, args: &Args<'_>, caller: Caller) {
         if !self.is_sentinel() {
-            let mut delivery = self.delivery.borrow_mut();
+            let mut delivery = self.delivery();
             self.core.hub.show(&mut delivery, (&self.client, caller), self.db, command, args.words());
         }
     }

@@ -154,7 +154,7 @@ impl Session {
         }
         let log = &self.core.log;
         let hold = log.held(log.end());
-        self.delivery.borrow_mut().serve(&call.client, &frames, hold);
+        self.delivery().serve(&call.client, &frames, hold);
     }
 
     /// Adds partitions to those held. If one is taken, everything is released and taken anew in order: in that gap

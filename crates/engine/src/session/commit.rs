@@ -52,7 +52,9 @@ impl Session {
 
     /// Hands the keyspace events to their subscribers.
     pub fn tell_events(&self, ctx: &mut Context<'_>) {
-        commit::tell_events(&self.core, &mut ctx.txn, &mut self.delivery.borrow_mut(), self.client.id);
+        if !ctx.txn.events.is_empty() {
+            commit::tell_events(&self.core, &mut ctx.txn, &mut self.delivery(), self.client.id);
+        }
     }
 
     /// The reply from `position` on, of a read too, must not leave before the log has released what it could have seen, which

@@ -43,7 +43,7 @@ pub(super) struct LongCallState {
     /// The script that this session is to go on with.
     pub(super) moved: Option<Box<MovedScript>>,
     /// Memory for the calls of the next script.
-    pub(super) journal: CallJournal,
+    pub(super) journal: Option<Box<CallJournal>>,
     /// Slot for the reply of the call that this client waits for.
     answer: Option<Arc<Mutex<Option<LongCallReply>>>>,
 }
@@ -84,7 +84,7 @@ impl Drop for LongCallGuard {
 /// A script on its way to a thread of its own. It begins again there, and the calls that it has made are answered as before.
 pub(super) struct MovedScript {
     pub(super) script: Arc<Script>,
-    pub(super) calls: CallJournal,
+    pub(super) calls: Box<CallJournal>,
     /// State of `math.random` at the beginning of the script.
     pub(super) random: u64,
     pub(super) permit: Permit,

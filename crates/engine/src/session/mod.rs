@@ -55,7 +55,7 @@ use redoubt_commands::{Args, CommandError, Context};
 use redoubt_config::Values;
 use redoubt_resp::Reply;
 use redoubt_store::{Txn, slot_of};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use subscriber::SubscriberState;
@@ -195,7 +195,7 @@ pub struct SessionStart {
     pub hub: Option<Arc<Hub>>,
 }
 
-/// The state of one client, as commands see it.
+/// The state of one client, as commands see it. Parts that few clients need are boxed, because a server has many thousand of these.
 pub struct Session {
     core: Arc<Core>,
     client: Arc<Client>,
@@ -216,7 +216,7 @@ pub struct Session {
     read_elsewhere: Option<Box<tracking::ForwardedRead>>,
     waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
-    stream: Option<CommandStream>,
+    stream: Option<Box<CommandStream>>,
     /// State of a call that has left its worker.
     long: LongCallState,
     /// Permit of the running transaction.
@@ -228,7 +228,7 @@ pub struct Session {
     /// A command on data has run in this batch.
     touched: Cell<bool>,
     /// Clients that the running batch has sent messages to.
-    delivery: RefCell<Delivery>,
+    delivery: RefCell<Option<Box<Delivery>>>,
 }
 
 impl Session {
@@ -271,19 +271,19 @@ impl Session {
             hub: None,
         };
         let mut session = Session::new(core, client, beginning);
-        session.stream = Some(CommandStream::new(origin));
+        session.stream = Some(Box::new(CommandStream::new(origin)));
         session.reply_mode = ReplyMode::Off;
         session
     }
 
     /// The stream that its commands come from.
     pub(crate) fn stream(&mut self) -> Option<&mut CommandStream> {
-        self.stream.as_mut()
+        self.stream.as_deref_mut()
     }
 
     /// Returns the state of the command stream, if the session applies one.
     pub(crate) fn stream_state(&self) -> Option<&CommandStream> {
-        self.stream.as_ref()
+        self.stream.as_deref()
     }
 
     /// The state that its commands run over.
@@ -466,8 +466,8 @@ impl Session {
     }
 
     /// The clients that the running batch has sent something to.
-    pub fn delivery(&self) -> &RefCell<Delivery> {
-        &self.delivery
+    fn delivery(&self) -> RefMut<'_, Delivery> {
+        RefMut::map(self.delivery.borrow_mut(), |delivery| &mut **delivery.get_or_insert_default())
     }
 
     /// The open MULTI.

@@ -20,7 +20,7 @@ impl Session {
         let (hub, hold) = (&self.core.hub, self.hold_of_message(&batch.ctx));
         let (channel, message) = (args.get(1), args.get(2));
         let count = {
-            let mut delivery = self.delivery.borrow_mut();
+            let mut delivery = self.delivery();
             match sharded {
                 false => hub.publish(&mut delivery, channel, message, hold),
                 true => hub.publish_shard(&mut delivery, channel, message, hold),

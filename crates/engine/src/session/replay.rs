@@ -39,7 +39,7 @@ const KEPT_BYTES: usize = 4096;
 
 impl CallJournal {
     /// Clears the journal and reuses its memory.
-    pub(super) fn begin_anew(mut self) -> CallJournal {
+    pub(super) fn begin_anew(mut self: Box<Self>) -> Box<CallJournal> {
         self.calls.clear();
         self.replies.clear();
         self.times.clear();

@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_millis(5);
 struct ScriptProgress {
     permit: Permit,
     /// Its calls, where it may have to begin again on another thread.
-    calls: Option<CallJournal>,
+    calls: Option<Box<CallJournal>>,
     /// Calls that it made before it came here.
     replay: Option<Replay>,
     /// Others know that it holds its partitions for long.
@@ -63,7 +63,7 @@ impl Session {
             return Ok(ScriptStatus::Status(self.retry_soon()));
         };
         let began = Instant::now();
-        progress.calls = may_move.then(|| std::mem::take(&mut self.long.journal).begin_anew());
+        progress.calls = may_move.then(|| self.long.journal.take().unwrap_or_default().begin_anew());
         let mut answer = Vec::new();
         let refuses_writes = read_only || script.flags.no_writes;
         let outcome = self.interpret(
@@ -89,7 +89,7 @@ impl Session {
             return Ok(ScriptStatus::Moves(Box::new(moved)));
         }
         if let Some(calls) = progress.calls.take() {
-            self.long.journal = calls;
+            self.long.journal = Some(calls);
         }
         if std::mem::replace(&mut self.db, db) != db {
             batch.ctx.txn.set_db(db);
@@ -129,7 +129,7 @@ impl Session {
             let MovedScript { calls, random, permit, txn, occupation, .. } = *moved;
             txn.resume(&mut batch.ctx.txn);
             self.db = batch.ctx.txn.db();
-            return Ok(Some(progress(permit, Some(Replay::new(calls)), Some(occupation), random)));
+            return Ok(Some(progress(permit, Some(Replay::new(*calls)), Some(occupation), random)));
         }
         if let Some(mut permit) = self.permit.take() {
             permit.keep_slots(&self.core, true);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A client's subscriptions and MONITOR state, and the restrictions that follow.
 #[derive(Default)]
 pub(super) struct SubscriberState {
-    subscriptions: Option<Subscriptions>,
+    subscriptions: Option<Box<Subscriptions>>,
     /// Others may send to it at any time: subscriptions or MONITOR.
     listens: bool,
     /// Not every command may run: subscriptions in RESP2, or MONITOR, or a replica.
@@ -40,7 +40,7 @@ impl SubscriberState {
 
     /// Memory of the names, bytes.
     pub(super) fn memory(&self) -> usize {
-        self.subscriptions.as_ref().map_or(0, Subscriptions::memory)
+        self.subscriptions.as_deref().map_or(0, Subscriptions::memory)
     }
 
     /// The count that confirmations carry.
@@ -76,7 +76,7 @@ impl SubscriberState {
 
     /// Draws the consequences of a change of what the connection listens to, or of its protocol version.
     pub(super) fn settle(&mut self, client: &Client, resp3: bool) {
-        if self.subscriptions.as_ref().is_some_and(Subscriptions::is_empty) {
+        if self.subscriptions.as_deref().is_some_and(Subscriptions::is_empty) {
             self.subscriptions = None;
         }
         let subscribed = self.subscriptions.is_some();

@@ -82,10 +82,8 @@ fn adopt(arrival: NewConnection, shared: &Arc<Shared>, worker: &Rc<WorkerState>,
     let served = ConnectionGuard { core: Arc::clone(&shared), id: client.id, load: Arc::clone(load) };
     match socket.register() {
         Ok(socket) => {
-            // Boxed: a task keeps its arguments twice.
-            begin(served, async move {
-                Box::new(ClientConnection::new(socket, shared, client, worker)).run().await;
-            });
+            // Boxed, and made by a function: a task keeps what it is given twice.
+            begin(served, move || Box::new(ClientConnection::new(socket, shared, client, worker)).run());
         }
         Err(error) => {
             tracing::warn!("could not register a connection: {error}");
@@ -94,10 +92,13 @@ fn adopt(arrival: NewConnection, shared: &Arc<Shared>, worker: &Rc<WorkerState>,
 }
 
 /// Begins to serve a connection.
-fn begin(served: ConnectionGuard, work: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
+fn begin<F: Future<Output = ()>>(
+    served: ConnectionGuard,
+    work: impl FnOnce() -> F + 'static,
+) -> tokio::task::JoinHandle<()> {
     tokio::task::spawn_local(async move {
         let _served = served;
-        work.await;
+        work().await;
     })
 }
 
@@ -131,7 +132,7 @@ mod tests {
         let served = ConnectionGuard { core: Arc::clone(&core), id: 1, load: Arc::clone(&load) };
         let (mut stream, mut theirs) = tokio::io::duplex(64);
         runtime().unwrap().block_on(async {
-            let task = begin(served, async move {
+            let task = begin(served, move || async move {
                 theirs.read_exact(&mut [0; 6]).await.unwrap();
                 panic!("on purpose");
             });
