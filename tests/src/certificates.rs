@@ -65,9 +65,3 @@ pub fn cli(files: &TestCertificates, port: u16, options: &[&str], call: &[&str])
     command.args(["--tls", "-h", "127.0.0.1", "-p", &port.to_string(), "--cacert"]).arg(files.path("ca.crt"));
     command.args(options).args(call).output().expect("redis-cli runs")
 }
-
-/// Returns all that a program has written.
-pub fn said(output: &Output) -> String {
-    let text = [&output.stdout[..], &output.stderr].concat();
-    String::from_utf8_lossy(&text).trim().to_owned()
-}

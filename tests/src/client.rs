@@ -117,6 +117,25 @@ impl TestClient {
         self.call(&crate::words::split(line).expect("quotes in a test's line are closed"))
     }
 
+    /// Like [`TestClient::line`], for a call that must succeed.
+    ///
+    /// # Panics
+    /// When the reply is an error.
+    #[track_caller]
+    pub fn run(&mut self, line: &str) -> TestReply {
+        let reply = self.line(line);
+        assert!(!reply.is_error(), "{line}: {reply}");
+        reply
+    }
+
+    /// Calls [`TestClient::run`] for each line.
+    #[track_caller]
+    pub fn run_all(&mut self, lines: &[&str]) {
+        for line in lines {
+            self.run(line);
+        }
+    }
+
     /// Switches to RESP3.
     ///
     /// # Panics
@@ -217,4 +236,9 @@ pub fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
         bytes.extend_from_slice(b"\r\n");
     }
     bytes
+}
+
+/// Calls as RESP, each given as a line of words with one blank between them.
+pub fn encode_lines(lines: &[&str]) -> Vec<u8> {
+    lines.iter().flat_map(|line| encode(&line.split(' ').collect::<Vec<_>>())).collect()
 }

@@ -3,13 +3,12 @@
 use crate::TestClient;
 use crate::loopback::{LoopbackDeployment, LoopbackNode};
 use crate::reply::TestReply;
-use crate::server::{ServerKind, TestServer};
-use crate::wait::{PATIENCE, until};
+use crate::server::{ServerKind, TestServer, any_port};
+use crate::wait::{PATIENCE, until, until_some};
 use redis::Commands;
 use redis::cluster::{ClusterClient, ClusterConnection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -140,12 +139,7 @@ impl LoopbackDeployment {
     /// When nobody does for long.
     #[track_caller]
     pub fn primary_of(&self, slot: i64) -> usize {
-        let mut found = None;
-        until("the slot's shard has a primary", || {
-            found = self.try_primary_of(slot);
-            found.is_some()
-        });
-        found.expect("it was waited for")
+        until_some("the slot's shard has a primary", || self.try_primary_of(slot))
     }
 
     /// The slots around this one that are in the same shard, first and last.
@@ -198,6 +192,14 @@ pub fn redis_cli(words: &[&str]) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
 }
 
+/// Runs `redis-cli --cluster`, which must find nothing wrong, and returns its output.
+#[track_caller]
+pub fn cluster_cli(words: &[&str]) -> String {
+    let output = redis_cli(&[&["--cluster"], words].concat()).expect("redis-cli is installed");
+    assert!(!output.contains("ERR"), "{words:?}: {output}");
+    output
+}
+
 /// As `redis_cli`, with `yes` to whatever it asks. Its `fix` asks in spite of `--cluster-yes`.
 ///
 /// # Panics
@@ -229,8 +231,7 @@ impl ReferenceCluster {
     /// When it does not come up.
     pub fn start(shards: u16) -> Option<ReferenceCluster> {
         let start = |_| {
-            let bus = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-            let bus = bus.expect("a free port").port().to_string();
+            let bus = any_port().to_string();
             TestServer::start(ServerKind::Redis7, &[("cluster-enabled", "yes"), ("cluster-port", &bus)])
         };
         let servers: Option<Vec<TestServer>> = (0..shards).map(start).collect();

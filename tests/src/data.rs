@@ -2,7 +2,7 @@
 
 use crate::client::TestClient;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Fills a server with every type at both sides of every encoding's limits, in two databases, some with expiries.
 ///
@@ -82,19 +82,32 @@ pub fn fill(client: &mut TestClient, newer: bool) {
 pub struct TestDir(pub PathBuf);
 
 impl TestDir {
-    /// Creates a folder with one file in it.
+    /// Creates an empty folder.
     ///
     /// # Panics
     /// When it cannot be made.
-    pub fn with(name: &str, bytes: &[u8]) -> TestDir {
-        let path = std::env::temp_dir().join(format!(
-            "redoubt-load-{}-{:08x}",
-            std::process::id(),
-            fastrand::u32(..)
-        ));
+    pub fn empty() -> TestDir {
+        let name = format!("redoubt-test-{}-{:016x}", std::process::id(), fastrand::u64(..));
+        let path = std::env::temp_dir().join(name);
         fs::create_dir_all(&path).expect("a folder can be made");
-        fs::write(path.join(name), bytes).expect("a file can be written");
         TestDir(path)
+    }
+
+    /// Creates a folder with one file in it.
+    pub fn with(name: &str, bytes: &[u8]) -> TestDir {
+        let folder = TestDir::empty();
+        folder.file(name, bytes);
+        folder
+    }
+
+    /// Writes a file into the folder, and returns its path.
+    ///
+    /// # Panics
+    /// When it cannot be written.
+    pub fn file(&self, name: &str, bytes: impl AsRef<[u8]>) -> String {
+        let path = self.0.join(name);
+        fs::write(&path, bytes).expect("a file can be written");
+        path.display().to_string()
     }
 
     /// Its path, as an option of a command line.
@@ -109,5 +122,22 @@ impl TestDir {
 impl Drop for TestDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Copies a folder with all that is in it, and creates `to` if it is missing.
+///
+/// # Panics
+/// When a file cannot be read or written.
+pub fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("a folder can be made");
+    for entry in fs::read_dir(from).expect("the folder exists") {
+        let entry = entry.expect("an entry");
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type().expect("a type of file").is_dir() {
+            copy_folder(&from, &to);
+        } else {
+            fs::copy(from, to).expect("a file can be copied");
+        }
     }
 }

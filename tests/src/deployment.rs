@@ -1,7 +1,7 @@
 //! Three nodes that fail over: started together, each on ports of its own.
 
 use crate::server::{ServerKind, TestServer};
-use crate::wait::{field, until};
+use crate::wait::{field, until, until_some};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Mutex, PoisonError};
@@ -50,14 +50,9 @@ impl TestDeployment {
         });
     }
 
-    /// The place of the node that serves; waits for it.
+    /// The index of the node that serves; waits for it.
     pub fn primary(&self) -> usize {
-        let mut found = None;
-        until("one serves", || {
-            found = self.nodes.iter().position(|node| field(node, "ha", "ha_serving") == "1");
-            found.is_some()
-        });
-        found.unwrap_or_default()
+        until_some("one serves", || self.nodes.iter().position(|node| field(node, "ha", "ha_serving") == "1"))
     }
 
     /// A node that does not serve.

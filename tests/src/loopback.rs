@@ -1,13 +1,14 @@
 //! Deployments of ours on addresses of their own, with the ports that everybody expects.
 
 use crate::client::TestClient;
+use crate::process::ChildGuard;
 use crate::reply::TestReply;
 use crate::server::ServerKind;
-use crate::wait::until;
+use crate::wait::{field_in, until, until_some};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The port of clients.
 pub const PORT: u16 = 6379;
@@ -16,7 +17,7 @@ pub const SENTINEL_PORT: u16 = 26379;
 
 /// A node; killed when dropped.
 pub struct LoopbackNode {
-    child: Option<Child>,
+    child: Option<ChildGuard>,
     /// Its address on the loopback.
     pub ip: Ipv4Addr,
     /// Its data folder.
@@ -38,7 +39,7 @@ impl LoopbackNode {
             .stdout(log.try_clone().expect("a second handle of the log"))
             .stderr(log)
             .spawn();
-        self.child = Some(child.expect("our own program runs"));
+        self.child = Some(ChildGuard(child.expect("our own program runs")));
     }
 
     /// As others name it in their settings.
@@ -60,11 +61,7 @@ impl LoopbackNode {
 
     /// Ends it as a crash does.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // Failures here mean the process is already gone, which is the aim.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Sends its process a signal: STOP, CONT.
@@ -72,12 +69,12 @@ impl LoopbackNode {
     /// # Panics
     /// When it does not run.
     pub fn signal(&self, name: &str) {
-        crate::server::signal(self.child.as_ref().expect("it runs").id(), name);
+        crate::server::signal(self.child.as_ref().expect("it runs").0.id(), name);
     }
 
     /// True if the process has ended by itself.
     pub fn has_ended(&mut self) -> bool {
-        let status = self.child.as_mut().map(Child::try_wait);
+        let status = self.child.as_mut().map(|child| child.0.try_wait());
         status.is_none_or(|status| !matches!(status, Ok(None)))
     }
 
@@ -125,9 +122,7 @@ impl LoopbackNode {
     /// A field of INFO; empty if it is not there.
     pub fn field(&self, section: &str, name: &str) -> String {
         let Some(info) = self.ask(&format!("INFO {section}")) else { return String::new() };
-        let info = info.text();
-        let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        value.unwrap_or_default().trim().to_owned()
+        field_in(&info.text(), name).unwrap_or_default().to_owned()
     }
 
     /// Returns the node's output so far.
@@ -225,12 +220,7 @@ impl LoopbackDeployment {
         let serves = |node: &LoopbackNode| {
             node.is_up() && node.field("ha", "ha_role") == "primary" && node.field("ha", "ha_serving") == "1"
         };
-        let mut found = None;
-        until("a node serves as primary", || {
-            found = self.nodes.iter().position(serves);
-            found.is_some()
-        });
-        found.expect("it was waited for")
+        until_some("a node serves as primary", || self.nodes.iter().position(serves))
     }
 
     /// The node that says it is the primary.

@@ -1,5 +1,6 @@
 //! `redoubt-server migrate`, and somebody who writes meanwhile.
 
+pub use crate::process::printed as text;
 use crate::{ServerKind, TestClient, TestReply, TestServer};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -20,11 +21,6 @@ pub fn command(arguments: &[&str]) -> Command {
 /// When it cannot be started.
 pub fn migrate(arguments: &[&str]) -> Output {
     command(arguments).stdout(Stdio::piped()).output().expect("it starts")
-}
-
-/// Returns a command's stdout and stderr.
-pub fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
 /// The address of a server.

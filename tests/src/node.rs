@@ -1,4 +1,4 @@
-//! Programs in JavaScript that use the server by its clients' libraries.
+//! Programs in JavaScript and Python that use the server by its clients' libraries.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -16,5 +16,16 @@ pub fn node(script: &str) -> Option<Command> {
     let mut command = Command::new(node);
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("node").join(script));
     command.env("NODE_PATH", modules).stdout(Stdio::piped());
+    Some(command)
+}
+
+/// A program of `tests/python`, without its arguments. None where the tests have no Python.
+pub fn python(script: &str) -> Option<Command> {
+    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else {
+        eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
+        return None;
+    };
+    let mut command = Command::new(python);
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("python").join(script));
     Some(command)
 }

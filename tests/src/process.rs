@@ -1,12 +1,13 @@
-//! Servers that a test starts by a command of its own: from a package, in another root, under an emulator.
+//! Processes and threads that a test starts by itself, such as servers from a package, in another root or under an emulator.
 
 use crate::client::TestClient;
 use crate::deployment::free_port;
-use crate::wait::until;
-use std::process::{Child, Command, Stdio};
+use crate::wait::until_some;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A child process that is killed with SIGKILL on drop.
-pub struct ChildGuard(Child);
+pub struct ChildGuard(pub Child);
 
 impl ChildGuard {
     /// Starts it. Nobody reads what it writes to stdout; errors go where the test's go.
@@ -23,16 +24,13 @@ impl ChildGuard {
     /// # Panics
     /// When the process ends, or after a minute.
     pub fn client(&mut self, port: u16) -> TestClient {
-        let mut found = None;
-        until("it takes a write", || {
+        until_some("it takes a write", || {
             let ended = self.0.try_wait().expect("the process is ours");
             assert!(ended.is_none(), "it has ended: {ended:?}");
-            found = TestClient::connect(([127, 0, 0, 1], port).into()).ok();
-            found.as_mut().is_some_and(|client| {
-                client.try_call(&["SET", "ready", "yes"]).is_ok_and(|reply| !reply.is_error())
-            })
-        });
-        found.expect("until has found it")
+            let mut client = TestClient::connect(([127, 0, 0, 1], port).into()).ok()?;
+            let reply = client.try_call(&["SET", "ready", "yes"]).ok()?;
+            (!reply.is_error()).then_some(client)
+        })
     }
 }
 
@@ -42,6 +40,20 @@ impl Drop for ChildGuard {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Sets a flag on drop, so that threads which watch it end even when the test fails.
+pub struct StopGuard<'f>(pub &'f AtomicBool);
+
+impl Drop for StopGuard<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Returns a program's stdout and stderr, without blank space around them.
+pub fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).trim().to_owned()
 }
 
 /// Starts a server, writes, kills it, starts it again and reads. The command gets options; `folder` is where its data go, as it sees it.

@@ -37,6 +37,11 @@ pub enum TestReply {
     Push(Vec<TestReply>),
 }
 
+/// The reply `+OK`.
+pub fn ok() -> TestReply {
+    TestReply::Status("OK".into())
+}
+
 impl TestReply {
     /// Decodes the reply at the start of `bytes`; None while it is incomplete.
     ///
@@ -110,6 +115,12 @@ impl TestReply {
     /// True for an error reply.
     pub fn is_error(&self) -> bool {
         matches!(self, TestReply::Error(_))
+    }
+
+    /// The value of a name in a map, or in the flat array that a map is in RESP2.
+    #[track_caller]
+    pub fn get(&self, name: &str) -> Option<TestReply> {
+        self.list().chunks(2).find(|pair| pair[0].text() == name).map(|pair| pair[1].clone())
     }
 
     fn write(&self, out: &mut fmt::Formatter<'_>, indent: usize) -> fmt::Result {

@@ -1,33 +1,33 @@
 //! A real Sentinel.
 
 use crate::TestClient;
+use crate::data::TestDir;
+use crate::process::ChildGuard;
+use crate::server::any_port;
 use crate::wait::until;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::{Command, Stdio};
 
 /// A running Sentinel; killed when dropped.
 pub struct RealSentinel {
-    child: Child,
+    _process: ChildGuard,
     /// The listening address.
     pub address: SocketAddr,
-    dir: PathBuf,
+    dir: TestDir,
 }
 
 impl RealSentinel {
     /// One that watches this primary. None if the program is not on this machine.
     pub fn start(primary: u16) -> Option<RealSentinel> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port();
-        let dir = std::env::temp_dir().join(format!("redoubt-sentinel-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("a folder");
+        let (port, dir) = (any_port(), TestDir::empty());
         let config = format!(
             "port {port}\nbind 127.0.0.1\ndir {0}\nlogfile {0}/log\nsentinel monitor mymaster 127.0.0.1 {primary} 1\nsentinel \
              down-after-milliseconds mymaster 1000\nsentinel failover-timeout mymaster 6000\n",
-            dir.display()
+            dir.path()
         );
-        std::fs::write(dir.join("sentinel.conf"), config).expect("a file");
+
         let started = Command::new("redis-server")
-            .arg(dir.join("sentinel.conf"))
+            .arg(dir.file("sentinel.conf", config))
             .arg("--sentinel")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -37,7 +37,11 @@ impl RealSentinel {
             eprintln!("skipped: redis-server is not on this machine");
             return None;
         };
-        let sentinel = RealSentinel { child, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), dir };
+        let sentinel = RealSentinel {
+            _process: ChildGuard(child),
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+            dir,
+        };
         until("the Sentinel answers", || TestClient::connect(sentinel.address).is_ok());
         Some(sentinel)
     }
@@ -60,15 +64,6 @@ impl RealSentinel {
 
     /// Returns the Sentinel's log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.dir.join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for RealSentinel {
-    fn drop(&mut self) {
-        // Failures here mean the process is already gone, which is the aim.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
+        std::fs::read_to_string(self.dir.0.join("log")).unwrap_or_default()
     }
 }

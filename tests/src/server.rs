@@ -214,8 +214,7 @@ impl Drop for TestServer {
 
 fn start_somewhere(kind: ServerKind, program: &Path, options: &[(&str, &str)]) -> Result<TestServer> {
     for _ in 0..PORT_ATTEMPTS {
-        let port = free_port()?;
-        let mut server = spawn(kind, program, port, options)?;
+        let mut server = spawn(kind, program, any_port(), options)?;
         if wait_ready(&mut server)? {
             return Ok(server);
         }
@@ -271,8 +270,7 @@ fn wait_ready(server: &mut TestServer) -> Result<bool> {
 /// The process id of whoever answers on the server's port, once its data is loaded. One that asks for a password is taken to be ours.
 fn answering_process(server: &TestServer) -> Option<u32> {
     let mut client = TestClient::connect(server.address()).ok()?;
-    client.send(&["INFO", "server", "persistence"]).ok()?;
-    let info = client.read().ok()?;
+    let info = client.try_call(&["INFO", "server", "persistence"]).ok()?;
     if info.is_error() {
         return Some(server.pid());
     }
@@ -284,13 +282,17 @@ fn answering_process(server: &TestServer) -> Option<u32> {
     pid.trim().parse().ok()
 }
 
-/// A port no other server of this process was given.
-fn free_port() -> Result<u16> {
+/// A free port that the system chooses, and that this process has not been given before.
+///
+/// # Panics
+/// When there is none.
+pub fn any_port() -> u16 {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
+        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
+        let port = address.expect("a free port").port();
         if GIVEN.lock().unwrap_or_else(PoisonError::into_inner).insert(port) {
-            return Ok(port);
+            return port;
         }
     }
 }

@@ -1,31 +1,23 @@
 //! The alert rules, in a real Prometheus that scrapes a real cluster: silent while it is healthy, and not when a shard is lost.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::http::get;
 use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::manual::root;
+use redoubt_tests::process::ChildGuard;
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// The nodes' HTTP port for metrics.
 const HTTP: u16 = 9121;
 
 struct Prometheus {
-    process: Child,
+    _process: ChildGuard,
     port: u16,
     _folder: TestDir,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        // Failures here mean the process is already gone, which is the aim.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Prometheus {
@@ -46,12 +38,11 @@ impl Prometheus {
             targets.join(", ")
         );
         std::fs::write(folder.0.join("prometheus.yml"), config).unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = any_port();
         let mut command = Command::new(programs.join("prometheus"));
         command.current_dir(&folder.0).args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
-        command.arg(format!("--web.listen-address=127.0.0.1:{port}")).stdout(Stdio::null());
-        let process = command.stderr(Stdio::null()).spawn().unwrap();
-        Prometheus { process, port, _folder: folder }
+        command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
+        Prometheus { _process: ChildGuard::start(command.stderr(Stdio::null())), port, _folder: folder }
     }
 
     /// The answer to a query, as JSON.

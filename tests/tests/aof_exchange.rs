@@ -1,37 +1,19 @@
 //! Folders of the append-only file go from one server to the other: what ours writes the reference loads, and the other
 //! way round.
 
+use redoubt_tests::data::TestDir;
 use redoubt_tests::random::state::{self, KeyspaceDump};
-use redoubt_tests::wait::until;
+use redoubt_tests::wait::{until, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A folder that outlives the servers that use it.
-struct SharedAofDir(PathBuf);
-
-impl SharedAofDir {
-    fn new(name: &str) -> SharedAofDir {
-        let path = std::env::temp_dir().join(format!("redoubt-aof-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("a folder for the test");
-        SharedAofDir(path)
-    }
-
-    fn start(&self, kind: ServerKind, settings: &[(&str, &str)]) -> Option<TestServer> {
-        let path = self.0.display().to_string();
-        let own = [("dir", path.as_str()), ("appendonly", "yes"), ("aof-timestamp-enabled", "yes")];
-        TestServer::start(kind, &[&own[..], settings].concat())
-    }
-}
-
-impl Drop for SharedAofDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
+/// Starts a server that appends in a folder which outlives it.
+fn start_in(folder: &TestDir, kind: ServerKind, settings: &[(&str, &str)]) -> Option<TestServer> {
+    let own = [("dir", folder.path()), ("appendonly", "yes"), ("aof-timestamp-enabled", "yes")];
+    TestServer::start(kind, &[&own[..], settings].concat())
 }
 
 /// Every type, several databases, transactions, expiries, removals.
@@ -105,17 +87,8 @@ fn end(mut server: TestServer) -> KeyspaceDump {
 }
 
 fn rewrite(server: &TestServer) {
-    let mut client = server.client();
-    let reply = client.call(&["BGREWRITEAOF"]);
-    assert!(!matches!(reply, TestReply::Error(_)), "{reply}");
-    wait_for_rewrite(&mut client);
-}
-
-fn wait_for_rewrite(client: &mut TestClient) {
-    until("it is rewritten", || {
-        let info = client.call(&["INFO", "persistence"]).text();
-        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
-    });
+    server.client().run("BGREWRITEAOF");
+    until_rewritten(server);
 }
 
 #[track_caller]
@@ -125,21 +98,21 @@ fn same(what: &str, before: &KeyspaceDump, after: &KeyspaceDump) {
 }
 
 /// `from` writes, `to` reads and writes on, `from` reads that.
-fn exchange(name: &str, from: ServerKind, to: ServerKind, settings: &[(&str, &str)]) {
-    let folder = SharedAofDir::new(name);
-    let Some(first) = folder.start(from, &settings_of(from, settings)) else { return };
+fn exchange(from: ServerKind, to: ServerKind, settings: &[(&str, &str)]) {
+    let folder = TestDir::empty();
+    let Some(first) = start_in(&folder, from, &settings_of(from, settings)) else { return };
     fill(&mut first.client(), "first");
     end(first);
     // Redis itself does not get all back: XREADGROUP leaves no `entries-read` in its file.
-    let Some(again) = folder.start(from, &settings_of(from, settings)) else { return };
+    let Some(again) = start_in(&folder, from, &settings_of(from, settings)) else { return };
     let before = end(again);
-    let Some(second) = folder.start(to, &settings_of(to, settings)) else { return };
+    let Some(second) = start_in(&folder, to, &settings_of(to, settings)) else { return };
     same(&format!("{} loads what {} wrote", to.name(), from.name()), &before, &state_of(&second));
     fill(&mut second.client(), "second");
     rewrite(&second);
     second.client().line("SET after rewrite");
     let before = end(second);
-    let Some(third) = folder.start(from, &settings_of(from, settings)) else { return };
+    let Some(third) = start_in(&folder, from, &settings_of(from, settings)) else { return };
     same(&format!("{} loads what {} rewrote", from.name(), to.name()), &before, &state_of(&third));
 }
 
@@ -151,43 +124,43 @@ fn settings_of<'a>(kind: ServerKind, settings: &[(&'a str, &'a str)]) -> Vec<(&'
 
 #[test]
 fn with_redis_7() {
-    exchange("ours-7", ServerKind::Ours, ServerKind::Redis7, &[]);
-    exchange("7-ours", ServerKind::Redis7, ServerKind::Ours, &[("aof-use-rdb-preamble", "no")]);
-    exchange("ours-7-commands", ServerKind::Ours, ServerKind::Redis7, &[("aof-use-rdb-preamble", "no")]);
+    exchange(ServerKind::Ours, ServerKind::Redis7, &[]);
+    exchange(ServerKind::Redis7, ServerKind::Ours, &[("aof-use-rdb-preamble", "no")]);
+    exchange(ServerKind::Ours, ServerKind::Redis7, &[("aof-use-rdb-preamble", "no")]);
 }
 
 /// A user who lowers `rdb-version` to go back to Redis 7.0 need not know that the AOF directory contains a snapshot.
 #[test]
 fn redis_7_reads_the_folder_once_the_version_is_lowered() {
-    let folder = SharedAofDir::new("lowered");
-    let Some(ours) = folder.start(ServerKind::Ours, &[]) else { return };
+    let folder = TestDir::empty();
+    let Some(ours) = start_in(&folder, ServerKind::Ours, &[]) else { return };
     let mut client = ours.client();
     client.line("SET key value");
     rewrite(&ours);
     assert_eq!(client.line("CONFIG SET rdb-version 10").text(), "OK");
-    wait_for_rewrite(&mut client);
+    until_rewritten(&ours);
     let before = end(ours);
-    let Some(redis) = folder.start(ServerKind::Redis7, &[]) else { return };
+    let Some(redis) = start_in(&folder, ServerKind::Redis7, &[]) else { return };
     same("redis 7.0 loads it", &before, &state_of(&redis));
 }
 
 #[test]
 fn with_redis_8() {
-    exchange("ours-8", ServerKind::Ours, ServerKind::Redis8, &[("appendfsync", "always")]);
-    exchange("8-ours", ServerKind::Redis8, ServerKind::Ours, &[]);
+    exchange(ServerKind::Ours, ServerKind::Redis8, &[("appendfsync", "always")]);
+    exchange(ServerKind::Redis8, ServerKind::Ours, &[]);
 }
 
 #[test]
 fn with_valkey_9() {
-    exchange("ours-valkey", ServerKind::Ours, ServerKind::Valkey9, &[]);
-    exchange("valkey-ours", ServerKind::Valkey9, ServerKind::Ours, &[]);
+    exchange(ServerKind::Ours, ServerKind::Valkey9, &[]);
+    exchange(ServerKind::Valkey9, ServerKind::Ours, &[]);
 }
 
 /// Commands that Redis 7.4 and later lack are logged as equivalents that they have.
 #[test]
 fn newer_commands_are_logged_as_older_ones() {
-    let folder = SharedAofDir::new("newer");
-    let Some(first) = folder.start(ServerKind::Ours, &[]) else { return };
+    let folder = TestDir::empty();
+    let Some(first) = start_in(&folder, ServerKind::Ours, &[]) else { return };
     let mut client = first.client();
     for line in [
         "HSETEX h PX 5000000 FIELDS 2 f v g w",
@@ -209,7 +182,7 @@ fn newer_commands_are_logged_as_older_ones() {
     }
     let expiries = client.line("HPEXPIRETIME h FIELDS 3 f g new");
     let before = end(first);
-    let Some(second) = folder.start(ServerKind::Redis8, &[]) else { return };
+    let Some(second) = start_in(&folder, ServerKind::Redis8, &[]) else { return };
     same("redis 8 loads them", &before, &state_of(&second));
     assert_eq!(second.client().line("HPEXPIRETIME h FIELDS 3 f g new"), expiries);
 }
@@ -218,9 +191,9 @@ fn newer_commands_are_logged_as_older_ones() {
 #[test]
 fn functions_pass_through() {
     for preamble in ["yes", "no"] {
-        let folder = SharedAofDir::new("functions");
+        let folder = TestDir::empty();
         let settings = [("aof-use-rdb-preamble", preamble)];
-        let Some(first) = folder.start(ServerKind::Redis7, &settings) else { return };
+        let Some(first) = start_in(&folder, ServerKind::Redis7, &settings) else { return };
         let library = |name: &str| {
             format!("#!lua name={name}\nredis.register_function('{name}', function() return '{name}' end)")
         };
@@ -232,14 +205,15 @@ fn functions_pass_through() {
         first.client().call(&[b"FUNCTION", &b"RESTORE"[..], &payload]);
         first.client().line("FUNCTION DELETE gone");
         end(first);
-        let Some(second) = folder.start(ServerKind::Ours, &settings_of(ServerKind::Ours, &settings)) else {
+        let Some(second) = start_in(&folder, ServerKind::Ours, &settings_of(ServerKind::Ours, &settings))
+        else {
             return;
         };
         assert_eq!(second.client().line("FCALL restored 0").text(), "restored");
         assert!(second.client().line("FCALL gone 0").is_error());
         rewrite(&second);
         end(second);
-        let Some(third) = folder.start(ServerKind::Redis7, &settings) else { return };
+        let Some(third) = start_in(&folder, ServerKind::Redis7, &settings) else { return };
         let mut client = third.client();
         assert_eq!(client.line("FUNCTION LIST").list().len(), 2);
         assert_eq!(client.line("FCALL kept 0").text(), "kept");
@@ -250,14 +224,14 @@ fn functions_pass_through() {
 /// A name that is quoted in the manifest.
 #[test]
 fn a_name_that_needs_quotes() {
-    let folder = SharedAofDir::new("names");
+    let folder = TestDir::empty();
     let settings = [("appendfilename", "my'file.aof")];
-    let Some(first) = folder.start(ServerKind::Ours, &settings) else { return };
+    let Some(first) = start_in(&folder, ServerKind::Ours, &settings) else { return };
     first.client().line("SET k v");
     rewrite(&first);
     let before = end(first);
     assert!(folder.0.join("appendonlydir/my'file.aof.manifest").exists());
-    let Some(second) = folder.start(ServerKind::Redis8, &settings) else { return };
+    let Some(second) = start_in(&folder, ServerKind::Redis8, &settings) else { return };
     same("a quoted name", &before, &state_of(&second));
 }
 
@@ -265,10 +239,10 @@ fn a_name_that_needs_quotes() {
 #[test]
 fn an_old_file() {
     for kind in [ServerKind::Ours, ServerKind::Redis7] {
-        let folder = SharedAofDir::new("old");
+        let folder = TestDir::empty();
         let old = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
         fs::write(folder.0.join("appendonly.aof"), old).expect("a file");
-        let Some(server) = folder.start(kind, &[]) else { return };
+        let Some(server) = start_in(&folder, kind, &[]) else { return };
         until("it is loaded", || server.client().call(&["GET", "k"]) == TestReply::Bulk(b"v".to_vec()));
         server.client().line("SET k2 v2");
         end(server);
@@ -276,7 +250,7 @@ fn an_old_file() {
             !folder.0.join("appendonly.aof").exists()
                 && folder.0.join("appendonlydir/appendonly.aof").exists()
         );
-        let Some(server) = folder.start(ServerKind::Ours, &[]) else { return };
+        let Some(server) = start_in(&folder, ServerKind::Ours, &[]) else { return };
         until("it is loaded", || server.client().call(&["DBSIZE"]) == TestReply::Int(2));
         rewrite(&server);
         assert!(!folder.0.join("appendonlydir/appendonly.aof").exists());
@@ -287,13 +261,13 @@ fn an_old_file() {
 /// is: the system has what the process has written.
 #[test]
 fn killed_servers_have_what_they_acknowledged() {
-    let folder = SharedAofDir::new("killed");
+    let folder = TestDir::empty();
     let mut acknowledged = [0i64; 3];
     for round in 0..12usize {
         let policy = ["always", "everysec", "no"][round % 3];
         let preamble = if round % 2 == 0 { "yes" } else { "no" };
         let settings = [("appendfsync", policy), ("aof-use-rdb-preamble", preamble)];
-        let Some(server) = folder.start(ServerKind::Ours, &settings) else { return };
+        let Some(server) = start_in(&folder, ServerKind::Ours, &settings) else { return };
         let mut client = server.client();
         until("it has loaded", || client.call(&["INFO", "persistence"]).text().contains("\r\nloading:0"));
         for (number, last) in acknowledged.iter_mut().enumerate() {

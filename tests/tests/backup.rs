@@ -1,23 +1,16 @@
 //! Backups: from a running server or deployment to a file and back, and snapshots that are kept.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::loopback::LoopbackDeployment as Nodes;
+use redoubt_tests::moving::url;
+use redoubt_tests::process::printed;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::{Command, Output};
 
 fn run(words: &[&str]) -> Output {
     Command::new(ServerKind::Ours.program().unwrap()).args(words).output().unwrap()
-}
-
-fn said(output: &Output) -> String {
-    [&output.stdout[..], &output.stderr].concat().escape_ascii().to_string()
-}
-
-fn url(server: &TestServer) -> String {
-    format!("redis://127.0.0.1:{}", server.port)
 }
 
 fn fill(server: &TestServer) {
@@ -56,27 +49,31 @@ fn check(server: &TestServer) {
 
 #[test]
 fn a_deployment_is_saved_and_restored() {
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let file = folder.0.join("backup.rdb").display().to_string();
     let all = TestDeployment::start(&[]);
     fill(&all.nodes[all.primary()]);
     // Any node will do.
     let saved = run(&["backup", "--from", &url(&all.nodes[0]), &file]);
-    assert!(saved.status.success(), "{}", said(&saved));
+    assert!(saved.status.success(), "{}", printed(&saved));
     assert!(run(&["--check-rdb", &file]).status.success());
     let other = TestDeployment::start(&[]);
     let restored = run(&["restore", "--to", &url(other.other()), &file]);
-    assert!(restored.status.success(), "{}", said(&restored));
+    assert!(restored.status.success(), "{}", printed(&restored));
     check(&other.nodes[other.primary()]);
     // What is there stays.
     let refused = run(&["restore", "--to", &url(other.other()), &file]);
-    assert!(!refused.status.success() && said(&refused).contains("has data already"), "{}", said(&refused));
+    assert!(
+        !refused.status.success() && printed(&refused).contains("has data already"),
+        "{}",
+        printed(&refused)
+    );
 }
 
 /// Somebody has deleted all keys, and the application goes on.
 #[test]
 fn keys_come_back_beside_those_that_are_written() {
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let file = folder.0.join("backup.rdb").display().to_string();
     let server = TestServer::ours(&[]);
     fill(&server);
@@ -91,9 +88,9 @@ fn keys_come_back_beside_those_that_are_written() {
         client.line("SET later 7");
         client.line("SET new 1");
         let refused = run(&["restore", "--to", &url(&server), &file]);
-        assert!(said(&refused).contains("--merge"), "{}", said(&refused));
+        assert!(printed(&refused).contains("--merge"), "{}", printed(&refused));
         let restored = run(&["restore", option, "--to", &url(&server), &file]);
-        assert!(restored.status.success(), "{}", said(&restored));
+        assert!(restored.status.success(), "{}", printed(&restored));
         assert_eq!(client.line("GET later").text(), counter, "{option}");
         assert_eq!(client.line("GET new").text(), "1");
         assert_eq!(client.line("DBSIZE"), TestReply::Int(3007), "nothing else is left");
@@ -108,21 +105,21 @@ fn files_of_redis_come_in_by_a_pipe() {
     let Some(redis) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     fill(&redis);
     let saved = run(&["backup", "--from", &url(&redis), "-"]);
-    assert!(saved.status.success(), "{}", said(&saved));
-    let folder = TestDir::with("note", b"");
+    assert!(saved.status.success(), "{}", printed(&saved));
+    let folder = TestDir::empty();
     let file = folder.0.join("half.rdb");
     // Half a file says so, and how far it came.
     std::fs::write(&file, &saved.stdout[..saved.stdout.len() / 2]).unwrap();
     let server = TestServer::ours(&[]);
     let half = run(&["restore", "--to", &url(&server), &file.display().to_string()]);
-    assert!(!half.status.success() && said(&half).contains("keys restored before"), "{}", said(&half));
+    assert!(!half.status.success() && printed(&half).contains("keys restored before"), "{}", printed(&half));
     server.client().line("FLUSHALL");
     std::fs::write(&file, &saved.stdout).unwrap();
     let whole = run(&["restore", "--to", &url(&server), &file.display().to_string()]);
-    assert!(whole.status.success(), "{}", said(&whole));
+    assert!(whole.status.success(), "{}", printed(&whole));
     check(&server);
     let none = run(&["backup", "--from", "redis://127.0.0.1:1", "/tmp/never"]);
-    assert!(!none.status.success() && said(&none).contains("127.0.0.1:1"));
+    assert!(!none.status.success() && printed(&none).contains("127.0.0.1:1"));
 }
 
 #[test]
@@ -143,7 +140,7 @@ fn snapshots_are_kept_from_time_to_time() {
 /// Each shard of a cluster is a file, and all of them together are its data, also for a cluster with other shards.
 #[test]
 fn a_cluster_is_saved_and_restored() {
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let file = folder.0.join("backup.rdb").display().to_string();
     let address = |cluster: &Nodes| format!("redis://{}", cluster.nodes[0].address());
     let keys = |cluster: &Nodes| -> i64 {
@@ -155,18 +152,22 @@ fn a_cluster_is_saved_and_restored() {
         assert_eq!(client.call(&["SET", &format!("key:{key}"), "v"]).text(), "OK");
     }
     let saved = run(&["backup", "--from", &address(&old), &file]);
-    assert!(saved.status.success(), "{}", said(&saved));
+    assert!(saved.status.success(), "{}", printed(&saved));
     assert!(folder.0.join("backup-2.rdb").exists() && !folder.0.join("backup.rdb").exists());
     let refused = run(&["backup", "--from", &address(&old), "-"]);
-    assert!(!refused.status.success() && said(&refused).contains("each of its shards"), "{}", said(&refused));
+    assert!(
+        !refused.status.success() && printed(&refused).contains("each of its shards"),
+        "{}",
+        printed(&refused)
+    );
     let new = Nodes::start_cluster(3, 0, &[]);
     let restored = run(&["restore", "--to", &address(&new), &file]);
-    assert!(restored.status.success(), "{}", said(&restored));
+    assert!(restored.status.success(), "{}", printed(&restored));
     assert_eq!(keys(&new), 300);
     // No command takes a cluster for a deployment whose data could be replaced.
     let server = TestServer::ours(&[]);
     let moved = run(&["migrate", "--cutover", "auto", "--from", &url(&server), "--to", &address(&new)]);
-    assert!(!moved.status.success() && said(&moved).contains("--copy"), "{}", said(&moved));
+    assert!(!moved.status.success() && printed(&moved).contains("--copy"), "{}", printed(&moved));
     let follows = new.nodes[0].client().call(&["CONFIG", "SET", "ha-follow", &url(&server)]);
     assert!(follows.to_string().contains("a cluster follows no other server"), "{follows}");
     assert_eq!(keys(&new), 300);

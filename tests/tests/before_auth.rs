@@ -1,6 +1,5 @@
 //! Limits on the data that an unauthenticated client can make a server keep. Runs against Redoubt and against the
 //! reference.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
 use redoubt_tests::server::on_ours_and;

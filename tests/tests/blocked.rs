@@ -1,5 +1,4 @@
 //! Calls that wait: how INFO, SLOWLOG and CLIENT LIST show them.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::server::on_ours_and;
 use redoubt_tests::wait::{field, number, until};

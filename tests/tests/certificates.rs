@@ -1,8 +1,8 @@
 //! Certificates and keys of all kinds that Redis accepts, with redis-cli as the client.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use crate::tls::start;
-use redoubt_tests::certificates::{TestCertificates, cli, said};
+use redoubt_tests::certificates::{TestCertificates, cli};
+use redoubt_tests::process::printed;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestServer};
 
@@ -13,7 +13,7 @@ fn has_cli() -> bool {
 /// Has redis-cli ask with the certificate `name`.
 fn ping(files: &TestCertificates, port: u16, name: &str) -> String {
     let own = [files.text(&format!("{name}.crt")), files.text(&format!("{name}.key"))];
-    said(&cli(files, port, &["--cert", &own[0], "--key", &own[1]], &["PING"]))
+    printed(&cli(files, port, &["--cert", &own[0], "--key", &own[1]], &["PING"]))
 }
 
 const RSA: &str = "RSA -pkeyopt rsa_keygen_bits:2048";
@@ -81,7 +81,7 @@ fn one_certificate_may_be_for_everything() {
     let own = [files.text("ca.crt"), files.text("ca.key")];
     let (server, port) = start(&files, &[("tls-cert-file", &own[0]), ("tls-key-file", &own[1])]);
     assert_eq!(ping(&files, port, "ca"), "PONG", "{}", server.log());
-    assert_ne!(said(&cli(&files, port, &[], &["PING"])), "PONG");
+    assert_ne!(printed(&cli(&files, port, &[], &["PING"])), "PONG");
     until("the log says why", || server.log().contains("Error accepting a client connection: "));
     // Replicas show it to their primary, too.
     let of = format!("127.0.0.1 {port}");
@@ -170,7 +170,7 @@ fn ciphers_are_those_of_the_settings() {
     let files = TestCertificates::new();
     let (server, port) = start(&files, &[("tls-auth-clients", "no"), ("tls-protocols", "TLSv1.2")]);
     let set = |name: &str, value: &str| server.client().call(&["CONFIG", "SET", name, value]).text();
-    let with = |ciphers: &str| said(&cli(&files, port, &["--tls-ciphers", ciphers], &["PING"]));
+    let with = |ciphers: &str| printed(&cli(&files, port, &["--tls-ciphers", ciphers], &["PING"]));
     assert_eq!(set("tls-ciphers", "DEFAULT:!AES256"), "OK");
     assert_ne!(with("ECDHE-RSA-AES256-GCM-SHA384"), "PONG");
     assert_eq!(with("ECDHE-RSA-AES128-GCM-SHA256"), "PONG");

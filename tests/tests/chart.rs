@@ -1,10 +1,10 @@
 //! The Helm chart: installed by Helm itself into a stand-in for Kubernetes, and its settings read by the server.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::ServerKind;
 use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::manual::{blocks, pages};
+use redoubt_tests::process::printed;
 use std::path::Path;
 use std::process::Command;
 
@@ -18,7 +18,7 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
     let is_ours = |text: &str| !text.starts_with("# ");
     let shown = pages().into_iter().flat_map(|page| blocks(&page));
     let shown = shown.filter(|block| block.language == "yaml" && is_ours(&block.text));
-    let (files, certificates) = (TestDir::with("note", b""), TestCertificates::new());
+    let (files, certificates) = (TestDir::empty(), TestCertificates::new());
     let mut expected = 4;
     for (number, block) in shown.enumerate() {
         let path = files.0.join(format!("{number}.yaml"));
@@ -41,8 +41,8 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
         check.arg("--check-config").arg(folder.0.join("redis.conf"));
         let arguments = arguments.replace("$(POD_NAME)", "redoubt-0");
         let output = check.args(arguments.split(' ').skip(1)).output().unwrap();
-        let said = [output.stdout, output.stderr].concat();
-        assert!(output.status.success(), "{line}\n{}", String::from_utf8_lossy(&said));
+
+        assert!(output.status.success(), "{line}\n{}", printed(&output));
         count += 1;
     }
     assert_eq!(count, expected);

@@ -1,6 +1,6 @@
 //! redoubt-check-rdb and redoubt-check-aof judge files as redis-check-rdb and redis-check-aof do.
 
-use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::data::{TestDir, copy_folder, fill};
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
 use std::io::Write;
@@ -16,7 +16,7 @@ struct Tools {
 
 impl Tools {
     fn new(name: &str) -> Tools {
-        let links = TestDir::with("none", b"");
+        let links = TestDir::empty();
         let ours = links.0.join(format!("redoubt-{name}"));
         std::os::unix::fs::symlink(ServerKind::Ours.program().expect("our own"), &ours)
             .expect("a link can be made");
@@ -115,11 +115,8 @@ impl AofFixture {
         for line in ["MULTI", "INCR a", "INCR b", "EXEC"] {
             client.line(line);
         }
-        let folder = TestDir::with("none", b"");
-        for entry in fs::read_dir(server.dir.join("appendonlydir")).expect("it exists") {
-            let entry = entry.expect("an entry");
-            fs::copy(entry.path(), folder.0.join(entry.file_name())).expect("a file can be copied");
-        }
+        let folder = TestDir::empty();
+        copy_folder(&server.dir.join("appendonlydir"), &folder.0);
         let path = |name: &str| folder.0.join(name).to_str().expect("a path in ASCII").to_owned();
         let (manifest, increment) = (path("appendonly.aof.manifest"), path("appendonly.aof.1.incr.aof"));
         let whole = fs::read(&increment).expect("it exists");
@@ -199,7 +196,7 @@ fn an_end_is_cut_off_where_the_reference_would() {
 #[test]
 fn files_are_cut_to_a_time() {
     let tools = Tools::new("check-aof");
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     let path = folder.0.join("appendonly.aof");
     let path = path.to_str().expect("a path in ASCII");
     let set = |key: &str| format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n$1\r\n1\r\n");
@@ -222,7 +219,7 @@ fn files_are_cut_to_a_time() {
 #[test]
 fn files_of_others_are_not_repaired() {
     let tools = Tools::new("check-aof");
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     let path = folder.0.join("appendonly.aof.1.base.rdb");
     let name = path.to_str().expect("a path in ASCII");
     for bytes in [&b"VALKEY099 something of a later version"[..], b"SOMETHING else", b"REDIS0099 later"] {

@@ -1,5 +1,4 @@
 //! The client node-redis with commands of redis 8.2 and later: it sends them, and reads what comes.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestServer;
 use redoubt_tests::node::node;

@@ -1,5 +1,4 @@
 //! The redis-rs client, in both protocol versions.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redis::caching::CacheConfig;
 use redis::{AsyncCommands, AsyncConnectionConfig};

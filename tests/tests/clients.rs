@@ -1,6 +1,5 @@
 //! Effects of one connection on another and on the data: CLIENT REPLY, PAUSE, UNBLOCK, KILL, NO-TOUCH. Each test runs
 //! against Redoubt and against the reference.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::server::on_ours_and;

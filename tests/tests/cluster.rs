@@ -1,8 +1,8 @@
 //! A cluster that forms by itself: what it answers beside a Redis Cluster, and what its clients see while nodes come and go.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::cluster::{CountingClients, ReferenceCluster};
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -171,7 +171,7 @@ fn messages_are_counted(ours: &mut TestClient, theirs: &mut TestClient) {
 
 #[test]
 fn keys_in_slots_are_counted_as_in_valkey() {
-    let bus = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let bus = any_port().to_string();
     let options = [("cluster-enabled", "yes"), ("cluster-port", bus.as_str())];
     let Some(reference) = TestServer::start(ServerKind::Valkey9, &options) else { return };
     let cluster = LoopbackDeployment::start_apart(1, &[]);

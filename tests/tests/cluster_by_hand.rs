@@ -1,14 +1,10 @@
 //! Clusters that people make with `redis-cli --cluster`, of nodes that know nothing but `cluster-enabled yes`.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestReply;
-use redoubt_tests::cluster::redis_cli;
+use redoubt_tests::cluster::{cluster_cli, redis_cli};
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
 
 /// Keys that are in all three shards.
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -27,21 +23,17 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
     let mut nodes = LoopbackDeployment::start_apart(4, &[("appendonly", "yes"), ("appendfsync", "always")]);
-    let cluster = |words: &[&str]| {
-        let output = redis_cli(&[&["--cluster"], words].concat()).unwrap();
-        assert!(!output.contains("ERR"), "{words:?}: {output}");
-        output
-    };
+
     let at: Vec<String> = nodes.nodes.iter().map(|node| node.address().to_string()).collect();
-    let made = cluster(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
+    let made = cluster_cli(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
     assert!(made.contains("[OK] All 16384 slots covered"), "{made}");
     for key in KEYS {
         let primary = nodes.primary_of(nodes.nodes[0].client().call(&["CLUSTER", "KEYSLOT", key]).int());
         assert_eq!(nodes.nodes[primary].client().call(&["SET", key, key]), ok());
     }
-    cluster(&["add-node", &at[3], &at[0], "--cluster-slave"]);
+    cluster_cli(&["add-node", &at[3], &at[0], "--cluster-slave"]);
     nodes.wait_cluster();
-    assert!(cluster(&["check", &at[3]]).contains("1 additional replica(s)"));
+    assert!(cluster_cli(&["check", &at[3]]).contains("1 additional replica(s)"));
     // All at once, and back in another order.
     nodes.nodes.iter_mut().for_each(LoopbackNode::kill);
     nodes.nodes.iter_mut().rev().for_each(LoopbackNode::start);
@@ -51,7 +43,7 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
     let extra = nodes.nodes.iter().position(|node| node.field("replication", "role") == "slave").unwrap();
     let other = &at[(extra + 1) % 4];
     let id = nodes.nodes[extra].client().line("CLUSTER MYID").text();
-    cluster(&["del-node", other, &id]);
+    cluster_cli(&["del-node", other, &id]);
     let left = nodes.nodes[extra].client().line("CLUSTER NODES").text();
     assert_eq!((left.lines().count(), left.contains("myself,master")), (1, true), "{left}");
     assert_eq!(
@@ -59,10 +51,10 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
         TestReply::Int(0),
         "it had a copy of what is others'"
     );
-    assert!(cluster(&["check", other]).contains("in 3 masters"));
+    assert!(cluster_cli(&["check", other]).contains("in 3 masters"));
     // As somebody new.
-    cluster(&["add-node", &at[extra], other]);
-    assert!(cluster(&["check", &at[extra]]).contains("in 4 masters"));
+    cluster_cli(&["add-node", &at[extra], other]);
+    assert!(cluster_cli(&["check", &at[extra]]).contains("in 4 masters"));
     check_keys(&nodes);
     // All of it is given up at once, also by a primary that has a replica, and made anew.
     let line = |node: usize, line: &str| nodes.nodes[node].client().line(line);
@@ -77,7 +69,7 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
         // While the others agree on who decides for them, it may be refused.
         until("it is by itself", || line(node, "CLUSTER RESET") == ok());
     }
-    let made = cluster(&["create", &at[0], &at[1], &at[2], &at[3], "--cluster-yes"]);
+    let made = cluster_cli(&["create", &at[0], &at[1], &at[2], &at[3], "--cluster-yes"]);
     assert!(made.contains("[OK] All 16384 slots covered"), "{made}");
 }
 

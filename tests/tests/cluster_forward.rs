@@ -1,5 +1,4 @@
 //! Clients that know nothing of shards, at any node of a cluster whose `ha-route` is `forward`.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
 use redoubt_tests::loopback::LoopbackDeployment;

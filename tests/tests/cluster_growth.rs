@@ -1,5 +1,4 @@
 //! A cluster that forms by itself goes on by itself: more nodes are more shards, and copies go where they are missing.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::cluster::CountingClients;
 use redoubt_tests::filling::SpreadKeys;

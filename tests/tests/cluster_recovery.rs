@@ -1,18 +1,14 @@
 //! Clusters that come back: after all addresses have changed, after shards, files and majorities are lost for good.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestReply;
 use redoubt_tests::cluster::{redis_cli, redis_cli_yes};
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
-use redoubt_tests::wait::until;
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::{until, until_some};
 use std::collections::BTreeSet;
 
 /// The other tests of this machine do not keep a node from its lease so long, and nobody waits for long.
 const TIMEOUT: (&str, &str) = ("ha-node-timeout", "700");
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
 
 fn cluster_manager(words: &[&str]) -> String {
     redis_cli(&[&["--cluster"], words].concat()).unwrap()
@@ -213,12 +209,8 @@ fn a_follower_of_a_leader_without_a_majority_knows_it() {
     let mut cluster = LoopbackDeployment::start_cluster(3, 1, &[TIMEOUT]);
     until("five vote", || voters(&cluster).len() == 5);
     let leader = || cluster.nodes.iter().position(|node| node.field("ha", "ha_raft_role") == "leader");
-    let mut found = None;
-    until("one leads", || {
-        found = leader();
-        found.is_some()
-    });
-    let left = [found.unwrap(), (found.unwrap() + 1) % 6];
+    let leader = until_some("one leads", leader);
+    let left = [leader, (leader + 1) % 6];
     (0..6).filter(|node| !left.contains(node)).for_each(|node| cluster.nodes[node].kill());
     let both_say =
         |value: &str| left.iter().all(|node| cluster.nodes[*node].field("ha", "ha_majority") == value);
@@ -230,9 +222,7 @@ fn a_follower_of_a_leader_without_a_majority_knows_it() {
 
 /// Returns the `health` of a node in the CLUSTER SHARDS of another.
 fn health(asked: &LoopbackNode, node: &LoopbackNode) -> String {
-    let field = |map: &TestReply, name: &str| {
-        map.list().chunks(2).find(|pair| pair[0].text() == name).unwrap()[1].clone()
-    };
+    let field = |map: &TestReply, name: &str| map.get(name).unwrap();
     let shards = asked.client().line("CLUSTER SHARDS").list();
     let mut nodes = shards.iter().flat_map(|shard| field(shard, "nodes").list());
     field(&nodes.find(|entry| field(entry, "ip").text() == node.ip.to_string()).unwrap(), "health").text()

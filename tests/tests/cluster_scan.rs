@@ -1,5 +1,4 @@
 //! CLUSTERSCAN, which finds the keys of all nodes, and CLUSTER FLUSHSLOT, which empties a slot.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::{TestClient, TestReply};

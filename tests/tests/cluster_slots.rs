@@ -1,19 +1,15 @@
 //! Slots that move to other shards: by one command, and key by key as tools do it, while clients write and nodes die.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::cluster::{CountingClients, redis_cli};
+use redoubt_tests::cluster::{CountingClients, cluster_cli, redis_cli};
 use redoubt_tests::filling::SpreadKeys;
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::random::{state, template::CallWords};
 use redoubt_tests::replication::random_calls;
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
 
 /// Asks for slots to move to another shard, and how that ended.
 pub(crate) fn migrate(cluster: &LoopbackDeployment, (first, last): (i64, i64), to: usize) -> Option<String> {
@@ -79,25 +75,21 @@ fn redis_cli_reshards_and_rebalances() {
         return eprintln!("skipped: redis-cli is not on this machine");
     }
     let cluster = LoopbackDeployment::start_apart(4, &[]);
-    let run = |words: &[&str]| {
-        let output = redis_cli(&[&["--cluster"], words].concat()).unwrap();
-        assert!(!output.contains("ERR"), "{words:?}: {output}");
-        output
-    };
+
     let at: Vec<String> = cluster.nodes.iter().map(|node| node.address().to_string()).collect();
     let ids: Vec<String> =
         cluster.nodes.iter().map(|node| node.client().line("CLUSTER MYID").text()).collect();
-    run(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
+    cluster_cli(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
     let filling = SpreadKeys::write(&cluster);
     let counters = CountingClients::start(&cluster);
     let slots =
         ["--cluster-from", &ids[0], "--cluster-to", &ids[2], "--cluster-slots", "100", "--cluster-yes"];
-    run(&[&["reshard", &at[1]], &slots[..]].concat());
+    cluster_cli(&[&["reshard", &at[1]], &slots[..]].concat());
     filling.check(&cluster);
-    run(&["add-node", &at[3], &at[0]]);
+    cluster_cli(&["add-node", &at[3], &at[0]]);
     let weight = format!("{}=0.05", ids[3]);
-    run(&["rebalance", &at[0], "--cluster-use-empty-masters", "--cluster-weight", &weight]);
-    assert!(run(&["check", &at[3]]).contains("[OK] All 16384 slots covered"));
+    cluster_cli(&["rebalance", &at[0], "--cluster-use-empty-masters", "--cluster-weight", &weight]);
+    assert!(cluster_cli(&["check", &at[3]]).contains("[OK] All 16384 slots covered"));
     assert_eq!(cluster.leaders().len(), 4, "the new node has slots");
     filling.check(&cluster);
     counters.finish();

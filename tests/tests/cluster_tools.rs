@@ -1,26 +1,14 @@
 //! Tools that make and change clusters: `redis-cli --cluster` on nodes that were started a moment ago, and moves of slots as Valkey 9 and
 //! Redis 8.4 ask for them.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::cluster::{redis_cli, redis_cli_yes};
+use redoubt_tests::cluster::{cluster_cli, redis_cli, redis_cli_yes};
 use redoubt_tests::filling::SpreadKeys;
 use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestReply};
 use std::collections::BTreeMap;
 use std::process::Command;
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
-
-/// Runs `redis-cli --cluster`, which must find nothing wrong.
-#[track_caller]
-fn cluster(words: &[&str]) -> String {
-    let output = redis_cli(&[&["--cluster"], words].concat()).unwrap();
-    assert!(!output.contains("ERR"), "{words:?}: {output}");
-    output
-}
 
 /// The ids of all nodes.
 fn ids(nodes: &LoopbackDeployment) -> Vec<String> {
@@ -32,13 +20,13 @@ fn make_and_change_a_cluster() {
     let nodes = LoopbackDeployment::start_apart(4, &[]);
     let at: Vec<String> = nodes.nodes.iter().map(|node| node.address().to_string()).collect();
     let covered = "[OK] All 16384 slots covered";
-    assert!(cluster(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]).contains(covered));
+    assert!(cluster_cli(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]).contains(covered));
     let filling = SpreadKeys::write(&nodes);
-    cluster(&["add-node", &at[3], &at[0]]);
+    cluster_cli(&["add-node", &at[3], &at[0]]);
     let ids = ids(&nodes);
     let whence = ["--cluster-from", &ids[0], "--cluster-to", &ids[3], "--cluster-slots", "200"];
-    cluster(&[&["reshard", &at[1], "--cluster-yes"], &whence[..]].concat());
-    assert!(cluster(&["check", &at[3]]).contains(covered));
+    cluster_cli(&[&["reshard", &at[1], "--cluster-yes"], &whence[..]].concat());
+    assert!(cluster_cli(&["check", &at[3]]).contains(covered));
     let count = |node: usize| {
         // It waits for slots that are on their way, as a tool finds them.
         nodes.nodes[node].client().line("CLUSTER NODES");
@@ -49,17 +37,17 @@ fn make_and_change_a_cluster() {
     assert_eq!(count(3), 200);
     let weigh = |weight: &str| {
         let weight = format!("{}={weight}", ids[3]);
-        cluster(&["rebalance", &at[2], "--cluster-threshold", "1", "--cluster-weight", &weight]);
+        cluster_cli(&["rebalance", &at[2], "--cluster-threshold", "1", "--cluster-weight", &weight]);
     };
     weigh("0.1");
     assert!((500..560).contains(&count(3)), "a tenth of what the others have: {}", count(3));
     weigh("0");
-    cluster(&["del-node", &at[0], &ids[3]]);
+    cluster_cli(&["del-node", &at[0], &ids[3]]);
     // Slots that nobody has. It asks for them in spite of `--cluster-yes`.
     let owner = nodes.primary_of(0);
     assert_eq!(nodes.nodes[owner].client().line("CLUSTER DELSLOTSRANGE 0 20"), ok());
     redis_cli_yes(&["--cluster", "fix", &at[1]]);
-    assert!(cluster(&["check", &at[0]]).contains(covered));
+    assert!(cluster_cli(&["check", &at[0]]).contains(covered));
     filling.check(&nodes);
 }
 
@@ -78,10 +66,8 @@ fn redis_cli_works_on_nodes_that_have_just_started() {
 
 /// The fields of each move that a node tells of.
 fn moves(nodes: &LoopbackDeployment, node: usize, question: &str) -> Vec<BTreeMap<String, String>> {
-    let text =
-        |word: &TestReply| if let TestReply::Int(value) = word { value.to_string() } else { word.text() };
     let fields =
-        |one: &TestReply| one.list().chunks(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect();
+        |one: &TestReply| one.list().chunks(2).map(|pair| (pair[0].text(), pair[1].text())).collect();
     nodes.nodes[node].client().line(question).list().iter().map(fields).collect()
 }
 

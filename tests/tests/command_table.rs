@@ -65,10 +65,7 @@ fn show_key_spec(spec: &TestReply) -> String {
 fn show(reply: &TestReply) -> String {
     match reply.elements() {
         Some(elements) => format!("({})", elements.iter().map(show).collect::<Vec<_>>().join(" ")),
-        None => match reply {
-            TestReply::Int(value) => value.to_string(),
-            other => other.text(),
-        },
+        None => reply.text(),
     }
 }
 

@@ -1,5 +1,4 @@
 //! Every command the server lists has a conversation file.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::{TestClient, TestServer, conversation, words};
 use std::collections::BTreeSet;

@@ -1,7 +1,8 @@
 //! Files, dumps and replication of a real Redis 8.8 (RDB 14), with the values that older servers do not have.
 
 use redoubt_tests::data::{self, TestDir};
-use redoubt_tests::moving::{migrate, text, url};
+use redoubt_tests::moving::{migrate, url};
+use redoubt_tests::process::printed;
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{calls_of, follow, run, settle};
@@ -59,7 +60,7 @@ fn snapshots_and_append_only_files_are_read() {
     assert!(snapshot.starts_with(b"REDIS0014"));
     let folder = TestDir::with("dump.rdb", &snapshot);
     assert_same(&TestServer::ours(&[("dir", folder.path())]), &redis);
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     std::fs::rename(redis.dir.join("appendonlydir"), folder.0.join("appendonlydir")).unwrap();
     assert_same(&TestServer::ours(&[("dir", folder.path()), ("appendonly", "yes")]), &redis);
 }
@@ -111,7 +112,7 @@ fn migrate_copies_the_new_values() {
     let ours = TestServer::ours(&[]);
     answers(&redis, VALUES);
     let output = migrate(&["--copy", "--from", &url(&redis), "--to", &url(&ours)]);
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     assert_same(&ours, &redis);
 }
 
@@ -120,7 +121,7 @@ fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, AT_ONCE) else { return };
     answers(&redis, &["SET text v", "BF.ADD filter item", "TS.ADD temperatures 1 20", "SAVE"]);
     let (file, from) = (redis.dir.join("dump.rdb").display().to_string(), url(&redis));
-    assert!(text(&migrate(&["--check", "--from", &from])).contains("do not come along"));
+    assert!(printed(&migrate(&["--check", "--from", &from])).contains("do not come along"));
     for (tool, arguments) in [
         ("--check-rdb", file.clone()),
         ("restore", format!("--replace --to TARGET {file}")),
@@ -132,8 +133,8 @@ fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
             let mut command = Command::new(ServerKind::Ours.program().unwrap());
             command.arg(tool).args(skips.then_some("--skip-unknown"));
             let output = command.args(arguments.replace("TARGET", &url(&ours)).split(' ')).output().unwrap();
-            assert_eq!(output.status.success(), skips, "{command:?}: {}", text(&output));
-            assert!(text(&output).contains("temperatures"), "{command:?}: {}", text(&output));
+            assert_eq!(output.status.success(), skips, "{command:?}: {}", printed(&output));
+            assert!(printed(&output).contains("temperatures"), "{command:?}: {}", printed(&output));
         }
         if arguments.contains("TARGET") {
             assert_eq!(

@@ -1,7 +1,7 @@
 //! Operator tasks on a deployment of three nodes: settings, planned failovers, and lost nodes.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{TestReply, TestServer};
 
@@ -11,10 +11,6 @@ fn call(node: &TestServer, words: &[&str]) -> TestReply {
 
 fn setting(node: &TestServer, name: &str) -> String {
     call(node, &["CONFIG", "GET", name]).list().get(1).map(|reply| reply.text()).unwrap_or_default()
-}
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
 }
 
 #[test]

@@ -3,12 +3,12 @@
 //! `REDOUBT_CASES` sets how many sequences each family runs, `REDOUBT_SEED` where the generator starts (a number).
 
 use proptest::collection::vec;
-use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
-use redoubt_tests::random::compare;
+use proptest::test_runner::{Config, TestCaseError, TestError};
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::modules::MODULES;
 use redoubt_tests::random::template;
+use redoubt_tests::random::{cases, compare, seeded_runner};
 use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::words;
 use std::cell::RefCell;
@@ -33,10 +33,6 @@ const LIMITS: &[(&str, &str)] = &[
 /// Those that 7.0 does not know.
 const NEWER_LIMITS: &[(&str, &str)] = &[("set-max-listpack-entries", "4"), ("set-max-listpack-value", "16")];
 
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
-
 fn start(kind: ServerKind) -> Option<TestServer> {
     let newer: &[(&str, &str)] = if kind == ServerKind::Redis7 { &[] } else { NEWER_LIMITS };
     TestServer::start(kind, &[LIMITS, newer].concat())
@@ -48,18 +44,12 @@ fn check(name: &str, templates: &[&[&str]], reference: ServerKind) {
     let clients = RefCell::new((our_server.client(), reference_server.client()));
     let sequences = vec(template::calls(&templates.concat()), 1..=CALLS_MAX);
 
-    let seed = number("REDOUBT_SEED", 1);
-    let mut bytes = [0; 32];
-    bytes[..8].copy_from_slice(&seed.to_le_bytes());
-    let cases = number("REDOUBT_CASES", u64::from(CASES)) as u32;
-    let config = Config {
-        cases,
-        failure_persistence: None,
+    let (mut runner, seed) = seeded_runner(Config {
+        cases: cases(CASES),
         max_shrink_iters: 3000,
         max_shrink_time: SHRINK_MS_MAX,
         ..Config::default()
-    };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
+    });
 
     let result = runner.run(&sequences, |calls| {
         let (ours, reference) = &mut *clients.borrow_mut();

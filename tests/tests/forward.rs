@@ -1,5 +1,4 @@
 //! Any node answers: clients of nodes that are not the primary, in a deployment of three.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::{ReadResult, encode};
 use redoubt_tests::deployment::TestDeployment;

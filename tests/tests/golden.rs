@@ -1,5 +1,4 @@
 //! Folders that released versions wrote open whole. `golden/` holds them, named by the commit that wrote them.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::wait::until;

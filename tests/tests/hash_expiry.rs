@@ -1,5 +1,6 @@
 //! Fields of hashes expire by themselves: nobody has to ask for them.
 
+use redoubt_tests::wait::field_in;
 use redoubt_tests::{TestClient, TestServer};
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The value of a line of INFO.
 fn info(client: &mut TestClient, section: &str, name: &str) -> String {
     let text = client.call(&["INFO", section]).text();
-    let prefix = format!("{name}:");
-    text.lines().find_map(|line| line.strip_prefix(prefix.as_str())).unwrap_or_default().trim().to_owned()
+    field_in(&text, name).unwrap_or_default().to_owned()
 }
 
 fn wait(client: &mut TestClient, section: &str, name: &str, value: &str) {

@@ -1,13 +1,14 @@
 //! The HTTP port: probes, metrics beside redis_exporter's, the status page in a browser.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::process::{ChildGuard, printed};
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestReply, TestServer};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// Metrics of redis_exporter 1.45 that are about itself, or about KeyDB.
 const NOT_HERE: &[&str] = &[
@@ -20,12 +21,8 @@ const NOT_HERE: &[&str] = &[
     "redis_target_scrape_request_errors_total",
 ];
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 fn start(options: &[(&str, &str)]) -> (TestServer, u16) {
-    let port = free_port();
+    let port = any_port();
     let text = port.to_string();
     (TestServer::ours(&[&[("http-port", text.as_str())], options].concat()), port)
 }
@@ -43,15 +40,6 @@ fn get(port: u16, path: &str) -> (u16, String) {
 fn names(text: &str) -> BTreeSet<String> {
     let lines = text.lines().filter(|line| line.starts_with("redis_"));
     lines.map(|line| line.split(['{', ' ']).next().unwrap().to_owned()).collect()
-}
-
-struct HelperProcess(Child);
-
-impl Drop for HelperProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 fn monitoring() -> Option<PathBuf> {
@@ -116,10 +104,10 @@ fn metrics_are_those_of_redis_exporter() {
         assert!(ours.lines().any(|found| found == line), "{line} in\n{ours}");
     }
     let Some(programs) = monitoring() else { return };
-    let (exporter_port, address) = (free_port(), format!("redis://127.0.0.1:{}", server.port));
+    let (exporter_port, address) = (any_port(), format!("redis://127.0.0.1:{}", server.port));
     let mut exporter = Command::new(programs.join("prometheus-redis-exporter"));
     exporter.args(["-redis.addr", &address, "-web.listen-address", &format!("127.0.0.1:{exporter_port}")]);
-    let _exporter = HelperProcess(exporter.stderr(Stdio::null()).spawn().unwrap());
+    let _exporter = ChildGuard(exporter.stderr(Stdio::null()).spawn().unwrap());
     until("the exporter answers", || TcpStream::connect(("127.0.0.1", exporter_port)).is_ok());
     let (_, theirs) = get(exporter_port, "/metrics");
     assert!(theirs.contains("redis_exporter_last_scrape_error{err=\"\"} 0"), "{theirs}");
@@ -144,8 +132,8 @@ fn rules_fire_when_they_should() {
     ] {
         let output =
             Command::new(programs.join("promtool")).args(words).current_dir(folder).output().unwrap();
-        let said = [output.stdout, output.stderr].concat();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+
+        assert!(output.status.success(), "{}", printed(&output));
     }
 }
 

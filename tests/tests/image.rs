@@ -1,10 +1,9 @@
 //! The program as images have it: under all its names, and in a root file system of its own that cannot be written.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
-use redoubt_tests::process::ChildGuard;
+use redoubt_tests::process::{ChildGuard, printed};
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, manual};
 use std::os::unix::fs::{MetadataExt, chown, symlink};
@@ -18,27 +17,27 @@ fn run(program: &Path, words: &[&str], password: &str) -> Output {
     Command::new(program).args(words).env("REDIS_PASSWORD", password).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).trim().to_owned()
-}
-
 #[test]
 fn it_goes_by_several_names() {
     let program = ServerKind::Ours.program().unwrap();
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     for name in ["redis-sentinel", "redis-server", "redis-check-rdb"] {
         symlink(&program, folder.0.join(name)).unwrap();
     }
     for words in [&["sentinel.conf"][..], &[]] {
         let output = run(&folder.0.join("redis-sentinel"), words, "");
-        assert!(!output.status.success() && said(&output).contains("ha-enabled yes"), "{}", said(&output));
+        assert!(
+            !output.status.success() && printed(&output).contains("ha-enabled yes"),
+            "{}",
+            printed(&output)
+        );
     }
     let output = run(&folder.0.join("redis-server"), &["--sentinel"], "");
-    assert!(!output.status.success() && said(&output).contains("no separate Sentinel"));
-    assert!(said(&run(&folder.0.join("redis-check-rdb"), &["/no/such"], "")).contains("/no/such"));
+    assert!(!output.status.success() && printed(&output).contains("no separate Sentinel"));
+    assert!(printed(&run(&folder.0.join("redis-check-rdb"), &["/no/such"], "")).contains("/no/such"));
     // Images whose entry point is the program are still told its name.
     let version = run(&program, &["redis-server", "--version"], "");
-    assert!(said(&version).starts_with("Redoubt server"), "{}", said(&version));
+    assert!(printed(&version).starts_with("Redoubt server"), "{}", printed(&version));
 }
 
 #[test]
@@ -48,7 +47,7 @@ fn probes_need_no_shell() {
     let port = server.port.to_string();
     for question in ["ping", "health"] {
         let good = run(&program, &[question, "-p", &port], "pw");
-        assert!(good.status.success(), "{}", said(&good));
+        assert!(good.status.success(), "{}", printed(&good));
         assert!(!run(&program, &[question, "-p", &port], "wrong").status.success());
         assert!(!run(&program, &[question, "-p", "1"], "").status.success());
     }
@@ -56,7 +55,7 @@ fn probes_need_no_shell() {
     let port = lonely.port.to_string();
     assert!(run(&program, &["ping", "-p", &port], "").status.success());
     let output = run(&program, &["health", "-p", &port], "");
-    assert_eq!(said(&output), "no connection to the primary");
+    assert_eq!(printed(&output), "no connection to the primary");
 }
 
 /// The program in a root that it cannot write, with a folder for its data.
@@ -93,14 +92,14 @@ fn a_read_only_root_is_enough() {
         eprintln!("skipped: only root can mount");
         return;
     }
-    let root = TestDir::with("note", b"");
+    let root = TestDir::empty();
     install(&ServerKind::Ours.program().unwrap(), &root.0);
     for folder in ["data", "proc"] {
         std::fs::create_dir(root.0.join(folder)).unwrap();
     }
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-    let data: Vec<TestDir> = ports.iter().map(|_| TestDir::with("note", b"")).collect();
+    let data: Vec<TestDir> = ports.iter().map(|_| TestDir::empty()).collect();
     let _nodes: Vec<ChildGuard> = ports
         .iter()
         .zip(&data)
@@ -127,17 +126,17 @@ fn a_read_only_root_is_enough() {
 #[test]
 fn a_folder_that_cannot_be_written_is_named_with_the_user() {
     let program = ServerKind::Ours.program().unwrap();
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let mut command = Command::new("setpriv");
     command.args(["--reuid=999", "--regid=999", "--clear-groups"]).arg(program);
     command.args(["--port", &free_port().to_string(), "--dir", folder.path(), "--appendonly", "yes"]);
     let Ok(output) = command.output() else { return eprintln!("skipped: there is no setpriv") };
-    if said(&output).contains("setpriv:") {
+    if printed(&output).contains("setpriv:") {
         return eprintln!("skipped: only root can become another user, who may run the program");
     }
     assert!(!output.status.success());
     let why = format!("user 999 cannot write in the folder {}", folder.path());
-    assert!(said(&output).contains(&why), "{}", said(&output));
+    assert!(printed(&output).contains(&why), "{}", printed(&output));
 }
 
 #[test]
@@ -148,7 +147,7 @@ fn compose_builds_once_and_publishes_on_loopback_with_a_password() {
     let Ok(output) = compose.env_remove("REDOUBT_PASSWORD").output() else {
         return eprintln!("skipped: there is no docker-compose");
     };
-    let text = said(&output);
+    let text = printed(&output);
     assert!(output.status.success(), "{text}");
     assert_eq!(text.matches("target: server").count(), 1, "{text}");
     assert_eq!(text.matches("REDOUBT_PASSWORD: secret").count(), 3, "{text}");
@@ -168,7 +167,7 @@ fn built() -> Option<PathBuf> {
     }
     let mut build = Command::new(manual::root().join("docker/build-local.sh"));
     let output = build.arg(ServerKind::Ours.program().unwrap()).output().unwrap();
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     Some(String::from_utf8(output.stdout).unwrap().trim().into())
 }
 
@@ -193,7 +192,7 @@ fn the_image_serves_with_a_password_and_with_tls() {
     let words: Vec<&str> = usual.into_iter().chain(own).chain(here).chain(tls.split(' ')).collect();
 
     let refused = run(&words, "pw").output().unwrap();
-    assert!(said(&refused).contains("user 999 cannot write in the folder /data"), "{}", said(&refused));
+    assert!(printed(&refused).contains("user 999 cannot write in the folder /data"), "{}", printed(&refused));
     for file in std::fs::read_dir(&files.0.0).unwrap() {
         chown(file.unwrap().path(), Some(USER), Some(USER)).unwrap();
     }
@@ -206,6 +205,6 @@ fn the_image_serves_with_a_password_and_with_tls() {
         assert!(!run(&plain, "wrong").output().unwrap().status.success());
         let words: Vec<&str> = [question, "-p", &ports[1]].into_iter().chain(encrypted.split(' ')).collect();
         let output = run(&words, "pw").output().unwrap();
-        assert!(output.status.success(), "{}", said(&output));
+        assert!(output.status.success(), "{}", printed(&output));
     }
 }

@@ -1,24 +1,18 @@
 //! Job queues, which live by scripts, on the shipped server. `cargo xtask test` provides Python, Node and their packages.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestServer;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::node::node;
+use redoubt_tests::node::{node, python};
 use std::io::{BufRead, BufReader};
-use std::path::Path;
-use std::process::Command;
 
 const JOBS: usize = 200;
 
 #[test]
 fn rq_celery_and_locks_of_python() {
-    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else {
-        eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
-        return;
-    };
+    let Some(mut command) = python("queues.py") else { return };
     let server = TestServer::ours(&[]);
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/queues.py");
-    let output = Command::new(python).arg(script).arg(server.port.to_string()).output().unwrap();
+
+    let output = command.arg(server.port.to_string()).output().unwrap();
     assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), server.log());
 }
 

@@ -3,11 +3,11 @@
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
-use redoubt_tests::data::TestDir;
+use redoubt_tests::data::{TestDir, copy_folder};
 use redoubt_tests::random::json::{calls, canonical};
-use redoubt_tests::random::state;
+use redoubt_tests::random::{cases, state};
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::wait::{number, until};
+use redoubt_tests::wait::{number, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, words};
 use std::cell::RefCell;
 use std::fs;
@@ -22,7 +22,7 @@ fn random_documents_and_paths_are_as_in_redis() {
     let Some(redis) = TestServer::start(ServerKind::Redis8Modules, &[]) else { return };
     let ours = TestServer::ours(&[]);
     let clients = RefCell::new([ours.client(), redis.client()]);
-    let cases = std::env::var("REDOUBT_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(CASES);
+    let cases = cases(CASES);
     let config = Config { cases, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[49; 32]));
     let result = runner.run(&vec(calls(), 1..=CALLS_MAX), |calls| {
@@ -189,8 +189,7 @@ const CHANGES: &[&str] = &[
 /// Redis 8.2 does not know the types of floats.
 fn change(client: &mut TestClient, floats: bool) {
     for line in CHANGES.iter().filter(|line| floats || !line.contains("FPHA")) {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
+        client.run(line);
     }
 }
 
@@ -284,18 +283,10 @@ fn the_append_only_file_keeps_them() {
         let mut client = ours.client();
         fill(&mut client);
         client.line("BGREWRITEAOF");
-        until("it is rewritten", || {
-            number(&ours, "persistence", "aof_rewrite_in_progress") == 0
-                && number(&ours, "persistence", "aof_rewrite_scheduled") == 0
-        });
+        until_rewritten(&ours);
         change(&mut client, true);
-        let folder = TestDir::with("unused", b"");
-        let copy = std::path::Path::new(folder.path()).join("appendonlydir");
-        fs::create_dir(&copy).expect("a folder");
-        for file in fs::read_dir(ours.dir.join("appendonlydir")).expect("the folder") {
-            let file = file.expect("a file");
-            fs::copy(file.path(), copy.join(file.file_name())).expect("a copy");
-        }
+        let folder = TestDir::empty();
+        copy_folder(&ours.dir.join("appendonlydir"), &folder.0.join("appendonlydir"));
         // Its search module insists on the setting, and it reads the file all the same.
         let options = [("dir", folder.path()), ("appendonly", "yes"), ("aof-use-rdb-preamble", "yes")];
         let Some(second) = TestServer::start(reader, &options) else { return };

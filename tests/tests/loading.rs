@@ -2,15 +2,15 @@
 //! damaged.
 
 use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
 use redoubt_tests::reply::TestReply;
+use redoubt_tests::server::any_port;
+use redoubt_tests::wait::until_some;
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The file of a filled server, and what it held.
 fn saved(kind: ServerKind, options: &[(&str, &str)]) -> Option<(Vec<u8>, state::KeyspaceDump)> {
@@ -78,8 +78,7 @@ fn no_file_is_an_empty_server() {
 
 /// Starts a server that takes its time to load, and waits until it listens.
 fn loading(kind: ServerKind, folder: &TestDir) -> Option<(std::process::Child, std::net::SocketAddr)> {
-    let port =
-        std::net::TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("a free port").port();
+    let port = any_port();
     let mut command = Command::new(kind.program()?);
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", folder.path()]);
     command.args(["--key-load-delay", "2000", "--loading-process-events-interval-bytes", "1024"]);
@@ -89,14 +88,7 @@ fn loading(kind: ServerKind, folder: &TestDir) -> Option<(std::process::Child, s
 }
 
 fn connect(address: std::net::SocketAddr) -> TestClient {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match TestClient::connect(address) {
-            Ok(client) => return client,
-            Err(error) => assert!(Instant::now() < deadline, "{error:#}"),
-        }
-        std::thread::sleep(Duration::from_millis(3));
-    }
+    until_some("it listens", || TestClient::connect(address).ok())
 }
 
 /// Returns the replies to a list of calls while the server loads; for INFO, its fields instead of its text.
@@ -152,14 +144,7 @@ fn while_it_loads_it_answers_as_the_reference() {
         found.push(answers(address));
         let mut client = connect(address);
         client.send(&["SHUTDOWN", "NOSAVE"]).expect("it listens");
-        let deadline = Instant::now() + TIMEOUT;
-        let status = loop {
-            if let Some(status) = child.try_wait().expect("its own child") {
-                break status;
-            }
-            assert!(Instant::now() < deadline, "SHUTDOWN does not end it");
-            std::thread::sleep(Duration::from_millis(5));
-        };
+        let status = until_some("SHUTDOWN ends it", || child.try_wait().expect("its own child"));
         assert!(status.success(), "{}: {status}", kind.name());
     }
     let [reference, ours] = &found[..] else { return };
@@ -172,8 +157,7 @@ fn refused(folder: &Path, options: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
     command.args(["--port", "0", "--save", ""]).arg("--dir").arg(folder).args(options);
     let output = command.output().expect("it can be run");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+    (output.status.code(), printed(&output))
 }
 
 #[test]
@@ -196,7 +180,7 @@ fn a_file_that_cannot_be_read_is_refused_with_its_place() {
         assert!(text.contains(expected) && text.contains("dump.rdb"), "{text}");
         assert!(!text.contains("Ready to accept"), "{text}");
     }
-    let folder = TestDir::with("other", b"");
+    let folder = TestDir::empty();
     fs::create_dir(folder.0.join("dump.rdb")).expect("a folder can be made");
     let (code, text) = refused(&folder.0, &[]);
     assert!(code == Some(1) && text.contains("dump.rdb"), "{text}");

@@ -1,24 +1,17 @@
 //! Append-only files of the reference server, loaded at the start: every form of them, and what is said of files that are
 //! damaged.
 
-use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::client::encode_lines;
+use redoubt_tests::data::{TestDir, copy_folder, fill};
+use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
-use redoubt_tests::wait::until;
+use redoubt_tests::wait::{until, until_rewritten};
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder can be made");
-    for entry in fs::read_dir(from).expect("the folder exists") {
-        let entry = entry.expect("an entry");
-        fs::copy(entry.path(), to.join(entry.file_name())).expect("a file can be copied");
-    }
-}
 
 /// A folder with what a filled server of the reference has appended, and what it held.
 fn appended(
@@ -32,10 +25,7 @@ fn appended(
     fill(&mut client, kind == ServerKind::Redis8);
     if rewrite {
         assert!(!client.call(&["BGREWRITEAOF"]).is_error());
-        until("the rewrite ends", || {
-            let info = client.call(&["INFO", "persistence"]).text();
-            info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
-        });
+        until_rewritten(&server);
     }
     for call in [
         "SELECT 3",
@@ -54,8 +44,8 @@ fn appended(
     until("it expires", || client.call(&["EXISTS", "gone"]).int() == 0);
     client.call(&["SELECT", "0"]);
     let state = state::read(&mut client).expect("the server answers");
-    let folder = TestDir::with("none", b"");
-    copy(&server.dir.join("appendonlydir"), &folder.0.join("appendonlydir"));
+    let folder = TestDir::empty();
+    copy_folder(&server.dir.join("appendonlydir"), &folder.0.join("appendonlydir"));
     Some((folder, state))
 }
 
@@ -94,18 +84,6 @@ fn what_the_reference_appended_is_loaded() {
     }
 }
 
-fn commands(lines: &[&str]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for line in lines {
-        let words: Vec<&str> = line.split(' ').collect();
-        bytes.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        words
-            .iter()
-            .for_each(|word| bytes.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes()));
-    }
-    bytes
-}
-
 #[test]
 fn a_file_of_before_version_7_is_taken_over() {
     let lines = [
@@ -117,7 +95,7 @@ fn a_file_of_before_version_7_is_taken_over() {
         "SETEX b 1000 x",
         "PEXPIREAT a 99999999999999",
     ];
-    let mut bytes = commands(&lines);
+    let mut bytes = encode_lines(&lines);
     if let Some(server) = TestServer::start(ServerKind::Redis7, &[]) {
         // With an RDB file before the commands.
         let mut client = server.client();
@@ -141,7 +119,7 @@ fn a_file_of_before_version_7_is_taken_over() {
 
 /// A folder whose only increment is this.
 fn incremental(bytes: &[u8]) -> TestDir {
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     let dir = folder.0.join("appendonlydir");
     fs::create_dir(&dir).expect("a folder can be made");
     fs::write(dir.join("appendonly.aof.1.incr.aof"), bytes).expect("a file can be written");
@@ -159,16 +137,15 @@ fn refused(folder: &TestDir, options: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
     command.args(["--port", "0", "--appendonly", "yes", "--dir", folder.path()]).args(options);
     let output = command.output().expect("it can be run");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+    (output.status.code(), printed(&output))
 }
 
 #[test]
 fn an_end_that_is_missing_is_cut_off_or_refused() {
-    let whole = commands(&["SELECT 0", "SET a 1", "SET b 2"]);
-    let opened = commands(&["MULTI", "SET a 9", "SET b 9"]);
+    let whole = encode_lines(&["SELECT 0", "SET a 1", "SET b 2"]);
+    let opened = encode_lines(&["MULTI", "SET a 9", "SET b 9"]);
     for (tail, intact) in [
-        (whole[..whole.len() - 3].to_vec(), commands(&["SELECT 0", "SET a 1"]).len()),
+        (whole[..whole.len() - 3].to_vec(), encode_lines(&["SELECT 0", "SET a 1"]).len()),
         ([whole.clone(), opened].concat(), whole.len()),
         ([whole.clone(), vec![0; 100]].concat(), whole.len()),
     ] {
@@ -186,15 +163,15 @@ fn an_end_that_is_missing_is_cut_off_or_refused() {
 
 #[test]
 fn what_is_no_command_is_refused_with_its_place() {
-    let good = commands(&["SELECT 0", "SET a 1"]);
+    let good = encode_lines(&["SELECT 0", "SET a 1"]);
     let at = format!("at byte {}", good.len());
     for (bad, expected) in [
         (b"garbage\r\n".to_vec(), "Bad file format"),
-        (commands(&["NOSUCH a"]), "unknown command"),
-        (commands(&["GET"]), "wrong number of arguments"),
-        (commands(&["SELECT 99"]), "DB index is out of range"),
+        (encode_lines(&["NOSUCH a"]), "unknown command"),
+        (encode_lines(&["GET"]), "wrong number of arguments"),
+        (encode_lines(&["SELECT 99"]), "DB index is out of range"),
     ] {
-        let folder = incremental(&[good.clone(), bad, commands(&["SET b 2"])].concat());
+        let folder = incremental(&[good.clone(), bad, encode_lines(&["SET b 2"])].concat());
         let (code, text) = refused(&folder, &[]);
         assert!(code == Some(1) && text.contains(expected), "{text}");
         assert!(text.contains("appendonly.aof.1.incr.aof") && text.contains(&at), "{text}");
@@ -211,9 +188,10 @@ fn what_is_no_command_is_refused_with_its_place() {
 
 #[test]
 fn only_the_last_file_may_lack_its_end() {
-    let folder = incremental(&commands(&["SET a 1"])[..10]);
+    let folder = incremental(&encode_lines(&["SET a 1"])[..10]);
     let dir = folder.0.join("appendonlydir");
-    fs::write(dir.join("appendonly.aof.2.incr.aof"), commands(&["SET b 1"])).expect("a file can be written");
+    fs::write(dir.join("appendonly.aof.2.incr.aof"), encode_lines(&["SET b 1"]))
+        .expect("a file can be written");
     let manifest =
         "file appendonly.aof.1.incr.aof seq 1 type i\nfile appendonly.aof.2.incr.aof seq 2 type i\n";
     fs::write(dir.join("appendonly.aof.manifest"), manifest).expect("as above");
@@ -223,7 +201,7 @@ fn only_the_last_file_may_lack_its_end() {
 
 #[test]
 fn the_append_only_file_goes_before_the_snapshot() {
-    let folder = incremental(&commands(&["SET a 1"]));
+    let folder = incremental(&encode_lines(&["SET a 1"]));
     // A file that cannot be read, which nobody reads.
     fs::write(folder.0.join("dump.rdb"), "nonsense").expect("a file can be written");
     let server = ours(&folder, &[]);

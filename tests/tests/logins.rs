@@ -1,13 +1,9 @@
 //! Logins that change while a deployment runs: whatever users and passwords come to be, its nodes know each other.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::TestClient;
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
-use redoubt_tests::wait::until;
-use redoubt_tests::{TestClient, TestReply};
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::{field_in, until, until_some};
 
 /// A client that nothing below locks out.
 fn admin(node: &LoopbackNode) -> Option<TestClient> {
@@ -18,8 +14,7 @@ fn admin(node: &LoopbackNode) -> Option<TestClient> {
 
 fn field(node: &LoopbackNode, name: &str) -> Option<String> {
     let info = admin(node)?.try_call(&["INFO", "ha"]).ok()?.text();
-    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    Some(value.trim().to_owned())
+    field_in(&info, name).map(str::to_owned)
 }
 
 /// Waits until all nodes are in sync, and writes are acknowledged through each of them.
@@ -35,12 +30,7 @@ fn settle(all: &LoopbackDeployment, after: &str) {
 
 fn primary(all: &LoopbackDeployment) -> usize {
     let serves = |node: &LoopbackNode| field(node, "ha_serving").as_deref() == Some("1");
-    let mut found = None;
-    until("one serves", || {
-        found = all.nodes.iter().position(serves);
-        found.is_some()
-    });
-    found.unwrap()
+    until_some("one serves", || all.nodes.iter().position(serves))
 }
 
 #[test]

@@ -1,5 +1,4 @@
 //! The manual is right: what its code blocks say is done, page by page.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::manual::{PageRunner, blocks, pages, root};
 use std::fs;

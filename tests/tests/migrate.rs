@@ -1,10 +1,10 @@
 //! `redoubt-server migrate`: a running server moves into a deployment while clients write.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redis::Commands;
 use redoubt_tests::cluster::ReferenceCluster;
 use redoubt_tests::loopback::LoopbackDeployment;
-use redoubt_tests::moving::{migrate, text, url, write};
+use redoubt_tests::moving::{migrate, url, write};
+use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::fill;
 use redoubt_tests::sentinel::RealSentinel;
@@ -25,16 +25,22 @@ fn a_running_server_moves_and_can_move_back() {
         let new = LoopbackDeployment::start(3, &[]);
         let primary = new.leader().unwrap();
         let to = format!("redis://{}:6379", new.nodes[primary].ip);
-        let refused = text(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
+        let refused = printed(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
         assert!(refused.contains("would be lost: add --replace"), "{refused}");
         let writing = {
             let client = old.client();
             std::thread::spawn(move || write(client))
         };
         let output = migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto", "--replace"]);
-        assert!(output.status.success(), "{}: {}\n{}", kind.name(), text(&output), new.nodes[primary].log());
+        assert!(
+            output.status.success(),
+            "{}: {}\n{}",
+            kind.name(),
+            printed(&output),
+            new.nodes[primary].log()
+        );
         let (last, longest) = writing.join().unwrap();
-        println!("{}: {longest:?} without writes\n{}", kind.name(), text(&output));
+        println!("{}: {longest:?} without writes\n{}", kind.name(), printed(&output));
         let mut client = new.nodes[(primary + 1) % 3].client();
         assert_eq!(client.line("INCR counter").int(), last + 1, "{}", kind.name());
         // The old one follows, and has what is written now.
@@ -49,7 +55,7 @@ fn a_running_server_moves_and_can_move_back() {
             std::thread::spawn(move || write(client))
         };
         let output = migrate(&["--from", &to, "--to", &url(&old), "--cutover", "auto"]);
-        assert!(output.status.success(), "{}: {}", kind.name(), text(&output));
+        assert!(output.status.success(), "{}: {}", kind.name(), printed(&output));
         let (last, longest) = writing.join().unwrap();
         println!("{}: {longest:?} without writes on the way back", kind.name());
         assert_eq!(old.client().line("INCR counter").int(), last + 1, "{}", kind.name());
@@ -90,7 +96,7 @@ fn the_manual_is_right() {
             "redoubt-server" => migrate(&words[2..]),
             program => Command::new(program).args(&words[1..]).output().unwrap(),
         };
-        let said = text(&output);
+        let said = printed(&output);
         assert!(output.status.success() && !said.contains("ERR"), "{command}: {said}");
         if line.ends_with("NO ONE") {
             assert_eq!(new.nodes[0].client().line("GET k").text(), "v");
@@ -110,14 +116,14 @@ fn a_single_server_takes_over() {
     client.line("SET k v");
     let new = TestServer::ours(&[("save", ""), ("masterauth", "own")]);
     let from = format!("redis://:p%40ss@127.0.0.1:{}", old.port);
-    let wrong = text(&migrate(&["--check", "--from", &url(&old)]));
+    let wrong = printed(&migrate(&["--check", "--from", &url(&old)]));
     assert!(wrong.contains("NOAUTH"), "{wrong}");
     new.client().line("CONFIG SET maxmemory 100kb");
-    let refused = text(&migrate(&["--from", &from, "--to", &url(&new)]));
+    let refused = printed(&migrate(&["--from", &from, "--to", &url(&new)]));
     assert!(refused.contains("maxmemory"), "{refused}");
     new.client().line("CONFIG SET maxmemory 0");
     let output = migrate(&["--from", &from, "--to", &url(&new), "--cutover", "auto"]);
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     assert_eq!(new.client().line("GET k").text(), "v");
     assert_eq!(new.client().line("SET k w").text(), "OK");
     // What it logs in with elsewhere is as it was.
@@ -149,7 +155,7 @@ fn copy_service(settings: &[(&str, &str)]) {
     let new = TestServer::ours(&[("save", "")]);
     let (from, to) = (url(&old), url(&new));
     let refused = migrate(&["--from", &from, "--to", &to]);
-    assert!(!refused.status.success() && text(&refused).contains("--copy"), "{}", text(&refused));
+    assert!(!refused.status.success() && printed(&refused).contains("--copy"), "{}", printed(&refused));
     let mut copying = Command::new(ServerKind::Ours.program().unwrap())
         .args(["migrate", "--copy", "--from", &from, "--to", &to])
         .stdin(Stdio::piped())
@@ -188,7 +194,11 @@ fn a_copy_that_misses_a_flush_says_so() {
     // The word to end.
     drop(copying.stdin.take());
     let output = copying.wait_with_output().unwrap();
-    assert!(!output.status.success() && text(&output).contains("FLUSHALL was called"), "{}", text(&output));
+    assert!(
+        !output.status.success() && printed(&output).contains("FLUSHALL was called"),
+        "{}",
+        printed(&output)
+    );
 }
 
 /// Naming a replica as the source migrates the data of its deployment.
@@ -202,8 +212,8 @@ fn any_node_of_a_deployment_may_be_named() {
     let new = TestServer::ours(&[("save", "")]);
     let from = format!("redis://{}", old.nodes[(primary + 1) % 3].address());
     let moved = migrate(&["--from", &from, "--to", &url(&new), "--cutover", "auto"]);
-    assert!(moved.status.success(), "{}", text(&moved));
-    assert_eq!(new.client().line("DBSIZE"), expected, "{}", text(&moved));
+    assert!(moved.status.success(), "{}", printed(&moved));
+    assert_eq!(new.client().line("DBSIZE"), expected, "{}", printed(&moved));
 }
 
 /// All primaries are read, and each key goes to the node that has its slot.
@@ -222,10 +232,10 @@ fn clusters_are_copied_there_and_back() {
     let () = theirs.rpush("list", &["a", "b"]).unwrap();
     let (from, to) = (format!("redis://{old}"), format!("redis://{new}"));
     let refused = migrate(&["--from", &from, "--to", &to]);
-    assert!(!refused.status.success() && text(&refused).contains("--copy"), "{}", text(&refused));
+    assert!(!refused.status.success() && printed(&refused).contains("--copy"), "{}", printed(&refused));
     let copy = |words: &[&str]| {
         let output = migrate(&[&["--copy", "--cutover", "auto"], words].concat());
-        assert!(output.status.success(), "{}", text(&output));
+        assert!(output.status.success(), "{}", printed(&output));
     };
     copy(&["--from", &from, "--to", &to]);
     for number in 0..1000 {
@@ -335,7 +345,7 @@ fn a_primary_may_die_while_libraries_write() {
         if !moving.wait().unwrap().success() {
             new.wait_serving();
             let output = migrate(&arguments);
-            assert!(output.status.success(), "{}: {}", kind.name(), text(&output));
+            assert!(output.status.success(), "{}: {}", kind.name(), printed(&output));
         }
         let (last, _) = writing.join().unwrap();
         new.wait_serving();
@@ -354,7 +364,11 @@ fn a_move_in_its_last_step_goes_to_one_server_only() {
     // What a move to somewhere else has left.
     old.client().line("CONFIG SET min-slaves-to-write 1000000");
     let output = migrate(&["--from", &url(&old), "--to", &url(&other), "--cutover", "auto", "--replace"]);
-    assert!(!output.status.success() && text(&output).contains("to another server"), "{}", text(&output));
+    assert!(
+        !output.status.success() && printed(&output).contains("to another server"),
+        "{}",
+        printed(&output)
+    );
     assert_eq!(old.client().line("GET k").text(), "v");
     assert_eq!(old.client().line("ROLE").list()[0].text(), "master");
 }
@@ -378,14 +392,18 @@ fn an_old_version_moves_for_good() {
     });
     for _ in 0..2 {
         let output = migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto", "--replace"]);
-        assert!(output.status.success() && text(&output).contains("too old to follow"), "{}", text(&output));
+        assert!(
+            output.status.success() && printed(&output).contains("too old to follow"),
+            "{}",
+            printed(&output)
+        );
     }
     let (last, refusal) = writing.join().unwrap();
     assert!(refusal.starts_with("NOREPLICAS"), "{refusal}");
     assert_eq!(new.nodes[0].client().line("INCR counter").int(), last + 1);
     assert_eq!(old.client().line("GET counter").text(), last.to_string());
     let back = migrate(&["--from", &to, "--to", &url(&old), "--cutover", "auto", "--replace"]);
-    assert!(!back.status.success() && text(&back).contains("version 7.0 at least"), "{}", text(&back));
+    assert!(!back.status.success() && printed(&back).contains("version 7.0 at least"), "{}", printed(&back));
 }
 
 /// A server that Sentinels watch: the deployment follows their failover, and they do not undo the move.
@@ -404,7 +422,7 @@ fn sentinels_let_their_server_go() {
     let to = format!("redis://{}:6379", new.nodes[0].ip);
     first.client().line("SET k 1");
     let output = migrate(&["--from", &from, "--to", &to, "--cutover", "never"]);
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     assert_eq!(client.line("GET k").text(), "1");
     redoubt_tests::wait::until("it fails over", || {
         sentinel.client().line("SENTINEL FAILOVER mymaster");
@@ -414,9 +432,9 @@ fn sentinels_let_their_server_go() {
     redoubt_tests::wait::until("the deployment follows", || client.line("GET k").text() == "2");
 
     let refused = migrate(&["--from", &url(&second), "--to", &to, "--cutover", "auto"]);
-    assert!(text(&refused).contains("[stop] Sentinels watch"), "{}", text(&refused));
+    assert!(printed(&refused).contains("[stop] Sentinels watch"), "{}", printed(&refused));
     let output = migrate(&["--from", &from, "--to", &to, "--cutover", "auto"]);
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     assert!(sentinel.client().line("SENTINEL MASTERS").list().is_empty());
     assert_eq!(client.line("SET k 3").text(), "OK");
     redoubt_tests::wait::until("the old ones follow", || {

@@ -1,15 +1,11 @@
 //! MIGRATE between servers, ours and Redis, in both directions.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::reply::ok;
 use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::{TestClient, TestReply};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const PASSWORD: &str = "sesame";
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
 
 fn migrate(from: &mut TestClient, to: &TestServer, key: &str, more: &[&str]) -> TestReply {
     let port = to.port.to_string();

@@ -1,8 +1,8 @@
 //! `redoubt-server migrate` killed on its way: the same command goes on, and no write is lost.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::loopback::LoopbackDeployment;
-use redoubt_tests::moving::{command, migrate, text, url, write};
+use redoubt_tests::moving::{command, migrate, url, write};
+use redoubt_tests::process::printed;
 use redoubt_tests::{ServerKind, TestServer};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -98,7 +98,7 @@ fn a_move_killed_at_any_step_goes_on() {
                 moving.wait().unwrap();
                 trap.left.store(usize::MAX, SeqCst);
                 let output = migrate(&arguments);
-                assert!(output.status.success(), "step {steps}, {arrives}: {}", text(&output));
+                assert!(output.status.success(), "step {steps}, {arrives}: {}", printed(&output));
             } else {
                 is_over = true;
             }
@@ -139,7 +139,7 @@ fn a_killed_move_into_a_deployment_goes_on() {
             kills += 1;
             if kills > 12 {
                 let output = migrate(&arguments);
-                assert!(output.status.success(), "{}", text(&output));
+                assert!(output.status.success(), "{}", printed(&output));
                 break;
             }
         }

@@ -1,9 +1,9 @@
 //! Keyspace notifications: the events of random sequences are those of the reference, in its order; every class, and
 //! the choice between them.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
+use redoubt_tests::random::cases;
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::template::{self, CallWords};
 use redoubt_tests::server::{ServerKind, TestServer};
@@ -92,7 +92,7 @@ fn same_events(families: &[(&str, &[&[&str]])], kind: ServerKind) {
     let Some(reference) = Observed::start(kind, "AKEmn") else { return };
     let ours = Observed::start(ServerKind::Ours, "AKEmn").unwrap();
     let servers = RefCell::new((ours, reference));
-    let cases = std::env::var("REDOUBT_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(CASES);
+    let cases = cases(CASES);
     for (family, lists) in families {
         let templates: Vec<&str> =
             lists.concat().into_iter().filter(|template| is_comparable(template)).collect();

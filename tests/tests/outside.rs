@@ -1,5 +1,4 @@
 //! A deployment that follows a server outside of it: how people move in without stopping their applications.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
 use redoubt_tests::random::state;

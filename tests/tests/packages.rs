@@ -1,6 +1,5 @@
 //! The packages that `cargo xtask dist` makes: each is installed into a folder of its own, and used as its page says. They are made of the
 //! server under test, unless `REDOUBT_PACKAGES` names the folder of finished ones.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod elsewhere;
 
@@ -98,7 +97,7 @@ fn examples(page: &str, language: &str, name: &str, folder: &TestDir) -> Vec<Pat
 #[test]
 fn the_tarball_has_the_program_and_its_checksum_is_right() {
     let Some(package) = package(".tar.gz") else { return };
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     run(Command::new("tar").arg("xzf").arg(&package).args(["--strip-components=1", "-C", folder.path()]));
     keeps_data(|| Command::new(folder.0.join("redoubt-server")), folder.path());
     // Whoever passes on the program passes on the licences of all that is in it.
@@ -119,7 +118,7 @@ fn the_debian_package_installs_and_leaves() {
         return;
     }
     let Some(package) = package(".deb") else { return };
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let install = |then: &str| {
         let mut install = Command::new("unshare");
         install.args(["--mount", "sh", "-ec", &format!("{INSTALL}{then}"), folder.path()]).arg(&package);
@@ -136,7 +135,7 @@ fn the_debian_package_installs_and_leaves() {
     assert_eq!((date.len(), time.len()), (8, 4), "{about}");
     run(Command::new("git").args(["cat-file", "-e", commit]).current_dir(root()));
     assert!(about.contains("libc6 (>= 2."), "{about}");
-    let data = TestDir::with("note", b"");
+    let data = TestDir::empty();
     let serve = || {
         let mut serve = install(SERVE);
         serve.arg(data.path()).stderr(Stdio::null());
@@ -152,7 +151,7 @@ fn the_wheel_has_a_command_and_a_fixture() {
         return;
     };
     let Some(package) = package(".whl") else { return };
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", "--target"];
     run(Command::new(&python).args(pip).arg(folder.path()).arg(package));
     keeps_data(|| Command::new(folder.0.join("bin/redoubt-server")), folder.path());

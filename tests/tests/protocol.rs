@@ -1,5 +1,4 @@
 //! Malformed, oversized, split and slow input: the bytes ours answers and the close are the reference's.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
 use redoubt_tests::server::{ServerKind, TestServer};

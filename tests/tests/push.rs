@@ -1,5 +1,4 @@
 //! Pushed messages: order across workers, slow subscribers, MONITOR, and their figures in CLIENT LIST and INFO.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::server::on_both;

@@ -1,6 +1,5 @@
 //! The own tests of the redis-py client, as far as they are about commands that came with redis 8 and later. `cargo xtask test` provides
 //! them in `REDOUBT_REDIS_PY`.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestServer;
 use std::process::Command;

@@ -1,8 +1,8 @@
 //! FLUSHALL and the file, DEBUG RELOAD and LOADAOF while clients write, and a server that is killed while it saves.
 
-use redoubt_tests::data::{self, TestDir};
+use redoubt_tests::data::{self, TestDir, copy_folder};
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::wait::{field, until};
+use redoubt_tests::wait::{field, until, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 use std::path::Path;
@@ -24,20 +24,8 @@ fn kill(server: &mut TestServer) {
 
 /// Copies a folder recursively to one that outlives the server.
 fn copied(from: &Path) -> TestDir {
-    fn copy(from: &Path, to: &Path) {
-        for entry in fs::read_dir(from).expect("a folder") {
-            let entry = entry.expect("readable");
-            let to = to.join(entry.file_name());
-            if entry.file_type().expect("known").is_dir() {
-                fs::create_dir_all(&to).expect("room");
-                copy(&entry.path(), &to);
-            } else {
-                fs::copy(entry.path(), to).expect("room");
-            }
-        }
-    }
-    let folder = TestDir::with("began", b"");
-    copy(from, Path::new(folder.path()));
+    let folder = TestDir::empty();
+    copy_folder(from, &folder.0);
     folder
 }
 
@@ -202,7 +190,7 @@ fn a_replica_that_reloads_goes_on_with_the_stream() {
 /// A process that is killed while it saves leaves the file before; what it saved then is whole.
 #[test]
 fn a_killed_save_leaves_the_file_before() {
-    let mut folder = TestDir::with("began", b"");
+    let mut folder = TestDir::empty();
     for round in 0..6u32 {
         let options = [("dir", folder.path()), ("enable-debug-command", "yes"), ("save", "")];
         let mut server = TestServer::ours(&options);
@@ -246,10 +234,7 @@ fn a_replicas_file_makes_the_primarys_data() {
             client.line(line);
         }
         settle(&primary, &replica);
-        until("the rewrite after the sync is done", || {
-            field(&replica, "persistence", "aof_rewrite_in_progress") == "0"
-                && field(&replica, "persistence", "aof_rewrite_scheduled") == "0"
-        });
+        until_rewritten(&replica);
         client.line("SELECT 4");
         client.line("SET after everything");
         settle(&primary, &replica);

@@ -1,5 +1,4 @@
 //! Replication with itself and with the reference at either end: data, offsets, links that break.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{FlakyProxy, fill, follow, random_calls, run, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};

@@ -1,11 +1,10 @@
 //! Replication with peers that know other commands and formats: what they send is executed or said to be impossible, and
 //! what they get they can read.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::{TestDir, fill};
 use redoubt_tests::replication::{follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
-use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
+use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -19,13 +18,6 @@ fn field_expiries(server: &TestServer) -> Vec<String> {
     calls.iter().map(|call| client.line(&format!("HPEXPIRETIME {call}")).to_string()).collect()
 }
 
-fn run(client: &mut TestClient, lines: &[&str]) {
-    for line in lines {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
-    }
-}
-
 /// A snapshot with every type, and then a stream, whose data are the same at both ends.
 fn exchange(primary: ServerKind, replica: ServerKind, stream: &[&str]) {
     let Some(primary) = TestServer::start(primary, AT_ONCE) else { return };
@@ -33,7 +25,7 @@ fn exchange(primary: ServerKind, replica: ServerKind, stream: &[&str]) {
     fill(&mut primary.client(), true);
     follow(&replica, primary.port);
     settle(&primary, &replica);
-    run(&mut primary.client(), stream);
+    primary.client().run_all(stream);
     settle(&primary, &replica);
     assert_eq!(field_expiries(&primary), field_expiries(&replica));
     assert_eq!(number(&primary, "stats", "sync_full"), 1, "{}\n{}", primary.log(), replica.log());
@@ -87,13 +79,13 @@ fn what_cannot_run_ends_the_link() {
     let replica = TestServer::ours(&[]);
     follow(&replica, primary.port);
     let mut client = primary.client();
-    run(&mut client, &["SET before 1", "TS.CREATE near", "SET after 1"]);
+    client.run_all(&["SET before 1", "TS.CREATE near", "SET after 1"]);
     until("the link goes down", || field(&replica, "replication", "master_link_status") == "down");
     let reason = field(&replica, "replication", "master_link_down_reason");
     assert!(reason.contains("TS.CREATE near"), "{reason}\n{}", replica.log());
     assert!(replica.log().contains(&reason), "{}", replica.log());
     assert!(replica.client().line("GET after").is_nil(), "nothing after it is applied");
-    run(&mut client, &["DEL near"]);
+    client.run_all(&["DEL near"]);
     settle(&primary, &replica);
     assert_eq!(replica.client().line("GET after").text(), "1");
     assert_eq!(field(&replica, "replication", "master_link_down_reason"), "");
@@ -128,7 +120,7 @@ fn functions_of_a_primary_are_kept() {
 fn a_replica_that_cannot_read_snapshots_is_put_off() {
     let primary = TestServer::ours(AT_ONCE);
     let Some(replica) = TestServer::start(ServerKind::Redis7, &[]) else { return };
-    run(&mut primary.client(), &["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f"]);
+    primary.client().run_all(&["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f"]);
     replica.client().call(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
     let told = || field(&primary, "replication", "refused_snapshot0");
     until("it is told", || told().contains("fields of hashes expire"));

@@ -1,6 +1,5 @@
 //! Roles that change while clients write, with itself and with the reference: what was acknowledged before REPLICAOF may be
 //! lost by design, but whoever follows ends with its primary's data, and nothing is written behind a stream's back.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
 use redoubt_tests::replication::{fill, follow, settle, wait_link};

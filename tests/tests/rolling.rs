@@ -1,6 +1,5 @@
 //! An update as Kubernetes does it: one pod after the other gets SIGTERM, and comes back with its data at a new address. Clients
 //! come through a balancer that sends them to whoever is ready.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
@@ -71,7 +70,7 @@ fn write(address: SocketAddr, writer: usize, done: &AtomicBool) -> (usize, Vec<S
 
 #[test]
 fn an_update_goes_unnoticed() {
-    let folders: Vec<TestDir> = (0..NODES).map(|_| TestDir::with("note", b"")).collect();
+    let folders: Vec<TestDir> = (0..NODES).map(|_| TestDir::empty()).collect();
     let ports = || (free_port(), free_port());
     let mut at: Vec<Backend> = (0..NODES).map(|_| ports()).collect();
     let start = |number: usize, at: &[Backend]| {

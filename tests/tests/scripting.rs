@@ -1,5 +1,4 @@
 //! Scripts that take long, that want more than they may have, and that a deployment knows on every node.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
@@ -161,7 +160,7 @@ fn functions_are_where_the_data_are() {
              flags={{'no-writes'}}}}"
         )
     };
-    let folder = TestDir::with("empty", b"");
+    let folder = TestDir::empty();
     let options = [("dir", folder.path()), ("appendonly", "yes"), ("repl-diskless-sync-delay", "0")];
     let primary = TestServer::ours(&options);
     let replicas: Vec<TestServer> = [ServerKind::Ours, ServerKind::Redis7]

@@ -1,10 +1,10 @@
 //! Passwords that clients send appear in nothing that the server shows: SLOWLOG, COMMANDLOG, ACL LOG, MONITOR, INFO, the status page,
 //! its metrics and the log file.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::encode;
+use redoubt_tests::server::any_port;
 use redoubt_tests::{TestClient, TestReply, TestServer, http};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// Part of every password that the test sends.
@@ -54,7 +54,7 @@ fn all_text(client: &mut TestClient) -> String {
 
 #[test]
 fn no_password_is_shown_anywhere() {
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+    let port = any_port();
     let text = port.to_string();
     let server = TestServer::ours(&[
         ("http-port", &text),

@@ -1,5 +1,4 @@
 //! A real Sentinel watches plain nodes and fails them over.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::sentinel::RealSentinel;

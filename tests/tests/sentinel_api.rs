@@ -1,19 +1,18 @@
 //! Deployments as Sentinel clients, proxies and scripts see them.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::loopback::{LoopbackDeployment, PORT};
+use redoubt_tests::process::ChildGuard;
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// The value of a name in a map, or in the array that it is in RESP2; empty if it is not there.
 fn value(reply: &TestReply, name: &str) -> String {
-    let list = reply.list();
-    let pair = list.chunks(2).find(|pair| pair[0].text() == name);
-    pair.map(|pair| pair[1].text()).unwrap_or_default()
+    reply.get(name).map(|value| value.text()).unwrap_or_default()
 }
 
 fn primary_of(client: &mut TestClient) -> (String, String) {
@@ -262,8 +261,8 @@ fn kind(reply: &TestReply) -> String {
 
 /// Real Sentinels of three real servers.
 struct ReferenceSentinels {
+    sentinels: Vec<(ChildGuard, u16)>,
     servers: Vec<TestServer>,
-    sentinels: Vec<(Child, u16)>,
 }
 
 impl ReferenceSentinels {
@@ -275,18 +274,14 @@ impl ReferenceSentinels {
             replica.client().call(&["REPLICAOF", "127.0.0.1", &real.servers[0].port.to_string()]);
         }
         for server in &real.servers[1..] {
-            let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port();
+            let port = any_port();
             let config = server.dir.join("sentinel.conf");
             let monitored = real.servers[0].port;
             let text =
                 format!("port {port}\nbind 127.0.0.1\nsentinel monitor mymaster 127.0.0.1 {monitored} 2\n");
             std::fs::write(&config, text).unwrap();
-            let child = Command::new(ServerKind::Redis7.program()?)
-                .arg(config)
-                .arg("--sentinel")
-                .stdout(Stdio::null())
-                .spawn();
-            real.sentinels.push((child.unwrap(), port));
+            let mut command = Command::new(ServerKind::Redis7.program()?);
+            real.sentinels.push((ChildGuard::start(command.arg(config).arg("--sentinel")), port));
         }
         until("the Sentinels know everybody", || {
             let Ok(mut client) = TestClient::connect(real.address()) else { return false };
@@ -300,15 +295,6 @@ impl ReferenceSentinels {
 
     fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.sentinels[0].1))
-    }
-}
-
-impl Drop for ReferenceSentinels {
-    fn drop(&mut self) {
-        for (child, _) in &mut self.sentinels {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }
 

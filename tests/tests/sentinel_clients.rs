@@ -1,16 +1,18 @@
 //! Tools written for Sentinel, in front of a deployment: HAProxy with the redis-ha chart's checks, that chart's
 //! scripts, and redis-py. Each is skipped if its program is not installed.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::TestClient;
 use redoubt_tests::client::ReadResult;
+use redoubt_tests::data::TestDir;
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode, PORT, SENTINEL_PORT};
+use redoubt_tests::process::ChildGuard;
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Runs a step of a tcp-check: what is sent, and what must be found in what comes back.
@@ -157,8 +159,8 @@ fn the_charts_scripts_see_what_they_expect() {
 
 /// A HAProxy with the chart's configuration.
 struct Haproxy {
-    child: Child,
-    dir: PathBuf,
+    _process: ChildGuard,
+    _folder: TestDir,
     port: u16,
 }
 
@@ -166,13 +168,11 @@ impl Haproxy {
     fn start(nodes: &[LoopbackNode]) -> Option<Haproxy> {
         let program =
             ["/usr/sbin/haproxy", "/usr/bin/haproxy"].into_iter().find(|path| Path::new(path).exists())?;
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?.local_addr().ok()?.port();
-        let dir = std::env::temp_dir().join(format!("redoubt-haproxy-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("haproxy.cfg"), configuration(nodes, port)).unwrap();
+        let port = any_port();
+        let folder = TestDir::empty();
         let mut command = Command::new(program);
-        command.arg("-db").arg("-f").arg(dir.join("haproxy.cfg")).stdout(Stdio::null()).stderr(Stdio::null());
-        Some(Haproxy { child: command.spawn().unwrap(), dir, port })
+        command.args(["-db", "-f", &folder.file("haproxy.cfg", configuration(nodes, port))]);
+        Some(Haproxy { _process: ChildGuard::start(command.stderr(Stdio::null())), _folder: folder, port })
     }
 
     fn ask(&self, line: &str) -> Option<String> {
@@ -182,14 +182,6 @@ impl Haproxy {
             Ok(ReadResult::Reply(reply)) if !reply.is_error() => Some(reply.text()),
             _ => None,
         }
-    }
-}
-
-impl Drop for Haproxy {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -1,6 +1,5 @@
 //! Client libraries with Sentinel support, in front of a deployment: they find the primary, follow it when it hands over and
 //! when it is killed, and hear of it. redis-py's is in `sentinel_clients.rs`.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};

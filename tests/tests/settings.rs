@@ -1,5 +1,4 @@
 //! Settings whose effect is seen from outside, compared with the reference.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::server::{ServerKind, TestServer};

@@ -1,11 +1,12 @@
 //! Bloom and cuckoo filters, count-min, top-k and t-digest: what Redis and Redoubt write of them, the other reads, bit by bit.
 
 use redoubt_tests::client::encode;
-use redoubt_tests::data::TestDir;
-use redoubt_tests::moving::{migrate, text, url};
+use redoubt_tests::data::{TestDir, copy_folder};
+use redoubt_tests::moving::{migrate, url};
+use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::wait::{number, until};
+use redoubt_tests::wait::{number, until_rewritten};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
 
@@ -54,17 +55,13 @@ fn add(client: &mut TestClient, from: u32) {
             format!("TDIGEST.ADD digest {value} {other}"),
             format!("TDIGEST.ADD fine {value}"),
         ] {
-            let reply = client.line(&line);
-            assert!(!reply.is_error(), "{line}: {reply}");
+            client.run(&line);
         }
     }
 }
 
 fn fill(client: &mut TestClient) {
-    for line in MAKE {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
-    }
+    client.run_all(MAKE);
     add(client, 0);
 }
 
@@ -166,10 +163,7 @@ fn the_append_only_file_keeps_them() {
         let mut client = ours.client();
         fill(&mut client);
         client.line("BGREWRITEAOF");
-        until("it is rewritten", || {
-            number(&ours, "persistence", "aof_rewrite_in_progress") == 0
-                && number(&ours, "persistence", "aof_rewrite_scheduled") == 0
-        });
+        until_rewritten(&ours);
         if reader != ServerKind::Ours {
             client.line("DEL top wide");
             client.line("TOPK.RESERVE top 5");
@@ -178,13 +172,8 @@ fn the_append_only_file_keeps_them() {
             add(&mut client, 1000);
         }
         assert_eq!(client.line("WAITAOF 1 0 10000").list()[0].int(), 1);
-        let folder = TestDir::with("unused", b"");
-        let copy = std::path::Path::new(folder.path()).join("appendonlydir");
-        fs::create_dir(&copy).expect("a folder");
-        for file in fs::read_dir(ours.dir.join("appendonlydir")).expect("the folder") {
-            let file = file.expect("a file");
-            fs::copy(file.path(), copy.join(file.file_name())).expect("a copy");
-        }
+        let folder = TestDir::empty();
+        copy_folder(&ours.dir.join("appendonlydir"), &folder.0.join("appendonlydir"));
         let Some(second) = TestServer::start(reader, &[("appendonly", "yes"), ("dir", folder.path())]) else {
             return;
         };
@@ -245,6 +234,6 @@ fn scripts_transactions_and_migrate_give_the_same_bits() {
     fill(&mut plain.client());
     same(&mut plain.client(), &mut replica.client());
     let output = migrate(&["--copy", "--from", &url(&primary), "--to", &url(&copy)]);
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", printed(&output));
     same(&mut plain.client(), &mut copy.client());
 }

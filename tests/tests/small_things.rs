@@ -1,5 +1,4 @@
 //! Regression tests for rarely used requests.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::wait::{field, number, until};

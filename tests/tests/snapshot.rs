@@ -2,6 +2,7 @@
 //! server does not lose data.
 
 use redoubt_tests::data::TestDir;
+use redoubt_tests::process::StopGuard;
 use redoubt_tests::wait::{info_field, until};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::fs;
@@ -32,10 +33,7 @@ fn load(ours: &TestServer, theirs: &TestServer) -> TestClient {
 }
 
 fn fill(client: &mut TestClient, timed: bool) {
-    let mut call = |line: &str| {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
-    };
+    let mut call = |line: &str| drop(client.run(line));
     for at in 0..600 {
         call(&format!("SET string{at} {}", "value ".trim().repeat(at % 50 + 1)));
         call(&format!("RPUSH list element{at} {at}"));
@@ -161,15 +159,6 @@ fn redis_8_loads_what_is_saved() {
     exchange(ServerKind::Redis8, "11", true, "BGSAVE");
 }
 
-/// Tells the writers to stop, even after a failure.
-struct StopWritersGuard<'s>(&'s AtomicBool);
-
-impl Drop for StopWritersGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
-}
-
 #[test]
 fn a_file_saved_under_load_is_one_moment() {
     let Some(theirs) = TestServer::start(ServerKind::Redis7, &[("enable-debug-command", "yes")]) else {
@@ -199,7 +188,7 @@ fn a_file_saved_under_load_is_one_moment() {
                 }
             });
         }
-        let _stop = StopWritersGuard(&stop);
+        let _stop = StopGuard(&stop);
         let mut client = ours.client();
         for _ in 0..5 {
             bgsave(&mut client);

@@ -21,7 +21,7 @@ type ServerRun<'r> = (ServerKind, &'r [(&'r str, &'r str)], &'r [&'r str], ExitM
 
 /// Has one server after the other write a key, and look for the keys of those before.
 fn check(name: &str, runs: &[ServerRun<'_>]) {
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     for (number, (kind, settings, calls, end)) in runs.iter().enumerate() {
         let own = [("dir", folder.path()), ("save", "3600 1000000")];
         // Redis 7.0 reads no newer ones.
@@ -123,7 +123,7 @@ fn a_renamed_command_gets_its_name_back() {
 
 #[test]
 fn what_somebody_has_put_aside_stays_there() {
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     let settings = [("dir", folder.path()), ("appendonly", "yes"), ("save", "")];
     let server = TestServer::ours(&settings);
     assert_eq!(server.client().call(&["SET", "k", "v"]).text(), "OK");
@@ -137,7 +137,7 @@ fn what_somebody_has_put_aside_stays_there() {
 #[test]
 fn the_folder_is_changed_while_the_server_runs() {
     for end in [ExitMode::Shutdown, ExitMode::Killed] {
-        let (first, second) = (TestDir::with("none", b""), TestDir::with("none", b""));
+        let (first, second) = (TestDir::empty(), TestDir::empty());
         let settings = [("appendonly", "yes"), ("save", ""), ("enable-protected-configs", "yes")];
         let start = |folder: &TestDir| TestServer::ours(&[&settings[..], &[("dir", folder.path())]].concat());
         let mut server = start(&first);
@@ -166,7 +166,7 @@ fn the_folder_is_changed_while_the_server_runs() {
 #[test]
 fn the_folder_is_renamed_or_emptied_while_the_server_runs() {
     for change in ["renamed", "emptied", "removed"] {
-        let (parent, settings) = (TestDir::with("none", b""), [("appendonly", "yes"), ("save", "")]);
+        let (parent, settings) = (TestDir::empty(), [("appendonly", "yes"), ("save", "")]);
         let at = |name: &str| parent.0.join(name);
         fs::create_dir(at("data")).expect("a folder");
         let start = |name: &str| {
@@ -205,7 +205,7 @@ fn the_folder_is_renamed_or_emptied_while_the_server_runs() {
 /// After the version is lowered in the configuration file, Redis 7.0 must be able to read the existing data.
 #[test]
 fn the_version_of_files_is_lowered_between_two_starts() {
-    let folder = TestDir::with("none", b"");
+    let folder = TestDir::empty();
     let settings = [("appendonly", "yes"), ("save", ""), ("dir", folder.path())];
     TestServer::ours(&settings).client().line("SET k v");
     let server = TestServer::ours(&[&settings[..], &[("rdb-version", "10")]].concat());

@@ -1,17 +1,13 @@
 //! Clients of nodes that do not lead: what they see is what a client of the primary sees, also while the primary changes.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::deployment::{TestDeployment, free_port};
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{TestClient, TestReply, TestServer, loopback};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
 
 fn is_push(reply: &TestReply) -> bool {
     matches!(reply, TestReply::Push(_))

@@ -1,19 +1,20 @@
 //! The TLS port: with redis-cli and redis-py, and certificates that change while clients are there.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_tests::certificates::{TestCertificates, cli, said};
+use redoubt_tests::certificates::{TestCertificates, cli};
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::process::printed;
+use redoubt_tests::server::any_port;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 /// A server with a TLS port, and that port.
 pub(crate) fn start(files: &TestCertificates, more: &[(&str, &str)]) -> (TestServer, u16) {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = any_port();
     let (text, files) =
         (port.to_string(), ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name)));
     let mut options = vec![
@@ -35,16 +36,16 @@ fn redis_cli_speaks_to_the_tls_port() {
     let (server, port) = start(&files, &[]);
     let own = [files.text("client.crt"), files.text("client.key")];
     let own = ["--cert", &own[0], "--key", &own[1]];
-    assert_eq!(said(&cli(&files, port, &own, &["SET", "k", "v"])), "OK");
+    assert_eq!(printed(&cli(&files, port, &own, &["SET", "k", "v"])), "OK");
     assert_eq!(server.client().line("GET k").text(), "v");
     let large = "x".repeat(300_000);
     server.client().call(&["SET", "large", &large]);
-    assert_eq!(said(&cli(&files, port, &own, &["GET", "large"])), large);
+    assert_eq!(printed(&cli(&files, port, &own, &["GET", "large"])), large);
     // Whoever has no certificate is not let in, unless that is allowed.
-    assert_ne!(said(&cli(&files, port, &[], &["PING"])), "PONG");
+    assert_ne!(printed(&cli(&files, port, &[], &["PING"])), "PONG");
     for value in ["optional", "no"] {
         assert_eq!(server.client().call(&["CONFIG", "SET", "tls-auth-clients", value]).text(), "OK");
-        assert_eq!(said(&cli(&files, port, &[], &["PING"])), "PONG");
+        assert_eq!(printed(&cli(&files, port, &[], &["PING"])), "PONG");
     }
     // Who speaks no TLS gets no answer, and hurts nobody.
     let mut plain = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -52,7 +53,7 @@ fn redis_cli_speaks_to_the_tls_port() {
     let mut answer = Vec::new();
     let _ = plain.read_to_end(&mut answer);
     assert!(!answer.starts_with(b"+PONG"));
-    assert_eq!(said(&cli(&files, port, &[], &["PING"])), "PONG");
+    assert_eq!(printed(&cli(&files, port, &[], &["PING"])), "PONG");
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn replicas_come_over_tls() {
         (ServerKind::Redis7, ServerKind::Ours),
         (ServerKind::Ours, ServerKind::Ours),
     ] {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+        let port = any_port().to_string();
         let tls = [
             ("tls-cert-file", names[0].as_str()),
             ("tls-key-file", names[1].as_str()),
@@ -149,7 +150,7 @@ fn nodes_of_a_deployment_encrypt() {
     assert_eq!(all.nodes[0].client().line("GET k").text(), "v");
     if ServerKind::Redis7.program().is_some() {
         let port = all.other().address().port();
-        assert_eq!(said(&cli(&files, port, &[], &["GET", "k"])), "v", "the same port");
+        assert_eq!(printed(&cli(&files, port, &[], &["GET", "k"])), "v", "the same port");
     }
     // Whoever does not encrypt is no node.
     let node = &all.nodes[0];
@@ -206,11 +207,11 @@ fn certificates_name_users() {
     for node in &all.nodes {
         let port = node.address().port();
         assert_eq!(node.client().call(&["CONFIG", "SET", "tls-auth-clients-user", "CN"]).text(), "OK");
-        let run = |words: &[&str]| said(&cli(&files, port, &own, words));
+        let run = |words: &[&str]| printed(&cli(&files, port, &own, words));
         assert_eq!(run(&["ACL", "WHOAMI"]), "app");
         assert_eq!(run(&["SET", "app:1", "x"]), "OK");
         assert!(run(&["SET", "other", "x"]).starts_with("NOPERM"));
-        assert_eq!(said(&cli(&files, port, &[], &["ACL", "WHOAMI"])), "default", "no certificate");
+        assert_eq!(printed(&cli(&files, port, &[], &["ACL", "WHOAMI"])), "default", "no certificate");
         assert_eq!(node.client().call(&["CONFIG", "SET", "tls-auth-clients-user", "uri"]).text(), "OK");
         assert_eq!(run(&["ACL", "WHOAMI"]), "urn:app", "the first of its names that is a user's");
         assert_eq!(run(&["GET", "app:1"]), "x");
@@ -218,7 +219,7 @@ fn certificates_name_users() {
     // Whom nobody knows is nobody in particular.
     assert_eq!(all.other().client().line("ACL DELUSER urn:app"), TestReply::Int(1));
     let node = all.other();
-    assert_eq!(said(&cli(&files, node.address().port(), &own, &["ACL", "WHOAMI"])), "default");
+    assert_eq!(printed(&cli(&files, node.address().port(), &own, &["ACL", "WHOAMI"])), "default");
     let log = node.client().line("ACL LOG 1").to_string();
     assert!(log.contains("tls-cert") && log.contains("urn:app"), "{log}");
 }
@@ -235,14 +236,14 @@ fn probes_speak_tls() {
     let own = ["--cert", &files.text("client.crt"), "--key", &files.text("client.key")];
     for question in ["ping", "health"] {
         let good = probe(question, &[&["--cacert", &files.text("ca.crt")], &own[..]].concat());
-        assert!(good.status.success(), "{}", said(&good));
+        assert!(good.status.success(), "{}", printed(&good));
         assert!(probe(question, &[&["--insecure"], &own[..]].concat()).status.success());
         // Nobody has signed it whom this machine knows, and no certificate is shown.
         assert!(!probe(question, &[&["--tls"], &own[..]].concat()).status.success());
         assert!(!probe(question, &["--cacert", &files.text("ca.crt")]).status.success());
     }
     let missing = probe("ping", &["--cacert", "/no/such"]);
-    assert!(said(&missing).contains("/no/such"), "{}", said(&missing));
+    assert!(printed(&missing).contains("/no/such"), "{}", printed(&missing));
 }
 
 #[test]
@@ -266,7 +267,7 @@ fn cluster_shards_names_the_tls_port_as_redis_does() {
     let mut cluster = redoubt_tests::loopback::LoopbackDeployment::new(1, &options);
     cluster.nodes[0].start();
     let shards =
-        || said(&cli(&files, 6379, &["-h", &cluster.nodes[0].ip.to_string()], &["CLUSTER", "SHARDS"]));
+        || printed(&cli(&files, 6379, &["-h", &cluster.nodes[0].ip.to_string()], &["CLUSTER", "SHARDS"]));
     until("it lists itself", || shards().contains("health\nonline"));
     let shards = shards();
     assert!(shards.contains("\ntls-port\n6379\n") && !shards.contains("\nport\n"), "{shards}");

@@ -1,21 +1,12 @@
 //! Users: in files, in deployments, and what is told of those who were refused.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::path::Path;
 use std::process::Command;
-
-fn ok() -> TestReply {
-    TestReply::Status("OK".into())
-}
-
-/// The field of an answer that is a map.
-fn get(map: &TestReply, name: &str) -> TestReply {
-    map.list().chunks(2).find(|pair| pair[0].text() == name).map(|pair| pair[1].clone()).unwrap()
-}
 
 #[test]
 fn a_file_of_users_is_read_and_written() {
@@ -58,7 +49,9 @@ fn refusals_are_told() {
         .list()
         .iter()
         .map(|entry| {
-            ["reason", "context", "object", "username", "count"].map(|name| get(entry, name).text()).join(" ")
+            ["reason", "context", "object", "username", "count"]
+                .map(|name| entry.get(name).unwrap().text())
+                .join(" ")
         })
         .collect();
     let expected = [
@@ -68,7 +61,7 @@ fn refusals_are_told() {
         "auth toplevel AUTH u 1",
     ];
     assert_eq!(told, expected);
-    assert!(get(&log.list()[0], "client-info").text().contains("user=u"));
+    assert!(log.list()[0].get("client-info").unwrap().text().contains("user=u"));
     for (what, count) in [("auth", 1), ("cmd", 1), ("key", 2), ("channel", 1)] {
         assert_eq!(number(&server, "stats", &format!("acl_access_denied_{what}")), count);
     }

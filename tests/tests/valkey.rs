@@ -1,5 +1,4 @@
 //! Commands that only Valkey has, compared with it.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 

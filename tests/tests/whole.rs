@@ -1,6 +1,6 @@
 //! Scripts, functions and transactions that have begun to write run to completion, even if writes become forbidden.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::process::StopGuard;
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -12,15 +12,6 @@ const TWICE: &str = "redis.call('LPOP', KEYS[1]) redis.call('INCR', KEYS[2]) loc
 fn library() -> String {
     let body = TWICE.replace("KEYS", "keys");
     format!("#!lua name=pair\nredis.register_function('twice', function(keys, args) {body} end)")
-}
-
-/// Ends the threads that look at it, also when a test fails.
-struct StopThreadsGuard<'f>(&'f AtomicBool);
-
-impl Drop for StopThreadsGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
 }
 
 /// Makes the pair of changes in each way that there is, again and again.
@@ -73,7 +64,7 @@ fn nothing_stops_between_two_writes() {
     let ends = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..3).map(|_| scope.spawn(|| work(&server, &ends))).collect();
-        let end = StopThreadsGuard(&ends);
+        let end = StopGuard(&ends);
         for _ in 0..12 {
             for line in [
                 "CONFIG SET maxmemory 1",
@@ -211,7 +202,7 @@ fn consumers_that_have_gone_get_no_entries() {
                 client.line("XGROUP DESTROY s other");
             }
         });
-        let end = StopThreadsGuard(&ends);
+        let end = StopGuard(&ends);
         for round in 0..60 {
             let mut consumers: Vec<TestClient> = (0..30).map(|_| server.client()).collect();
             for (at, consumer) in consumers.iter_mut().enumerate() {

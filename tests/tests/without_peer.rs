@@ -4,18 +4,12 @@
 use redoubt_tests::data::TestDir;
 use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::replication::{follow, settle};
-use redoubt_tests::wait::{number, until};
+use redoubt_tests::wait::{number, until, until_rewritten};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::fs;
 
 /// Number of elements of what is long enough to be written and moved in parts.
 const LONG: usize = 20_000;
-
-fn call(client: &mut TestClient, line: &str) -> TestReply {
-    let reply = client.line(line);
-    assert!(!reply.is_error(), "{line}: {reply}");
-    reply
-}
 
 fn fill(client: &mut TestClient) {
     for line in [
@@ -29,7 +23,7 @@ fn fill(client: &mut TestClient) {
         "XADD {b}events IDMP one first 1-1 f v",
     ] {
         let line = if line.starts_with("XADD") { line.replace("1-1", "*") } else { line.into() };
-        call(client, &line);
+        client.run(&line);
     }
     for from in (0..LONG).step_by(500) {
         let values: Vec<String> = (from..from + 500).map(|number| format!("element{number}")).collect();
@@ -39,10 +33,10 @@ fn fill(client: &mut TestClient) {
         };
         assert_eq!(client.call(&words(&["ARINSERT", "{b}long"])), TestReply::Int(from as i64 + 499));
         client.call(&words(&["RPUSH", "{b}longlist"]));
-        call(client, &format!("XADD {{b}}stream IDMP one message{from} * f v"));
+        client.run(&format!("XADD {{b}}stream IDMP one message{from} * f v"));
     }
     for key in ["small", "text", "number", "list", "expiring", "long", "longlist"] {
-        assert_eq!(call(client, &format!("BLESS SET {{b}}{key} NO-EVICT")), TestReply::Int(1), "{key}");
+        assert_eq!(client.run(&format!("BLESS SET {{b}}{key} NO-EVICT")), TestReply::Int(1), "{key}");
     }
 }
 
@@ -62,7 +56,7 @@ fn change(client: &mut TestClient) {
         "XADD {b}events IDMP one second * f v",
         "XADD {b}events IDMP one first * f v",
     ] {
-        call(client, line);
+        client.run(line);
     }
 }
 
@@ -75,17 +69,17 @@ fn answers(client: &mut TestClient) -> Vec<(String, TestReply)> {
     for key in ["small", "text", "number", "list", "expiring", "free", "long", "longlist"] {
         questions.push(format!("BLESS GET {{b}}{key}"));
     }
-    questions.into_iter().map(|question| (question.clone(), call(client, &question))).collect()
+    questions.into_iter().map(|question| (question.clone(), client.run(&question))).collect()
 }
 
 /// Sends messages again that `fill` has sent: they are answered with their entries, and add none.
 #[track_caller]
 fn knows_messages(client: &mut TestClient) {
     for (key, message) in [("{b}events", "first"), ("{b}stream", "message19500")] {
-        let length = call(client, &format!("XLEN {key}"));
-        let id = call(client, &format!("XADD {key} IDMP one {message} * f v")).text();
-        assert_eq!(call(client, &format!("XRANGE {key} {id} {id}")).list().len(), 1, "{key}");
-        assert_eq!(call(client, &format!("XLEN {key}")), length, "{key}");
+        let length = client.run(&format!("XLEN {key}"));
+        let id = client.run(&format!("XADD {key} IDMP one {message} * f v")).text();
+        assert_eq!(client.run(&format!("XRANGE {key} {id} {id}")).list().len(), 1, "{key}");
+        assert_eq!(client.run(&format!("XLEN {key}")), length, "{key}");
     }
 }
 
@@ -102,7 +96,7 @@ fn replicas_have_it() {
     settle(&primary, &replica);
     assert_eq!(answers(&mut client), answers(&mut replica.client()));
     assert_eq!(number(&primary, "stats", "sync_full"), 1);
-    call(&mut replica.client(), "REPLICAOF NO ONE");
+    replica.client().run("REPLICAOF NO ONE");
     knows_messages(&mut replica.client());
 }
 
@@ -111,25 +105,22 @@ fn files_keep_it() {
     let snapshot = TestServer::ours(&[]);
     let mut client = snapshot.client();
     fill(&mut client);
-    call(&mut client, "SAVE");
+    client.run("SAVE");
     let folder = TestDir::with("dump.rdb", &fs::read(snapshot.dir.join("dump.rdb")).expect("a snapshot"));
     let second = TestServer::ours(&[("dir", folder.path())]);
     assert_eq!(answers(&mut client), answers(&mut second.client()));
     knows_messages(&mut second.client());
     for preamble in ["yes", "no"] {
-        let folder = TestDir::with("unused", b"");
+        let folder = TestDir::empty();
         let options = [("appendonly", "yes"), ("aof-use-rdb-preamble", preamble), ("dir", folder.path())];
         let server = TestServer::ours(&options);
         let mut client = server.client();
         fill(&mut client);
-        call(&mut client, "BGREWRITEAOF");
-        until("it is rewritten", || {
-            number(&server, "persistence", "aof_rewrite_in_progress") == 0
-                && number(&server, "persistence", "aof_rewrite_scheduled") == 0
-        });
+        client.run("BGREWRITEAOF");
+        until_rewritten(&server);
         change(&mut client);
         let before = answers(&mut client);
-        assert_eq!(call(&mut client, "WAITAOF 1 0 10000").list()[0], TestReply::Int(1));
+        assert_eq!(client.run("WAITAOF 1 0 10000").list()[0], TestReply::Int(1));
         drop(server);
         let server = TestServer::ours(&options);
         assert_eq!(before, answers(&mut server.client()), "aof-use-rdb-preamble {preamble}");
@@ -147,8 +138,8 @@ fn dumps_have_it() {
         assert_eq!(client.call(&[b"RESTORE", b"copy".as_slice(), b"0", &payload, b"REPLACE"]).text(), "OK");
         assert_eq!(client.call(&["DUMP", "copy"]), TestReply::Bulk(payload), "{key}");
     }
-    call(&mut client, "DEL {b}events");
-    call(&mut client, "RENAME copy {b}events");
+    client.run("DEL {b}events");
+    client.run("RENAME copy {b}events");
     knows_messages(&mut client);
 }
 
@@ -183,8 +174,8 @@ fn an_imported_hash_stays_protected_on_a_replica() {
     for line in
         ["HSET h f v", "BLESS SET h NO-EVICT", "HIMPORT PREPARE fields name", "HIMPORT SET h fields ann"]
     {
-        call(&mut client, line);
+        client.run(line);
     }
     settle(&primary, &replica);
-    assert_eq!(call(&mut replica.client(), "BLESS GET h").list().len(), 1);
+    assert_eq!(replica.client().run("BLESS GET h").list().len(), 1);
 }

@@ -1,6 +1,5 @@
 //! Replicas that take writes of their own (`replica-read-only no`): what expires there, and who is told of it. Each is asked
 //! of the reference too.
-#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::replication::{follow, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
@@ -29,13 +28,6 @@ fn pair(primary: ServerKind, replica: ServerKind) -> Option<(TestServer, TestSer
     Some((primary, replica))
 }
 
-fn run(client: &mut TestClient, lines: &[&str]) {
-    for line in lines {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
-    }
-}
-
 /// The names of a database in order.
 fn keys(client: &mut TestClient, db: u32) -> Vec<String> {
     client.line(&format!("SELECT {db}"));
@@ -50,27 +42,24 @@ fn what_its_own_clients_let_expire_goes() {
     for (primary, replica) in PAIRS {
         let Some((primary, replica)) = pair(primary, replica) else { continue };
         let (mut there, mut here) = (primary.client(), replica.client());
-        run(&mut there, &["SET theirs v PX 50", "SET base v", "SET plain v"]);
+        there.run_all(&["SET theirs v PX 50", "SET base v", "SET plain v"]);
         until("they have come", || here.line("DBSIZE").int() == 3);
-        run(
-            &mut here,
-            &[
-                "SET own v PX 60",
-                "SET r v PX 60",
-                "RENAME r r2",
-                "COPY r2 r3",
-                "SET kept v PX 60",
-                "PERSIST kept",
-                "SET longer v PX 60",
-                "PEXPIRE longer 100000",
-                "PEXPIRE base 60",
-                "SELECT 3",
-                "SET own v PX 60",
-                "HSET h f v",
-                "PEXPIRE h 70",
-                "SELECT 0",
-            ],
-        );
+        here.run_all(&[
+            "SET own v PX 60",
+            "SET r v PX 60",
+            "RENAME r r2",
+            "COPY r2 r3",
+            "SET kept v PX 60",
+            "PERSIST kept",
+            "SET longer v PX 60",
+            "PEXPIRE longer 100000",
+            "PEXPIRE base 60",
+            "SELECT 3",
+            "SET own v PX 60",
+            "HSET h f v",
+            "PEXPIRE h 70",
+            "SELECT 0",
+        ]);
         assert!(number(&replica, "stats", "slave_expires_tracked_keys") > 0);
         // `theirs` is hidden, and counts.
         until("its own keys are gone", || here.line("DBSIZE").int() == 4);
@@ -87,7 +76,7 @@ fn what_its_own_clients_let_expire_goes() {
         assert_eq!(here.line("SADD theirs m").int(), 1);
         assert_eq!(here.line("TYPE theirs").text(), "set");
         assert_eq!(here.line("DEL theirs").int(), 1);
-        run(&mut there, &["SET theirs v PX 50", "SET done v"]);
+        there.run_all(&["SET theirs v PX 50", "SET done v"]);
         until("they have come", || here.line("EXISTS done").int() == 1);
         until("it has expired", || here.line("EXISTS theirs").int() == 0);
         assert_eq!(here.line("DBSIZE").int(), 5);
@@ -105,16 +94,16 @@ fn what_the_primary_writes_anew_is_its_own() {
     for (primary, replica) in PAIRS {
         let Some((primary, replica)) = pair(primary, replica) else { continue };
         let (mut there, mut here) = (primary.client(), replica.client());
-        run(&mut here, &["SET k v PX 100000", "SET l v PX 100000"]);
+        here.run_all(&["SET k v PX 100000", "SET l v PX 100000"]);
         assert_eq!(number(&replica, "stats", "slave_expires_tracked_keys"), 2);
-        run(&mut there, &["FLUSHALL", "SET k v PX 40", "SET mark v"]);
+        there.run_all(&["FLUSHALL", "SET k v PX 40", "SET mark v"]);
         until("it has come", || here.line("EXISTS mark").int() == 1);
         assert_eq!(number(&replica, "stats", "slave_expires_tracked_keys"), 0);
         until("it has expired", || here.line("EXISTS k").int() == 0);
         assert_eq!(here.line("DBSIZE").int(), 2);
-        run(&mut here, &["SET m v PX 100000"]);
-        run(&mut here, &["REPLICAOF NO ONE"]);
-        run(&mut here, &["SET n v"]);
+        here.run_all(&["SET m v PX 100000"]);
+        here.run_all(&["REPLICAOF NO ONE"]);
+        here.run_all(&["SET n v"]);
         follow(&replica, primary.port);
         until("all is the primary's", || here.line("EXISTS n").int() == 0);
         assert_eq!(number(&replica, "stats", "slave_expires_tracked_keys"), 0);
@@ -132,11 +121,11 @@ fn its_own_writes_are_in_its_file_and_in_no_stream() {
         let mut waiting = replica.client();
         waiting.send(&["BLPOP", "list", "0"]).unwrap();
         until("it waits", || number(&replica, "clients", "blocked_clients") == 1);
-        run(&mut there, &["SELECT 2", "SET a 1", "SELECT 0", "RPUSH list x y"]);
+        there.run_all(&["SELECT 2", "SET a 1", "SELECT 0", "RPUSH list x y"]);
         assert_eq!(waiting.read().unwrap().list()[1].text(), "x");
-        run(&mut here, &["SELECT 5", "SET own v", "SET short v PX 30", "SELECT 2", "SET two v", "MULTI"]);
-        run(&mut here, &["SET one v", "RPUSH l a b", "EXEC", "SELECT 0"]);
-        run(&mut there, &["SELECT 2", "SET b 1", "APPEND b 2", "SELECT 0", "SET last v"]);
+        here.run_all(&["SELECT 5", "SET own v", "SET short v PX 30", "SELECT 2", "SET two v", "MULTI"]);
+        here.run_all(&["SET one v", "RPUSH l a b", "EXEC", "SELECT 0"]);
+        there.run_all(&["SELECT 2", "SET b 1", "APPEND b 2", "SELECT 0", "SET last v"]);
         until("all has come", || here.line("EXISTS last").int() == 1);
         until("what is short has gone", || {
             here.line("SELECT 5");
@@ -173,10 +162,10 @@ fn a_promoted_one_expires_as_a_primary() {
     for kind in [ServerKind::Redis7, ServerKind::Ours] {
         let Some((_primary, replica)) = pair(kind, kind) else { continue };
         let mut here = replica.client();
-        run(&mut here, &["SET own v PX 300", "SET kept v", "REPLICAOF NO ONE"]);
+        here.run_all(&["SET own v PX 300", "SET kept v", "REPLICAOF NO ONE"]);
         let end = TestServer::start(kind, PRIMARY).unwrap();
         follow(&end, replica.port);
-        run(&mut here, &["SET more v PX 20"]);
+        here.run_all(&["SET more v PX 20"]);
         until("it has expired", || here.line("DBSIZE").int() == 1);
         wait_link(&end);
         settle(&replica, &end);

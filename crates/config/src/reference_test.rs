@@ -1,12 +1,14 @@
 //! Every name and default of the reference's `CONFIG GET *` is here, but for a reviewed list of differences.
 
 use super::Config;
+use redoubt_tests::process::ChildGuard;
+use redoubt_tests::server::any_port;
+use redoubt_tests::wait::until_some;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 /// Settings whose value differs, and why.
 const DIFFERENT: &[(&str, &str)] = &[
@@ -19,33 +21,17 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("save", "the test runs without snapshots"),
 ];
 
-struct ReferenceProcess(Child);
-
-impl Drop for ReferenceProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Starts the reference and answers with its settings; `None` where it is not installed.
 fn reference() -> Option<BTreeMap<String, String>> {
     let path = std::env::var("REDOUBT_REFERENCE").unwrap_or_else(|_| "/usr/bin/redis-server".into());
     if !Path::new(&path).exists() {
         return None;
     }
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = any_port();
     let mut command = Command::new(path);
     command.args(["--port", &port.to_string(), "--save", ""]).stdout(Stdio::null());
-    let _server = ReferenceProcess(command.spawn().unwrap());
-    let deadline = Instant::now() + Duration::from_secs(10);
-    let mut client = loop {
-        match TcpStream::connect(("127.0.0.1", port)) {
-            Ok(client) => break client,
-            Err(error) => assert!(Instant::now() < deadline, "the reference does not start: {error}"),
-        }
-        std::thread::yield_now();
-    };
+    let _server = ChildGuard(command.spawn().unwrap());
+    let mut client = until_some("the reference listens", || TcpStream::connect(("127.0.0.1", port)).ok());
     client.write_all(b"CONFIG GET *\r\nQUIT\r\n").unwrap();
     let mut text = String::new();
     client.read_to_string(&mut text).unwrap();

@@ -240,16 +240,16 @@ fn wrong_lines_are_named() {
 }
 
 /// A folder of its own for a test, removed at the end.
-struct ConfigTestDir(PathBuf);
+pub(super) struct ConfigTestDir(pub(super) PathBuf);
 
 impl ConfigTestDir {
-    fn new(name: &str) -> ConfigTestDir {
+    pub(super) fn new(name: &str) -> ConfigTestDir {
         let path = std::env::temp_dir().join(format!("redoubt-config-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).unwrap();
         ConfigTestDir(path)
     }
 
-    fn file(&self, name: &str, text: &str) -> PathBuf {
+    pub(super) fn file(&self, name: &str, text: impl AsRef<[u8]>) -> PathBuf {
         let path = self.0.join(name);
         std::fs::write(&path, text).unwrap();
         path
@@ -268,17 +268,17 @@ fn includes_with_patterns() {
     folder.file("b.inc", "hz 20\n");
     folder.file("a.inc", "hz 30\ntimeout 5\n");
     let at = folder.0.display();
-    let main = folder.file("main.conf", &format!("include {at}/*.inc\ninclude {at}/none*.conf\nport 1\n"));
+    let main = folder.file("main.conf", format!("include {at}/*.inc\ninclude {at}/none*.conf\nport 1\n"));
     let config = Config::from_file(&main).unwrap();
     assert_eq!((get(&config, "hz"), get(&config, "timeout")), ("20".into(), "5".into()));
 
     let bad = folder.file("bad.conf", "port x\n");
-    let main = folder.file("main2.conf", &format!("include {at}/bad.conf\n"));
+    let main = folder.file("main2.conf", format!("include {at}/bad.conf\n"));
     let LoadError::Line(error) = Config::from_file(&main).unwrap_err() else { panic!("not a line's error") };
     assert_eq!(error.place, Place::File(bad, 1));
-    let main = folder.file("main3.conf", &format!("include {at}/missing.conf\n"));
+    let main = folder.file("main3.conf", format!("include {at}/missing.conf\n"));
     assert!(Config::from_file(&main).unwrap_err().to_string().contains("missing.conf"));
-    let own = folder.file("loop.conf", &format!("include {at}/loop.conf\n"));
+    let own = folder.file("loop.conf", format!("include {at}/loop.conf\n"));
     assert!(Config::from_file(&own).unwrap_err().to_string().contains("nested too deeply"));
 }
 
@@ -318,7 +318,7 @@ fn rewrite_keeps_what_holds_and_changes_the_rest() {
 fn rewrite_overrides_an_include_below() {
     let folder = ConfigTestDir::new("override");
     folder.file("inc", "hz 20\n");
-    let path = folder.file("r.conf", &format!("hz 5\ninclude {}/inc\n", folder.0.display()));
+    let path = folder.file("r.conf", format!("hz 5\ninclude {}/inc\n", folder.0.display()));
     let mut config = Config::from_file(&path).unwrap();
     config.set(&[("hz", "30")], false).unwrap();
     config.rewrite().unwrap();

@@ -1,10 +1,13 @@
 //! The executable: command line, configuration file, log, signals.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+use redoubt_tests::data::TestDir;
+use redoubt_tests::process::ChildGuard;
+use redoubt_tests::server::any_port;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_redoubt-server");
@@ -13,36 +16,13 @@ fn output(args: &[&str]) -> Output {
     Command::new(PROGRAM).args(args).output().unwrap()
 }
 
-/// A folder of its own for a test, removed at the end.
-struct CliTestDir(PathBuf);
-
-impl CliTestDir {
-    fn new(name: &str) -> CliTestDir {
-        let path = std::env::temp_dir().join(format!("redoubt-cli-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).unwrap();
-        CliTestDir(path)
-    }
-
-    fn file(&self, name: &str, text: &str) -> String {
-        let path = self.0.join(name);
-        std::fs::write(&path, text).unwrap();
-        path.display().to_string()
-    }
-}
-
-impl Drop for CliTestDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// A running server, killed at the end if it still runs.
 struct CliServer {
-    process: Child,
+    process: ChildGuard,
     log: BufReader<std::process::ChildStdout>,
     port: u16,
     /// Folder for the snapshot that the server saves at shutdown.
-    _folder: CliTestDir,
+    _folder: TestDir,
 }
 
 impl CliServer {
@@ -53,15 +33,15 @@ impl CliServer {
 
     /// As `start`, with variables of the environment.
     fn start_in(environment: &[(&str, &str)], args: &[&str]) -> CliServer {
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let folder = CliTestDir::new(&format!("run-{port}"));
+        let port = any_port();
+        let folder = TestDir::empty();
         let mut command = Command::new(PROGRAM);
         command.current_dir(&folder.0);
         command.args(args).args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--io-threads", "1"]);
         command.envs(environment.iter().copied());
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let log = BufReader::new(process.stdout.take().unwrap());
-        let mut running = CliServer { process, log, port, _folder: folder };
+        let mut running = CliServer { process: ChildGuard(process), log, port, _folder: folder };
         running.wait_for("Ready to accept connections");
         running
     }
@@ -89,15 +69,8 @@ impl CliServer {
     }
 
     fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([name, &self.process.id().to_string()]).status().unwrap();
+        let status = Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap();
         assert!(status.success());
-    }
-}
-
-impl Drop for CliServer {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -111,7 +84,7 @@ fn version_and_help() {
 
 #[test]
 fn a_wrong_file_stops_the_start_and_is_named() {
-    let folder = CliTestDir::new("wrong");
+    let folder = TestDir::empty();
     let path = folder.file("wrong.conf", "port 0\n\nno-such-setting 1\n");
     for args in [&[path.as_str()][..], &["--check-config", &path]] {
         let refused = output(args);
@@ -125,7 +98,7 @@ fn a_wrong_file_stops_the_start_and_is_named() {
 
 #[test]
 fn file_options_and_rewrite() {
-    let folder = CliTestDir::new("rewrite");
+    let folder = TestDir::empty();
     let path = folder.file("mine.conf", "# mine\nhz 20\nrename-command FLUSHALL \"\"\n");
     let server = CliServer::start(&[&path, "--loglevel", "verbose"]);
     assert_eq!(server.ask("CONFIG GET hz"), "*2\r\n$2\r\nhz\r\n$2\r\n20\r\n");
@@ -140,7 +113,7 @@ fn file_options_and_rewrite() {
 /// Users of an included file are changed there: a second line would keep the server from starting.
 #[test]
 fn a_rewrite_leaves_included_users_where_they_are() {
-    let folder = CliTestDir::new("included");
+    let folder = TestDir::empty();
     let users = folder.file("users.conf", "user app on >pw ~app:* +@read\n");
     let path = folder.file("mine.conf", &format!("include {users}\n"));
     let server = CliServer::start(&[&path]);
@@ -158,7 +131,7 @@ fn a_rewrite_leaves_included_users_where_they_are() {
 /// As containers have it: the file is mounted alone, and cannot be replaced.
 #[test]
 fn a_file_that_is_mounted_alone_is_rewritten() {
-    let folder = CliTestDir::new("mounted");
+    let folder = TestDir::empty();
     let (real, mounted) = (folder.file("real.conf", "hz 20\n"), folder.file("mounted.conf", ""));
     let script = format!(
         "mount --bind {real} {mounted} && exec {PROGRAM} {mounted} --port 0 --unixsocket {0}/socket --save ''",
@@ -186,7 +159,7 @@ fn a_file_that_is_mounted_alone_is_rewritten() {
 /// A setting that names a file or a folder, changed while the server runs: the next start finds the data.
 #[test]
 fn data_are_where_a_rewritten_file_says() {
-    let folder = CliTestDir::new("renamed");
+    let folder = TestDir::empty();
     let other = folder.0.join("other");
     std::fs::create_dir(&other).unwrap();
     let path = folder.file("mine.conf", &format!("dir {}\nsave 3600 1\n", folder.0.display()));
@@ -206,7 +179,7 @@ fn data_are_where_a_rewritten_file_says() {
 /// The way back to Redis, which does not know the setting.
 #[test]
 fn the_version_of_files_is_not_added_to_the_file() {
-    let folder = CliTestDir::new("version");
+    let folder = TestDir::empty();
     let path = folder.file("mine.conf", "hz 20\n");
     let server = CliServer::start(&[&path]);
     assert_eq!(server.ask("CONFIG SET rdb-version 10"), "+OK\r\n");
@@ -217,7 +190,7 @@ fn the_version_of_files_is_not_added_to_the_file() {
 #[test]
 fn listening_sockets_move() {
     let mut server = CliServer::start(&[]);
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = any_port();
     assert_eq!(server.ask(&format!("CONFIG SET port {port}")), "+OK\r\n");
     assert!(TcpStream::connect(("127.0.0.1", server.port)).is_err());
     server.port = port;
@@ -230,23 +203,23 @@ fn listening_sockets_move() {
 
 #[test]
 fn a_signal_shuts_down_cleanly() {
-    let folder = CliTestDir::new("signal");
+    let folder = TestDir::empty();
     let pidfile = folder.0.join("pid");
     for signal in ["-TERM", "-INT"] {
         let mut server = CliServer::start(&["--pidfile", &pidfile.display().to_string()]);
-        assert_eq!(std::fs::read_to_string(&pidfile).unwrap().trim(), server.process.id().to_string());
+        assert_eq!(std::fs::read_to_string(&pidfile).unwrap().trim(), server.process.0.id().to_string());
         server.signal(signal);
         server.wait_for("bye bye");
-        assert!(server.process.wait().unwrap().success());
+        assert!(server.process.0.wait().unwrap().success());
         assert!(!pidfile.exists());
     }
 }
 
 #[test]
 fn the_log_goes_where_the_settings_say() {
-    let folder = CliTestDir::new("log");
+    let folder = TestDir::empty();
     let log = folder.0.join("server.log").display().to_string();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let port = any_port().to_string();
     let args = ["--port", &port, "--logfile", &log, "--log-format", "json", "--always-show-logo", "yes"];
     let mut process = Command::new(PROGRAM).args(args).stdout(Stdio::piped()).spawn().unwrap();
     let text = loop {
@@ -274,7 +247,7 @@ fn the_log_goes_where_the_settings_say() {
 
 #[test]
 fn it_can_go_into_the_background() {
-    let folder = CliTestDir::new("background");
+    let folder = TestDir::empty();
     let pidfile = folder.0.join("pid");
     let socket = folder.0.join("socket");
     let paths = [pidfile.display().to_string(), socket.display().to_string()];
@@ -308,7 +281,7 @@ fn it_can_go_into_the_background() {
 #[test]
 fn a_second_signal_does_not_end_the_save() {
     for signals in [["-INT", "-INT"], ["-TERM", "-TERM"], ["-TERM", "-INT"]] {
-        let folder = CliTestDir::new("twice");
+        let folder = TestDir::empty();
         let dir = folder.0.display().to_string();
         // A key that cannot be had yet keeps the save from ending before the second signal.
         let args = ["--dir", &dir, "--enable-debug-command", "yes", "--save", "3600 1"];
@@ -321,7 +294,7 @@ fn a_second_signal_does_not_end_the_save() {
         server.signal(signals[1]);
         server.wait_for("again: replicas are not waited for");
         server.wait_for("bye bye");
-        assert!(server.process.wait().unwrap().success(), "{signals:?}");
+        assert!(server.process.0.wait().unwrap().success(), "{signals:?}");
         let again = CliServer::start(&args);
         assert_eq!(again.ask("DBSIZE"), ":50000\r\n");
     }
@@ -329,7 +302,7 @@ fn a_second_signal_does_not_end_the_save() {
 
 #[test]
 fn a_server_that_cannot_save_ends_at_the_next_signal() {
-    let folder = CliTestDir::new("gone");
+    let folder = TestDir::empty();
     let dir = folder.0.join("data");
     std::fs::create_dir(&dir).unwrap();
     let mut server = CliServer::start(&["--dir", &dir.display().to_string(), "--save", "3600 1"]);
@@ -342,12 +315,12 @@ fn a_server_that_cannot_save_ends_at_the_next_signal() {
     assert!(server.ask("GET k").contains('v'));
     server.signal("-TERM");
     server.wait_for("the shutdown is forced");
-    assert!(server.process.wait().unwrap().success());
+    assert!(server.process.0.wait().unwrap().success());
 }
 
 #[test]
 fn a_second_signal_ends_the_wait_for_replicas() {
-    let folder = CliTestDir::new("lagging");
+    let folder = TestDir::empty();
     let dir = folder.0.display().to_string();
     let args = ["--dir", &dir, "--save", "3600 1", "--shutdown-timeout", "600"];
     let mut primary = CliServer::start(&args);
@@ -358,7 +331,7 @@ fn a_second_signal_ends_the_wait_for_replicas() {
     }
     replica.signal("-STOP");
     // The signal is on its way when `kill` returns, and threads that still run would confirm the write.
-    let threads = format!("/proc/{}/task", replica.process.id());
+    let threads = format!("/proc/{}/task", replica.process.0.id());
     let stands_still = |thread: std::fs::DirEntry| {
         std::fs::read_to_string(thread.path().join("status")).is_ok_and(|text| text.contains("(stopped)"))
     };
@@ -370,13 +343,13 @@ fn a_second_signal_ends_the_wait_for_replicas() {
     primary.wait_for("Waiting for replicas before shutting down");
     primary.signal("-TERM");
     primary.wait_for("DB saved on disk");
-    assert!(primary.process.wait().unwrap().success());
+    assert!(primary.process.0.wait().unwrap().success());
     assert!(CliServer::start(&args).ask("GET k").contains('v'));
 }
 
 #[test]
 fn a_supervisor_is_told() {
-    let folder = CliTestDir::new("notify");
+    let folder = TestDir::empty();
     let path = folder.0.join("notify.sock").display().to_string();
     let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -390,7 +363,7 @@ fn a_supervisor_is_told() {
         assert!(receive().contains("READY=1"));
         server.signal("-TERM");
         assert_eq!(receive(), "STOPPING=1\n");
-        assert!(server.process.wait().unwrap().success());
+        assert!(server.process.0.wait().unwrap().success());
     }
     // Nobody is told who did not ask.
     let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
@@ -414,7 +387,7 @@ fn files_of_other_servers_start_unchanged() {
             eprintln!("skipped: {} cannot be read", file.display());
             continue;
         }
-        let folder = CliTestDir::new("shipped");
+        let folder = TestDir::empty();
         let (dir, pidfile) = (folder.0.display().to_string(), folder.0.join("pid").display().to_string());
         let places = ["--dir", &dir, "--pidfile", &pidfile, "--logfile", "", "--daemonize", "no"];
         let server = CliServer::start(&[&[file.to_str().unwrap()][..], &places].concat());
@@ -450,7 +423,7 @@ fn what_has_no_effect_is_said_in_one_line() {
 /// A configuration that asks for encryption never falls back to plain text.
 #[test]
 fn what_would_mislead_stops_the_start() {
-    let folder = CliTestDir::new("mislead");
+    let folder = TestDir::empty();
     let path = folder.file("tls.conf", "port 0\ntls-cluster yes\n");
     let refused = output(&[&path]);
     assert_eq!(refused.status.code(), Some(1));

@@ -6,6 +6,7 @@ use redoubt_server::apply::{Applier, ApplyError, ApplyErrorKind, Origin, Relay};
 use redoubt_server::config::Config;
 use redoubt_server::shared::Shared;
 use redoubt_store::{Txn, ValueRef};
+use redoubt_tests::client::encode_lines;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,17 +18,6 @@ fn shared_with(settings: &str) -> Arc<Shared> {
     let shared = Shared::new(config, garbage, 1);
     shared.publish(&shared.config.read());
     Arc::new(shared)
-}
-
-fn stream(lines: &[&str]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for line in lines {
-        let words: Vec<&str> = line.split(' ').collect();
-        let mut reply = redoubt_resp::Reply::new(&mut bytes, false);
-        reply.array(words.len());
-        words.iter().for_each(|word| reply.bulk(word.as_bytes()));
-    }
-    bytes
 }
 
 /// The string at a key, as its expiry is judged at `now_ms`.
@@ -46,7 +36,7 @@ fn string_at(shared: &Shared, db: usize, key: &str, now_ms: i64) -> Option<Strin
 
 fn apply(shared: &Arc<Shared>, origin: Origin, lines: &[&str]) -> Result<Applier, ApplyError> {
     let mut applier = Applier::new(shared, origin);
-    applier.feed(&mut stream(lines)).map(|_| applier)
+    applier.feed(&mut encode_lines(lines)).map(|_| applier)
 }
 
 /// Calls that a relay received: bytes, database, and whether the watched key's partition was locked.
@@ -157,8 +147,8 @@ fn a_strict_stream_ends_where_a_command_cannot_run() {
         let shared = shared_with("");
         let mut applier = Applier::new(&shared, Origin::Primary);
         applier.end_at_refusals();
-        let good = stream(&["SET k v", "LPUSH k x", "SET l v"]);
-        let mut bytes = [good.as_slice(), &stream(&[bad, "SET k z"])].concat();
+        let good = encode_lines(&["SET k v", "LPUSH k x", "SET l v"]);
+        let mut bytes = [good.as_slice(), &encode_lines(&[bad, "SET k z"])].concat();
         let error = applier.feed(&mut bytes).expect_err(bad);
         assert!(matches!(&error.kind, ApplyErrorKind::Refused(fault) if fault.command == bad), "{error}");
         assert_eq!(error.offset, good.len() as u64);
@@ -169,11 +159,11 @@ fn a_strict_stream_ends_where_a_command_cannot_run() {
 
 #[test]
 fn a_file_ends_where_a_command_cannot_run() {
-    let good = stream(&["SET k v", "LPUSH k x", "MULTI", "APPEND k w", "EXEC"]);
+    let good = encode_lines(&["SET k v", "LPUSH k x", "MULTI", "APPEND k w", "EXEC"]);
     for bad in ["NOSUCH a", "GET", "SELECT 99", "EXEC", "OBJECT NOSUCH x"] {
         let shared = shared_with("");
         let mut applier = Applier::new(&shared, Origin::Loading);
-        let mut bytes = [good.clone(), stream(&[bad, "SET k no"])].concat();
+        let mut bytes = [good.clone(), encode_lines(&[bad, "SET k no"])].concat();
         let error = applier.feed(&mut bytes).expect_err("cannot run");
         assert_eq!(error.offset, good.len() as u64, "{bad}");
         let ApplyErrorKind::Refused(fault) = &error.kind else { panic!("{error}") };
@@ -186,7 +176,7 @@ fn a_file_ends_where_a_command_cannot_run() {
 fn what_is_no_request_is_said_to_be_none() {
     for (bad, at) in [("SET k v\r\n", 0), ("*1\r\n$x\r\nPING\r\n", 0), ("\r\n!", 2)] {
         let mut applier = Applier::new(&shared_with(""), Origin::Loading);
-        let mut bytes = stream(&["PING", "SET a b"]);
+        let mut bytes = encode_lines(&["PING", "SET a b"]);
         applier.feed(&mut bytes).expect("good so far");
         let before = applier.position();
         let error = applier.feed(&mut bad.into()).expect_err("no request");
@@ -199,11 +189,11 @@ fn the_bytes_are_relayed_under_the_locks_and_transactions_whole() {
     let shared = shared_with("");
     let (mut applier, told) = relayed(&shared);
     let parts = [
-        stream(&["SELECT 2"]),
-        stream(&["SET k v"]),
-        stream(&["MULTI", "SET k w", "SELECT 4", "SET k x", "EXEC"]),
+        encode_lines(&["SELECT 2"]),
+        encode_lines(&["SET k v"]),
+        encode_lines(&["MULTI", "SET k w", "SELECT 4", "SET k x", "EXEC"]),
         b"\n".to_vec(),
-        stream(&["PING"]),
+        encode_lines(&["PING"]),
     ];
     let whole = parts.concat();
     assert_eq!(applier.feed(&mut whole.clone()).expect("all can run"), whole.len());
@@ -221,7 +211,7 @@ proptest! {
     #[test]
     fn it_does_not_matter_where_a_stream_is_cut(cuts in prop::collection::vec(0usize..300, 0..12)) {
         let lines = ["SET k 1", "MULTI", "INCR k", "LPUSH k x", "EXEC", "SELECT 1", "SET k 5", "INCRBY k 7"];
-        let whole = stream(&lines);
+        let whole = encode_lines(&lines);
         let shared = shared_with("");
         let (mut applier, told) = relayed(&shared);
         let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(whole.len())).collect();

@@ -1,8 +1,10 @@
 //! Waits last as long as they say, whoever sets the clock meanwhile.
 
 use super::alone::alone;
+use crate::common::{LOCAL, config_of};
 use redoubt_clock::SET_BY_MS;
-use redoubt_server::{Server, config::Config};
+use redoubt_server::Server;
+use redoubt_tests::data::TestDir;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,11 +17,8 @@ fn waits_do_not_follow_a_clock_that_is_set() {
 }
 
 fn wait_while_the_clock_is_set() {
-    let folder = std::env::temp_dir().join(format!("redoubt-clock-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("a folder");
-    let mut config = Config::new();
-    let settings = format!("port 0\nbind 127.0.0.1\nsave \"\"\ndir {}\n", folder.display());
-    config.reader().stdin(&settings).expect("settings");
+    let folder = TestDir::empty();
+    let config = config_of(&[LOCAL, &[("dir", folder.path())]]);
     let server = Server::builder().config(config).start().expect("a free port");
     for (call, answer) in [
         ("BLPOP none 0.5", "*-1"),
@@ -39,6 +38,4 @@ fn wait_while_the_clock_is_set() {
         assert_eq!(line.trim_end(), answer, "{call}");
         assert!(began.elapsed() < Duration::from_secs(8), "{call}");
     }
-    drop(server);
-    let _ = std::fs::remove_dir_all(folder);
 }

@@ -1,6 +1,6 @@
 //! Three nodes in this process, whose data threads hold locks for long, as when they copy a large value.
 
-use redoubt_config::Config;
+use crate::common::{LOCAL, config_of};
 use redoubt_engine::log::Consumer;
 use redoubt_server::ha::Role;
 use redoubt_server::{Handle, Server};
@@ -27,19 +27,9 @@ impl Consumer for SlowConsumer {
 }
 
 fn start(port: u16, peers: &str, folder: &TestDir) -> Handle {
-    let settings = [
-        ("port", port.to_string()),
-        ("bind", "127.0.0.1".into()),
-        ("dir", folder.path().to_owned()),
-        ("save", String::new()),
-        ("ha-enabled", "yes".into()),
-        ("ha-peers", peers.into()),
-        ("ha-sentinel-port", "0".into()),
-    ];
-    let config = settings
-        .iter()
-        .try_fold(Config::new(), |config, (name, value)| config.with(name, value))
-        .expect("valid settings");
+    let port = port.to_string();
+    let ha = [("ha-enabled", "yes"), ("ha-peers", peers), ("ha-sentinel-port", "0")];
+    let config = config_of(&[LOCAL, &[("port", &port), ("dir", folder.path())], &ha]);
     Server::builder().config(config).start().expect("a free port")
 }
 
@@ -48,7 +38,7 @@ fn start(port: u16, peers: &str, folder: &TestDir) -> Handle {
 fn the_control_thread_waits_for_no_data() {
     let ports = [(); 3].map(|()| free_port());
     let peers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let folders = [(); 3].map(|()| TestDir::with("note", b""));
+    let folders = [(); 3].map(|()| TestDir::empty());
     let nodes: Vec<Handle> =
         ports.iter().zip(&folders).map(|(port, folder)| start(*port, &peers, folder)).collect();
     assert!(nodes.iter().all(|node| node.wait_until_ready(PATIENCE)));

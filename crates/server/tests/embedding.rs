@@ -1,6 +1,7 @@
 //! Tests of the API for programs that embed the server.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+use crate::common::{LOCAL, config_of};
 use redoubt_server::config::Config;
 use redoubt_server::{CallError, Handle, Message, NodeRole, Server, Value};
 use redoubt_tests::deployment::free_port;
@@ -11,9 +12,7 @@ use std::time::Duration;
 mod three_nodes;
 
 fn start(settings: &[(&str, &str)]) -> Handle {
-    let config = [("port", "0"), ("bind", "127.0.0.1"), ("save", "")].iter().chain(settings);
-    let config = config.fold(Config::new(), |config, (name, value)| config.with(name, value).unwrap());
-    Server::builder().config(config).start().unwrap()
+    Server::builder().config(config_of(&[LOCAL, settings])).start().unwrap()
 }
 
 fn refused(text: &str) -> CallError {

@@ -2,53 +2,32 @@
 //! a length in the file said so.
 
 use super::alone::alone;
+use crate::common::{LOCAL, config_of};
 use redoubt_persistence::rdb::{KeyInfo, Options, Writer};
 use redoubt_server::apply::{Applier, Origin};
 use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server, StartError};
 use redoubt_store::Txn;
+use redoubt_tests::client::encode_lines;
+use redoubt_tests::data::TestDir;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Kilobytes by which the address space may grow while damaged files of a few are loaded: threads and buffers.
 const GROWTH_KB_MAX: u64 = 600 << 10;
 
-struct LoadTestDir(PathBuf);
-
-impl LoadTestDir {
-    fn new() -> LoadTestDir {
-        let name = format!("redoubt-damage-{}-{:08x}", std::process::id(), fastrand::u32(..));
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir_all(&path).expect("a folder can be made");
-        LoadTestDir(path)
-    }
-}
-
-impl Drop for LoadTestDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn config(folder: &Path) -> Config {
     let dir = folder.to_str().expect("a path in ASCII");
-    let pairs = [("port", "0"), ("bind", "127.0.0.1"), ("save", ""), ("io-threads", "2"), ("dir", dir)];
-    pairs.iter().try_fold(Config::new(), |config, (name, value)| config.with(name, value)).expect("valid")
+    config_of(&[LOCAL, &[("io-threads", "2"), ("dir", dir)]])
 }
 
 fn open(folder: &Path) -> Handle {
     Server::builder().config(config(folder)).open().expect("a free port")
 }
 
-fn request(line: &str) -> Vec<u8> {
-    let words: Vec<&str> = line.split(' ').collect();
-    let words = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect::<String>();
-    format!("*{}\r\n{words}", line.split(' ').count()).into_bytes()
-}
-
 /// Files with values of every type, short and long.
 fn files() -> Vec<Vec<u8>> {
-    let folder = LoadTestDir::new();
+    let folder = TestDir::empty();
     let server = open(&folder.0);
     let mut lines =
         vec!["SET number 12345".to_owned(), format!("SET text {}", "x".repeat(300)), "SET t v".to_owned()];
@@ -68,7 +47,9 @@ fn files() -> Vec<Vec<u8>> {
         lines.push(format!("XREADGROUP GROUP g c COUNT 2 STREAMS stream{size} >"));
     }
     let mut applier = Applier::new(server.shared(), Origin::Loading);
-    applier.feed(&mut lines.iter().flat_map(|line| request(line)).collect()).expect("good commands");
+    applier
+        .feed(&mut encode_lines(&lines.iter().map(String::as_str).collect::<Vec<_>>()))
+        .expect("good commands");
     assert_eq!(applier.faults(), 0);
     [(11, true), (10, false), (12, true)]
         .into_iter()
@@ -125,7 +106,7 @@ fn damaged_files_are_refused() {
 }
 
 fn refuse_damaged_files() {
-    let folder = LoadTestDir::new();
+    let folder = TestDir::empty();
     let mut rng = fastrand::Rng::with_seed(5);
     let files = files();
     for file in &files {

@@ -4,6 +4,7 @@ mod alone;
 mod aof;
 mod apply_streams;
 mod clock;
+mod common;
 mod control_thread;
 mod embedding;
 mod guards;

@@ -1,6 +1,7 @@
 //! `dump.rdb` on a disk that fails: whatever step of a save the machine dies in, the file before or the new one is there,
 //! whole; and the new one once SAVE was answered.
 
+use crate::common::{LOCAL, config_of, connect};
 use redoubt_persistence::disk::faults::{Disk, Operation};
 use redoubt_persistence::rdb::{Reader, Record};
 use redoubt_server::config::Config;
@@ -14,18 +15,9 @@ use std::time::{Duration, Instant};
 const KEYS: usize = 40;
 
 fn start(disk: &Disk) -> Handle {
-    let settings = [("port", "0"), ("bind", "127.0.0.1"), ("save", ""), ("io-threads", "1")];
-    let more = [("rdbcompression", "no"), ("enable-debug-command", "yes")];
-    let config = settings
-        .iter()
-        .chain(&more)
-        .try_fold(Config::new(), |config, (name, value)| config.with(name, value))
-        .expect("valid settings");
+    let own = [("io-threads", "1"), ("rdbcompression", "no"), ("enable-debug-command", "yes")];
+    let config = config_of(&[LOCAL, &own]);
     Server::builder().config(config).disk(disk.root()).start().expect("a port, and a disk that can be read")
-}
-
-fn connect(server: &Handle) -> TestClient {
-    TestClient::connect(server.addresses()[0]).expect("the server listens")
 }
 
 fn fill(client: &mut TestClient, version: u64) {

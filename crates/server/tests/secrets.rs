@@ -1,7 +1,7 @@
 //! Files with secrets that change while nodes run, as those of Kubernetes do: on one node after the other.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use redoubt_server::config::Config;
+use crate::common::config_of;
 use redoubt_server::{Handle, SecretFiles, Server};
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::free_port;
@@ -33,8 +33,7 @@ impl SecretsNode {
             ("requirepass", &text),
             ("masterauth", &text),
         ];
-        let config =
-            settings.iter().fold(Config::new(), |config, (name, value)| config.with(name, value).unwrap());
+        let config = config_of(&[&settings]);
         let files = SecretFiles { password: Some(password), users: Some(users) };
         self.server = Some(Server::builder().config(config).secret_files(files).start().unwrap());
     }

@@ -1,9 +1,9 @@
 //! Snapshots taken while clients write: each is the data at one moment.
 
+use crate::common::{LOCAL, config_of, connect};
 use parking_lot::Mutex;
 use redoubt_persistence::rdb::{KeyRecord, Options, Reader, Record};
 use redoubt_server::apply::{Applier, Origin};
-use redoubt_server::config::Config;
 use redoubt_server::digest::Digest;
 use redoubt_server::log::Consumer;
 use redoubt_server::snapshot::{Format, SnapshotError, Target};
@@ -58,14 +58,8 @@ impl Target for MemoryTarget {
 }
 
 fn start() -> Handle {
-    let config = Config::new().with("port", "0").and_then(|config| config.with("bind", "127.0.0.1"));
-    let config = config.and_then(|config| config.with("save", ""));
-    let config = config.and_then(|config| config.with("enable-debug-command", "yes"));
-    Server::builder().config(config.expect("valid settings")).start().expect("a free port")
-}
-
-fn client(server: &Handle) -> TestClient {
-    TestClient::connect(server.addresses()[0]).expect("the server listens")
+    let config = config_of(&[LOCAL, &[("enable-debug-command", "yes")]]);
+    Server::builder().config(config).start().expect("a free port")
 }
 
 /// Takes a snapshot in memory.
@@ -134,7 +128,7 @@ fn fill_big(client: &mut TestClient) {
 
 /// Writes until told to stop: the same counters in every transaction, one counter after the other without.
 fn hammer(server: &Handle, stop: &AtomicBool) {
-    let mut client = client(server);
+    let mut client = connect(server);
     let mut round = 0u64;
     while !stop.load(Relaxed) {
         round += 1;
@@ -201,7 +195,7 @@ fn a_snapshot_is_the_data_at_one_moment() {
     let server = start();
     let effects = Arc::new(RecordedEffects::default());
     server.shared().log.attach(Arc::clone(&effects) as Arc<dyn Consumer>, None);
-    let mut filler = client(&server);
+    let mut filler = connect(&server);
     for number in 0..3000 {
         filler.call(&["SET", &format!("key:{number}"), "0"]);
     }
@@ -235,10 +229,7 @@ fn a_snapshot_is_the_data_at_one_moment() {
 
 /// Data of all types.
 fn fill(client: &mut TestClient) {
-    let mut call = |line: &str| {
-        let reply = client.line(line);
-        assert!(!reply.is_error(), "{line}: {reply}");
-    };
+    let mut call = |line: &str| drop(client.run(line));
     call("SET text value PXAT 4000000000000");
     call("SET number 17");
     for at in 0..1000 {
@@ -267,7 +258,7 @@ fn fill(client: &mut TestClient) {
 #[test]
 fn commands_make_the_same_data() {
     let server = start();
-    let mut client = client(&server);
+    let mut client = connect(&server);
     fill(&mut client);
     let gathered = snapshot(&server, Format::Commands);
     gathered.outcome.expect("nothing failed");
@@ -276,7 +267,7 @@ fn commands_make_the_same_data() {
     let mut applier = Applier::new(other.shared(), Origin::Loading);
     applier.feed(&mut stream).expect("commands");
     assert_eq!((stream.len(), applier.faults()), (0, 0));
-    let mut copy = self::client(&other);
+    let mut copy = connect(&other);
     assert_eq!(client.line("DEBUG DIGEST").text(), copy.line("DEBUG DIGEST").text());
     for line in ["PEXPIRETIME text", "PEXPIRETIME set", "HPEXPIRETIME hash FIELDS 1 field500"] {
         assert_eq!(client.line(line).to_string(), copy.line(line).to_string(), "{line}");
@@ -286,7 +277,7 @@ fn commands_make_the_same_data() {
 #[test]
 fn targets_share_a_snapshot_and_fail_alone() {
     let server = start();
-    fill(&mut client(&server));
+    fill(&mut connect(&server));
     let shared = server.shared();
     let ((small, few), (large, all)) = (MemoryTarget::with_room(1000), MemoryTarget::with_room(usize::MAX));
     let format = Format::Rdb(Options { compress: false, ..Options::default() });
@@ -319,7 +310,7 @@ impl Target for BlockingTarget {
 #[test]
 fn one_at_a_time_and_it_can_be_cancelled() {
     let server = start();
-    fill(&mut client(&server));
+    fill(&mut connect(&server));
     let shared = server.shared();
     let ((go, wait), (done, ended)) = (channel(), channel());
     let format = Format::Rdb(Options::default());

@@ -4,6 +4,7 @@ use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::{E2eDeployment, E2eOptions};
 use redoubt_tests::ServerKind;
+use redoubt_tests::wait::field_in;
 use std::process::{Command, Stdio};
 
 const KEYS: i64 = 500;
@@ -79,8 +80,7 @@ fn refusal(deployment: &mut E2eDeployment, node: usize, refuses: bool) -> String
     let said = |all: &E2eDeployment| {
         let mut link = E2eConnection::connect(all.nodes[node].address, PATIENCE).ok()?;
         let info = link.call(&["INFO", "ha"], PATIENCE).ok()?.text();
-        let why =
-            info.lines().find_map(|line| line.strip_prefix("ha_refuses:")).unwrap_or_default().to_owned();
+        let why = field_in(&info, "ha_refuses").unwrap_or_default().to_owned();
         (why.is_empty() != refuses).then_some(why)
     };
     deployment.until(&what, PATIENCE, |all| said(all)).expect("it says so")

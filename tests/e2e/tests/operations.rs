@@ -3,7 +3,9 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::{E2eDeployment, E2eOptions};
-use redoubt_tests::certificates::{TestCertificates, cli, said};
+use redoubt_tests::certificates::{TestCertificates, cli};
+use redoubt_tests::process::printed;
+use redoubt_tests::wait::field_in;
 use redoubt_tests::{ServerKind, TestServer};
 use std::process::Command;
 use std::sync::Arc;
@@ -15,8 +17,8 @@ use std::time::{Duration, Instant};
 fn redoubt(words: &[&str]) -> String {
     let program = ServerKind::Ours.program().expect("our own program");
     let output = Command::new(program).args(words).output().expect("it runs");
-    assert!(output.status.success(), "{words:?}: {}", said(&output));
-    said(&output)
+    assert!(output.status.success(), "{words:?}: {}", printed(&output));
+    printed(&output)
 }
 
 #[track_caller]
@@ -79,7 +81,7 @@ impl TlsDeployment {
         let options = self.options();
         let login = ["-a", self.password, "--no-auth-warning"];
         let options: Vec<&str> = options.iter().map(String::as_str).chain(login).collect();
-        said(&cli(&self.files, self.port(node), &options, call))
+        printed(&cli(&self.files, self.port(node), &options, call))
     }
 
     #[track_caller]
@@ -142,8 +144,8 @@ fn three_nodes_with_tls_alone() {
     for node in 0..3 {
         until("it has the new certificate", || {
             let info = new.call(node, &["INFO", "server"]);
-            let left = info.lines().find_map(|line| line.strip_prefix("tls_server_cert_expires_in_seconds:"));
-            left.and_then(|left| left.trim().parse::<i64>().ok()).is_some_and(|left| left < 10 * 86_400)
+            let left = field_in(&info, "tls_server_cert_expires_in_seconds");
+            left.and_then(|left| left.parse::<i64>().ok()).is_some_and(|left| left < 10 * 86_400)
         });
     }
     // Whoever starts now shows the one and knows the other.
@@ -284,9 +286,9 @@ fn a_cluster_of_six() {
         until("it has the new certificate", || {
             let cli = ["-p", &port, "-a", "secret", "--no-auth-warning", "INFO", "server"];
             let info =
-                said(&Command::new("redis-cli").args(cli).output().expect("it comes with redis-server"));
-            let left = info.lines().find_map(|line| line.strip_prefix("tls_server_cert_expires_in_seconds:"));
-            left.and_then(|left| left.trim().parse::<i64>().ok()).is_some_and(|left| left < 10 * 86_400)
+                printed(&Command::new("redis-cli").args(cli).output().expect("it comes with redis-server"));
+            let left = field_in(&info, "tls_server_cert_expires_in_seconds");
+            left.and_then(|left| left.parse::<i64>().ok()).is_some_and(|left| left < 10 * 86_400)
         });
     }
     cluster.kill(5).expect("killed");

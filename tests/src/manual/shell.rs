@@ -8,6 +8,7 @@ use super::{CodeBlock, root};
 use crate::TestClient;
 use crate::data::TestDir;
 use crate::loopback::{LoopbackDeployment, LoopbackNode, free_network};
+use crate::process::ChildGuard;
 use crate::server::ServerKind;
 use crate::wait::until;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// Nodes of a deployment, by their names in the manual.
 const NODES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -70,17 +71,6 @@ wait_for "Ready to accept connections"
 /// Programs whose commands are run.
 const RUN: [&str; 9] =
     ["redis-cli", "redoubt-server", "redis-server", "openssl", "printf", "ls", "mkdir", "until", "while"];
-
-/// A process that ends with the test.
-struct ShellProcess(Child);
-
-impl Drop for ShellProcess {
-    fn drop(&mut self) {
-        // Failures here mean the process is already gone, which is the aim.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Follows one page from its top to its end.
 pub struct PageRunner {
@@ -234,14 +224,14 @@ impl PageRunner {
     }
 
     /// Redis, with a key, and a Sentinel that knows it if that is asked for.
-    fn old(&self, with_sentinel: bool) -> (Ipv4Addr, Vec<ShellProcess>) {
+    fn old(&self, with_sentinel: bool) -> (Ipv4Addr, Vec<ChildGuard>) {
         let ip = free_address();
         let start = |name: &str, settings: String| {
             let path = self.state.0.join(name);
             fs::write(&path, settings).expect("a file");
             let mut command = Command::new(&self.redis);
             command.arg(path).args((name == "sentinel.conf").then_some("--sentinel"));
-            ShellProcess(command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("Redis runs"))
+            ChildGuard::start(&mut command)
         };
         let dir = self.state.path();
         let server = start(

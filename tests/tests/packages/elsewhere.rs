@@ -24,7 +24,7 @@ fn root(name: &str) -> Option<PathBuf> {
 #[test]
 fn the_tarball_and_the_wheel_run_on_an_old_distribution() {
     let Some(root) = root("REDOUBT_OLD_ROOT") else { return };
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let inside = |words: &[&str]| {
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-ec", INSIDE]).arg(&root).arg(folder.path()).args(words);
@@ -44,7 +44,7 @@ fn the_tarball_and_the_wheel_run_on_an_old_distribution() {
 #[test]
 fn the_packages_for_arm64_serve_and_fail_over() {
     let Some(root) = root("REDOUBT_ARM64_ROOT") else { return };
-    let folder = TestDir::with("note", b"");
+    let folder = TestDir::empty();
     let into = |name: &str| folder.0.join(name);
     let of = |end| package_for(&["aarch64", "arm64"], end).unwrap();
     fs::create_dir(into("tarball")).unwrap();

@@ -1,45 +1,24 @@
 //! A server on a disk that fails, clients that remember what was acknowledged, and what the files say.
 
+use crate::common::{LOCAL, config_of, connect};
 use redoubt_persistence::aof::{CommandReader, Directory, Entry};
 use redoubt_persistence::disk::faults::Disk;
 use redoubt_persistence::{ErrorKind, rdb};
-use redoubt_server::config::Config;
 use redoubt_server::{Handle, Server};
 use redoubt_store::{EncodingLimits, ValueRef};
+use redoubt_tests::TestReply;
 use redoubt_tests::client::ReadResult;
-use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Numbers by key.
 pub(crate) type Lists = BTreeMap<String, Vec<u64>>;
 
-/// Timeout for every wait in these tests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
-
 /// A server on this disk, with the log on.
 pub(crate) fn start(disk: &Disk, settings: &[(&str, &str)]) -> Handle {
-    let usual =
-        [("port", "0"), ("bind", "127.0.0.1"), ("appendonly", "yes"), ("save", ""), ("io-threads", "2")];
-    let config = usual
-        .iter()
-        .chain(settings)
-        .try_fold(Config::new(), |config, (name, value)| config.with(name, value))
-        .expect("valid settings");
+    let config = config_of(&[LOCAL, &[("appendonly", "yes"), ("io-threads", "2")], settings]);
     Server::builder().config(config).disk(disk.root()).start().expect("a free port and a disk")
-}
-
-pub(crate) fn connect(server: &Handle) -> TestClient {
-    TestClient::connect(server.addresses()[0]).expect("the server listens")
-}
-
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 /// Reads the contents of each list from the files. The last file may be truncated.

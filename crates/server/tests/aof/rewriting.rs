@@ -1,7 +1,8 @@
 //! Rewrites of a running server's append-only file, on a disk that fails at any step of them: everything acknowledged is
 //! in the base file or behind it, once.
 
-use super::common::{check, connect, crash_while, eventually, start};
+use super::common::{check, crash_while, start};
+use crate::common::{connect, eventually};
 use redoubt_persistence::disk::faults::{Disk, Operation};
 use redoubt_server::Handle;
 use redoubt_tests::TestReply;

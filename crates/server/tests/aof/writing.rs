@@ -1,6 +1,7 @@
 //! Acknowledged writes survive a crash. Writes are refused while the disk fails, and accepted again when it recovers.
 
-use super::common::{check, connect, crash_while, eventually, lists, start};
+use super::common::{check, crash_while, lists, start};
+use crate::common::{connect, eventually};
 use redoubt_persistence::disk::faults::{Disk, Operation};
 use redoubt_tests::TestReply;
 use redoubt_tests::client::ReadResult;

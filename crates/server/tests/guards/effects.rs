@@ -3,6 +3,7 @@
 
 use super::bench::{CallTrace, GuardKeyspace, GuardWords, differences};
 use super::scripts::{self, GuardStep};
+use crate::common::config_of;
 use redoubt_commands::Settings;
 
 /// Unix ms at which the primaries' clocks start.
@@ -64,7 +65,6 @@ fn effects_reproduce_state_of_random_sequences() {
 
 /// Small limits, so that short sequences cross from one encoding to the next.
 fn small() -> Settings {
-    let mut config = redoubt_server::config::Config::new();
     let limits = [
         ("hash-max-listpack-entries", "4"),
         ("list-max-listpack-size", "4"),
@@ -74,10 +74,7 @@ fn small() -> Settings {
         ("stream-node-max-entries", "4"),
         ("lazyfree-lazy-user-del", "yes"),
     ];
-    for (name, value) in limits {
-        config = config.with(name, value).expect("valid settings");
-    }
-    config.command_settings()
+    config_of(&[&limits]).command_settings()
 }
 
 #[test]

@@ -11,6 +11,7 @@ use redoubt_server::{Handle, Server};
 use redoubt_tests::TestClient;
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::conversation::{Conversation, StepAction};
+use redoubt_tests::data::TestDir;
 use redoubt_tests::reply::TestReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
@@ -100,10 +101,8 @@ impl LiveConversation {
 fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(), String> {
     let mut config = Config::new();
     // What conversations save goes where nobody looks for it.
-    let dir = std::env::temp_dir().join(format!("redoubt-guards-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
-    let dir = dir.display().to_string();
-    let files = [("save", ""), ("dir", dir.as_str())];
+    let dir = TestDir::empty();
+    let files = [("save", ""), ("dir", dir.path())];
     let own = [("port", "0"), ("bind", "127.0.0.1"), ("enable-debug-command", "yes"), ("io-threads", "2")];
     let theirs = conversation.config.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     for (name, value) in own.into_iter().chain(files).chain(theirs) {
@@ -145,10 +144,7 @@ fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(),
         }
     }
     drop(talk.clients);
-    let outcome = compare(&talk.server, &recorder, &settings);
-    drop(talk.server);
-    std::fs::remove_dir_all(dir).map_err(|error| error.to_string())?;
-    outcome
+    compare(&talk.server, &recorder, &settings)
 }
 
 /// True if a conversation creates keys with DEBUG POPULATE, which is not logged, here or in Redis.

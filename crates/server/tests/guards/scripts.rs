@@ -3,12 +3,12 @@
 use super::bench::GuardWords;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::Config;
 use redoubt_commands::Settings;
 use redoubt_tests::conversation::{self, Conversation, StepAction};
 use redoubt_tests::random::families::{FAMILIES, LATEST, NEWER};
 use redoubt_tests::random::modules::MODULES;
-use redoubt_tests::random::{json, template};
+use redoubt_tests::random::{cases, json, seeded_runner, template};
 use redoubt_tests::words;
 
 /// Calls per random sequence.
@@ -84,13 +84,8 @@ pub(crate) fn random(check: impl Fn(&[GuardStep]) -> Result<(), String>) {
         prop_oneof![6 => template::calls(&templates), 2 => template::calls(CHANCE), 1 => json::calls()];
     let step = prop_oneof![9 => calls.prop_map(GuardStep::Call), 1 => (1i64..1500).prop_map(GuardStep::Wait)];
 
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seed = number("REDOUBT_SEED").unwrap_or(1);
-    let cases = number("REDOUBT_CASES").map_or(CASES, |cases| cases as u32);
-    let mut bytes = [0; 32];
-    bytes[..8].copy_from_slice(&seed.to_le_bytes());
-    let config = Config { cases, failure_persistence: None, max_shrink_iters: 3000, ..Config::default() };
-    let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
+    let (mut runner, seed) =
+        seeded_runner(Config { cases: cases(CASES), max_shrink_iters: 3000, ..Config::default() });
     let outcome = runner.run(&vec(step, 1..=CALLS_MAX), |steps| check(&steps).map_err(TestCaseError::fail));
     if let Err(error) = outcome {
         panic!("seed {seed}: {error}");

@@ -1,33 +1,18 @@
 //! Members of a deployment in this process, whose roles a test decides.
 
+use crate::common::{LOCAL, config_of, connect, eventually};
 use redoubt_ha::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use redoubt_persistence::disk::faults::Disk;
-use redoubt_server::config::Config;
 use redoubt_server::log::ReleaseGate;
 use redoubt_server::replication::{Membership, Watcher};
 use redoubt_server::{Handle, Server};
 use redoubt_tests::{TestClient, TestReply};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
-
-/// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
 
 /// A reply as people read it.
 pub(crate) fn text(reply: TestReply) -> String {
     match reply {
-        TestReply::Status(text) => String::from_utf8_lossy(&text).into_owned(),
-        TestReply::Error(text) => text,
-        TestReply::Bulk(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        TestReply::Int(number) => number.to_string(),
+        TestReply::Status(_) | TestReply::Error(_) | TestReply::Bulk(_) | TestReply::Int(_) => reply.text(),
         other => other.to_string(),
     }
 }
@@ -72,18 +57,7 @@ impl MemberNode {
 
     /// The process that comes after another one, with the disk as that has left it.
     pub(crate) fn on(disk: Disk, number: u64, incarnation: u64, settings: &[(&str, &str)]) -> MemberNode {
-        let usual = [
-            ("port", "0"),
-            ("bind", "127.0.0.1"),
-            ("save", ""),
-            ("io-threads", "2"),
-            ("enable-debug-command", "yes"),
-        ];
-        let config = usual
-            .iter()
-            .chain(settings)
-            .try_fold(Config::new(), |config, (name, value)| config.with(name, value))
-            .expect("valid settings");
+        let config = config_of(&[LOCAL, &[("io-threads", "2"), ("enable-debug-command", "yes")], settings]);
         let builder = Server::builder().config(config);
         // A folder of its own means the real disk.
         let real = settings.iter().any(|(name, _)| *name == "dir");
@@ -141,7 +115,7 @@ impl MemberNode {
     }
 
     pub(crate) fn client(&self) -> TestClient {
-        TestClient::connect(self.server.addresses()[0]).expect("the server listens")
+        connect(&self.server)
     }
 
     pub(crate) fn line(&self, line: &str) -> String {

@@ -3,7 +3,8 @@
 mod common;
 mod restarts;
 
-use common::{MemberNode, eventually, join, pair, text};
+use crate::common::{config_of, connect, eventually};
+use common::{MemberNode, join, pair, text};
 use redoubt_ha::{Epoch, ShardPosition};
 use redoubt_tests::{TestClient, TestReply};
 use std::time::{Duration, Instant};
@@ -86,10 +87,10 @@ fn strangers_are_refused_by_both_sides() {
     assert_eq!(follower.resyncs().len(), 1, "it can go on from where it was");
     // One that leads nothing of ours, and one that knows nothing of deployments.
     let plain = redoubt_server::Server::builder()
-        .config(redoubt_server::config::Config::new().with("port", "0").expect("a valid setting"))
+        .config(config_of(&[&[("port", "0")]]))
         .start()
         .expect("a free port");
-    let mut client = TestClient::connect(plain.addresses()[0]).expect("the server listens");
+    let mut client = connect(&plain);
     let line = format!("REPLCONF redoubt-member {:x} 0 2 2 1", primary.cluster);
     assert!(text(client.line(&line)).contains("Unrecognized REPLCONF option"));
     let mut client = primary.client();
@@ -265,12 +266,9 @@ fn held_replies_end_in_an_error_when_no_copy_confirms() {
 #[test]
 fn plain_replicas_are_fed_too() {
     let (primary, follower) = pair(&[]);
-    let config = redoubt_server::config::Config::new()
-        .with("port", "0")
-        .and_then(|config| config.with("replicaof", &format!("127.0.0.1 {}", primary.port())))
-        .expect("valid settings");
+    let config = config_of(&[&[("port", "0"), ("replicaof", &format!("127.0.0.1 {}", primary.port()))]]);
     let plain = redoubt_server::Server::builder().config(config).start().expect("a free port");
-    let mut client = TestClient::connect(plain.addresses()[0]).expect("the server listens");
+    let mut client = connect(&plain);
     primary.line("SET k v");
     eventually("it follows", || text(client.line("GET k")) == "v");
     primary.await_ack(&follower, 1);

@@ -1,6 +1,7 @@
 //! The replication position that a process recovers from its files at startup, and resumes from.
 
-use super::common::{MemberNode, eventually, join, pair};
+use super::common::{MemberNode, join, pair};
+use crate::common::eventually;
 use redoubt_ha::{Epoch, ShardPosition};
 
 use redoubt_persistence::aof::Directory;
