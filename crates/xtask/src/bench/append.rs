@@ -2,11 +2,11 @@
 
 use super::SERVER_CORE;
 use super::options::BenchOptions;
+use super::persistence::BenchDir;
 use super::report::MarkdownTable;
 use super::server::Contender;
 use super::speed;
 use anyhow::Result;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// Commands sent at once.
@@ -18,25 +18,6 @@ const RUNS: &[(&str, f64)] = &[("everysec", 1_000_000.0), ("no", 1_000_000.0), (
 
 /// Longer than a server gathers what it writes.
 const REST: Duration = Duration::from_millis(50);
-
-/// A folder for one server, removed when dropped.
-struct AofBenchDir(PathBuf);
-
-impl AofBenchDir {
-    fn new(server: &str, policy: &str) -> Result<AofBenchDir> {
-        let name = format!("redoubt-bench-aof-{server}-{policy}-{}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&path)?;
-        Ok(AofBenchDir(path))
-    }
-}
-
-impl Drop for AofBenchDir {
-    fn drop(&mut self) {
-        // Left to the system's tidying if this fails.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 /// Measures and prints one table.
 pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
@@ -64,8 +45,8 @@ fn measure(
 ) -> Result<Vec<speed::SpeedSamples>> {
     let mut started = Vec::new();
     for contender in contenders {
-        let folder = AofBenchDir::new(contender.name, policy)?;
-        let path = folder.0.display().to_string();
+        let folder = BenchDir::new(&format!("aof-{}-{policy}", contender.name))?;
+        let path = folder.path().display().to_string();
         let settings = [
             "--appendonly",
             "yes",

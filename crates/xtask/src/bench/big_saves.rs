@@ -3,7 +3,7 @@
 use super::link::BenchClient;
 use super::options::BenchOptions;
 use super::persistence::{BenchDir, CORES, LOOK_EVERY, StopLoadGuard, key, probe};
-use super::report::{MarkdownTable, median};
+use super::report::{MarkdownTable, median_of};
 use super::server::Contender;
 use anyhow::{Result, ensure};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -30,52 +30,27 @@ struct BigKeyCase {
     change: &'static [&'static str],
 }
 
+impl BigKeyCase {
+    /// A key that BGSAVE writes to an RDB file.
+    const fn bgsave(
+        name: &'static str,
+        fill: fn(&mut BenchClient, u64) -> Result<()>,
+        change: &'static [&'static str],
+    ) -> BigKeyCase {
+        BigKeyCase { name, settings: RDB, save: "BGSAVE", fill, change }
+    }
+}
+
 const RDB: &[&str] = &["--rdb-version", "12"];
 const COMMANDS: &[&str] = &["--aof-use-rdb-preamble", "no"];
 const SHAPES: &[BigKeyCase] = &[
-    BigKeyCase {
-        name: "list",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: |link, n| fill(link, n, "RPUSH", 1),
-        change: &["LPOP", "big"],
-    },
-    BigKeyCase {
-        name: "set",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: |link, n| fill(link, n, "SADD", 1),
-        change: &["SPOP", "big"],
-    },
-    BigKeyCase {
-        name: "sorted set",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: |link, n| fill(link, n, "ZADD", 2),
-        change: &["ZPOPMIN", "big"],
-    },
-    BigKeyCase {
-        name: "hash",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: |link, n| fill(link, n, "HSET", 2),
-        change: &["HSET", "big", "new", "x"],
-    },
-    BigKeyCase {
-        name: "hash with expiries",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: timed,
-        change: &["HSET", "big", "new", "x"],
-    },
-    BigKeyCase {
-        name: "stream",
-        settings: RDB,
-        save: "BGSAVE",
-        fill: stream,
-        change: &["XADD", "big", "*", "a", "b"],
-    },
-    BigKeyCase { name: "string", settings: RDB, save: "BGSAVE", fill: text, change: &["APPEND", "big", "x"] },
+    BigKeyCase::bgsave("list", |link, n| fill(link, n, "RPUSH", 1), &["LPOP", "big"]),
+    BigKeyCase::bgsave("set", |link, n| fill(link, n, "SADD", 1), &["SPOP", "big"]),
+    BigKeyCase::bgsave("sorted set", |link, n| fill(link, n, "ZADD", 2), &["ZPOPMIN", "big"]),
+    BigKeyCase::bgsave("hash", |link, n| fill(link, n, "HSET", 2), &["HSET", "big", "new", "x"]),
+    BigKeyCase::bgsave("hash with expiries", timed, &["HSET", "big", "new", "x"]),
+    BigKeyCase::bgsave("stream", stream, &["XADD", "big", "*", "a", "b"]),
+    BigKeyCase::bgsave("string", text, &["APPEND", "big", "x"]),
     BigKeyCase {
         name: "hash, as commands",
         settings: COMMANDS,
@@ -111,9 +86,7 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
             eprintln!("big {}: {}", shape.name, repeat + 1);
             runs.push(measure(ours, shape, elements)?);
         }
-        let middle = |of: fn(&SaveLatencies) -> f64| {
-            format!("{:.2}", median(&runs.iter().map(of).collect::<Vec<_>>()))
-        };
+        let middle = |of: fn(&SaveLatencies) -> f64| format!("{:.2}", median_of(&runs, of));
         let cells = [middle(|one| one.before), middle(|one| one.others), middle(|one| one.change)];
         table.row(&[shape.name.to_owned()], &cells);
     }

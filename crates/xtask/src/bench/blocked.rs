@@ -1,8 +1,8 @@
 //! Blocked clients: how soon one of many is woken, and what it costs to register many and let their time run out.
 
-use super::link::{BenchClient, encode};
+use super::link::{BenchClient, encoded};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, median, row};
+use super::report::{MarkdownTable, in_turns, median, median_and_p99, row};
 use super::server::{BenchServer, Contender};
 use super::speed::knows;
 use anyhow::{Result, bail};
@@ -59,30 +59,20 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
             eprintln!("{} is skipped: ours does not know it", waking.name);
             continue;
         }
-        let mut medians: Vec<(Vec<f64>, Vec<f64>)> = servers.iter().map(|_| Default::default()).collect();
-        for _ in 0..options.repeats {
-            for (server, (middle, late)) in servers.iter().zip(&mut medians) {
-                eprintln!("waking {WAITING} clients from {}: {}", waking.name, server.name);
-                let mut times = wake(server, waking)?;
-                times.sort_by(f64::total_cmp);
-                middle.push(median(&times));
-                late.push(times[times.len() * 99 / 100]);
-            }
-        }
-        let values: Vec<(f64, f64)> =
-            medians.iter().map(|(middle, late)| (median(middle), median(late))).collect();
+        let runs = in_turns(options.repeats, &servers, |server, _| {
+            eprintln!("waking {WAITING} clients from {}: {}", waking.name, server.name);
+            wake(server, waking)
+        })?;
+        let values: Vec<_> = runs.iter().map(|runs| median_and_p99(runs)).collect();
         let cells =
             row(&values, |times| times.0, |(middle, late)| format!("{middle:.0} us, p99 {late:.0} us"));
         table.row(&[format!("{} woken, {WAITING} blocked", waking.name)], &cells);
     }
     for count in TIMED_OUT {
-        let mut costs: Vec<Vec<f64>> = servers.iter().map(|_| Vec::new()).collect();
-        for _ in 0..options.repeats {
-            for (server, costs) in servers.iter().zip(&mut costs) {
-                eprintln!("{count} clients whose time runs out: {}", server.name);
-                costs.push(time_out(server, count)?);
-            }
-        }
+        let costs = in_turns(options.repeats, &servers, |server, _| {
+            eprintln!("{count} clients whose time runs out: {}", server.name);
+            time_out(server, count)
+        })?;
         let values: Vec<f64> = costs.iter().map(|costs| median(costs)).collect();
         let cells = row(&values, |cost| *cost, |cost| format!("{cost:.1} us CPU each"));
         table.row(&[format!("BLPOP of {count} clients, timed out")], &cells);
@@ -119,17 +109,11 @@ fn time_out(server: &BenchServer, count: usize) -> Result<f64> {
     let mut clients = (0..count).map(|_| BenchClient::open(server.port)).collect::<Result<Vec<_>>>()?;
     let before = server.cpu_us()?;
     for (number, client) in clients.iter_mut().enumerate() {
-        client.send(&encoded(&words(&["BLPOP", &format!("nothing:{number}"), "1"])))?;
+        client.send(&encoded(&["BLPOP", &format!("nothing:{number}"), "1"]))?;
     }
     let mut bulks = Vec::new();
     clients.iter_mut().try_for_each(|client| client.reply(&mut bulks))?;
     Ok((server.cpu_us()? - before) / count as f64)
-}
-
-fn encoded(call: &[String]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    encode(&mut bytes, &call.iter().map(String::as_str).collect::<Vec<_>>());
-    bytes
 }
 
 fn wait_parked(link: &mut BenchClient, count: usize) -> Result<()> {

@@ -2,8 +2,9 @@
 
 use super::link::BenchClient;
 use super::options::BenchOptions;
+use super::persistence::BenchDir;
 use super::report::{MarkdownTable, median, row};
-use super::resharding::{ClusterDir, eventually, free_port};
+use super::resharding::{eventually, free_port, fresh};
 use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, ensure};
@@ -20,14 +21,14 @@ const TAGS: [&str; 3] = ["b", "c", "a"];
 /// Servers whose CPU time is added up.
 struct NodeGroup {
     nodes: Vec<BenchServer>,
-    _folder: ClusterDir,
+    _folder: BenchDir,
 }
 
 impl NodeGroup {
     fn start(contender: &Contender, ports: &[u16], settings: &[&str]) -> Result<NodeGroup> {
-        let folder = ClusterDir::new();
+        let folder = BenchDir::new(&fresh().to_string())?;
         let start = |port: &u16| {
-            let own = folder.0.join(port.to_string());
+            let own = folder.path().join(port.to_string());
             std::fs::create_dir_all(&own)?;
             let dir = ["--dir", own.to_str().context("a path that is text")?];
             contender.start_at(*port, CORES, &[&dir, settings].concat())

@@ -2,7 +2,7 @@
 
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, median};
+use super::report::{MarkdownTable, in_turns, median};
 use super::server::Contender;
 use anyhow::Result;
 use fastrand::Rng;
@@ -48,13 +48,10 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     let mut table = MarkdownTable::new(&["`maxmemory-policy`"], &names);
     let zipf = Zipf::new();
     for policy in ["allkeys-lru", "allkeys-lfu"] {
-        let mut ratios: Vec<Vec<f64>> = contenders.iter().map(|_| Vec::new()).collect();
-        for repeat in 0..options.repeats {
-            for (contender, ratios) in contenders.iter().zip(&mut ratios) {
-                eprintln!("{policy}: {}", contender.name);
-                ratios.push(hit_ratio(contender, policy, &zipf, repeat as u64)?);
-            }
-        }
+        let ratios = in_turns(options.repeats, contenders, |contender, repeat| {
+            eprintln!("{policy}: {}", contender.name);
+            hit_ratio(contender, policy, &zipf, repeat as u64)
+        })?;
         let cells: Vec<String> = ratios.iter().map(|ratios| format!("{:.1}", median(ratios))).collect();
         table.row(&[format!("`{policy}`")], &cells);
     }

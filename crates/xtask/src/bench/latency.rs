@@ -5,7 +5,7 @@
 
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, median, row};
+use super::report::{MarkdownTable, in_turns, median_and_p99, row};
 use super::server::{BenchServer, Contender};
 use anyhow::{Context, Result, ensure};
 use mio::net::TcpStream;
@@ -122,17 +122,11 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     let names: Vec<_> = servers.iter().map(|server| server.name).collect();
     let mut table = MarkdownTable::new(&["beside them", "-P"], &names);
     for (beside, pipeline) in CASES {
-        let mut figures: Vec<(Vec<f64>, Vec<f64>)> = servers.iter().map(|_| Default::default()).collect();
-        for _ in 0..options.repeats {
-            for (server, (middle, late)) in servers.iter().zip(&mut figures) {
-                eprintln!("latency at -P {pipeline} beside {}: {}", beside.name, server.name);
-                let mut times = watch(server, beside, pipeline)?;
-                times.sort_by(f64::total_cmp);
-                middle.push(median(&times));
-                late.push(times[times.len() * 99 / 100]);
-            }
-        }
-        let values: Vec<_> = figures.iter().map(|(middle, late)| (median(middle), median(late))).collect();
+        let runs = in_turns(options.repeats, &servers, |server, _| {
+            eprintln!("latency at -P {pipeline} beside {}: {}", beside.name, server.name);
+            watch(server, beside, pipeline)
+        })?;
+        let values: Vec<_> = runs.iter().map(|runs| median_and_p99(runs)).collect();
         let cells = row(&values, |times| times.0, |(middle, late)| format!("{middle:.0}, {late:.0}"));
         table.row(&[beside.name.to_string(), pipeline.to_string()], &cells);
     }

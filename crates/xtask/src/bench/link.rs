@@ -22,9 +22,7 @@ impl BenchClient {
 
     /// One call; its reply as text, without type marks. Errors are errors; of an aggregate only the header is read.
     pub(super) fn call(&mut self, words: &[&str]) -> Result<String> {
-        let mut bytes = Vec::new();
-        encode(&mut bytes, words);
-        self.stream.get_mut().write_all(&bytes)?;
+        self.send(&encoded(words))?;
         self.value()
     }
 
@@ -49,9 +47,7 @@ impl BenchClient {
 
     /// One call whose whole reply is read and dropped.
     pub(super) fn call_whole(&mut self, words: &[&str]) -> Result<()> {
-        let mut bytes = Vec::new();
-        encode(&mut bytes, words);
-        self.send(&bytes)?;
+        self.send(&encoded(words))?;
         self.reply(&mut Vec::new())
     }
 
@@ -125,6 +121,13 @@ impl BenchClient {
 /// Appends a call, which is also how RESP2 writes an array of byte strings.
 pub(super) fn encode(bytes: &mut Vec<u8>, words: &[&str]) {
     encode_bytes(bytes, &words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
+}
+
+/// Returns the bytes that `encode` appends.
+pub(super) fn encoded(words: &[impl AsRef<str>]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_bytes(&mut bytes, &words.iter().map(|word| word.as_ref().as_bytes()).collect::<Vec<_>>());
+    bytes
 }
 
 /// As `encode`, for words that are no text.

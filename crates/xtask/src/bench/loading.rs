@@ -3,7 +3,7 @@
 use super::link::BenchClient;
 use super::options::BenchOptions;
 use super::persistence::{BenchDir, CORES, VALUE_BYTES, key, value};
-use super::report::{MarkdownTable, cell, median};
+use super::report::{MarkdownTable, cell, in_turns, median_of};
 use super::server::Contender;
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
@@ -68,16 +68,12 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
         let folder = BenchDir::new("loading")?;
         let path = folder.path().display().to_string();
         let keys = make(options, &contenders[0], shape, &path)?;
-        let mut runs: Vec<Vec<LoadTiming>> = contenders.iter().map(|_| Vec::new()).collect();
-        for repeat in 0..options.repeats {
-            for (contender, runs) in contenders.iter().zip(&mut runs) {
-                eprintln!("load {}: {} {}", shape.name, repeat + 1, contender.name);
-                runs.push(load(contender, &path, keys)?);
-            }
-        }
+        let runs = in_turns(options.repeats, contenders, |contender, repeat| {
+            eprintln!("load {}: {} {}", shape.name, repeat + 1, contender.name);
+            load(contender, &path, keys)
+        })?;
         let mut row = |unit: &str, of: fn(&LoadTiming) -> f64| {
-            let all: Vec<f64> =
-                runs.iter().map(|runs| median(&runs.iter().map(of).collect::<Vec<_>>())).collect();
+            let all: Vec<f64> = runs.iter().map(|runs| median_of(runs, of)).collect();
             let cells = all.iter().enumerate().map(|(index, value)| {
                 cell(&format!("{value:.3}"), (index > 0 && *value > 0.0).then(|| all[0] / value))
             });

@@ -2,7 +2,7 @@
 
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
-use super::report::{MarkdownTable, cell};
+use super::report::{MarkdownTable, cell, in_turns, median_of};
 use super::server::{BenchServer, Contender};
 use anyhow::Result;
 use std::path::{Path, PathBuf};
@@ -22,11 +22,6 @@ const PROBE_EVERY: Duration = Duration::from_micros(200);
 /// Duration of the baseline measurement before the save.
 const BEFORE: Duration = Duration::from_secs(3);
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
-
-/// Measures and prints the table.
-pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
-    bgsave_under_load(options, contenders)
-}
 
 /// A folder for a server's files, removed when dropped.
 pub(super) struct BenchDir(PathBuf);
@@ -60,7 +55,8 @@ struct SaveCost {
     writes: f64,
 }
 
-fn bgsave_under_load(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
+/// Measures BGSAVE under load and prints the table.
+pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()> {
     println!(
         "BGSAVE of {} keys with values of {VALUE_BYTES} bytes, while {WRITERS} connections SET random ones of them \
          ({WRITES_PER_SECOND} per second at `-P {PIPELINE}`) and another one reads one at a time; both cores. Memory is \
@@ -68,19 +64,13 @@ fn bgsave_under_load(options: &BenchOptions, contenders: &[Contender]) -> Result
         options.keys
     );
     let names: Vec<&str> = contenders.iter().map(|contender| contender.name).collect();
-    let mut runs: Vec<Vec<SaveCost>> = contenders.iter().map(|_| Vec::new()).collect();
-    for repeat in 0..options.repeats {
-        for (contender, runs) in contenders.iter().zip(&mut runs) {
-            eprintln!("bgsave {}: {}", repeat + 1, contender.name);
-            runs.push(save_under_load(options, contender)?);
-        }
-    }
-    let middle = |runs: &[SaveCost], of: fn(&SaveCost) -> f64| {
-        super::report::median(&runs.iter().map(of).collect::<Vec<_>>())
-    };
+    let runs = in_turns(options.repeats, contenders, |contender, repeat| {
+        eprintln!("bgsave {}: {}", repeat + 1, contender.name);
+        save_under_load(options, contender)
+    })?;
     let mut table = MarkdownTable::new(&["", ""], &names);
     let mut row = |name: &str, unit: &str, of: fn(&SaveCost) -> f64, compared: bool| {
-        let all: Vec<f64> = runs.iter().map(|runs| middle(runs, of)).collect();
+        let all: Vec<f64> = runs.iter().map(|runs| median_of(runs, of)).collect();
         let cells = all.iter().enumerate().map(|(index, value)| {
             cell(&format!("{value:.2}"), (compared && index > 0).then(|| all[0] / value))
         });

@@ -4,7 +4,7 @@
 //! The load comes from this process, in rounds: every connection sends a batch, then every one reads its replies, and
 //! every subscriber its messages. So no server is measured with messages still to be delivered.
 
-use super::link::{BenchClient, encode};
+use super::link::{BenchClient, encode, encoded};
 use super::options::BenchOptions;
 use super::report::{MarkdownTable, cell, median};
 use super::server::{BenchServer, Contender};
@@ -273,8 +273,7 @@ impl<'w> PushLoad<'w> {
             }
             TrafficPattern::Publish(..) => {
                 self.exchange(|_, _| words(&["PUBLISH", CHANNEL, MESSAGE]))?;
-                let mut frame = Vec::new();
-                encode(&mut frame, &["message", CHANNEL, MESSAGE]);
+                let frame = encoded(&["message", CHANNEL, MESSAGE]);
                 let sent = CONNECTIONS as u64 * self.pipeline * frame.len() as u64;
                 self.subscribers.iter_mut().try_for_each(|subscriber| subscriber.skip(sent))
             }
@@ -305,9 +304,7 @@ impl<'w> PushLoad<'w> {
 }
 
 fn subscribe(link: &mut BenchClient, channel: &str, bulks: &mut Vec<String>) -> Result<()> {
-    let mut bytes = Vec::new();
-    encode(&mut bytes, &["SUBSCRIBE", channel]);
-    link.send(&bytes)?;
+    link.send(&encoded(&["SUBSCRIBE", channel]))?;
     link.reply(bulks)
 }
 

@@ -5,7 +5,7 @@
 use super::link::{BenchClient, encode};
 use super::options::BenchOptions;
 use super::persistence::{BenchDir, CORES, StopLoadGuard, key, probe, value, watch};
-use super::report::{MarkdownTable, cell, median};
+use super::report::{MarkdownTable, cell, in_turns, median, median_of};
 use super::server::{BenchServer, Contender};
 use super::{LOAD_CORE, SERVER_CORE, proxy::CuttableProxy};
 use crate::process::output;
@@ -44,13 +44,10 @@ impl<'c> ReplicationResults<'c> {
         what: &str,
         measure: impl Fn(&Contender) -> Result<Vec<f64>>,
     ) -> Result<ReplicationResults<'c>> {
-        let mut runs = vec![Vec::new(); contenders.len()];
-        for repeat in 0..repeats {
-            for (contender, runs) in contenders.iter().zip(&mut runs) {
-                eprintln!("{what} {}: {}", repeat + 1, contender.name);
-                runs.push(measure(contender)?);
-            }
-        }
+        let runs = in_turns(repeats, contenders, |contender, repeat| {
+            eprintln!("{what} {}: {}", repeat + 1, contender.name);
+            measure(contender)
+        })?;
         Ok(ReplicationResults { names: contenders.iter().map(|contender| contender.name).collect(), runs })
     }
 
@@ -58,9 +55,7 @@ impl<'c> ReplicationResults<'c> {
     fn print(&self, rows: &[(&str, &str, bool)]) {
         let mut table = MarkdownTable::new(&["", ""], &self.names);
         for (index, (name, unit, compared)) in rows.iter().enumerate() {
-            let middle =
-                |runs: &Vec<Vec<f64>>| median(&runs.iter().map(|run| run[index]).collect::<Vec<_>>());
-            let all: Vec<f64> = self.runs.iter().map(middle).collect();
+            let all: Vec<f64> = self.runs.iter().map(|runs| median_of(runs, |run| run[index])).collect();
             let cells = all.iter().enumerate().map(|(index, value)| {
                 cell(&format!("{value:.2}"), (*compared && index > 0 && *value > 0.0).then(|| all[0] / value))
             });

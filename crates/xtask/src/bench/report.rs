@@ -1,5 +1,6 @@
 //! Markdown tables and medians.
 
+use anyhow::Result;
 use std::fmt;
 
 /// A table with one column per server after the leading ones.
@@ -51,6 +52,37 @@ pub(super) fn median(values: &[f64]) -> f64 {
         length if length % 2 == 1 => sorted[middle],
         _ => f64::midpoint(sorted[middle - 1], sorted[middle]),
     }
+}
+
+/// Measures each subject `repeats` times. They take turns, so that a busy moment of the machine hits all alike.
+/// `measure` also gets the number of the repeat, from 0. Returns the runs of each subject.
+pub(super) fn in_turns<S, R>(
+    repeats: usize,
+    subjects: &[S],
+    mut measure: impl FnMut(&S, usize) -> Result<R>,
+) -> Result<Vec<Vec<R>>> {
+    let mut runs: Vec<Vec<R>> = subjects.iter().map(|_| Vec::new()).collect();
+    for repeat in 0..repeats {
+        for (subject, runs) in subjects.iter().zip(&mut runs) {
+            runs.push(measure(subject, repeat)?);
+        }
+    }
+    Ok(runs)
+}
+
+/// The median of one figure of several runs.
+pub(super) fn median_of<R>(runs: &[R], figure: impl Fn(&R) -> f64) -> f64 {
+    median(&runs.iter().map(figure).collect::<Vec<_>>())
+}
+
+/// The median and the 99th percentile of the times of each run, and of each of the two the median over the runs.
+pub(super) fn median_and_p99(runs: &[Vec<f64>]) -> (f64, f64) {
+    let p99 = |times: &Vec<f64>| {
+        let mut sorted = times.clone();
+        sorted.sort_by(f64::total_cmp);
+        sorted[sorted.len() * 99 / 100]
+    };
+    (median_of(runs, |times| median(times)), median_of(runs, p99))
 }
 
 #[cfg(test)]

@@ -2,13 +2,13 @@
 
 use super::link::BenchClient;
 use super::options::BenchOptions;
+use super::persistence::BenchDir;
 use super::report::MarkdownTable;
 use super::server::{BenchServer, Contender};
 use crate::process::output;
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -23,23 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 struct BenchCluster {
     nodes: [BenchServer; 2],
     ids: [String; 2],
-    _folder: ClusterDir,
-}
-
-/// The nodes' files, removed at the end.
-pub(super) struct ClusterDir(pub(super) PathBuf);
-
-impl ClusterDir {
-    /// Returns a new path in the folder of temporary files.
-    pub(super) fn new() -> ClusterDir {
-        ClusterDir(std::env::temp_dir().join(format!("redoubt-bench-{}", fresh())))
-    }
-}
-
-impl Drop for ClusterDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
+    _folder: BenchDir,
 }
 
 /// The method by which slots are moved.
@@ -118,9 +102,9 @@ fn measure(
 
 impl BenchCluster {
     fn start(contender: &Contender) -> Result<BenchCluster> {
-        let folder = ClusterDir::new();
+        let folder = BenchDir::new(&fresh().to_string())?;
         let start = |core: &str| -> Result<BenchServer> {
-            let own = folder.0.join(core);
+            let own = folder.path().join(core);
             fs::create_dir_all(&own)?;
             let settings =
                 ["--cluster-enabled", "yes", "--dir", own.to_str().context("a path that is text")?];
@@ -199,7 +183,8 @@ pub(super) fn free_port() -> Result<u16> {
     (first..50_000).find(is_free).context("no port is free")
 }
 
-fn fresh() -> u128 {
+/// A number that differs from call to call.
+pub(super) fn fresh() -> u128 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_nanos())
 }
 
