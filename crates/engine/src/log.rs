@@ -459,9 +459,7 @@ fn select(out: &mut Vec<u8>, db: usize) {
 
 /// Appends a command as a RESP array.
 pub fn frame(out: &mut Vec<u8>, words: &[&[u8]]) {
-    let mut reply = redoubt_resp::Reply::new(out, false);
-    reply.array(words.len());
-    words.iter().for_each(|word| reply.bulk(word));
+    redoubt_resp::write_request(out, words);
 }
 
 #[cfg(test)]

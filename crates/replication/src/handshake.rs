@@ -3,7 +3,7 @@
 use crate::history::ReplId;
 use crate::member::{MemberIdentity, MemberMismatch, RESYNC};
 use crate::node_command::NodeCommand;
-use redoubt_resp::Reply;
+use redoubt_resp::write_request;
 
 /// The Valkey whose format is read here. A primary that does not hear a version leaves the expiries of hash fields out.
 const READS_VALKEY: &[u8] = b"9.0.0";
@@ -140,7 +140,7 @@ impl Handshake {
         takes_over: bool,
         out: &mut Vec<u8>,
     ) -> Handshake {
-        request(out, &[b"PING"]);
+        write_request(out, &[b"PING"]);
         Handshake {
             identity,
             resume,
@@ -235,24 +235,24 @@ impl Handshake {
         self.step = AwaitedReply::Port;
         if let Some(password) = &identity.password {
             match &identity.user {
-                Some(user) => request(out, &[b"AUTH", user, password]),
-                None => request(out, &[b"AUTH", password]),
+                Some(user) => write_request(out, &[b"AUTH", user, password]),
+                None => write_request(out, &[b"AUTH", password]),
             }
             self.step = AwaitedReply::Auth;
         }
-        request(out, &[b"REPLCONF", b"listening-port", identity.port.to_string().as_bytes()]);
+        write_request(out, &[b"REPLCONF", b"listening-port", identity.port.to_string().as_bytes()]);
         if let Some(ip) = &identity.ip {
-            request(out, &[b"REPLCONF", b"ip-address", ip.as_bytes()]);
+            write_request(out, &[b"REPLCONF", b"ip-address", ip.as_bytes()]);
         }
         let mut words: Vec<&[u8]> = vec![b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"];
         words.extend(self.capabilities.iter().flat_map(|name| [b"capa", name.as_bytes()]));
-        request(out, &words);
+        write_request(out, &words);
         if let Some(member) = &identity.member {
             let member = member.to_string();
             let arguments: Vec<&[u8]> = member.split(' ').map(str::as_bytes).collect();
-            request(out, &NodeCommand::Member.request(self.protocol, &arguments));
+            write_request(out, &NodeCommand::Member.request(self.protocol, &arguments));
         } else {
-            request(out, &[b"REPLCONF", b"version", READS_VALKEY]);
+            write_request(out, &[b"REPLCONF", b"version", READS_VALKEY]);
         }
         Ok(())
     }
@@ -271,11 +271,11 @@ impl Handshake {
 
     fn psync(&self, out: &mut Vec<u8>) {
         match &self.resume {
-            ResumePoint::Nothing => request(out, &[b"PSYNC", b"?", b"-1"]),
+            ResumePoint::Nothing => write_request(out, &[b"PSYNC", b"?", b"-1"]),
             ResumePoint::From { id, offset } => {
                 let wanted = (offset + 1).to_string();
                 let words = [b"PSYNC", id.as_str().as_bytes(), wanted.as_bytes(), b"FAILOVER"];
-                request(out, &words[..if self.takes_over { 4 } else { 3 }]);
+                write_request(out, &words[..if self.takes_over { 4 } else { 3 }]);
             }
         }
     }
@@ -295,7 +295,7 @@ impl Handshake {
                 Ok(Some(SyncOutcome::Partial { id: Some(id) }))
             }
             _ if unknown_command(line) => {
-                request(out, &[b"SYNC"]);
+                write_request(out, &[b"SYNC"]);
                 Ok(Some(SyncOutcome::FullWithoutOffset))
             }
             _ => {
@@ -332,13 +332,6 @@ fn unknown_command(line: &[u8]) -> bool {
 
 fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(256)]).into_owned()
-}
-
-/// Appends a request.
-fn request(out: &mut Vec<u8>, words: &[&[u8]]) {
-    let mut reply = Reply::new(out, false);
-    reply.array(words.len());
-    words.iter().for_each(|word| reply.bulk(word));
 }
 
 #[cfg(test)]

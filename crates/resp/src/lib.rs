@@ -9,6 +9,6 @@ mod span;
 
 pub use double::{DoubleBuffer, general};
 pub use parser::{ParseStatus, ProtocolError, RequestLimits, RequestParser};
-pub use reply::{DeferredHeader, Reply};
+pub use reply::{DeferredHeader, Reply, write_request};
 pub use scan::{BrokenReply, ReplyScanner};
 pub use span::WordSpan;

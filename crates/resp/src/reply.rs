@@ -88,6 +88,25 @@ impl<'a> Reply<'a> {
         self.bulk(itoa::Buffer::new().format(value).as_bytes());
     }
 
+    /// An array of byte strings.
+    #[inline]
+    pub fn bulk_array(&mut self, items: &[impl AsRef<[u8]>]) {
+        self.array(items.len());
+        items.iter().for_each(|item| self.bulk(item.as_ref()));
+    }
+
+    /// A pair of a map: a name and an integer.
+    pub fn int_field(&mut self, name: &str, value: i64) {
+        self.bulk(name.as_bytes());
+        self.int(value);
+    }
+
+    /// A pair of a map: a name and a byte string.
+    pub fn bulk_field(&mut self, name: &str, value: impl AsRef<[u8]>) {
+        self.bulk(name.as_bytes());
+        self.bulk(value.as_ref());
+    }
+
     /// The null of a value: `$-1` in RESP2, `_` in RESP3.
     #[inline]
     pub fn null(&mut self) {
@@ -230,4 +249,10 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(text);
         self.out.extend_from_slice(b"\r\n");
     }
+}
+
+/// Appends a command as a client sends it: an array of byte strings.
+#[inline]
+pub fn write_request(out: &mut Vec<u8>, words: &[&[u8]]) {
+    Reply::new(out, false).bulk_array(words);
 }

@@ -8,7 +8,7 @@ use hashbrown::HashSet;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
 
-/// Writes a member as a byte string.
+/// Writes a member, element, field or value as a byte string.
 #[inline]
 pub(crate) fn bulk(reply: &mut Reply<'_>, member: PackedValue<'_>) {
     match member {

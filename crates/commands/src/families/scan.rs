@@ -72,8 +72,7 @@ pub(crate) fn over_keys<'t>(
 pub(crate) fn reply(reply: &mut Reply<'_>, next: u64, found: &[Box<[u8]>]) {
     reply.array(2);
     reply.bulk(itoa::Buffer::new().format(next).as_bytes());
-    reply.array(found.len());
-    found.iter().for_each(|key| reply.bulk(key));
+    reply.bulk_array(found);
 }
 
 /// The option that a scan command accepts in addition to MATCH and COUNT.

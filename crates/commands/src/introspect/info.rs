@@ -45,8 +45,7 @@ fn write_categories(command: &Command, reply: &mut Reply<'_>) {
 fn write_key_spec(key: &KeySpec, reply: &mut Reply<'_>) {
     reply.map(if key.notes.is_empty() { 3 } else { 4 });
     if !key.notes.is_empty() {
-        reply.bulk(b"notes");
-        reply.bulk(key.notes.as_bytes());
+        reply.bulk_field("notes", key.notes);
     }
     reply.bulk(b"flags");
     status_set(key.flags.names(), reply);
@@ -57,9 +56,8 @@ fn write_key_spec(key: &KeySpec, reply: &mut Reply<'_>) {
         BeginSearch::Keyword { keyword, start_from } => {
             write_kind("keyword", reply);
             reply.map(2);
-            reply.bulk(b"keyword");
-            reply.bulk(keyword.as_bytes());
-            write_number("startfrom", start_from, reply);
+            reply.bulk_field("keyword", keyword);
+            reply.int_field("startfrom", i64::from(start_from));
         }
     }
     reply.bulk(b"find_keys");
@@ -77,17 +75,11 @@ fn write_key_spec(key: &KeySpec, reply: &mut Reply<'_>) {
 fn write_search(kind: &str, numbers: &[(&str, i32)], reply: &mut Reply<'_>) {
     write_kind(kind, reply);
     reply.map(numbers.len());
-    numbers.iter().for_each(|(name, value)| write_number(name, *value, reply));
+    numbers.iter().for_each(|(name, value)| reply.int_field(name, i64::from(*value)));
 }
 
 fn write_kind(kind: &str, reply: &mut Reply<'_>) {
     reply.map(2);
-    reply.bulk(b"type");
-    reply.bulk(kind.as_bytes());
+    reply.bulk_field("type", kind);
     reply.bulk(b"spec");
-}
-
-fn write_number(name: &str, value: i32, reply: &mut Reply<'_>) {
-    reply.bulk(name.as_bytes());
-    reply.int(i64::from(value));
 }

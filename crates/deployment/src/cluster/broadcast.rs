@@ -10,7 +10,7 @@ use redoubt_config::host_and_port;
 use redoubt_ha::NodeId;
 use redoubt_links::NodeCredentials;
 use redoubt_replication::NodeCommand;
-use redoubt_resp::{Reply, ReplyScanner};
+use redoubt_resp::{ReplyScanner, write_request};
 use redoubt_system::socket::Socket;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -35,16 +35,10 @@ impl Broadcast {
     pub fn send(&self, shared: &Arc<Shared>, channel: &[u8], message: &[u8]) {
         let queue = self.0.get_or_init(|| begin(shared));
         let mut request = Vec::new();
-        encode(&[b"PUBLISH", channel, message], &mut request);
+        write_request(&mut request, &[b"PUBLISH", channel, message]);
         // The thread ends with the server.
         let _ = queue.send(request.into());
     }
-}
-
-fn encode(words: &[&[u8]], out: &mut Vec<u8>) {
-    let mut request = Reply::new(out, false);
-    request.array(words.len());
-    words.iter().for_each(|word| request.bulk(word));
 }
 
 fn begin(shared: &Arc<Shared>) -> UnboundedSender<Bytes> {
@@ -200,10 +194,13 @@ async fn connect_as(shared: &Shared, address: &str, login: Option<NodeCredential
 fn greeting(login: Option<NodeCredentials>, cluster: u128, protocol: u8) -> (Vec<u8>, usize) {
     let (mut bytes, mut count) = (Vec::new(), 1);
     if let Some(NodeCredentials { user, password }) = login {
-        encode(&[b"AUTH", user.as_bytes(), password.as_bytes()], &mut bytes);
+        write_request(&mut bytes, &[b"AUTH", user.as_bytes(), password.as_bytes()]);
         count += 1;
     }
-    encode(&NodeCommand::Messages.request(protocol, &[format!("{cluster:032x}").as_bytes()]), &mut bytes);
-    encode(&[b"CLIENT", b"REPLY", b"OFF"], &mut bytes);
+    write_request(
+        &mut bytes,
+        &NodeCommand::Messages.request(protocol, &[format!("{cluster:032x}").as_bytes()]),
+    );
+    write_request(&mut bytes, &[b"CLIENT", b"REPLY", b"OFF"]);
     (bytes, count)
 }

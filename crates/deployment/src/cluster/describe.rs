@@ -261,27 +261,21 @@ impl<'v> ClusterDescription<'v> {
         };
         let name = name_of(&self.view.topology, node);
         reply.map(7 + usize::from(name.is_some()));
-        reply.bulk(b"id");
-        reply.bulk(run_id(node).as_bytes());
+        reply.bulk_field("id", run_id(node));
         reply.bulk(if encrypted { b"tls-port" } else { b"port" });
         reply.int(i64::from(port));
-        reply.bulk(b"ip");
-        reply.bulk(host.as_bytes());
+        reply.bulk_field("ip", &host);
         reply.bulk(b"endpoint");
         match told_host(&host, name, self.endpoints) {
             Some(told) => reply.bulk(told.as_bytes()),
             None => reply.null(),
         }
         if let Some(name) = name {
-            reply.bulk(b"hostname");
-            reply.bulk(name.as_bytes());
+            reply.bulk_field("hostname", &name);
         }
-        reply.bulk(b"role");
-        reply.bulk(if leads { b"master" } else { b"replica" });
-        reply.bulk(b"replication-offset");
-        reply.int(position.map_or(0, |position| position.offset as i64));
-        reply.bulk(b"health");
-        reply.bulk(health.as_bytes());
+        reply.bulk_field("role", if leads { "master" } else { "replica" });
+        reply.int_field("replication-offset", position.map_or(0, |position| position.offset as i64));
+        reply.bulk_field("health", &health);
     }
 
     /// CLUSTER INFO. `is_up`: commands on data are answered.

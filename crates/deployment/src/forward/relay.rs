@@ -6,7 +6,7 @@ use super::admit::ForwardingState;
 use super::machine::{RelayQueue, RequestTraits};
 use super::shared_connection::{SharedConnHandle, SharedConnections};
 use super::split::SplitCall;
-use super::state::{SetupCommands, UpstreamState, encode};
+use super::state::{SetupCommands, UpstreamState};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::{Endpoint, Route, View};
@@ -14,6 +14,7 @@ use redoubt_engine::output::Output;
 use redoubt_engine::renames::Renames;
 use redoubt_engine::session::{Multi, Session};
 use redoubt_replication::NodeCommand;
+use redoubt_resp::write_request;
 use redoubt_system::socket::{Socket, poll_fill};
 use rustls::ClientConfig;
 use std::future::Future;
@@ -572,7 +573,7 @@ impl Forwarder {
         self.keep_apart();
         let mut request = SetupCommands::new(self.shared.renamed.as_ref());
         request.add(b"MULTI", &[]);
-        transaction.queue().iter().for_each(|queued| encode(&queued.words(), &mut request.bytes));
+        transaction.queue().iter().for_each(|queued| write_request(&mut request.bytes, &queued.words()));
         let count = transaction.queue().len();
         request.add(b"EXEC", &[]);
         self.machine.carry(&request.bytes, RequestTraits { skips: count + 1, ..nature });
@@ -589,7 +590,7 @@ impl Forwarder {
     pub fn carry_special(&mut self, words: &[&[u8]], nature: RequestTraits) {
         self.keep_apart();
         let mut request = Vec::new();
-        encode(words, &mut request);
+        write_request(&mut request, words);
         self.machine.carry(&request, nature);
         self.special =
             Some(ExclusiveRequest { transaction: None, muted: nature.muted, split: None, watches: false });

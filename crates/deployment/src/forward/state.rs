@@ -9,7 +9,7 @@ use redoubt_engine::errors::TOO_MANY;
 use redoubt_engine::renames::Renames;
 use redoubt_engine::session::Session;
 use redoubt_replication::NodeCommand;
-use redoubt_resp::Reply;
+use redoubt_resp::write_request;
 use smallvec::SmallVec;
 
 /// The state of a connection, as far as the replies to commands on data depend on it, or people who look at the primary's
@@ -69,16 +69,9 @@ impl<'n> SetupCommands<'n> {
     pub(super) fn add(&mut self, name: &'static [u8], args: &[&[u8]]) {
         let name = self.renames.and_then(|renames| renames.name_of(name)).unwrap_or(name);
         let words: SmallVec<[&[u8]; 4]> = std::iter::once(name).chain(args.iter().copied()).collect();
-        encode(&words, &mut self.bytes);
+        write_request(&mut self.bytes, &words);
         self.count += 1;
     }
-}
-
-/// Appends a request.
-pub(super) fn encode(words: &[&[u8]], out: &mut Vec<u8>) {
-    let mut request = Reply::new(out, false);
-    request.array(words.len());
-    words.iter().for_each(|word| request.bulk(word));
 }
 
 impl UpstreamState {

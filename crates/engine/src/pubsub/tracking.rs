@@ -182,8 +182,7 @@ impl Tracking {
             }
             match keys {
                 Some(keys) => {
-                    reply.array(keys.len());
-                    keys.iter().for_each(|key| reply.bulk(key));
+                    reply.bulk_array(&keys);
                 }
                 None => frame.extend_from_slice(if resp3 { b"_\r\n" } else { b"$-1\r\n" }),
             }

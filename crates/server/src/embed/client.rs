@@ -99,9 +99,7 @@ impl LocalClient {
             return Err(CallError::Closed);
         }
         let mut request = Vec::new();
-        let mut writer = Reply::new(&mut request, false);
-        writer.array(words.len());
-        words.iter().for_each(|word| writer.bulk(word.as_ref()));
+        Reply::new(&mut request, false).bulk_array(words);
         self.is_behind = true;
         self.stream.write_all(&request).await.map_err(|_| CallError::Closed)
     }

@@ -51,9 +51,11 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: AclOp) -> OpResult {
         },
         AclOp::List => {
             let lines = users.iter().map(|user| [b"user ", user.name(), b" ", &user.describe()].concat());
-            list(lines.collect(), &mut call.reply());
+            call.reply().bulk_array(&lines.collect::<Vec<_>>());
         }
-        AclOp::Users => list(users.iter().map(|user| user.name().to_vec()).collect(), &mut call.reply()),
+        AclOp::Users => {
+            call.reply().bulk_array(&users.iter().map(|user| user.name().to_vec()).collect::<Vec<_>>())
+        }
         AclOp::Whoami => {
             let name = call.client().user.lock().clone();
             call.reply().bulk(&name);
@@ -65,11 +67,6 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: AclOp) -> OpResult {
         AclOp::Save => save(call, &users)?,
     }
     Ok(RunStatus::Done)
-}
-
-fn list(items: Vec<Vec<u8>>, reply: &mut Reply<'_>) {
-    reply.array(items.len());
-    items.iter().for_each(|item| reply.bulk(item));
 }
 
 fn categories(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
@@ -88,7 +85,7 @@ fn categories(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
             of_it.map(|command| command.full_name.as_bytes().to_vec()).collect()
         }
     };
-    list(names, &mut call.reply());
+    call.reply().bulk_array(&names);
     Ok(())
 }
 
@@ -145,7 +142,7 @@ fn describe(user: &User, reply: &mut Reply<'_>) {
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"passwords");
-    list(user.passwords().into_iter().map(String::into_bytes).collect(), reply);
+    reply.bulk_array(&user.passwords());
     describe_selector(own, reply);
     reply.bulk(b"selectors");
     reply.array(others.len());
@@ -156,16 +153,12 @@ fn describe(user: &User, reply: &mut Reply<'_>) {
 }
 
 fn describe_selector(selector: &Selector, reply: &mut Reply<'_>) {
-    reply.bulk(b"commands");
-    reply.bulk(selector.command_rules().as_bytes());
-    reply.bulk(b"keys");
-    reply.bulk(&selector.key_rules());
-    reply.bulk(b"channels");
-    reply.bulk(&selector.channel_rules());
+    reply.bulk_field("commands", selector.command_rules());
+    reply.bulk_field("keys", selector.key_rules());
+    reply.bulk_field("channels", selector.channel_rules());
     // Clients of Redis know nothing of it.
     if selector.binds_databases() {
-        reply.bulk(b"databases");
-        reply.bulk(selector.database_rules().as_bytes());
+        reply.bulk_field("databases", selector.database_rules());
     }
 }
 
@@ -187,28 +180,24 @@ fn log(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     reply.array(count.min(log.entries().len()));
     for entry in log.entries().take(count) {
         reply.map(10);
-        reply.bulk(b"count");
-        reply.int(entry.count as i64);
+        reply.int_field("count", entry.count as i64);
         for (name, text) in [
             ("reason", entry.reason.as_bytes()),
             ("context", entry.context.name().as_bytes()),
             ("object", &entry.object),
             ("username", &entry.user),
         ] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(text);
+            reply.bulk_field(name, text);
         }
         reply.bulk(b"age-seconds");
         reply.double((now - entry.created_ms) as f64 / 1000.0);
-        reply.bulk(b"client-info");
-        reply.bulk(entry.client.as_bytes());
+        reply.bulk_field("client-info", &entry.client);
         for (name, number) in [
             ("entry-id", entry.id as i64),
             ("timestamp-created", entry.created_ms),
             ("timestamp-last-updated", entry.updated_ms),
         ] {
-            reply.bulk(name.as_bytes());
-            reply.int(number);
+            reply.int_field(name, number);
         }
     }
     Ok(())

@@ -162,10 +162,8 @@ pub(super) fn info(call: &mut ServerCall<'_, '_>) {
     reply.bulk(b"flags");
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
-    reply.bulk(b"redirect");
-    reply.int(state.as_ref().map_or(-1, |state| state.redirect as i64));
+    reply.int_field("redirect", state.as_ref().map_or(-1, |state| state.redirect as i64));
     reply.bulk(b"prefixes");
     let prefixes = state.map(|state| state.prefixes).unwrap_or_default();
-    reply.array(prefixes.len());
-    prefixes.iter().for_each(|prefix| reply.bulk(prefix));
+    reply.bulk_array(&prefixes);
 }

@@ -33,8 +33,7 @@ fn get(config: &Config, args: &Args<'_>, reply: &mut Reply<'_>) {
     let found = config.get(args.rest(2));
     reply.map(found.len());
     for (name, text) in found {
-        reply.bulk(name.as_bytes());
-        reply.bulk(text.as_bytes());
+        reply.bulk_field(&name, text);
     }
 }
 

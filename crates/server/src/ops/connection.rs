@@ -172,24 +172,17 @@ fn greet(call: &mut ServerCall<'_, '_>) {
     let (mode, version) = (mode(call.batch.values, sentinel), announced(call.batch.values).to_owned());
     let mut reply = call.reply();
     reply.map(if sentinel { 7 } else { 8 });
-    reply.bulk(b"server");
-    reply.bulk(b"redis");
-    reply.bulk(b"version");
-    reply.bulk(version.as_bytes());
-    reply.bulk(b"proto");
-    reply.int(if resp3 { 3 } else { 2 });
-    reply.bulk(b"id");
-    reply.int(id);
-    reply.bulk(b"mode");
-    reply.bulk(mode.as_bytes());
+    reply.bulk_field("server", "redis");
+    reply.bulk_field("version", &version);
+    reply.int_field("proto", if resp3 { 3 } else { 2 });
+    reply.int_field("id", id);
+    reply.bulk_field("mode", mode);
     if !sentinel {
-        reply.bulk(b"role");
-        reply.bulk(role.as_bytes());
+        reply.bulk_field("role", role);
     }
     reply.bulk(b"modules");
     super::module::reply_list(&mut reply);
-    reply.bulk(b"server_name");
-    reply.bulk(b"redoubt");
+    reply.bulk_field("server_name", "redoubt");
 }
 
 /// CLIENT SETNAME: printable ASCII without blanks; empty takes the name away.

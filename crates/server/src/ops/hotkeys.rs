@@ -156,16 +156,13 @@ fn answer(report: &HotKeysReport, reply: &mut Reply<'_>) {
     }
     reply.array(1);
     reply.map(3 + numbers.len() + usize::from(options.by_time) + usize::from(options.by_bytes));
-    reply.bulk(b"tracking-active");
-    reply.int(report.is_active.into());
-    reply.bulk(b"sample-ratio");
-    reply.int(options.sample as i64);
+    reply.int_field("tracking-active", report.is_active.into());
+    reply.int_field("sample-ratio", options.sample as i64);
     reply.bulk(b"selected-slots");
     let all: Vec<u16> = (0..SLOTS as u16).collect();
     ranges(if in_slots { &options.slots } else { &all }, reply);
     for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.int(number as i64);
+        reply.int_field(name, number as i64);
     }
     if options.by_time {
         reply.bulk(b"by-cpu-time-us");

@@ -90,8 +90,7 @@ fn histogram(stats: &Stats, command: &Command, reply: &mut Reply<'_>) -> bool {
     let rows = latency.cumulative();
     reply.bulk(command.full_name.as_bytes());
     reply.map(2);
-    reply.bulk(b"calls");
-    reply.int(latency.total() as i64);
+    reply.int_field("calls", latency.total() as i64);
     reply.bulk(b"histogram_usec");
     reply.map(rows.len());
     for (micros, calls) in rows {

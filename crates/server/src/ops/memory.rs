@@ -112,16 +112,14 @@ fn write_stats(figures: &MemoryStats, reply: &mut Reply<'_>) {
     ];
     reply.map(integers.len() + doubles.len() + differences.len());
     for (name, value) in integers {
-        reply.bulk(name.as_bytes());
-        reply.int(value as i64);
+        reply.int_field(name, value as i64);
     }
     for (name, value) in doubles {
         reply.bulk(name.as_bytes());
         reply.double(value);
     }
     for (name, more, less) in differences {
-        reply.bulk(name.as_bytes());
-        reply.int(more as i64 - less as i64);
+        reply.int_field(name, more as i64 - less as i64);
     }
 }
 

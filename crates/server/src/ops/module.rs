@@ -12,12 +12,9 @@ pub(super) fn reply_list(reply: &mut Reply<'_>) {
     reply.array(BUILT_IN.len());
     for (name, version) in BUILT_IN {
         reply.map(4);
-        reply.bulk(b"name");
-        reply.bulk(name.as_bytes());
-        reply.bulk(b"ver");
-        reply.int(*version);
-        reply.bulk(b"path");
-        reply.bulk(b"");
+        reply.bulk_field("name", name);
+        reply.int_field("ver", *version);
+        reply.bulk_field("path", "");
         reply.bulk(b"args");
         reply.array(0);
     }

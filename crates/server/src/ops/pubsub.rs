@@ -68,8 +68,7 @@ fn channels(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) -> Res
     let pattern = (args.len() == 3).then(|| args.get(2));
     let names = shared.hub.channels(kind, pattern);
     let mut reply = call.reply();
-    reply.array(names.len());
-    names.iter().for_each(|name| reply.bulk(name));
+    reply.bulk_array(&names);
     Ok(())
 }
 

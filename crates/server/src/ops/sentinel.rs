@@ -169,8 +169,7 @@ fn primary_address(view: &View, args: &Args<'_>, reply: &mut Reply<'_>) {
 fn write(fields: &SentinelFields, reply: &mut Reply<'_>) {
     reply.map(fields.len());
     for (name, value) in fields {
-        reply.bulk(name.as_bytes());
-        reply.bulk(value.as_bytes());
+        reply.bulk_field(name, value);
     }
 }
 
@@ -243,8 +242,7 @@ fn config(
             let found = parameters.iter().filter(|(name, ..)| is_asked(name));
             reply.map(found.clone().count());
             for (name, value, _) in found {
-                reply.bulk(name.as_bytes());
-                reply.bulk(value.as_bytes());
+                reply.bulk_field(name, value);
             }
             Ok(())
         }

@@ -76,8 +76,7 @@ fn entries(log: &SlowLog, count: i64, reply: &mut Reply<'_>) -> Result<(), Comma
         reply.int(entry.id as i64);
         reply.int(entry.time);
         reply.int(entry.micros as i64);
-        reply.array(entry.args.len());
-        entry.args.iter().for_each(|arg| reply.bulk(arg));
+        reply.bulk_array(&entry.args);
         reply.bulk(entry.addr.as_bytes());
         reply.bulk(&entry.name);
     }

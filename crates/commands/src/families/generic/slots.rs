@@ -33,8 +33,7 @@ pub fn keys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     let slot = slot(ctx, args, INVALID)?;
     let most = usize::try_from(args.int(3)?).map_err(|_| INVALID)?;
     let found = ctx.txn.slot_keys(slot, if is_ours(ctx, slot) { most } else { 0 });
-    reply.array(found.len());
-    found.iter().for_each(|key| reply.bulk(key));
+    reply.bulk_array(&found);
     Ok(())
 }
 

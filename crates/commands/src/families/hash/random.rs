@@ -1,11 +1,10 @@
 //! HRANDFIELD: <https://redis.io/docs/latest/commands/hrandfield/>
 
-use super::write;
 use crate::args::Args;
 use crate::budget::LOOK_UP_NS;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::members::{RepeatLimit, draws};
+use crate::families::members::{RepeatLimit, bulk, draws};
 use hashbrown::HashSet;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
@@ -26,7 +25,7 @@ pub(crate) fn hrandfield(
     if args.len() == 2 {
         let mut rng = ctx.rng.fork();
         match ctx.hash(&key)?.and_then(|hash| hash.random(&mut rng)) {
-            Some((field, _)) => write(reply, field),
+            Some((field, _)) => bulk(reply, field),
             None => reply.null(),
         }
         return Ok(());
@@ -114,9 +113,9 @@ impl PairWriter<'_, '_> {
         if self.values && self.reply.is_resp3() {
             self.reply.array(2);
         }
-        write(self.reply, field);
+        bulk(self.reply, field);
         if self.values {
-            write(self.reply, value);
+            bulk(self.reply, value);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Commands that read a hash.
 
-use super::write;
 use crate::args::Args;
 use crate::budget::READ_NS;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::families::members::bulk;
 use crate::families::scan::{self, ExtraScanOption, ScanOptions, ScanStep};
 use redoubt_resp::Reply;
 use redoubt_store::Hash;
@@ -17,7 +17,7 @@ pub(crate) fn hget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
         return Ok(());
     };
     if let Some(value) = hash.get(field, now_ms) {
-        write(reply, value);
+        bulk(reply, value);
         return Ok(());
     }
     let has_due = hash.has_due(now_ms);
@@ -36,7 +36,7 @@ pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     let mut missing = false;
     for field in args.rest(2) {
         match hash.and_then(|hash| hash.get(field, now_ms)) {
-            Some(value) => write(reply, value),
+            Some(value) => bulk(reply, value),
             None => {
                 reply.null();
                 missing = true;
@@ -64,8 +64,8 @@ pub(crate) fn hgetall(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     reply.map(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
         hash.visit(now_ms, |field, value| {
-            write(reply, field);
-            write(reply, value);
+            bulk(reply, field);
+            bulk(reply, value);
         });
     }
     Ok(())
@@ -76,7 +76,7 @@ pub(crate) fn hkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     let (now_ms, hash) = (ctx.judged_ms(), whole_hash(ctx, args)?);
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
-        hash.visit(now_ms, |field, _| write(reply, field));
+        hash.visit(now_ms, |field, _| bulk(reply, field));
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(crate) fn hvals(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     let (now_ms, hash) = (ctx.judged_ms(), whole_hash(ctx, args)?);
     reply.array(hash.map_or(0, |hash| hash.live_len(now_ms)));
     if let Some(hash) = hash {
-        hash.visit(now_ms, |_, value| write(reply, value));
+        hash.visit(now_ms, |_, value| bulk(reply, value));
     }
     Ok(())
 }
@@ -140,9 +140,9 @@ pub(crate) fn hscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
             if !options.admits(field.as_bytes(&mut itoa::Buffer::new())) {
                 return;
             }
-            write(reply, field);
+            bulk(reply, field);
             if !options.novalues {
-                write(reply, value);
+                bulk(reply, value);
             }
             step.written += if options.novalues { 1 } else { 2 };
         });

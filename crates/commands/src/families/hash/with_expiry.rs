@@ -2,10 +2,10 @@
 
 use super::edit::{change, insert_pairs};
 use super::lifetime::{self, FieldTtlUnit};
-use super::write;
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::families::members::bulk;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, EncodingLimits, Hash, Key, ValueRef};
 use smallvec::SmallVec;
@@ -41,7 +41,7 @@ fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Repl
     for field in fields {
         // A field named twice is gone the second time.
         match hash.get(field, now_ms) {
-            Some(value) => write(reply, value),
+            Some(value) => bulk(reply, value),
             None => {
                 reply.null();
                 continue;
@@ -89,7 +89,7 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     reply.array(fields.len());
     for field in fields {
         match hash.as_deref().and_then(|hash| hash.get(field, now_ms)) {
-            Some(value) => write(reply, value),
+            Some(value) => bulk(reply, value),
             None => reply.null(),
         }
     }

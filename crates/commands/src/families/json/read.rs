@@ -83,10 +83,7 @@ pub fn objkeys(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     at_most(args, 3)?;
     let names =
         |node: Node<'_>| Some(node.object()?.iter().map(|(name, _)| name.to_vec()).collect::<Vec<_>>());
-    let write = |reply: &mut Reply<'_>, names: &Vec<Vec<u8>>| {
-        reply.array(names.len());
-        names.iter().for_each(|name| reply.bulk(name));
-    };
+    let write = |reply: &mut Reply<'_>, names: &Vec<Vec<u8>>| reply.bulk_array(names);
     let other_type = |_: Node<'_>| no_path(&shown(word_or_root(args, 2)), " or not an object");
     measure(
         ctx,

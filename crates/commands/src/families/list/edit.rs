@@ -1,10 +1,11 @@
 //! Commands that change one list.
 
-use super::{ListEnd, part, pop_many, removed, write};
+use super::{ListEnd, part, pop_many, removed};
 use crate::args::Args;
 use crate::budget::{COMPARE_NS, READ_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::families::members::bulk;
 use redoubt_resp::Reply;
 use redoubt_store::packed::Needle;
 use redoubt_store::{Class, List, Value};
@@ -106,7 +107,7 @@ fn pop(
         }
         None => {
             if let Some(value) = end.peek(list) {
-                write(reply, value);
+                bulk(reply, value);
             }
             end.remove(list, 1, limits);
             1

@@ -12,6 +12,7 @@ pub(crate) use read::{lindex, llen, lpos, lrange};
 
 use crate::context::Context;
 use crate::error::CommandError;
+use crate::families::members::bulk;
 use redoubt_resp::Reply;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::{Class, EncodingLimits, Key, List};
@@ -101,15 +102,6 @@ impl ListEnd {
     }
 }
 
-/// Writes an element.
-#[inline]
-fn write(reply: &mut Reply<'_>, value: PackedValue<'_>) {
-    match value {
-        PackedValue::Int(value) => reply.bulk_int(value),
-        PackedValue::Bytes(bytes) => reply.bulk(bytes),
-    }
-}
-
 /// Writes up to `count` elements from one end as an array, and removes them.
 fn pop_many(
     list: &mut List,
@@ -121,8 +113,8 @@ fn pop_many(
     let count = count.min(list.len());
     reply.array(count);
     match end {
-        ListEnd::Left => list.range(0, count).for_each(|value| write(reply, value)),
-        ListEnd::Right => list.range(list.len() - count, count).rev().for_each(|value| write(reply, value)),
+        ListEnd::Left => list.range(0, count).for_each(|value| bulk(reply, value)),
+        ListEnd::Right => list.range(list.len() - count, count).rev().for_each(|value| bulk(reply, value)),
     }
     end.remove(list, count, limits);
     count

@@ -2,11 +2,12 @@
 //!
 //! A blocking form runs as the plain one when there is data; what it did is logged as the plain form.
 
-use super::{ListEnd, pop_many, removed, write};
+use super::{ListEnd, pop_many, removed};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::families::blocking;
+use crate::families::members::bulk;
 use crate::families::multi_pop::MultiPop;
 use redoubt_resp::Reply;
 use redoubt_store::Class;
@@ -150,7 +151,7 @@ fn blocking_pop(
         let Some(value) = end.peek(list) else { continue };
         reply.array(2);
         reply.bulk(word);
-        write(reply, value);
+        bulk(reply, value);
         end.remove(list, 1, limits);
         removed(ctx, &key, end.pop_event(), 1);
         ctx.txn.effect(&[end.pop_command(), word]);

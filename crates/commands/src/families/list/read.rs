@@ -1,10 +1,11 @@
 //! Commands that read a list.
 
-use super::{part, write};
+use super::part;
 use crate::args::Args;
 use crate::budget::{COMPARE_NS, READ_NS};
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::families::members::bulk;
 use redoubt_resp::Reply;
 use redoubt_store::packed::{Needle, PackedValue};
 
@@ -24,7 +25,7 @@ pub(crate) fn lindex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         return Ok(());
     };
     match list.get(args.int(2)?) {
-        Some(value) => write(reply, value),
+        Some(value) => bulk(reply, value),
         None => reply.null(),
     }
     Ok(())
@@ -41,7 +42,7 @@ pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     let (start, count) = part(start, stop, list.len());
     budget.spend(count, READ_NS)?;
     reply.array(count);
-    list.range(start, count).for_each(|value| write(reply, value));
+    list.range(start, count).for_each(|value| bulk(reply, value));
     Ok(())
 }
 

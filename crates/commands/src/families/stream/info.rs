@@ -48,21 +48,21 @@ fn full_count(args: &Args<'_>) -> Result<Option<usize>, CommandError> {
 
 /// Writes the fields that both forms of XINFO STREAM begin with.
 fn figures(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) {
-    field(reply, "length", stream.len() as i64);
+    reply.int_field("length", stream.len() as i64);
     // One node of a radix tree per block, and its root.
-    field(reply, "radix-tree-keys", stream.blocks() as i64);
-    field(reply, "radix-tree-nodes", stream.blocks() as i64 + 1);
+    reply.int_field("radix-tree-keys", stream.blocks() as i64);
+    reply.int_field("radix-tree-nodes", stream.blocks() as i64 + 1);
     id_field(reply, "last-generated-id", stream.last_id());
     id_field(reply, "max-deleted-entry-id", stream.max_deleted_id());
-    field(reply, "entries-added", stream.entries_added() as i64);
+    reply.int_field("entries-added", stream.entries_added() as i64);
     id_field(reply, "recorded-first-entry-id", stream.first_id());
     if let Some(known) = producers {
-        field(reply, "idmp-duration", known.duration_s as i64);
-        field(reply, "idmp-maxsize", known.max as i64);
-        field(reply, "pids-tracked", known.len() as i64);
-        field(reply, "iids-tracked", known.messages() as i64);
-        field(reply, "iids-added", known.added as i64);
-        field(reply, "iids-duplicates", known.repeated as i64);
+        reply.int_field("idmp-duration", known.duration_s as i64);
+        reply.int_field("idmp-maxsize", known.max as i64);
+        reply.int_field("pids-tracked", known.len() as i64);
+        reply.int_field("iids-tracked", known.messages() as i64);
+        reply.int_field("iids-added", known.added as i64);
+        reply.int_field("iids-duplicates", known.repeated as i64);
     }
 }
 
@@ -74,7 +74,7 @@ fn producers_len(producers: Option<&Producers>) -> usize {
 fn brief(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>) {
     reply.map(10 + producers_len(producers));
     figures(stream, producers, reply);
-    field(reply, "groups", stream.groups().len() as i64);
+    reply.int_field("groups", stream.groups().len() as i64);
     let mut edge = |name: &str, entry: Option<Entry<'_>>| {
         reply.bulk(name.as_bytes());
         match entry {
@@ -100,12 +100,12 @@ fn full(stream: &Stream, producers: Option<&Producers>, count: usize, reply: &mu
 fn full_group(stream: &Stream, group: &Group, count: usize, reply: &mut Reply<'_>) {
     let released = group.released_len() as i64;
     reply.map(if released > 0 { 8 } else { 7 });
-    text_field(reply, "name", group.name());
+    reply.bulk_field("name", group.name());
     id_field(reply, "last-delivered-id", group.last_id());
     progress(stream, group, reply);
-    field(reply, "pel-count", group.pending_len() as i64);
+    reply.int_field("pel-count", group.pending_len() as i64);
     if released > 0 {
-        field(reply, "nacked-count", released);
+        reply.int_field("nacked-count", released);
     }
     reply.bulk(b"pending");
     reply.array(count.min(group.pending_len()));
@@ -123,10 +123,10 @@ fn full_group(stream: &Stream, group: &Group, count: usize, reply: &mut Reply<'_
 
 fn full_consumer(group: &Group, consumer: &Consumer, count: usize, reply: &mut Reply<'_>) {
     reply.map(5);
-    text_field(reply, "name", consumer.name());
-    field(reply, "seen-time", consumer.seen_ms);
-    field(reply, "active-time", consumer.active_ms.unwrap_or(-1));
-    field(reply, "pel-count", consumer.pending_len() as i64);
+    reply.bulk_field("name", consumer.name());
+    reply.int_field("seen-time", consumer.seen_ms);
+    reply.int_field("active-time", consumer.active_ms.unwrap_or(-1));
+    reply.int_field("pel-count", consumer.pending_len() as i64);
     reply.bulk(b"pending");
     reply.array(count.min(consumer.pending_len()));
     let ids = consumer.pending_from(StreamId::MIN).take(count);
@@ -158,9 +158,9 @@ pub(crate) fn xinfo_groups(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut R
     reply.array(stream.groups().len());
     for group in stream.groups() {
         reply.map(6);
-        text_field(reply, "name", group.name());
-        field(reply, "consumers", group.real_consumers().len() as i64);
-        field(reply, "pending", group.pending_len() as i64);
+        reply.bulk_field("name", group.name());
+        reply.int_field("consumers", group.real_consumers().len() as i64);
+        reply.int_field("pending", group.pending_len() as i64);
         id_field(reply, "last-delivered-id", group.last_id());
         progress(stream, group, reply);
     }
@@ -180,22 +180,12 @@ pub(crate) fn xinfo_consumers(
     reply.array(group.real_consumers().len());
     for consumer in group.real_consumers() {
         reply.map(4);
-        text_field(reply, "name", consumer.name());
-        field(reply, "pending", consumer.pending_len() as i64);
-        field(reply, "idle", (now_ms - consumer.seen_ms).max(0));
-        field(reply, "inactive", consumer.active_ms.map_or(-1, |active| (now_ms - active).max(0)));
+        reply.bulk_field("name", consumer.name());
+        reply.int_field("pending", consumer.pending_len() as i64);
+        reply.int_field("idle", (now_ms - consumer.seen_ms).max(0));
+        reply.int_field("inactive", consumer.active_ms.map_or(-1, |active| (now_ms - active).max(0)));
     }
     Ok(())
-}
-
-fn field(reply: &mut Reply<'_>, name: &str, value: i64) {
-    reply.bulk(name.as_bytes());
-    reply.int(value);
-}
-
-fn text_field(reply: &mut Reply<'_>, name: &str, value: &[u8]) {
-    reply.bulk(name.as_bytes());
-    reply.bulk(value);
 }
 
 fn id_field(reply: &mut Reply<'_>, name: &str, id: StreamId) {

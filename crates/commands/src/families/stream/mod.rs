@@ -29,20 +29,11 @@ pub(crate) use reclaim::xnack;
 
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
+use crate::families::members::bulk;
 use id::IdText;
 use redoubt_resp::Reply;
-use redoubt_store::packed::PackedValue;
 use redoubt_store::types::stream::{Entry, Fields};
 use redoubt_store::{Class, Key, StreamId};
-
-/// Writes a name or value.
-#[inline]
-fn write(reply: &mut Reply<'_>, value: PackedValue<'_>) {
-    match value {
-        PackedValue::Int(value) => reply.bulk_int(value),
-        PackedValue::Bytes(bytes) => reply.bulk(bytes),
-    }
-}
 
 /// Writes an id.
 #[inline]
@@ -55,8 +46,8 @@ fn write_id(reply: &mut Reply<'_>, id: StreamId) {
 fn write_fields(reply: &mut Reply<'_>, fields: Fields<'_>) {
     reply.array(2 * fields.len());
     for (name, value) in fields {
-        write(reply, name);
-        write(reply, value);
+        bulk(reply, name);
+        bulk(reply, value);
     }
 }
 

@@ -183,21 +183,21 @@ impl MigrationTask {
         let updated = self.updated.load(Relaxed) / 1000;
         let operation = if self.direction == MigrationDirection::Import { "IMPORT" } else { "EXPORT" };
         reply.map(14);
-        text(reply, "name", &self.name);
-        text(reply, "operation", operation);
-        text(reply, "slot_ranges", &self.ranges(" "));
-        text(reply, "target_node", &run_id(self.target));
-        text(reply, "source_node", &run_id(self.source));
-        number(reply, "create_time", self.created / 1000);
-        number(reply, "last_update_time", updated);
-        number(reply, "last_ack_time", updated);
-        text(reply, "state", state.names().0);
-        text(reply, "message", &message);
+        reply.bulk_field("name", &self.name);
+        reply.bulk_field("operation", operation);
+        reply.bulk_field("slot_ranges", self.ranges(" "));
+        reply.bulk_field("target_node", run_id(self.target));
+        reply.bulk_field("source_node", run_id(self.source));
+        reply.int_field("create_time", self.created / 1000);
+        reply.int_field("last_update_time", updated);
+        reply.int_field("last_ack_time", updated);
+        reply.bulk_field("state", state.names().0);
+        reply.bulk_field("message", &message);
         // Nothing forks.
-        number(reply, "cow_size", 0);
-        number(reply, "remaining_repl_size", self.lag.load(Relaxed) as i64);
-        number(reply, "keys_sent", self.keys.load(Relaxed) as i64);
-        number(reply, "bytes_sent", self.bytes.load(Relaxed) as i64);
+        reply.int_field("cow_size", 0);
+        reply.int_field("remaining_repl_size", self.lag.load(Relaxed) as i64);
+        reply.int_field("keys_sent", self.keys.load(Relaxed) as i64);
+        reply.int_field("bytes_sent", self.bytes.load(Relaxed) as i64);
     }
 
     /// Writes the task's entry of CLUSTER MIGRATION STATUS, as in Redis 8.4.
@@ -206,28 +206,18 @@ impl MigrationTask {
         let ended = if self.is_over() { self.updated.load(Relaxed) } else { 0 };
         let operation = if self.direction == MigrationDirection::Import { "import" } else { "migrate" };
         reply.map(12);
-        text(reply, "id", &self.name);
-        text(reply, "slots", &self.ranges(" "));
-        text(reply, "source", &run_id(self.source));
-        text(reply, "dest", &run_id(self.target));
-        text(reply, "operation", operation);
-        text(reply, "state", state.names().1);
-        text(reply, "last_error", &message);
+        reply.bulk_field("id", &self.name);
+        reply.bulk_field("slots", self.ranges(" "));
+        reply.bulk_field("source", run_id(self.source));
+        reply.bulk_field("dest", run_id(self.target));
+        reply.bulk_field("operation", operation);
+        reply.bulk_field("state", state.names().1);
+        reply.bulk_field("last_error", &message);
         // What fails stays so until somebody asks for it again.
-        number(reply, "retries", 0);
-        number(reply, "create_time", self.created);
-        number(reply, "start_time", self.began.load(Relaxed));
-        number(reply, "end_time", ended);
-        number(reply, "write_pause_ms", self.held.load(Relaxed) as i64);
+        reply.int_field("retries", 0);
+        reply.int_field("create_time", self.created);
+        reply.int_field("start_time", self.began.load(Relaxed));
+        reply.int_field("end_time", ended);
+        reply.int_field("write_pause_ms", self.held.load(Relaxed) as i64);
     }
-}
-
-fn text(reply: &mut Reply<'_>, name: &str, value: &str) {
-    reply.bulk(name.as_bytes());
-    reply.bulk(value.as_bytes());
-}
-
-fn number(reply: &mut Reply<'_>, name: &str, value: i64) {
-    reply.bulk(name.as_bytes());
-    reply.int(value);
 }

@@ -106,8 +106,7 @@ fn describe(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> OpResu
             const NOT_PRIMARY: CommandError = CommandError::text("ERR The specified node is not a master");
             let lines = description.replicas(named(view, args.get(2))?).ok_or(NOT_PRIMARY)?;
             let mut reply = call.reply();
-            reply.array(lines.len());
-            lines.iter().for_each(|line| reply.bulk(line.as_bytes()));
+            reply.bulk_array(&lines);
         }
         ClusterOp::Saveconfig => call.reply().ok(),
         ClusterOp::Setslot => return setslot::run(call, view),
@@ -141,18 +140,12 @@ fn links(call: &mut ServerCall<'_, '_>) {
     for ((node, is_incoming), (since, waiting)) in links {
         let since = since.duration_since(UNIX_EPOCH);
         reply.map(6);
-        reply.bulk(b"direction");
-        reply.bulk(if is_incoming { b"from" } else { b"to" });
-        reply.bulk(b"node");
-        reply.bulk(run_id(NodeId(node)).as_bytes());
-        reply.bulk(b"create-time");
-        reply.int(since.map_or(0, |since| since.as_millis() as i64));
-        reply.bulk(b"events");
-        reply.bulk(if waiting == 0 { b"r" } else { b"rw" });
-        reply.bulk(b"send-buffer-allocated");
-        reply.int(waiting as i64);
-        reply.bulk(b"send-buffer-used");
-        reply.int(waiting as i64);
+        reply.bulk_field("direction", if is_incoming { "from" } else { "to" });
+        reply.bulk_field("node", run_id(NodeId(node)));
+        reply.int_field("create-time", since.map_or(0, |since| since.as_millis() as i64));
+        reply.bulk_field("events", if waiting == 0 { "r" } else { "rw" });
+        reply.int_field("send-buffer-allocated", waiting as i64);
+        reply.int_field("send-buffer-used", waiting as i64);
     }
 }
 

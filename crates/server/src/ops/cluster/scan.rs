@@ -133,8 +133,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Comm
     let mut reply = call.reply();
     reply.array(2);
     reply.bulk(cursor.as_bytes());
-    reply.array(found.len());
-    found.iter().for_each(|key| reply.bulk(key));
+    reply.bulk_array(&found);
     Ok(())
 }
 

@@ -45,8 +45,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Comm
         reply.array(2);
         reply.int(i64::from(slot));
         reply.map(1);
-        reply.bulk(b"key-count");
-        reply.int(count as i64);
+        reply.int_field("key-count", count as i64);
     }
     Ok(())
 }
