@@ -8,7 +8,7 @@ use crate::spec::{Arg, Categories, CommandSpec, Flags, KeyFlags, Propagate, inte
 
 const ADMIN: Flags = Flags::ADMIN.with(Flags::STALE).with(Flags::NO_ASYNC_LOADING);
 /// Flags of commands that read the keys of one slot.
-const LOOKS: Flags = Flags::STALE.with(internal::ALL_PARTITIONS).with(internal::WALKS);
+const READS_SLOT: Flags = Flags::STALE.with(internal::ALL_PARTITIONS).with(internal::WALKS);
 
 const NODE_ID: Arg = Arg::string("node-id");
 const SLOT: Arg = Arg::integer("slot");
@@ -82,7 +82,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .args(&[NODE_ID])
         .flags(Flags::ADMIN.with(Flags::STALE)),
     data("countkeysinslot", 3, slots::count, CommandSpec::EMPTY)
-        .flags(LOOKS)
+        .flags(READS_SLOT)
         .doc("3.0.0", "Counts the keys in a slot.")
         .args(&[SLOT]),
     change("delslots", -3, ClusterOp::Delslots)
@@ -117,7 +117,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .doc("3.0.0", "Removes a node that is gone for good.")
         .args(&[NODE_ID]),
     data("getkeysinslot", 4, slots::keys, CommandSpec::EMPTY)
-        .flags(LOOKS)
+        .flags(READS_SLOT)
         .doc("3.0.0", "Answers names of keys in a slot.")
         .complexity("O(N), N = keys")
         .args(&[SLOT, Arg::integer("count")])

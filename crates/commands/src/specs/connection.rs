@@ -29,6 +29,9 @@ const FILTERS: Arg = Arg::one_of(
 .optional()
 .multiple();
 
+/// Flags of the commands that a client may send before it has logged in.
+const BEFORE_AUTH: Flags = NOSCRIPT_ANY_STATE.with(Flags::FAST).with(Flags::NO_AUTH).with(Flags::ALLOW_BUSY);
+
 /// Begins the row of a subcommand of CLIENT.
 const fn client(name: &'static str, arity: i16, op: ClientOp, flags: Flags) -> CommandSpec {
     server(name, arity, ServerOp::Client(op)).flags(flags).categories(Categories::CONNECTION)
@@ -37,13 +40,7 @@ const fn client(name: &'static str, arity: i16, op: ClientOp, flags: Flags) -> C
 /// Commands on connections, by name.
 pub const CONNECTION: &[CommandSpec] = &[
     server("auth", -2, ServerOp::Connection(ConnectionOp::Auth))
-        .flags(
-            NOSCRIPT_ANY_STATE
-                .with(Flags::FAST)
-                .with(Flags::NO_AUTH)
-                .with(Flags::ALLOW_BUSY)
-                .with(internal::SENTINEL),
-        )
+        .flags(BEFORE_AUTH.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
         .doc("1.0.0", "Proves who the connection belongs to.")
         .complexity("O(N), N = passwords of the user")
@@ -59,13 +56,7 @@ pub const CONNECTION: &[CommandSpec] = &[
         .doc("1.0.0", "Answers its argument.")
         .args(&[Arg::string("message")]),
     server("hello", -1, ServerOp::Connection(ConnectionOp::Hello))
-        .flags(
-            NOSCRIPT_ANY_STATE
-                .with(Flags::FAST)
-                .with(Flags::NO_AUTH)
-                .with(Flags::ALLOW_BUSY)
-                .with(internal::SENTINEL),
-        )
+        .flags(BEFORE_AUTH.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
         .doc("6.0.0", "Chooses the protocol version; may log in and name the connection too.")
         .history(&[("6.2.0", "without a version it only describes the connection")])
@@ -87,18 +78,12 @@ pub const CONNECTION: &[CommandSpec] = &[
         .args(&[Arg::string("message").optional()])
         .tips(ALL_SHARDS),
     server("quit", -1, ServerOp::Connection(ConnectionOp::Quit))
-        .flags(
-            NOSCRIPT_ANY_STATE
-                .with(Flags::FAST)
-                .with(Flags::NO_AUTH)
-                .with(Flags::ALLOW_BUSY)
-                .with(internal::SENTINEL),
-        )
+        .flags(BEFORE_AUTH.with(internal::SENTINEL))
         .categories(Categories::CONNECTION)
         .doc("1.0.0", "Closes the connection.")
         .deprecated("7.2.0", "closing the connection"),
     server("reset", 1, ServerOp::Connection(ConnectionOp::Reset))
-        .flags(NOSCRIPT_ANY_STATE.with(Flags::FAST).with(Flags::NO_AUTH).with(Flags::ALLOW_BUSY))
+        .flags(BEFORE_AUTH)
         .categories(Categories::CONNECTION)
         .doc("6.2.0", "Brings the connection back to its state when new."),
     engine("select", 2, EngineOp::Select)

@@ -9,6 +9,13 @@ const WRITE: CommandSpec = CommandSpec::writer(Categories::CUCKOO);
 
 const ITEM: Arg = Arg::string("item");
 
+const INSERT_ARGS: &[Arg] = &[
+    KEY,
+    Arg::integer("capacity").token("CAPACITY").optional(),
+    Arg::pure_token("nocreate", "NOCREATE").optional(),
+    ITEM.token("ITEMS").multiple(),
+];
+
 /// Commands on cuckoo filters, by name.
 pub const CUCKOO: &[CommandSpec] = &[
     data("cf.add", 3, cuckoo::add, WRITE)
@@ -51,22 +58,12 @@ pub const CUCKOO: &[CommandSpec] = &[
         .propagate(Propagate::Effects)
         .doc("8.0.0", "Adds items to a cuckoo filter, made for this capacity if missing.")
         .complexity("O(N * (L + I)), N = items, L = layers, I = iterations")
-        .args(&[
-            KEY,
-            Arg::integer("capacity").token("CAPACITY").optional(),
-            Arg::pure_token("nocreate", "NOCREATE").optional(),
-            Arg::string("item").token("ITEMS").multiple(),
-        ]),
+        .args(INSERT_ARGS),
     data("cf.insertnx", -4, cuckoo::insertnx, WRITE)
         .propagate(Propagate::Effects)
         .doc("8.0.0", "Adds items that are not there to a cuckoo filter, made for this capacity if missing.")
         .complexity("O(N * (L + I)), N = items, L = layers, I = iterations")
-        .args(&[
-            KEY,
-            Arg::integer("capacity").token("CAPACITY").optional(),
-            Arg::pure_token("nocreate", "NOCREATE").optional(),
-            Arg::string("item").token("ITEMS").multiple(),
-        ]),
+        .args(INSERT_ARGS),
     data("cf.loadchunk", 4, cuckoo::loadchunk, WRITE)
         .doc("8.0.0", "Restores a cuckoo filter from a part that `CF.SCANDUMP` answered.")
         .complexity("O(N), N = bytes of the part")

@@ -1,6 +1,6 @@
 //! Rows of the commands on libraries of functions.
 
-use super::row::{ALL_SHARDS, UNORDERED, container, engine};
+use super::row::{ALL_SHARDS, FLUSH_TYPE, UNORDERED, container, engine};
 use crate::operation::{EngineOp, FunctionOp};
 use crate::spec::{Arg, Categories, CommandSpec, Flags, Propagate, internal};
 
@@ -29,11 +29,7 @@ pub const FUNCTION: &[CommandSpec] = &[container("function", -2)
         row("flush", -2, FunctionOp::Flush, CHANGES)
             .doc("7.0.0", "Removes all libraries.")
             .complexity("O(N), N = libraries")
-            .args(&[Arg::one_of(
-                "flush-type",
-                &[Arg::pure_token("async", "ASYNC"), Arg::pure_token("sync", "SYNC")],
-            )
-            .optional()])
+            .args(&[FLUSH_TYPE])
             .tips(ALL_SHARDS)
             .propagate(Propagate::Effects),
         CommandSpec::help("function", "Lists the FUNCTION subcommands.", "7.0.0")

@@ -1,8 +1,8 @@
 //! Rows of the commands on keys of any type.
 
 use super::row::{
-    KEY, NONDETERMINISTIC, OW_UPDATE, RM_DELETE, RO_ACCESS, RW_ACCESS_DELETE, RW_UPDATE, container, data,
-    key, server,
+    EXPIRE_CONDITION, KEY, NONDETERMINISTIC, OW_UPDATE, RM_DELETE, RO_ACCESS, RW_ACCESS_DELETE, RW_UPDATE,
+    container, data, key, server,
 };
 use crate::families::generic;
 use crate::operation::ServerOp;
@@ -15,21 +15,22 @@ const READ: CommandSpec = CommandSpec::reader(Categories::KEYSPACE);
 const WRITE: CommandSpec = CommandSpec::writer(Categories::KEYSPACE);
 const MODIFY: CommandSpec = CommandSpec::modifier(Categories::KEYSPACE);
 
-const ORDER: Arg = Arg::one_of("order", &[Arg::pure_token("asc", "ASC"), Arg::pure_token("desc", "DESC")]);
-const LIMIT: Arg = Arg::block("limit", &[Arg::integer("offset"), Arg::integer("count")]);
+/// Base of EXPIRE and its kin.
+const CHANGE_EXPIRY: CommandSpec = MODIFY.fast().keys(&[key(RW_UPDATE)]).propagate(Propagate::Effects);
 
-/// The NX, XX, GT and LT options of EXPIRE and related commands.
-const CONDITION: Arg = Arg::one_of(
-    "condition",
-    &[
-        Arg::pure_token("nx", "NX"),
-        Arg::pure_token("xx", "XX"),
-        Arg::pure_token("gt", "GT"),
-        Arg::pure_token("lt", "LT"),
-    ],
-)
-.optional()
-.since("7.0.0");
+// SORT and SORT_RO.
+const SORT_CATEGORIES: Categories =
+    Categories::SET.with(Categories::SORTEDSET).with(Categories::LIST).with(Categories::DANGEROUS);
+const BY: Arg = Arg::pattern("by-pattern").of_keys(1).token("BY").optional().display("pattern");
+const LIMIT: Arg =
+    Arg::block("limit", &[Arg::integer("offset"), Arg::integer("count")]).token("LIMIT").optional();
+const GET: Arg =
+    Arg::pattern("get-pattern").of_keys(1).token("GET").optional().multiple_token().display("pattern");
+const ORDER: Arg =
+    Arg::one_of("order", &[Arg::pure_token("asc", "ASC"), Arg::pure_token("desc", "DESC")]).optional();
+const ALPHA: Arg = Arg::pure_token("sorting", "ALPHA").optional();
+
+const CONDITION: Arg = EXPIRE_CONDITION.since("7.0.0");
 
 /// Commands on keys of any type, by name.
 pub const GENERIC: &[CommandSpec] = &[
@@ -62,15 +63,11 @@ pub const GENERIC: &[CommandSpec] = &[
         .history(&[("3.0.3", "takes several keys")])
         .args(&[KEY.multiple()])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
-    data("expire", -3, generic::expire, MODIFY.fast())
-        .keys(&[key(RW_UPDATE)])
-        .propagate(Propagate::Effects)
+    data("expire", -3, generic::expire, CHANGE_EXPIRY)
         .doc("1.0.0", "Lets a key live for so many seconds more.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::integer("seconds"), CONDITION]),
-    data("expireat", -3, generic::expireat, MODIFY.fast())
-        .keys(&[key(RW_UPDATE)])
-        .propagate(Propagate::Effects)
+    data("expireat", -3, generic::expireat, CHANGE_EXPIRY)
         .doc("1.2.0", "Lets a key live up to a Unix time in seconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::unix_time("unix-time-seconds"), CONDITION]),
@@ -160,15 +157,11 @@ pub const GENERIC: &[CommandSpec] = &[
         .keys(&[key(RW_UPDATE)])
         .doc("2.2.0", "Takes the expiry off a key.")
         .args(&[KEY]),
-    data("pexpire", -3, generic::pexpire, MODIFY.fast())
-        .keys(&[key(RW_UPDATE)])
-        .propagate(Propagate::Effects)
+    data("pexpire", -3, generic::pexpire, CHANGE_EXPIRY)
         .doc("2.6.0", "Lets a key live for so many milliseconds more.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::integer("milliseconds"), CONDITION]),
-    data("pexpireat", -3, generic::pexpireat, MODIFY.fast())
-        .keys(&[key(RW_UPDATE)])
-        .propagate(Propagate::Effects)
+    data("pexpireat", -3, generic::pexpireat, CHANGE_EXPIRY)
         .doc("2.6.0", "Lets a key live up to a Unix time in milliseconds.")
         .history(&[("7.0.0", "options `NX`, `XX`, `GT` and `LT`")])
         .args(&[KEY, Arg::unix_time("unix-time-milliseconds"), CONDITION]),
@@ -208,9 +201,7 @@ pub const GENERIC: &[CommandSpec] = &[
         .keys(&[]),
     data("sort", -2, generic::sort, CommandSpec::EMPTY)
         .flags(Flags::WRITE.with(Flags::DENYOOM).with(Flags::MOVABLEKEYS).with(internal::ALL_PARTITIONS))
-        .categories(
-            Categories::SET.with(Categories::SORTEDSET).with(Categories::LIST).with(Categories::DANGEROUS),
-        )
+        .categories(SORT_CATEGORIES)
         .keys(&[
             key(RO_ACCESS),
             KeySpec::unknown(RO_ACCESS, "Keys named by BY and GET patterns depend on the elements sorted"),
@@ -219,44 +210,17 @@ pub const GENERIC: &[CommandSpec] = &[
         .propagate(Propagate::Verbatim)
         .doc("1.0.0", "Sorts the elements of a list, set or sorted set; may store the outcome.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
-        .args(&[
-            KEY,
-            Arg::pattern("by-pattern").of_keys(1).token("BY").optional().display("pattern"),
-            LIMIT.token("LIMIT").optional(),
-            Arg::pattern("get-pattern")
-                .of_keys(1)
-                .token("GET")
-                .optional()
-                .multiple_token()
-                .display("pattern"),
-            ORDER.optional(),
-            Arg::pure_token("sorting", "ALPHA").optional(),
-            Arg::key("destination", 2).token("STORE").optional(),
-        ]),
+        .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA, Arg::key("destination", 2).token("STORE").optional()]),
     data("sort_ro", -2, generic::sort_ro, CommandSpec::EMPTY)
         .flags(Flags::READONLY.with(Flags::MOVABLEKEYS).with(internal::ALL_PARTITIONS))
-        .categories(
-            Categories::SET.with(Categories::SORTEDSET).with(Categories::LIST).with(Categories::DANGEROUS),
-        )
+        .categories(SORT_CATEGORIES)
         .keys(&[
             key(RO_ACCESS),
             KeySpec::unknown(RO_ACCESS, "Keys named by BY and GET patterns depend on the elements sorted"),
         ])
         .doc("7.0.0", "Sorts the elements of a list, set or sorted set.")
         .complexity("O(N+M*log(M)), N = elements, M = elements answered")
-        .args(&[
-            KEY,
-            Arg::pattern("by-pattern").of_keys(1).token("BY").optional().display("pattern"),
-            LIMIT.token("LIMIT").optional(),
-            Arg::pattern("get-pattern")
-                .of_keys(1)
-                .token("GET")
-                .optional()
-                .multiple_token()
-                .display("pattern"),
-            ORDER.optional(),
-            Arg::pure_token("sorting", "ALPHA").optional(),
-        ]),
+        .args(&[KEY, BY, LIMIT, GET, ORDER, ALPHA]),
     data("touch", -2, generic::touch, READ.fast())
         .keys(&[KeySpec::range(KeyFlags::RO, 1, -1, 1)])
         .doc("3.2.1", "Marks keys as used just now and counts those that exist.")

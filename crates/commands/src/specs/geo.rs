@@ -66,7 +66,7 @@ const fn stored(keyword: &'static str, start_from: i32) -> KeySpec {
     }
 }
 
-/// Commands on places, by name.
+/// Commands on geospatial indexes, by name.
 pub const GEO: &[CommandSpec] = &[
     data("geoadd", -5, geo::geoadd, WRITE)
         .keys(&[key(RW_UPDATE)])

@@ -44,6 +44,36 @@ pub(super) const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_
 /// The usual first argument.
 pub(super) const KEY: Arg = Arg::key("key", 0);
 
+/// The option EX, a time to live in seconds.
+pub(super) const EX: Arg = Arg::integer("seconds").token("EX");
+/// The option PX, a time to live in milliseconds.
+pub(super) const PX: Arg = Arg::integer("milliseconds").token("PX");
+/// The option EXAT, an expiry as Unix time in seconds.
+pub(super) const EXAT: Arg = Arg::unix_time("unix-time-seconds").token("EXAT");
+/// The option PXAT, an expiry as Unix time in milliseconds.
+pub(super) const PXAT: Arg = Arg::unix_time("unix-time-milliseconds").token("PXAT");
+/// A new expiry, or KEEPTTL.
+pub(super) const EXPIRY_OR_KEEPTTL: Arg =
+    Arg::one_of("expiration", &[EX, PX, EXAT, PXAT, Arg::pure_token("keepttl", "KEEPTTL")]).optional();
+/// A new expiry, or PERSIST.
+pub(super) const EXPIRY_OR_PERSIST: Arg =
+    Arg::one_of("expiration", &[EX, PX, EXAT, PXAT, Arg::pure_token("persist", "PERSIST")]).optional();
+/// The options NX, XX, GT and LT of EXPIRE and its kin.
+pub(super) const EXPIRE_CONDITION: Arg = Arg::one_of(
+    "condition",
+    &[
+        Arg::pure_token("nx", "NX"),
+        Arg::pure_token("xx", "XX"),
+        Arg::pure_token("gt", "GT"),
+        Arg::pure_token("lt", "LT"),
+    ],
+)
+.optional();
+/// The options ASYNC and SYNC of the commands that flush.
+pub(super) const FLUSH_TYPE: Arg =
+    Arg::one_of("flush-type", &[Arg::pure_token("async", "ASYNC"), Arg::pure_token("sync", "SYNC")])
+        .optional();
+
 /// Key spec of a single key in the first argument.
 pub(super) const fn key(flags: KeyFlags) -> KeySpec {
     KeySpec::range(flags, 1, 0, 1)

@@ -1,6 +1,6 @@
 //! Rows of the commands that run scripts.
 
-use super::row::{ALL_NODES, KEY, RO_ACCESS, RW_ACCESS_UPDATE, container, engine};
+use super::row::{ALL_NODES, FLUSH_TYPE, KEY, RO_ACCESS, RW_ACCESS_UPDATE, container, engine};
 use crate::operation::{EngineOp, ScriptOp};
 use crate::spec::{Arg, Categories, CommandSpec, Flags, KeySpec, internal};
 
@@ -15,7 +15,11 @@ const WRITES: Flags = EVAL.with(internal::MAY_REPLICATE);
 const READS: Flags = EVAL.with(Flags::READONLY);
 
 const fn eval(name: &'static str, op: ScriptOp, flags: Flags, keys: &'static [KeySpec]) -> CommandSpec {
-    engine(name, -3, EngineOp::Script(op)).flags(flags).categories(Categories::SCRIPTING).keys(keys)
+    engine(name, -3, EngineOp::Script(op))
+        .flags(flags)
+        .categories(Categories::SCRIPTING)
+        .keys(keys)
+        .complexity("Depends on the script")
 }
 
 const fn sub(name: &'static str, arity: i16, op: ScriptOp, flags: Flags) -> CommandSpec {
@@ -26,85 +30,35 @@ const fn sub(name: &'static str, arity: i16, op: ScriptOp, flags: Flags) -> Comm
 
 const ANY: KeySpec = KeySpec::keynum(RW_ACCESS_UPDATE, 2);
 const READ: KeySpec = KeySpec::keynum(RO_ACCESS, 2);
-const COMPLEXITY: &str = "Depends on the script";
+const ANY_WITH_NOTES: KeySpec =
+    ANY.notes("We cannot tell how the keys will be used so we assume the worst, RW and UPDATE");
+const READ_WITH_NOTES: KeySpec =
+    READ.notes("We cannot tell how the keys will be used so we assume the worst, RO and ACCESS");
 
-const BY_BODY: &[Arg] = &[
-    Arg::string("script"),
-    Arg::integer("numkeys"),
-    KEY.optional().multiple(),
-    Arg::string("arg").optional().multiple(),
-];
-const BY_NAME: &[Arg] = &[
-    Arg::string("function"),
-    Arg::integer("numkeys"),
-    KEY.optional().multiple(),
-    Arg::string("arg").optional().multiple(),
-];
-const BY_HASH: &[Arg] = &[
-    Arg::string("sha1"),
-    Arg::integer("numkeys"),
-    KEY.optional().multiple(),
-    Arg::string("arg").optional().multiple(),
-];
+const KEYS: Arg = KEY.optional().multiple();
+const ARGS: Arg = Arg::string("arg").optional().multiple();
+const BY_BODY: &[Arg] = &[Arg::string("script"), Arg::integer("numkeys"), KEYS, ARGS];
+const BY_NAME: &[Arg] = &[Arg::string("function"), Arg::integer("numkeys"), KEYS, ARGS];
+const BY_HASH: &[Arg] = &[Arg::string("sha1"), Arg::integer("numkeys"), KEYS, ARGS];
 
 /// Commands that run scripts, by name.
 pub const SCRIPTING: &[CommandSpec] = &[
-    eval(
-        "eval",
-        ScriptOp::Eval,
-        WRITES,
-        &[KeySpec {
-            notes: "We cannot tell how the keys will be used so we assume the worst, RW and UPDATE",
-            ..ANY
-        }],
-    )
-    .doc("2.6.0", "Runs a script.")
-    .complexity(COMPLEXITY)
-    .args(BY_BODY),
-    eval(
-        "eval_ro",
-        ScriptOp::EvalRo,
-        READS,
-        &[KeySpec {
-            notes: "We cannot tell how the keys will be used so we assume the worst, RO and ACCESS",
-            ..READ
-        }],
-    )
-    .doc("7.0.0", "Runs a script that changes nothing.")
-    .complexity(COMPLEXITY)
-    .args(BY_BODY),
+    eval("eval", ScriptOp::Eval, WRITES, &[ANY_WITH_NOTES]).doc("2.6.0", "Runs a script.").args(BY_BODY),
+    eval("eval_ro", ScriptOp::EvalRo, READS, &[READ_WITH_NOTES])
+        .doc("7.0.0", "Runs a script that changes nothing.")
+        .args(BY_BODY),
     eval("evalsha", ScriptOp::Evalsha, WRITES, &[ANY])
         .doc("2.6.0", "Runs a script that the server knows, by its hash.")
-        .complexity(COMPLEXITY)
         .args(BY_HASH),
     eval("evalsha_ro", ScriptOp::EvalshaRo, READS, &[READ])
         .doc("7.0.0", "Runs a script that the server knows, by its hash; it changes nothing.")
-        .complexity(COMPLEXITY)
         .args(BY_HASH),
-    eval(
-        "fcall",
-        ScriptOp::Fcall,
-        WRITES,
-        &[KeySpec {
-            notes: "We cannot tell how the keys will be used so we assume the worst, RW and UPDATE",
-            ..ANY
-        }],
-    )
-    .doc("7.0.0", "Calls a function of a library.")
-    .complexity(COMPLEXITY)
-    .args(BY_NAME),
-    eval(
-        "fcall_ro",
-        ScriptOp::FcallRo,
-        READS,
-        &[KeySpec {
-            notes: "We cannot tell how the keys will be used so we assume the worst, RO and ACCESS",
-            ..READ
-        }],
-    )
-    .doc("7.0.0", "Calls a function that changes nothing.")
-    .complexity(COMPLEXITY)
-    .args(BY_NAME),
+    eval("fcall", ScriptOp::Fcall, WRITES, &[ANY_WITH_NOTES])
+        .doc("7.0.0", "Calls a function of a library.")
+        .args(BY_NAME),
+    eval("fcall_ro", ScriptOp::FcallRo, READS, &[READ_WITH_NOTES])
+        .doc("7.0.0", "Calls a function that changes nothing.")
+        .args(BY_NAME),
     container("script", -2)
         .doc("2.6.0", "Groups the commands about the scripts that the server knows.")
         .subcommands(&[
@@ -126,12 +80,7 @@ pub const SCRIPTING: &[CommandSpec] = &[
             sub("flush", -2, ScriptOp::Flush, Flags::NONE)
                 .doc("2.6.0", "Forgets all scripts.")
                 .complexity("O(N), N = scripts")
-                .args(&[Arg::one_of(
-                    "flush-type",
-                    &[Arg::pure_token("async", "ASYNC"), Arg::pure_token("sync", "SYNC")],
-                )
-                .optional()
-                .since("6.2.0")])
+                .args(&[FLUSH_TYPE.since("6.2.0")])
                 .tips(ALL_NODES),
             CommandSpec::help("script", "Lists the SCRIPT subcommands.", "5.0.0")
                 .categories(Categories::SCRIPTING),

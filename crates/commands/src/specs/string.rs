@@ -1,8 +1,8 @@
 //! Rows of the commands on strings.
 
 use super::row::{
-    KEY, OW_UPDATE, RM_DELETE, RO_ACCESS, RW_ACCESS_DELETE, RW_ACCESS_UPDATE, RW_DELETE, RW_INSERT,
-    RW_UPDATE, data, key,
+    EX, EXAT, EXPIRY_OR_KEEPTTL, EXPIRY_OR_PERSIST, KEY, OW_UPDATE, PX, PXAT, RM_DELETE, RO_ACCESS,
+    RW_ACCESS_DELETE, RW_ACCESS_UPDATE, RW_DELETE, RW_INSERT, RW_UPDATE, data, key,
 };
 use crate::families::string;
 use crate::spec::{Arg, Categories, CommandSpec, FindKeys, Flags, KeyFlags, KeySpec, Propagate};
@@ -13,19 +13,6 @@ const MODIFY: CommandSpec = CommandSpec::modifier(Categories::STRING);
 
 const VALUE: Arg = Arg::string("value");
 const CONDITION: Arg = Arg::one_of("condition", &[Arg::pure_token("nx", "NX"), Arg::pure_token("xx", "XX")]);
-
-/// New expiry of a key, or none, in GETEX and INCREX.
-const EXPIRATION: Arg = Arg::one_of(
-    "expiration",
-    &[
-        Arg::integer("seconds").token("EX"),
-        Arg::integer("milliseconds").token("PX"),
-        Arg::unix_time("unix-time-seconds").token("EXAT"),
-        Arg::unix_time("unix-time-milliseconds").token("PXAT"),
-        Arg::pure_token("persist", "PERSIST"),
-    ],
-)
-.optional();
 
 /// Commands on strings, by name.
 pub const STRING: &[CommandSpec] = &[
@@ -77,7 +64,7 @@ pub const STRING: &[CommandSpec] = &[
         .keys(&[key(RW_ACCESS_UPDATE).notes("Without options it only reads")])
         .propagate(Propagate::Effects)
         .doc("6.2.0", "Answers the string at a key and changes when it expires.")
-        .args(&[KEY, EXPIRATION]),
+        .args(&[KEY, EXPIRY_OR_PERSIST]),
     data("getrange", 4, string::getrange, READ)
         .doc("2.4.0", "Answers a part of a string.")
         .complexity("O(N), N = bytes answered")
@@ -110,7 +97,7 @@ pub const STRING: &[CommandSpec] = &[
             Arg::pure_token("saturate", "SATURATE").optional(),
             Arg::string("lowerbound").token("LBOUND").optional(),
             Arg::string("upperbound").token("UBOUND").optional(),
-            EXPIRATION,
+            EXPIRY_OR_PERSIST,
             Arg::pure_token("enx", "ENX").optional(),
             CONDITION.optional(),
         ]),
@@ -150,17 +137,7 @@ pub const STRING: &[CommandSpec] = &[
             Arg::integer("numkeys"),
             Arg::block("data", &[KEY, VALUE]).multiple(),
             CONDITION.optional(),
-            Arg::one_of(
-                "expiration",
-                &[
-                    Arg::integer("seconds").token("EX"),
-                    Arg::integer("milliseconds").token("PX"),
-                    Arg::unix_time("unix-time-seconds").token("EXAT"),
-                    Arg::unix_time("unix-time-milliseconds").token("PXAT"),
-                    Arg::pure_token("keepttl", "KEEPTTL"),
-                ],
-            )
-            .optional(),
+            EXPIRY_OR_KEEPTTL,
         ])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),
     data("msetnx", -3, string::msetnx, WRITE)
@@ -206,10 +183,10 @@ pub const STRING: &[CommandSpec] = &[
             Arg::one_of(
                 "expiration",
                 &[
-                    Arg::integer("seconds").token("EX").since("2.6.12"),
-                    Arg::integer("milliseconds").token("PX").since("2.6.12"),
-                    Arg::unix_time("unix-time-seconds").token("EXAT").since("6.2.0"),
-                    Arg::unix_time("unix-time-milliseconds").token("PXAT").since("6.2.0"),
+                    EX.since("2.6.12"),
+                    PX.since("2.6.12"),
+                    EXAT.since("6.2.0"),
+                    PXAT.since("6.2.0"),
                     Arg::pure_token("keepttl", "KEEPTTL").since("6.0.0"),
                 ],
             )
