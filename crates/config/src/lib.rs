@@ -256,7 +256,8 @@ impl Config {
 
     /// Settings that ask for something this server does not do, each with what it does instead.
     pub fn in_vain(&self) -> Vec<(&'static str, &'static str)> {
-        let settings = SETTINGS.iter().zip(&self.values).filter(|(setting, value)| setting.is_in_vain(value));
+        let settings =
+            SETTINGS.iter().zip(&self.values).filter(|(setting, value)| setting.has_no_effect(value));
         let explained = settings.filter_map(|(setting, _)| match setting.effect {
             Effect::NoEffect(why) => Some((setting.name, why)),
             _ => None,

@@ -84,9 +84,9 @@ impl Config {
     /// Replaces the lines of one setting; those it has no line for go to `added`.
     fn put(&self, index: usize, lines: &mut Vec<String>, added: &mut Vec<String>) {
         let sets = |line: &String| setting_of(line) == Some(index);
-        let places: Vec<usize> = (0..lines.len()).filter(|at| sets(&lines[*at])).collect();
+        let positions: Vec<usize> = (0..lines.len()).filter(|at| sets(&lines[*at])).collect();
         let wanted = self.setting_lines(index);
-        let Some(last) = places.last().copied() else {
+        let Some(last) = positions.last().copied() else {
             if !SETTINGS[index].passing {
                 added.extend(wanted);
             }
@@ -96,9 +96,9 @@ impl Config {
             lines[last] = wanted.join("\n");
             return;
         }
-        let first = places[0];
-        for place in places.into_iter().skip(1).rev() {
-            lines.remove(place);
+        let first = positions[0];
+        for position in positions.into_iter().skip(1).rev() {
+            lines.remove(position);
         }
         lines.splice(first..=first, wanted);
     }
@@ -149,10 +149,10 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("/"));
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(format!(".{}.tmp", std::process::id()));
-    let draft: PathBuf = folder.join(name);
-    let outcome = write_draft(&draft, &path, bytes).and_then(|()| std::fs::rename(&draft, &path));
+    let temporary: PathBuf = folder.join(name);
+    let outcome = write_temporary(&temporary, &path, bytes).and_then(|()| std::fs::rename(&temporary, &path));
     if let Err(error) = outcome {
-        let _ = std::fs::remove_file(&draft);
+        let _ = std::fs::remove_file(&temporary);
         return if may_be_written(&error) && path.exists() {
             write_in_place(&path, bytes)
         } else {
@@ -175,8 +175,8 @@ fn write_in_place(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn write_draft(draft: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = std::fs::File::create(draft)?;
+fn write_temporary(temporary: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let mut file = std::fs::File::create(temporary)?;
     if let Ok(old) = std::fs::metadata(path) {
         file.set_permissions(old.permissions())?;
     }

@@ -69,23 +69,23 @@ impl FromStr for Source {
             if is_sentinel { (SENTINEL_PORT, SENTINEL_FORM) } else { (REDIS_PORT, FORM) };
         // A password may have a slash in it, so the login goes first.
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
-        let (places, path) = rest.split_once('/').unwrap_or((rest.split('?').next().unwrap_or(rest), ""));
+        let (addresses, path) = rest.split_once('/').unwrap_or((rest.split('?').next().unwrap_or(rest), ""));
         let name = path.split('?').next().unwrap_or_default();
         let sentinel = is_sentinel.then(|| decode(name)).transpose()?;
         if sentinel.as_deref() == Some("") {
             return Err(SENTINEL_FORM.into());
         }
-        let place = |place: &str| {
-            let (host, port) = match place.rsplit_once(':') {
+        let parse_address = |address: &str| {
+            let (host, port) = match address.rsplit_once(':') {
                 // A colon of an IPv6 address in brackets.
-                Some(_) if place.ends_with(']') => (place.to_owned(), default_port),
-                Some(_) => host_and_port(place).ok_or(form)?,
-                None => (place.to_owned(), default_port),
+                Some(_) if address.ends_with(']') => (address.to_owned(), default_port),
+                Some(_) => host_and_port(address).ok_or(form)?,
+                None => (address.to_owned(), default_port),
             };
             let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
             if bare.is_empty() || port == 0 { Err(form) } else { Ok((bare, port)) }
         };
-        let hosts: Vec<(String, u16)> = places.split(',').map(place).collect::<Result<_, _>>()?;
+        let hosts: Vec<(String, u16)> = addresses.split(',').map(parse_address).collect::<Result<_, _>>()?;
         if !is_sentinel && hosts.len() > 1 {
             return Err(FORM.into());
         }

@@ -21,8 +21,8 @@ impl Node {
     ) -> BoxFuture<'a, Result<(), GroupError>> {
         Box::pin(async move {
             self.net.learn(node.0, address, 0);
-            let place = MemberAddress { address: address.to_owned() };
-            self.raft.add_learner(node.0, place, false).await?;
+            let member = MemberAddress { address: address.to_owned() };
+            self.raft.add_learner(node.0, member, false).await?;
             Ok(())
         })
     }
@@ -50,9 +50,9 @@ impl Node {
     /// Enters joint consensus with these voter sets and stops there. For tests of a leader that dies during a change.
     #[doc(hidden)]
     pub async fn begin_change(&self, config: Vec<BTreeSet<u64>>) {
-        let place = |(node, address): (NodeId, String)| (node.0, MemberAddress { address });
-        let places: BTreeMap<u64, MemberAddress> = self.members().into_iter().map(place).collect();
-        let membership = openraft::Membership::new(config, places).expect("all have places");
+        let member = |(node, address): (NodeId, String)| (node.0, MemberAddress { address });
+        let addresses: BTreeMap<u64, MemberAddress> = self.members().into_iter().map(member).collect();
+        let membership = openraft::Membership::new(config, addresses).expect("all have places");
         let payload = openraft::EntryPayload::Blank;
         self.raft.append_membership(membership, payload, []).await.expect("it is the leader");
     }
@@ -79,7 +79,7 @@ impl Node {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.nodes();
-        nodes.map(|(node, place)| (NodeId(*node), place.address.clone())).collect()
+        nodes.map(|(node, member)| (NodeId(*node), member.address.clone())).collect()
     }
 
     async fn change(

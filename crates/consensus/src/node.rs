@@ -143,8 +143,14 @@ impl Node {
             }
             let (tell, standing) = watch::channel(Standing::default());
             let is_idle = Arc::new(AtomicBool::new(false));
-            let pulse = RaftTicker::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
-            tasks.spawn(standing::watch(raft.metrics(), Arc::clone(&net), Arc::clone(&promise), pulse, tell));
+            let ticker = RaftTicker::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
+            tasks.spawn(standing::watch(
+                raft.metrics(),
+                Arc::clone(&net),
+                Arc::clone(&promise),
+                ticker,
+                tell,
+            ));
             let times = times(&timing);
             let node =
                 Node { raft, net, identities, promise, is_idle, times, tasks: Mutex::new(tasks), disk };
@@ -231,10 +237,10 @@ impl Node {
                 return Err(GroupError::Failed("this node belongs to a deployment already".into()));
             }
             self.net.set_cluster(cluster);
-            let places: BTreeMap<u64, MemberAddress> =
+            let addresses: BTreeMap<u64, MemberAddress> =
                 voters.into_iter().map(|(node, address)| (node.0, MemberAddress { address })).collect();
-            tracing::info!("A new deployment of {} nodes begins", places.len());
-            self.raft.initialize(places).await.map_err(|error| failed(&error))
+            tracing::info!("A new deployment of {} nodes begins", addresses.len());
+            self.raft.initialize(addresses).await.map_err(|error| failed(&error))
         })
     }
 

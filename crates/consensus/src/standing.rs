@@ -21,7 +21,7 @@ pub(super) async fn watch(
     mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     net: Arc<RaftTransport>,
     promise: Arc<VotePromise>,
-    mut pulse: RaftTicker,
+    mut ticker: RaftTicker,
     tell: Sender<Standing>,
 ) {
     let clock = ClockConverter::new();
@@ -47,7 +47,7 @@ pub(super) async fn watch(
             *standing = new;
             is_new
         });
-        if !next(&mut metrics, &known, &mut pulse).await {
+        if !next(&mut metrics, &known, &mut ticker).await {
             return end(&tell);
         }
     }
@@ -58,14 +58,14 @@ pub(super) async fn watch(
 async fn next(
     metrics: &mut WatchReceiverOf<Types, RaftMetrics<Types>>,
     known: &RaftSummary,
-    pulse: &mut RaftTicker,
+    ticker: &mut RaftTicker,
 ) -> bool {
     let mut beats = 0;
     loop {
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return false },
-            () = pulse.due() => {
-                pulse.beat(known.leads).await;
+            () = ticker.due() => {
+                ticker.beat(known.leads).await;
                 beats += u32::from(known.leads);
             }
         }
@@ -96,7 +96,7 @@ struct RaftSummary {
     quorum: Option<SerdeInstantOf<Types>>,
     runs: bool,
     /// Indexes of the memberships, of the last entry, and of the last that was applied.
-    places: [Option<u64>; 4],
+    indexes: [Option<u64>; 4],
 }
 
 impl RaftSummary {
@@ -108,7 +108,7 @@ impl RaftSummary {
             leads: metrics.state.is_leader(),
             quorum: metrics.last_quorum_acked,
             runs: metrics.running_state.is_ok(),
-            places: [
+            indexes: [
                 index(&metrics.membership_config),
                 index(&metrics.committed_membership_config),
                 metrics.last_log_index,

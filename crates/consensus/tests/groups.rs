@@ -220,21 +220,20 @@ async fn a_node_without_its_disk_joins_as_another() {
     group.nodes[lost] = TestRaftNode::start(group.scratch[lost].path()).await;
     let new = group.nodes[lost].id();
     assert_ne!(old, new);
-    let boss = &group.nodes[leader];
+    let leader_node = &group.nodes[leader];
     let not_yet: BTreeSet<NodeId> = group.nodes.iter().map(TestRaftNode::id).collect();
-    assert_eq!(boss.driver.change_voters(not_yet.clone()).await, Err(GroupError::NotALearner(new)));
-    boss.driver.add_learner(new, &group.nodes[lost].address).await.unwrap();
-    let standing = boss
+    assert_eq!(leader_node.driver.change_voters(not_yet.clone()).await, Err(GroupError::NotALearner(new)));
+    leader_node.driver.add_learner(new, &group.nodes[lost].address).await.unwrap();
+    let standing = leader_node
         .until("it gets the log", |one| one.matched.get(&new).is_some_and(|matched| *matched + 1 >= one.last))
         .await;
     assert_eq!((standing.voters.len(), standing.learners), (3, [new].into()));
-    boss.driver.change_voters(not_yet.clone()).await.unwrap();
-    boss.driver.remove(old).await.unwrap();
-    boss.until("the group has changed", |one| {
-        one.settled && one.voters == not_yet && one.learners.is_empty()
-    })
-    .await;
-    assert!(!boss.driver.members().contains_key(&old));
+    leader_node.driver.change_voters(not_yet.clone()).await.unwrap();
+    leader_node.driver.remove(old).await.unwrap();
+    leader_node
+        .until("the group has changed", |one| one.settled && one.voters == not_yet && one.learners.is_empty())
+        .await;
+    assert!(!leader_node.driver.members().contains_key(&old));
     add(&group.nodes[leader], 2).await;
     group.nodes[lost].until_sum(3).await;
     assert_eq!(group.nodes[lost].driver.cluster(), Some(7), "it was told where it belongs");
@@ -245,22 +244,22 @@ async fn a_node_without_its_disk_joins_as_another() {
 async fn a_change_that_was_left_half_done_is_ended() {
     let group = TestRaftGroup::new(3).await;
     let leader = group.leader().await;
-    let boss = &group.nodes[leader];
+    let leader_node = &group.nodes[leader];
     let all: BTreeSet<u64> = group.nodes.iter().map(|node| node.id().0).collect();
     let stay: BTreeSet<u64> =
         all.iter().copied().filter(|node| *node != group.nodes[(leader + 1) % 3].id().0).collect();
-    boss.until("it may change the group", |one| one.settled).await;
+    leader_node.until("it may change the group", |one| one.settled).await;
     // As if the leader that began it were gone.
-    boss.driver.begin_change(vec![all, stay.clone()]).await;
-    let standing = boss.until("it is half done", |one| one.half_changed).await;
+    leader_node.driver.begin_change(vec![all, stay.clone()]).await;
+    let standing = leader_node.until("it is half done", |one| one.half_changed).await;
     assert!(!standing.settled && standing.voters.len() == 3);
-    boss.driver.end_change().await.unwrap();
-    let standing = boss.until("it is done", |one| one.settled).await;
+    leader_node.driver.end_change().await.unwrap();
+    let standing = leader_node.until("it is done", |one| one.settled).await;
     assert_eq!(standing.voters, stay.into_iter().map(NodeId).collect());
     assert_eq!(standing.learners.len(), 1);
     let now = now();
     let answered =
-        boss.until("all answer", |one| one.answered.values().all(|sent| *sent > now)).await.answered;
+        leader_node.until("all answer", |one| one.answered.values().all(|sent| *sent > now)).await.answered;
     assert_eq!(answered.len(), 3, "{answered:?}");
     group.stop().await;
 }
@@ -300,7 +299,7 @@ struct CuttableLink {
 }
 
 /// Relays every connection; while it is cut, what is sent goes nowhere and nothing is closed.
-async fn way(to: String) -> CuttableLink {
+async fn cuttable_link(to: String) -> CuttableLink {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let cut = Arc::new(AtomicBool::new(false));
@@ -333,33 +332,33 @@ async fn relay(
 }
 
 /// Connects the nodes through links that can be cut. Returns them by caller and callee.
-async fn through_ways(group: &TestRaftGroup) -> BTreeMap<(usize, usize), CuttableLink> {
-    let mut ways = BTreeMap::new();
+async fn through_links(group: &TestRaftGroup) -> BTreeMap<(usize, usize), CuttableLink> {
+    let mut links = BTreeMap::new();
     for (from, node) in group.nodes.iter().enumerate() {
         for (to, other) in group.nodes.iter().enumerate().filter(|(to, _)| *to != from) {
-            let way = way(other.address.clone()).await;
+            let link = cuttable_link(other.address.clone()).await;
             let always = Process { node: other.id(), incarnation: redoubt_ha::Incarnation(u64::MAX) };
-            node.driver.learn(always, &way.address);
-            ways.insert((from, to), way);
+            node.driver.learn(always, &link.address);
+            links.insert((from, to), link);
         }
     }
-    ways
+    links
 }
 
-fn isolate(ways: &BTreeMap<(usize, usize), CuttableLink>, node: usize, cut: bool) {
-    for (_, way) in ways.iter().filter(|((from, to), _)| *from == node || *to == node) {
-        way.cut.store(cut, Relaxed);
+fn isolate(links: &BTreeMap<(usize, usize), CuttableLink>, node: usize, cut: bool) {
+    for (_, link) in links.iter().filter(|((from, to), _)| *from == node || *to == node) {
+        link.cut.store(cut, Relaxed);
     }
 }
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_is_replaced_after_its_lease() {
     let mut group = TestRaftGroup::started(3).await;
-    let ways = through_ways(&group).await;
+    let links = through_links(&group).await;
     group.initialise().await;
     let old = group.leader().await;
     add(&group.nodes[old], 1).await;
-    isolate(&ways, old, true);
+    isolate(&links, old, true);
     let (a, b) = ((old + 1) % 3, (old + 2) % 3);
     let elected = async {
         loop {
@@ -378,7 +377,7 @@ async fn a_leader_that_is_cut_off_is_replaced_after_its_lease() {
     let unknown = group.nodes[old].driver.propose(&100).await;
     assert!(matches!(unknown, Err(ProposeError::Unknown(_) | ProposeError::NotLeader(_))), "{unknown:?}");
     add(&group.nodes[new], 2).await;
-    isolate(&ways, old, false);
+    isolate(&links, old, false);
     for node in &mut group.nodes {
         node.until_sum(3).await;
     }
@@ -391,12 +390,12 @@ async fn a_leader_that_is_cut_off_is_replaced_after_its_lease() {
 #[tokio::test]
 async fn who_missed_the_leader_for_long_waits_for_the_lease_all_the_same() {
     let group = TestRaftGroup::started(3).await;
-    let ways = through_ways(&group).await;
+    let links = through_links(&group).await;
     group.initialise().await;
     let leader = group.leader().await;
     let (waits, hears) = ((leader + 1) % 3, (leader + 2) % 3);
     for pair in [(leader, waits), (waits, leader)] {
-        ways[&pair].cut.store(true, Relaxed);
+        links[&pair].cut.store(true, Relaxed);
     }
     let long = now().plus(timing().lease.times(3));
     while now() < long {
@@ -405,7 +404,7 @@ async fn who_missed_the_leader_for_long_waits_for_the_lease_all_the_same() {
     }
     assert!(group.nodes[leader].standing().leads);
     for pair in [(leader, hears), (hears, leader)] {
-        ways[&pair].cut.store(true, Relaxed);
+        links[&pair].cut.store(true, Relaxed);
     }
     let elected = async {
         loop {
@@ -424,13 +423,13 @@ async fn who_missed_the_leader_for_long_waits_for_the_lease_all_the_same() {
 #[tokio::test]
 async fn a_follower_that_is_cut_off_disturbs_nobody() {
     let mut group = TestRaftGroup::started(3).await;
-    let ways = through_ways(&group).await;
+    let links = through_links(&group).await;
     group.initialise().await;
     let leader = group.leader().await;
     add(&group.nodes[leader], 1).await;
     let term = group.nodes[leader].standing().term;
     let cut = (leader + 1) % 3;
-    isolate(&ways, cut, true);
+    isolate(&links, cut, true);
     let long = now().plus(timing().lease.times(4));
     let mut sum = 1;
     while now() < long {
@@ -444,7 +443,7 @@ async fn a_follower_that_is_cut_off_disturbs_nobody() {
     assert!(
         heard(&group.nodes[cut]) > timing().lease.times(2) && heard(&group.nodes[leader]) < timing().lease
     );
-    isolate(&ways, cut, false);
+    isolate(&links, cut, false);
     group.nodes[cut].until_sum(sum).await;
     assert_eq!(group.nodes[leader].standing().term, term, "pre-vote keeps the term");
     assert!(group.nodes[leader].standing().leads);
@@ -516,9 +515,9 @@ async fn strangers_get_nothing_and_give_nothing() {
     it.driver.initialise(8, [(it.id(), it.address.clone())].into()).await.unwrap();
     neighbour.leader().await;
     // Even somebody who mistakes them for new nodes gets nothing to them, nor they to the group.
-    let boss = &group.nodes[0].driver;
-    boss.add_learner(stranger.me().node, &address).await.unwrap();
-    boss.add_learner(it.id(), &it.address).await.unwrap();
+    let leader_node = &group.nodes[0].driver;
+    leader_node.add_learner(stranger.me().node, &address).await.unwrap();
+    leader_node.add_learner(it.id(), &it.address).await.unwrap();
     for _ in 0..40 {
         for driver in [&stranger, &it.driver] {
             driver.control_to(&group.nodes[0].address, b"let me in".to_vec());

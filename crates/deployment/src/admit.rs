@@ -67,7 +67,7 @@ pub fn admit(
         Placement::Wait => await_route(session, 2 * patience_ms, LATE),
         Placement::SendBack { may_serve } => admit_relayed(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {
-            Some(slot) => cluster::tell(&view, slot, &to, values),
+            Some(slot) => cluster::redirection(&view, slot, &to, values),
             None => format!("REDIRECT {}", join_host_port(&to.host, to.port)),
         })),
         Placement::Down(why) => Err(down(why)),

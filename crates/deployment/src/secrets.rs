@@ -60,8 +60,8 @@ pub fn follow(shared: &Arc<Shared>, files: SecretFiles) -> std::io::Result<()> {
     let shared = Arc::clone(shared);
     std::thread::Builder::new().name("secrets".into()).spawn(move || {
         while !*shared.stop.borrow() {
-            follower.look_at_password(&shared);
-            follower.look_at_users(&shared);
+            follower.poll_password(&shared);
+            follower.poll_users(&shared);
             std::thread::sleep(EVERY);
         }
     })?;
@@ -75,7 +75,7 @@ fn read_password(path: &Path) -> Option<String> {
 }
 
 impl SecretsWatcher {
-    fn look_at_password(&mut self, shared: &Arc<Shared>) {
+    fn poll_password(&mut self, shared: &Arc<Shared>) {
         if let Some((former, _)) = self.former.take_if(|(_, since)| since.elapsed() > FORMER_FOR) {
             change_default(shared, &format!("<{former}"));
             tracing::info!("The former password is not accepted any more");
@@ -98,7 +98,7 @@ impl SecretsWatcher {
         self.password = password;
     }
 
-    fn look_at_users(&mut self, shared: &Shared) {
+    fn poll_users(&mut self, shared: &Shared) {
         let Some(path) = &self.files.users else { return };
         let Some(text) = std::fs::read(path).ok().map(|bytes| decode_text(&bytes)) else { return };
         if self.users.as_ref() == Some(&text) {

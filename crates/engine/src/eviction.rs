@@ -48,8 +48,8 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
 
 /// True if keys may be evicted here now. While clients are paused the data stays as it is, and a replica has what its primary has.
 pub fn is_allowed(core: &Core, values: &Values) -> bool {
-    let is_excused = values.replication.replica_ignore_maxmemory && core.follows();
-    !core.pause.is_on() && !is_excused
+    let ignores_maxmemory = values.replication.replica_ignore_maxmemory && core.follows();
+    !core.pause.is_on() && !ignores_maxmemory
 }
 
 /// Evicts keys although no command asks for memory: the limit may have been lowered.

@@ -50,12 +50,12 @@ impl CallCost {
 #[derive(Debug)]
 struct TopKeys {
     sums: HashMap<Box<[u8]>, u64, foldhash::quality::RandomState>,
-    places: usize,
+    capacity: usize,
 }
 
 impl TopKeys {
-    fn new(places: usize) -> TopKeys {
-        TopKeys { sums: HashMap::default(), places }
+    fn new(capacity: usize) -> TopKeys {
+        TopKeys { sums: HashMap::default(), capacity }
     }
 
     fn add(&mut self, key: &[u8], amount: u64) {
@@ -64,7 +64,7 @@ impl TopKeys {
             return;
         }
         let mut taken = 0;
-        if self.sums.len() >= self.places
+        if self.sums.len() >= self.capacity
             && let Some((least, sum)) = self.sums.iter().min_by_key(|(_, sum)| **sum)
         {
             let least = least.clone();
@@ -144,7 +144,7 @@ impl HotKeys {
         if session.as_ref().is_some_and(|session| session.ended.is_none()) {
             return false;
         }
-        let places = WATCHED_MIN.max(options.count * WATCHED_EACH);
+        let capacity = WATCHED_MIN.max(options.count * WATCHED_EACH);
         *session = Some(HotKeysSession {
             options,
             cpu,
@@ -155,8 +155,8 @@ impl HotKeys {
             selected: CallCost::default(),
             sampled: CallCost::default(),
             calls: 0,
-            by_time: TopKeys::new(places),
-            by_bytes: TopKeys::new(places),
+            by_time: TopKeys::new(capacity),
+            by_bytes: TopKeys::new(capacity),
         });
         self.active.store(true, Relaxed);
         true

@@ -95,7 +95,7 @@ impl LogAppendState {
     /// Passes a change that this server made by itself to the consumers that want it, although the log is the stream of
     /// another server.
     #[cold]
-    fn tell_aside(&mut self, offset: u64, effects: &Effects) {
+    fn pass_local_change(&mut self, offset: u64, effects: &Effects) {
         let mut frames = Vec::new();
         let mut at = self.db.filter(|_| !self.fresh);
         let several = effects.is_whole();
@@ -272,7 +272,7 @@ impl Log {
         let inner = &mut *inner;
         let start = self.end.load(Acquire);
         if inner.foreign {
-            inner.tell_aside(start, effects);
+            inner.pass_local_change(start, effects);
             return start;
         }
         let mut commands = effects.frames();

@@ -24,14 +24,14 @@ pub struct Buffers {
 impl Buffers {
     /// Records the size of one buffer. Skips the store if it is unchanged, as it mostly is.
     #[inline]
-    pub fn note(place: &AtomicUsize, bytes: usize) {
-        if place.load(Relaxed) != bytes {
-            place.store(bytes, Relaxed);
+    pub fn note(counter: &AtomicUsize, bytes: usize) {
+        if counter.load(Relaxed) != bytes {
+            counter.store(bytes, Relaxed);
         }
     }
 
     fn bytes(&self) -> usize {
-        [&self.replicas, &self.append_only, &self.snapshot].iter().map(|place| place.load(Relaxed)).sum()
+        [&self.replicas, &self.append_only, &self.snapshot].iter().map(|counter| counter.load(Relaxed)).sum()
     }
 }
 
@@ -335,8 +335,8 @@ mod tests {
         memory.used.fetch_add(1, Relaxed);
         assert!(memory.is_over());
         let Buffers { replicas, append_only, snapshot } = &*memory.buffers;
-        for (number, place) in [replicas, append_only, snapshot].into_iter().enumerate() {
-            Buffers::note(place, 100);
+        for (number, counter) in [replicas, append_only, snapshot].into_iter().enumerate() {
+            Buffers::note(counter, 100);
             assert!(!memory.is_over());
             memory.used.fetch_add(100, Relaxed);
             assert!(memory.is_over());

@@ -59,9 +59,9 @@ impl Output {
             (self.sent..=self.buffer.len()).contains(&position),
             "a held reply has a position in unsent output"
         );
-        let place = self.next + (self.front_bytes + position - self.sent) as u64;
+        let offset = self.next + (self.front_bytes + position - self.sent) as u64;
         if !self.holds.back().is_some_and(|(_, last)| last.covers(held)) {
-            self.holds.push_back((place, held));
+            self.holds.push_back((offset, held));
         }
     }
 
@@ -69,7 +69,7 @@ impl Output {
     pub fn hold_since(&mut self, end: u64, held: ReplyWait) {
         if self.end() > end {
             debug_assert!(end >= self.next, "a reply is held before any of it is sent");
-            let before = self.holds.partition_point(|(place, _)| *place < end);
+            let before = self.holds.partition_point(|(offset, _)| *offset < end);
             self.holds.insert(before, (end, held));
         }
     }
@@ -86,7 +86,7 @@ impl Output {
             return false;
         }
         self.buffer.truncate(self.buffer.len() - extra);
-        while self.holds.pop_back_if(|(place, _)| *place >= end).is_some() {}
+        while self.holds.pop_back_if(|(offset, _)| *offset >= end).is_some() {}
         true
     }
 
@@ -168,8 +168,8 @@ impl Output {
         while self.holds.front().is_some_and(|(_, held)| released.frees(*held)) {
             self.holds.pop_front();
         }
-        self.holds.front().map_or(usize::MAX, |(place, _)| {
-            usize::try_from(place.saturating_sub(self.next)).unwrap_or(usize::MAX)
+        self.holds.front().map_or(usize::MAX, |(offset, _)| {
+            usize::try_from(offset.saturating_sub(self.next)).unwrap_or(usize::MAX)
         })
     }
 
@@ -188,7 +188,7 @@ impl Output {
     pub fn advance(&mut self, n: usize) {
         debug_assert!(n <= self.pending(), "only output that exists is sent");
         self.next += n as u64;
-        let is_released = n == 0 || self.holds.front().is_none_or(|(place, _)| self.next <= *place);
+        let is_released = n == 0 || self.holds.front().is_none_or(|(offset, _)| self.next <= *offset);
         assert!(is_released, "no byte of a held reply is sent");
         self.sent += self.advance_front(n);
         if self.sent == self.buffer.len() {

@@ -3,12 +3,12 @@
 pub mod aof;
 mod aof_position;
 pub mod disk;
-mod place;
+mod position_commands;
 mod replication_metadata;
 pub mod snapshot;
 
 pub use aof_position::{AppendPosition, FIELD as BESIDE_FIELD};
-pub use place::{SOURCE_MARK, epoch_record, said_epoch};
+pub use position_commands::{SOURCE_MARK, epoch_record, said_epoch};
 pub use replication_metadata::ReplicationMetadata;
 
 use aof::Aof;
@@ -64,7 +64,7 @@ impl Storage {
         storage.on_settings(move |values| {
             if let Some(storage) = follower.upgrade() {
                 storage.aof.configure(&storage, values);
-                storage.snapshots.saves.judge_writes(&storage, values);
+                storage.snapshots.saves.update_write_refusal(&storage, values);
             }
         });
         storage

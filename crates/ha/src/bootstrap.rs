@@ -113,7 +113,7 @@ impl Bootstrap {
     /// Decides the next step. May change the content of the next hello.
     pub fn decide(&mut self) -> BootstrapDecision {
         if !self.rules.hold(SafetyRule::BootstrapOnce) {
-            return self.decide_hastily();
+            return self.decide_without_rule_8();
         }
         if let Some(hello) = self.reachable().find(|hello| hello.initialised) {
             return BootstrapDecision::Join(hello.node);
@@ -169,7 +169,7 @@ impl Bootstrap {
     }
 
     /// Decides with rule 8 disabled: the lowest id among the reachable nodes initialises.
-    fn decide_hastily(&self) -> BootstrapDecision {
+    fn decide_without_rule_8(&self) -> BootstrapDecision {
         let lowest = self.reachable().map(|hello| hello.node).chain([self.me]).min();
         if lowest == Some(self.me) {
             return BootstrapDecision::Initialise(

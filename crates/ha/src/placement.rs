@@ -41,8 +41,8 @@ pub fn even_out(topology: &Topology, leaving: &BTreeSet<ShardId>) -> Vec<SlotTra
     // Who has most keeps what cannot be shared.
     let mut by_count: Vec<(ShardId, u64)> = counts.into_iter().collect();
     by_count.sort_by_key(|(id, count)| (std::cmp::Reverse(*count), *id));
-    let aim = |place: usize| share + u64::from((place as u64) < all % shards);
-    let aims = by_count.iter().enumerate().map(|(place, (id, count))| (*id, *count, aim(place)));
+    let aim = |rank: usize| share + u64::from((rank as u64) < all % shards);
+    let aims = by_count.iter().enumerate().map(|(rank, (id, count))| (*id, *count, aim(rank)));
     let aims = aims.chain(given_up.into_iter().map(|(id, count)| (id, count, 0)));
     let (rich, poor): (Vec<_>, Vec<_>) = aims.partition(|(_, count, aim)| count > aim);
     let mut wanted = poor.into_iter().map(|(id, count, aim)| (id, aim - count)).filter(|(_, lack)| *lack > 0);
@@ -92,8 +92,8 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
     }
     let mut chosen = Vec::new();
     for &shard in shards {
-        let burden = |node: &NodeId| (led.get(zone(topology, *node)).copied().unwrap_or(0), *node);
-        let Some(node) = free.iter().copied().min_by_key(burden) else { break };
+        let load = |node: &NodeId| (led.get(zone(topology, *node)).copied().unwrap_or(0), *node);
+        let Some(node) = free.iter().copied().min_by_key(load) else { break };
         free.retain(|other| *other != node);
         *led.entry(zone(topology, node)).or_default() += 1;
         chosen.push((shard, node));
@@ -114,7 +114,7 @@ pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(Sha
         topology.shards.iter().map(|(&id, shard)| (id, shard.replicas.iter().copied().collect())).collect();
     let (mut inherited, mut chosen) = (Vec::new(), Vec::new());
     for node in new() {
-        if let Some(home) = home_of(topology, node) {
+        if let Some(home) = shard_at_address(topology, node) {
             copies.entry(home).or_default().push(node);
             inherited.push((home, node));
             continue;
@@ -197,7 +197,7 @@ pub fn replica_for_orphan(
 }
 
 /// The shard of the node whose address this one has now.
-fn home_of(topology: &Topology, node: NodeId) -> Option<ShardId> {
+fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
     let address = |node: &NodeId| &topology.members[node].announcement.peers;
     let mut others =
         topology.members.keys().filter(|other| **other != node && address(other) == address(&node));

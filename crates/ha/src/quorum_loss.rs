@@ -71,10 +71,10 @@ impl Topology {
             if counts.contains_key(&range.shard) {
                 continue;
             }
-            let Some((heir, count)) = counts.iter_mut().min_by_key(|(id, count)| (**count, **id)) else {
+            let Some((successor, count)) = counts.iter_mut().min_by_key(|(id, count)| (**count, **id)) else {
                 return;
             };
-            range.shard = *heir;
+            range.shard = *successor;
             *count += usize::from(range.last - range.first) + 1;
         }
     }

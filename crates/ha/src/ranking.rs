@@ -28,11 +28,11 @@ impl FailoverCandidate {
 /// number, then the lowest id. A candidate without a known position is never chosen.
 ///
 /// Who may not lead hands its data to one that may, and is chosen only for that: if there is one among the candidates, or
-/// elsewhere (`has_heir`).
+/// elsewhere (`has_successor`).
 #[must_use]
 pub fn best(
     candidates: impl IntoIterator<Item = FailoverCandidate>,
-    has_heir: bool,
+    has_successor: bool,
 ) -> Option<FailoverCandidate> {
     let order = |candidate: &FailoverCandidate| {
         let FailoverCandidate { process, position, writable, priority } = *candidate;
@@ -40,7 +40,7 @@ pub fn best(
     };
     let all: Vec<FailoverCandidate> =
         candidates.into_iter().filter(|candidate| candidate.position.is_some()).collect();
-    let is_led = has_heir || all.iter().any(FailoverCandidate::may_lead);
+    let is_led = has_successor || all.iter().any(FailoverCandidate::may_lead);
     all.into_iter().filter(|_| is_led).max_by_key(order)
 }
 

@@ -41,41 +41,41 @@ pub struct ReplyWait {
     /// The ledger's generation when the reply was written. The wait becomes void when that generation ends.
     life: u64,
     /// Bit mask of the release sources to wait for.
-    keepers: u8,
+    sources: u8,
 }
 
 impl ReplyWait {
-    /// Creates a wait for the sources in the bit mask `keepers`, as returned by [`ReleaseLedger::asked`].
+    /// Creates a wait for the sources in the bit mask `sources`, as returned by [`ReleaseLedger::asked`].
     #[inline]
     #[must_use]
-    pub fn new(offset: u64, life: u64, keepers: u8) -> ReplyWait {
-        ReplyWait { offset, life, keepers }
+    pub fn new(offset: u64, life: u64, sources: u8) -> ReplyWait {
+        ReplyWait { offset, life, sources }
     }
 
     /// Creates a wait for the lease with this number.
     #[must_use]
     pub fn for_lease(number: u64, life: u64) -> ReplyWait {
-        ReplyWait { offset: number, life, keepers: ReleaseSource::Lease.bit() }
+        ReplyWait { offset: number, life, sources: ReleaseSource::Lease.bit() }
     }
 
     /// True if there is nothing to wait for.
     #[inline]
     #[must_use]
     pub fn is_nothing(self) -> bool {
-        self.keepers == 0
+        self.sources == 0
     }
 
     /// Returns this wait without the given release source.
     #[must_use]
-    pub fn sparing(self, keeper: ReleaseSource) -> ReplyWait {
-        ReplyWait { keepers: self.keepers & !keeper.bit(), ..self }
+    pub fn sparing(self, source: ReleaseSource) -> ReplyWait {
+        ReplyWait { sources: self.sources & !source.bit(), ..self }
     }
 
     /// True if satisfying this wait also satisfies `other`.
     #[must_use]
     pub fn covers(self, other: ReplyWait) -> bool {
         let is_later = self.offset >= other.offset && self.life <= other.life;
-        other.is_nothing() || (is_later && self.keepers & other.keepers == other.keepers)
+        other.is_nothing() || (is_later && self.sources & other.sources == other.sources)
     }
 
     /// Returns a wait for both conditions.
@@ -87,7 +87,7 @@ impl ReplyWait {
             _ => ReplyWait {
                 offset: self.offset.max(other.offset),
                 life: self.life.min(other.life),
-                keepers: self.keepers | other.keepers,
+                sources: self.sources | other.sources,
             },
         }
     }
@@ -112,7 +112,7 @@ impl Released {
         let have_it = |offsets: &ReleaseOffsets| {
             ReleaseSource::ALL
                 .iter()
-                .all(|keeper| held.keepers & keeper.bit() == 0 || held.offset <= offsets[*keeper as usize])
+                .all(|source| held.sources & source.bit() == 0 || held.offset <= offsets[*source as usize])
         };
         match self.life.wrapping_sub(held.life) {
             _ if held.is_nothing() => true,
@@ -154,8 +154,8 @@ impl ReleaseLedger {
 
     /// True if replies must wait for this source.
     #[must_use]
-    pub fn asks(&self, keeper: ReleaseSource) -> bool {
-        self.asked & keeper.bit() != 0
+    pub fn asks(&self, source: ReleaseSource) -> bool {
+        self.asked & source.bit() != 0
     }
 
     /// Returns the released offsets.
@@ -177,16 +177,16 @@ impl ReleaseLedger {
     }
 
     /// Sets whether replies written from now on wait for this source.
-    pub fn ask(&mut self, keeper: ReleaseSource, on: bool) {
-        self.asked = if on { self.asked | keeper.bit() } else { self.asked & !keeper.bit() };
+    pub fn ask(&mut self, source: ReleaseSource, on: bool) {
+        self.asked = if on { self.asked | source.bit() } else { self.asked & !source.bit() };
         if !self.rules.hold(SafetyRule::OnlyReleased) {
-            self.released.upto[keeper as usize] = if on { 0 } else { u64::MAX };
+            self.released.upto[source as usize] = if on { 0 } else { u64::MAX };
         }
     }
 
     /// Records that a source has the log up to `offset`. Reports for other runs are ignored.
-    pub fn release(&mut self, keeper: ReleaseSource, run: u64, offset: u64) {
-        let upto = &mut self.released.upto[keeper as usize];
+    pub fn release(&mut self, source: ReleaseSource, run: u64, offset: u64) {
+        let upto = &mut self.released.upto[source as usize];
         if run == self.run {
             *upto = offset.max(*upto);
         }
@@ -288,15 +288,15 @@ mod tests {
             let mut said = [0; 2];
             let mut waiting: Vec<(ReplyWait, u64, [bool; 2])> = Vec::new();
             for step in steps {
-                let keeper = |disk| if disk { ReleaseSource::Disk } else { ReleaseSource::Copies };
+                let source = |disk| if disk { ReleaseSource::Disk } else { ReleaseSource::Copies };
                 match step {
                     LedgerOp::Ask(disk, on) => {
-                        ledger.ask(keeper(disk), on);
-                        asked[keeper(disk) as usize] = on;
+                        ledger.ask(source(disk), on);
+                        asked[source(disk) as usize] = on;
                     }
                     LedgerOp::Release(disk, offset) => {
-                        ledger.release(keeper(disk), ledger.run(), offset);
-                        said[keeper(disk) as usize] = offset.max(said[keeper(disk) as usize]);
+                        ledger.release(source(disk), ledger.run(), offset);
+                        said[source(disk) as usize] = offset.max(said[source(disk) as usize]);
                     }
                     LedgerOp::Write(offset) => waiting.push((ledger.held(offset), offset, asked)),
                     LedgerOp::EndLife => ledger.end_life(),

@@ -26,44 +26,48 @@ impl Ancestor {
 pub(crate) type AncestorChain = SmallVec<[Ancestor; 8]>;
 
 /// Returns the containers that enclose the value at `place`.
-pub(crate) fn trail(bytes: &[u8], place: Place) -> AncestorChain {
-    let (mut trail, target) = (AncestorChain::new(), place.at());
+pub(crate) fn ancestors_of(bytes: &[u8], place: Place) -> AncestorChain {
+    let (mut ancestors, target) = (AncestorChain::new(), place.at());
     let mut at = 0;
     while at != target {
         if let Some((lane, _)) = form::numbers(bytes, at) {
-            trail.push(Ancestor { at, start: target, index: (target - at - NUMBERS_HEAD) / lane.width() });
+            ancestors.push(Ancestor {
+                at,
+                start: target,
+                index: (target - at - NUMBERS_HEAD) / lane.width(),
+            });
             break;
         }
         let head = ContainerHeader::read(bytes, at).expect("only arrays and objects have values in them");
-        let mut hop = Ancestor { at, start: at + head.size(), index: 0 };
+        let mut ancestor = Ancestor { at, start: at + head.size(), index: 0 };
         loop {
             let value = if head.object {
-                let (name, len) = form::name(bytes, hop.start);
+                let (name, len) = form::name(bytes, ancestor.start);
                 name + len
             } else {
-                hop.start
+                ancestor.start
             };
             let end = value + form::size(bytes, value);
             if target < end {
                 at = value;
                 break;
             }
-            (hop.start, hop.index) = (end, hop.index + 1);
+            (ancestor.start, ancestor.index) = (end, ancestor.index + 1);
         }
-        trail.push(hop);
+        ancestors.push(ancestor);
     }
-    trail
+    ancestors
 }
 
 /// Tells all on the way that they have `len` more bytes, and the last one that it has `count` more elements or members.
-pub(crate) fn adjust(bytes: &mut Vec<u8>, trail: &[Ancestor], mut len: isize, mut count: isize) {
-    for hop in trail.iter().rev() {
-        if let Some((_, numbers)) = form::numbers(bytes, hop.at) {
+pub(crate) fn adjust(bytes: &mut Vec<u8>, ancestors: &[Ancestor], mut len: isize, mut count: isize) {
+    for ancestor in ancestors.iter().rev() {
+        if let Some((_, numbers)) = form::numbers(bytes, ancestor.at) {
             let numbers = (numbers as isize + count) as u32;
-            bytes[hop.at + 1..][..4].copy_from_slice(&numbers.to_le_bytes());
+            bytes[ancestor.at + 1..][..4].copy_from_slice(&numbers.to_le_bytes());
         } else {
-            let old =
-                ContainerHeader::read(bytes, hop.at).expect("only arrays and objects have values in them");
+            let old = ContainerHeader::read(bytes, ancestor.at)
+                .expect("only arrays and objects have values in them");
             let new = ContainerHeader {
                 len: (old.len as isize + len) as usize,
                 count: (old.count as isize + count) as usize,
@@ -71,11 +75,11 @@ pub(crate) fn adjust(bytes: &mut Vec<u8>, trail: &[Ancestor], mut len: isize, mu
             };
             let new = new.widened();
             if new.width != old.width {
-                let end = hop.at + old.size();
+                let end = ancestor.at + old.size();
                 replace(bytes, end..end, new.size() - old.size());
                 len += (new.size() - old.size()) as isize;
             }
-            new.write(&mut bytes[hop.at..]);
+            new.write(&mut bytes[ancestor.at..]);
         }
         count = 0;
     }
@@ -86,17 +90,17 @@ impl Node<'_> {
     /// same way in a path.
     pub fn route(self) -> Option<String> {
         let mut route = String::from("$");
-        for hop in trail(self.bytes, self.place) {
-            let object = ContainerHeader::read(self.bytes, hop.at).is_some_and(|head| head.object);
+        for ancestor in ancestors_of(self.bytes, self.place) {
+            let object = ContainerHeader::read(self.bytes, ancestor.at).is_some_and(|head| head.object);
             if object {
-                let (name, len) = form::name(self.bytes, hop.start);
+                let (name, len) = form::name(self.bytes, ancestor.start);
                 let name = std::str::from_utf8(&self.bytes[name..name + len]).ok()?;
                 if name.contains(|letter: char| letter.is_control() || matches!(letter, '"' | '\'' | '\\')) {
                     return None;
                 }
                 route.extend(["[\"", name, "\"]"]);
             } else {
-                route.extend(["[", itoa::Buffer::new().format(hop.index), "]"]);
+                route.extend(["[", itoa::Buffer::new().format(ancestor.index), "]"]);
             }
         }
         Some(route)

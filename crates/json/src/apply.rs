@@ -1,6 +1,6 @@
 //! Changes a document: one value where it is, many in one pass.
 
-use crate::ancestors::{Ancestor, AncestorChain, adjust, trail};
+use crate::ancestors::{Ancestor, AncestorChain, adjust, ancestors_of};
 use crate::change::{Change, TooLarge, has_room};
 use crate::form;
 use crate::node::{Node, Place};
@@ -60,29 +60,29 @@ impl Document {
             }
             Change::Put(value) => self.put(place, value),
             Change::Remove => {
-                let way = trail(&self.bytes, place);
-                let start = way.last().expect("it is not the outermost value").start;
+                let ancestors = ancestors_of(&self.bytes, place);
+                let start = ancestors.last().expect("it is not the outermost value").start;
                 let end = place.at() + self.root().other(place).size();
-                self.splice(&way, start..end, &[], -1)
+                self.splice(&ancestors, start..end, &[], -1)
             }
             Change::Splice { from, removed, added } => self.splice_array(place, from, removed, added),
             Change::Member(name, value) => {
                 let mut member = Vec::with_capacity(name.len() + value.len() + 5);
                 form::write_name(&mut member, name);
                 member.extend_from_slice(&value);
-                let way = self.way_into(place, Node::root(&value).nesting())?;
+                let ancestors = self.ancestors_within(place, Node::root(&value).nesting())?;
                 let end = place.at() + form::size(&self.bytes, place.at());
-                self.splice(&way, end..end, &member, 1)
+                self.splice(&ancestors, end..end, &member, 1)
             }
         }
     }
 
     /// Returns the chain of containers that leads into the array or object at `place`. Fails if values of depth
     /// `nesting` would be nested too deeply there.
-    fn way_into(&self, place: Place, nesting: usize) -> Result<AncestorChain, TooLarge> {
-        let mut way = trail(&self.bytes, place);
-        way.push(Ancestor::into_value(place.at()));
-        if way.len() + nesting > NESTING_MAX { Err(TooLarge::Nesting) } else { Ok(way) }
+    fn ancestors_within(&self, place: Place, nesting: usize) -> Result<AncestorChain, TooLarge> {
+        let mut ancestors = ancestors_of(&self.bytes, place);
+        ancestors.push(Ancestor::into_value(place.at()));
+        if ancestors.len() + nesting > NESTING_MAX { Err(TooLarge::Nesting) } else { Ok(ancestors) }
     }
 
     fn put(&mut self, place: Place, value: Cow<'_, [u8]>) -> Result<(), TooLarge> {
@@ -90,19 +90,19 @@ impl Document {
             self.bytes = value.into_owned();
             return Ok(());
         }
-        let way = trail(&self.bytes, place);
+        let ancestors = ancestors_of(&self.bytes, place);
         if place.lane.is_some() {
             return self.rebuild(
-                Place { at: way[way.len() - 1].at as u32, lane: None },
+                Place { at: ancestors[ancestors.len() - 1].at as u32, lane: None },
                 place,
                 Change::Put(value),
             );
         }
-        if way.len() + Node::root(&value).nesting() > NESTING_MAX {
+        if ancestors.len() + Node::root(&value).nesting() > NESTING_MAX {
             return Err(TooLarge::Nesting);
         }
         let end = place.at() + form::size(&self.bytes, place.at());
-        self.splice(&way, place.at()..end, &value, 0)
+        self.splice(&ancestors, place.at()..end, &value, 0)
     }
 
     /// Writes a number over another that takes as many bytes.
@@ -148,8 +148,8 @@ impl Document {
             }
         }
         let nesting = values().map(Node::nesting).max().unwrap_or(0);
-        let way = self.way_into(place, nesting)?;
-        self.splice(&way, range, &packed, added.len() as isize - removed as isize)
+        let ancestors = self.ancestors_within(place, nesting)?;
+        self.splice(&ancestors, range, &packed, added.len() as isize - removed as isize)
     }
 
     /// Packs an array anew, with a change at or below it.
@@ -165,7 +165,7 @@ impl Document {
     /// Puts bytes where others are, below all on the way.
     fn splice(
         &mut self,
-        way: &[Ancestor],
+        ancestors: &[Ancestor],
         range: std::ops::Range<usize>,
         added: &[u8],
         count: isize,
@@ -178,7 +178,7 @@ impl Document {
         replace(&mut self.bytes, range, added.len());
         self.bytes[start..start + added.len()].copy_from_slice(added);
         if len != 0 || count != 0 {
-            adjust(&mut self.bytes, way, len, count);
+            adjust(&mut self.bytes, ancestors, len, count);
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ mod major {
 }
 
 /// Redis's own tag for arrays of floats whose 16 bits are the upper half of 32.
-const BRAIN_FLOATS: u64 = 65536;
+const BFLOAT16_ARRAY: u64 = 65536;
 
 impl Document {
     /// Reads a document that fills the bytes; `None` if they are anything else.
@@ -114,7 +114,7 @@ impl<'a> CborReader<'a> {
         let bytes = self.take(len)?;
         let (float, signed, little) = (tag & 16 != 0, tag & 8 != 0, tag & 4 != 0);
         let width = match tag {
-            BRAIN_FLOATS => 2,
+            BFLOAT16_ARRAY => 2,
             64..=95 if float => 2 << (tag & 3),
             64..=95 => 1 << (tag & 3),
             _ => return None,
@@ -125,11 +125,11 @@ impl<'a> CborReader<'a> {
         let mut open = self.packer.open();
         for number in bytes.chunks_exact(width) {
             let add = |bits: u64, byte: &u8| bits << 8 | u64::from(*byte);
-            let little = little && width > 1 || tag == BRAIN_FLOATS;
+            let little = little && width > 1 || tag == BFLOAT16_ARRAY;
             let bits = if little { number.iter().rev().fold(0, add) } else { number.iter().fold(0, add) };
             let unused = 64 - 8 * width as u32;
             self.packer.number(match width {
-                _ if tag == BRAIN_FLOATS => finite(f32::from_bits((bits as u32) << 16).into())?,
+                _ if tag == BFLOAT16_ARRAY => finite(f32::from_bits((bits as u32) << 16).into())?,
                 2 if float => finite(half(bits as u16))?,
                 4 if float => finite(f32::from_bits(bits as u32).into())?,
                 _ if float => finite(f64::from_bits(bits))?,

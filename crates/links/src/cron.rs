@@ -124,7 +124,7 @@ impl ReplicationTimers {
 
 impl Replication {
     /// Appends a command that is for replicas only. Not on a replica: its stream is its primary's.
-    fn tell(&self, shared: &Replicated, words: &[&[u8]]) {
+    fn send_to_replicas(&self, shared: &Replicated, words: &[&[u8]]) {
         if self.follows() || self.feeds.read().is_empty() {
             return;
         }
@@ -136,12 +136,12 @@ impl Replication {
     }
 
     fn ping(&self, shared: &Replicated) {
-        self.tell(shared, &[b"PING"]);
+        self.send_to_replicas(shared, &[b"PING"]);
     }
 
     /// Asks the replicas to acknowledge their offsets.
     pub fn ask_acks(&self, shared: &Replicated) {
-        self.tell(shared, &[b"REPLCONF", b"GETACK", b"*"]);
+        self.send_to_replicas(shared, &[b"REPLCONF", b"GETACK", b"*"]);
     }
 
     /// Closes replicas that are silent or too far behind.
@@ -168,13 +168,13 @@ impl Replication {
 
     fn drop_unwanted_backlog(&self, shared: &Replicated, values: &Values) {
         let Some(ttl) = values.replication.repl_backlog_ttl else { return };
-        let lonely = self.lonely.lock().is_some_and(|since| since.elapsed() > ttl);
-        if lonely && !self.follows() && !self.is_watched() && self.is_active() {
+        let is_unused = self.no_replica_since.lock().is_some_and(|since| since.elapsed() > ttl);
+        if is_unused && !self.follows() && !self.is_watched() && self.is_active() {
             tracing::info!(
                 "Replication backlog freed after {} seconds without connected replicas.",
                 ttl.as_secs()
             );
-            *self.lonely.lock() = None;
+            *self.no_replica_since.lock() = None;
             self.close_backlog(shared);
         }
     }

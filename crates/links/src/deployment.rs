@@ -160,10 +160,10 @@ impl ManagedReplication {
     }
 
     /// Returns the primary's last announced address; `None`: its original address holds.
-    pub(super) fn primary_place(&self) -> Option<(String, u16)> {
+    pub(super) fn primary_address(&self) -> Option<(String, u16)> {
         let StreamRole::Follows(membership) = self.role() else { return None };
-        let place = self.primary.lock().clone()?;
-        (place.leads == (membership.shard, membership.epoch)).then_some((place.host, place.port))
+        let primary = self.primary.lock().clone()?;
+        (primary.leads == (membership.shard, membership.epoch)).then_some((primary.host, primary.port))
     }
 
     pub(super) fn role(&self) -> StreamRole {
@@ -376,9 +376,9 @@ impl Replication {
             let end = shared.log.append_epoch(&record, None, epoch);
             if !follows {
                 self.own_outside_data(shared, txn);
-            } else if let Some(place) = outside {
+            } else if let Some(position) = outside {
                 let db = db.unwrap_or_else(|| self.restored_db.load(Relaxed));
-                self.begin_outside_stream(shared, txn, place, db);
+                self.begin_outside_stream(shared, txn, position, db);
             }
             // What is here may not be confirmed yet, whoever wrote it: whoever reads it waits for the record.
             txn.set_log_offset(end.max(shared.log.end()));
@@ -444,7 +444,7 @@ impl Replication {
         settle_writes(shared);
         let _change = self.change.lock();
         let db = self.end_link();
-        self.forgive();
+        self.clear_refusal();
         *self.deployment.role.lock() = StreamRole::Follows(membership);
         self.drop_feeds(shared);
         let db = db.unwrap_or_else(|| self.restored_db.swap(0, Relaxed));
@@ -480,7 +480,7 @@ impl Replication {
     /// Allows this node to replace its data by those of the primary.
     pub fn discard(&self) {
         self.deployment.void.store(true, Release);
-        self.forgive();
+        self.clear_refusal();
         if let Some(link) = &*self.link.lock() {
             link.resume();
         }
@@ -493,7 +493,7 @@ impl Replication {
         self.deployment.void.store(false, Release);
         self.deployment.own_keys.store(0, Relaxed);
         self.deployment.hold(None);
-        self.forgive();
+        self.clear_refusal();
         self.moved();
     }
 
@@ -510,12 +510,12 @@ impl Replication {
     pub fn give_up_own_data(&self) -> bool {
         let had_some = self.deployment.own_keys.swap(0, Relaxed) > 0;
         if had_some {
-            self.forgive();
+            self.clear_refusal();
         }
         had_some
     }
 
-    fn forgive(&self) {
+    fn clear_refusal(&self) {
         self.deployment.refuses.store(false, Release);
         *self.deployment.refusal.lock() = None;
     }

@@ -140,7 +140,7 @@ impl Replication {
             OutsideStream::None => {}
             OutsideStream::Partial => self.empty_for(shared, txn, OutsideStream::None),
             OutsideStream::Follows { .. } => {
-                self.say_outside(shared, txn, Vec::new(), None, OutsideStream::None);
+                self.record_external_stream(shared, txn, Vec::new(), None, OutsideStream::None);
             }
         }
         shared.log.set_foreign(false);
@@ -153,12 +153,12 @@ impl Replication {
         let mut frames = Vec::new();
         frame(&mut frames, &[b"FLUSHALL"]);
         frame(&mut frames, &[b"FUNCTION", b"FLUSH"]);
-        self.say_outside(shared, txn, frames, None, stream);
+        self.record_external_stream(shared, txn, frames, None, stream);
         redoubt_engine::post_rechecks(txn);
     }
 
     /// Appends a record of what the log is from now on, behind `frames`. All partitions are held.
-    fn say_outside(
+    fn record_external_stream(
         &self,
         shared: &Replicated,
         txn: &mut Txn<'_>,
@@ -189,13 +189,15 @@ impl Replication {
         if let OutsideStream::Follows { log, .. } = &mut stream {
             *log = shared.log.end() + (frames.len() + length.len()) as u64;
         }
-        self.say_outside(shared, txn, frames, Some(db), stream);
+        self.record_external_stream(shared, txn, frames, Some(db), stream);
         debug_assert_eq!(self.outside.stream().at(shared.log.end()), Some((id, offset)));
     }
 
     /// The outside primary and we do not agree on the data any more: they have to be fetched anew.
     pub(super) fn distrust_outside(&self, shared: &Replicated) {
-        shared.while_all_held(|txn| self.say_outside(shared, txn, Vec::new(), None, OutsideStream::None));
+        shared.while_all_held(|txn| {
+            self.record_external_stream(shared, txn, Vec::new(), None, OutsideStream::None)
+        });
     }
 
     /// Returns the external primary's replication offset that corresponds to log offset `end`.

@@ -13,7 +13,7 @@ pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &m
     if let Some(link) = &*replication.link.lock() {
         link.print(shared, values, page);
     } else if let ReportedRole::Lonely { host, port } = role {
-        print_lonely(host, *port, shared, values, page);
+        print_without_link(host, *port, shared, values, page);
     }
     replication.print_replicas(values, page);
     page.field("master_failover_state", replication.failover.state());
@@ -30,7 +30,7 @@ pub fn print(shared: &Replicated, values: &Values, role: &ReportedRole, page: &m
 }
 
 /// Prints the replica fields of INFO for a replica that has no link.
-fn print_lonely(host: &str, port: u16, shared: &Replicated, values: &Values, page: &mut InfoPage) {
+fn print_without_link(host: &str, port: u16, shared: &Replicated, values: &Values, page: &mut InfoPage) {
     page.field("master_host", host);
     page.field("master_port", port);
     page.field("master_link_status", "down");

@@ -148,7 +148,7 @@ pub struct Replication {
     outside: external_primary::ExternalPrimary,
     progress: pace::ReplicaProgress,
     /// Since when there is a backlog and no replica.
-    lonely: Mutex<Option<Instant>>,
+    no_replica_since: Mutex<Option<Instant>>,
     /// Database that the stream of a loaded snapshot was at.
     restored_db: AtomicUsize,
     /// Counts of syncs: full, partial, and partial ones refused.
@@ -194,7 +194,7 @@ impl Replication {
             nodes: node_login::NodeLogin::default(),
             outside: external_primary::ExternalPrimary::default(),
             progress: pace::ReplicaProgress::default(),
-            lonely: Mutex::default(),
+            no_replica_since: Mutex::default(),
             restored_db: AtomicUsize::new(0),
             full: AtomicU64::new(0),
             partial: AtomicU64::new(0),
@@ -354,7 +354,7 @@ impl Replication {
         if values.replication.repl_diskless_sync_delay.is_none() {
             full::start(shared);
         }
-        *self.lonely.lock() = None;
+        *self.no_replica_since.lock() = None;
         self.count_replicas(&values);
         Ok(feed)
     }
@@ -382,7 +382,7 @@ impl Replication {
         let mut feeds = self.feeds.write();
         feeds.retain(|other| !Arc::ptr_eq(other, feed));
         if feeds.is_empty() {
-            *self.lonely.lock() = Some(Instant::now());
+            *self.no_replica_since.lock() = Some(Instant::now());
         }
         drop(feeds);
         self.count_replicas(&shared.values());
@@ -394,10 +394,10 @@ impl Replication {
     }
 
     /// Closes the connections of replicas that are no nodes of the deployment: what they have is about to be replaced.
-    fn drop_strangers(&self, shared: &Replicated) {
+    fn drop_external_replicas(&self, shared: &Replicated) {
         let feeds = self.feeds();
-        let strangers = feeds.iter().filter(|feed| feed.peer().member.is_none());
-        strangers.for_each(|feed| shared.kill(feed.client()));
+        let external = feeds.iter().filter(|feed| feed.peer().member.is_none());
+        external.for_each(|feed| shared.kill(feed.client()));
     }
 
     /// True if importing a snapshot into the log must pause, because a node of the deployment or the disk lags by more

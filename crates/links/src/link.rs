@@ -126,7 +126,7 @@ impl PrimaryLinkState {
     }
 
     /// Host and port of the primary.
-    pub(crate) fn place(&self) -> (String, u16) {
+    pub(crate) fn address(&self) -> (String, u16) {
         self.at.lock().clone()
     }
 
@@ -263,7 +263,7 @@ impl PrimaryLink {
                 if let Err(error) = outcome
                     && !own.is_over()
                 {
-                    let (host, port) = own.place();
+                    let (host, port) = own.address();
                     tracing::warn!("link to primary {host}:{port}: {error}");
                     *own.down_reason.lock() = error.to_string().replace(['\r', '\n'], " ");
                     if error.is_lasting() {
@@ -299,7 +299,7 @@ impl PrimaryLink {
 
     /// True if the link is to this host and port.
     fn is_to(&self, host: &str, port: u16) -> bool {
-        let (own, own_port) = self.state.place();
+        let (own, own_port) = self.state.address();
         own.eq_ignore_ascii_case(host) && own_port == port
     }
 
@@ -308,7 +308,7 @@ impl PrimaryLink {
         let state = &self.state;
         let phase = state.phase();
         let ago = |ms: i64| if ms == 0 { -1 } else { (steady_ms() - ms) / 1000 };
-        let (host, port) = state.place();
+        let (host, port) = state.address();
         page.field("master_host", host);
         page.field("master_port", port);
         page.field("master_link_status", if phase == PrimaryLinkPhase::Connected { "up" } else { "down" });
@@ -347,7 +347,7 @@ impl PrimaryLink {
             PrimaryLinkPhase::Sync => "sync",
             PrimaryLinkPhase::Connected => "connected",
         };
-        let (host, port) = self.state.place();
+        let (host, port) = self.state.address();
         (host, port, state)
     }
 }
@@ -480,7 +480,7 @@ impl Replication {
         self.changes.send_replace(());
         // They learn the new id by coming again.
         self.drop_feeds(shared);
-        *self.lonely.lock() = Some(std::time::Instant::now());
+        *self.no_replica_since.lock() = Some(std::time::Instant::now());
         self.count_replicas(&shared.values());
         redoubt_files::aof::rewrite::resume(shared);
         true

@@ -178,7 +178,7 @@ impl Replication {
         history.restart(id);
         if !will_follow {
             history.branch(new_id(), offset);
-            *self.lonely.lock() = Some(std::time::Instant::now());
+            *self.no_replica_since.lock() = Some(std::time::Instant::now());
         }
         self.restored_db.store(origin.db, Relaxed);
         if origin.outside != OutsideStream::None {

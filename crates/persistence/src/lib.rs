@@ -5,8 +5,8 @@ pub mod aof;
 pub mod disk;
 mod error;
 mod lzf;
-mod place;
+mod part_cursor;
 pub mod rdb;
 
 pub use error::{Error, ErrorKind};
-pub use place::PartPlace;
+pub use part_cursor::PartPlace;

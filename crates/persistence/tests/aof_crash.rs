@@ -48,7 +48,7 @@ fn load(directory: &mut Directory) -> Vec<u64> {
 }
 
 /// Files of the folder that the manifest does not name.
-fn strangers(directory: &Directory) -> Vec<String> {
+fn unlisted_files(directory: &Directory) -> Vec<String> {
     let manifest = directory.manifest();
     let mut names = directory.folder().and_then(|folder| folder.names()).expect("a folder");
     let named = |name: &String| manifest.files().chain(&manifest.history).any(|entry| entry.name == *name);
@@ -211,7 +211,7 @@ fn files_that_no_manifest_came_to_name_are_removed() {
     writer.sync().expect("no faults");
     let (last, seq) = (writer.last, writer.directory.manifest().incremental_seq());
     let folder = Arc::clone(writer.directory.folder().expect("a folder"));
-    assert_eq!(strangers(&writer.directory), Vec::<String>::new());
+    assert_eq!(unlisted_files(&writer.directory), Vec::<String>::new());
     let orphans =
         [format!("{FILE}.{}.incr.aof", seq + 1), format!("{FILE}.77.base.rdb"), format!("temp-{FILE}.incr")];
     let others =
@@ -223,7 +223,7 @@ fn files_that_no_manifest_came_to_name_are_removed() {
     let mut removed = directory.remove_leftovers().expect("no faults");
     removed.sort();
     assert_eq!(removed, orphans);
-    let mut kept = strangers(&directory);
+    let mut kept = unlisted_files(&directory);
     kept.sort();
     assert_eq!(kept, [&others[1], &others[0], &others[2]].map(Clone::clone));
     others.iter().for_each(|name| folder.remove(name).expect("no faults"));

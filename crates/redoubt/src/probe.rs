@@ -73,8 +73,8 @@ pub(crate) fn parse(
 
 /// Runs the probe. Returns the text to print, or the reason for failure.
 pub(crate) fn run(probe: &ProbeOptions) -> Result<String, String> {
-    let place = format!("{}:{}", probe.host, probe.port);
-    let failed = |error: std::io::Error| format!("{place}: {error}");
+    let address = format!("{}:{}", probe.host, probe.port);
+    let failed = |error: std::io::Error| format!("{address}: {error}");
     let client = match &probe.tls {
         Some(tls) => Client::connect_encrypted(tls, &probe.host, probe.port, probe.limit),
         None => Client::connect(&probe.host, probe.port, probe.limit),

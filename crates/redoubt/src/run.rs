@@ -20,7 +20,7 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
     logging::init(&values)?;
     let mode = if values.ha.cluster.enabled { "cluster" } else { "standalone" };
     logging::banner(&values, mode, config.file());
-    warn_of_vain_settings(&config);
+    warn_of_ineffective_settings(&config);
     check_folder(&values).inspect_err(|why| tracing::error!("{why}"))?;
     // Before the first thread: threads inherit what is held back.
     let signals = process::Signals::hold();
@@ -39,7 +39,7 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
 }
 
 /// Says once which settings ask for something that does not happen.
-fn warn_of_vain_settings(config: &Config) {
+fn warn_of_ineffective_settings(config: &Config) {
     let settings: Vec<String> =
         config.in_vain().into_iter().map(|(name, instead)| format!("{name} ({instead})")).collect();
     if !settings.is_empty() {
@@ -113,14 +113,14 @@ fn end_by_signal(server: &Handle, signals: process::Signals) -> Result<(), Strin
     let shared = Arc::clone(server.shared());
     std::thread::Builder::new()
         .name("signals".into())
-        .spawn(move || heed(&signals, &shared))
+        .spawn(move || handle_signals(&signals, &shared))
         .map(drop)
         .map_err(|error| format!("could not start a thread: {error}"))
 }
 
 /// Ends the server at a signal, as its setting says. Shells and containers send signals twice: another one meanwhile cuts
 /// short the wait for replicas, never the save. After a save that failed, the next one ends the server without.
-fn heed(signals: &process::Signals, shared: &Arc<Shared>) {
+fn handle_signals(signals: &process::Signals, shared: &Arc<Shared>) {
     let ending = Arc::new(AtomicBool::new(false));
     loop {
         let signal = signals.wait();

@@ -115,7 +115,7 @@ fn file_options_and_rewrite() {
 fn a_rewrite_leaves_included_users_where_they_are() {
     let folder = TestDir::empty();
     let users = folder.file("users.conf", "user app on >pw ~app:* +@read\n");
-    let path = folder.file("mine.conf", &format!("include {users}\n"));
+    let path = folder.file("mine.conf", format!("include {users}\n"));
     let server = CliServer::start(&[&path]);
     assert_eq!(server.ask("ACL SETUSER other on >pw +ping"), "+OK\r\n");
     assert_eq!(server.ask("CONFIG REWRITE"), "+OK\r\n");
@@ -162,7 +162,7 @@ fn data_are_where_a_rewritten_file_says() {
     let folder = TestDir::empty();
     let other = folder.0.join("other");
     std::fs::create_dir(&other).unwrap();
-    let path = folder.file("mine.conf", &format!("dir {}\nsave 3600 1\n", folder.0.display()));
+    let path = folder.file("mine.conf", format!("dir {}\nsave 3600 1\n", folder.0.display()));
     let mut key = 0;
     for (name, value) in [("dbfilename", "other.rdb"), ("dir", other.to_str().unwrap())] {
         let server = CliServer::start(&[&path, "--enable-protected-configs", "yes"]);
@@ -406,8 +406,9 @@ fn log_of_a_start(args: &[&str]) -> String {
 
 #[test]
 fn what_has_no_effect_is_said_in_one_line() {
-    let vain = ["--list-compress-depth", "1", "--activedefrag", "yes", "--hide-user-data-from-log", "yes"];
-    let log = log_of_a_start(&vain);
+    let ineffective =
+        ["--list-compress-depth", "1", "--activedefrag", "yes", "--hide-user-data-from-log", "yes"];
+    let log = log_of_a_start(&ineffective);
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("no effect")).collect();
     assert_eq!(lines.len(), 1, "{log}");
     assert!(lines[0].contains("list-compress-depth (") && lines[0].contains("activedefrag ("), "{log}");

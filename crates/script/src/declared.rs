@@ -158,12 +158,12 @@ fn aliases<'s>(tokens: &[LuaToken<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
 pub fn keeps_to_declared_keys(script: &[u8], role: impl Fn(&str, usize) -> ArgumentRole) -> bool {
     let Some(tokens) = std::str::from_utf8(script).ok().and_then(tokens) else { return false };
     // Functions have parameters, which may have any name, and anything may come to be anything else by these.
-    const EVASIVE: [&str; 7] =
+    const REFLECTIVE: [&str; 7] =
         ["function", "_G", "loadstring", "load", "setmetatable", "getmetatable", "rawset"];
-    let is_evasive = |token: &LuaToken<'_>| matches!(token, Name(name) if EVASIVE.contains(name));
+    let is_reflective = |token: &LuaToken<'_>| matches!(token, Name(name) if REFLECTIVE.contains(name));
     let depths = depths(&tokens);
     let aliases = aliases(&tokens, &depths);
-    if tokens.iter().any(is_evasive) {
+    if tokens.iter().any(is_reflective) {
         return false;
     }
     let is_key = |from: usize, to: usize| match &tokens[from..to] {

@@ -273,18 +273,18 @@ impl Engine {
             reply.truncate(position);
             return Err(ScriptError::Ended(ending));
         }
-        let (text, place) = match (ran, failure) {
+        let (text, location) = match (ran, failure) {
             (Ok(true), _) => return Ok(()),
             (_, Some(failure)) => failure,
             (Err(error), None) => (RaisedError::of(&error).text().to_vec(), None),
             (Ok(false), None) => (b"ERR the script failed".to_vec(), None),
         };
         reply.truncate(position);
-        let place = place.map(|place| format!(", on {place}.")).unwrap_or_default();
+        let location = location.map(|location| format!(", on {location}.")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).replace(['\r', '\n'], " ");
         let info = self.function_info(call.name).filter(|_| call.body.is_none());
         let name = info.map_or(call.name, |info| &info.name);
-        Err(ScriptError::Error(format!("{text} script: {name}{place}")))
+        Err(ScriptError::Error(format!("{text} script: {name}{location}")))
     }
 
     fn run_function(

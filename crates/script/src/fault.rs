@@ -35,11 +35,11 @@ impl RaisedError {
 
     /// Creates the error of a library function, prefixed with the source and line of its caller.
     pub(crate) fn at_call(lua: &Lua, text: impl AsRef<[u8]>) -> RaisedError {
-        let place = lua.inspect_stack(1, |frame| {
+        let location = lua.inspect_stack(1, |frame| {
             let source = frame.source().short_src?.into_owned();
             Some(format!("{source}:{}: ", frame.current_line()?))
         });
-        RaisedError::Message([place.flatten().unwrap_or_default().as_bytes(), text.as_ref()].concat())
+        RaisedError::Message([location.flatten().unwrap_or_default().as_bytes(), text.as_ref()].concat())
     }
 
     /// Converts to an `mlua` error.

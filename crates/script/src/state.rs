@@ -80,18 +80,18 @@ impl ScriptState {
             RaisedError::Message(text) => [&b"ERR "[..], text].concat(),
             other => other.text().to_vec(),
         };
-        let mut place = None;
+        let mut location = None;
         for level in 1.. {
             let found = lua.inspect_stack(level, |frame| {
                 let source = frame.source().source.filter(|source| [SCRIPT, LIBRARY].contains(&&**source))?;
                 Some(format!("{source}:{}", frame.current_line()?))
             });
-            place = found.clone().flatten();
-            if found.is_none() || place.is_some() {
+            location = found.clone().flatten();
+            if found.is_none() || location.is_some() {
                 break;
             }
         }
-        *self.failure.borrow_mut() = Some((text, place));
+        *self.failure.borrow_mut() = Some((text, location));
     }
 }
 

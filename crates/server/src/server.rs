@@ -100,15 +100,15 @@ impl Builder {
         shared.loading.begin(0);
         shared.memory.recalibrate();
         shared.port.store(port, Relaxed);
-        let workers = (0..values.io_threads)
+        let started = (0..values.io_threads)
             .map(|index| worker::start(index, Arc::clone(&shared)))
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| abandon(&shared, error))?;
-        let (doors, mut threads): (Vec<_>, Vec<_>) =
-            workers.into_iter().map(|worker| (worker.door, worker.thread)).unzip();
-        let entrance = Workers::new(Arc::clone(&shared), doors);
+        let (handles, mut threads): (Vec<_>, Vec<_>) =
+            started.into_iter().map(|worker| (worker.door, worker.thread)).unzip();
+        let workers = Workers::new(Arc::clone(&shared), handles);
         if !http.is_empty() {
-            threads.push(http::start(&entrance, http).map_err(|error| abandon(&shared, error))?);
+            threads.push(http::start(&workers, http).map_err(|error| abandon(&shared, error))?);
         }
         // The thread ends with the server, which it must not keep.
         let (lazy_freed, owner) = (Arc::clone(&shared.lazy_freed), Arc::downgrade(&shared));
@@ -125,10 +125,10 @@ impl Builder {
             .map_err(|error| abandon(&shared, error))?;
         drop(lazy_free);
         let control =
-            start_control(entrance.clone(), threads, listeners).inspect_err(|_| shared.request_stop())?;
+            start_control(workers.clone(), threads, listeners).inspect_err(|_| shared.request_stop())?;
         follow_secrets(&shared, self.secrets).map_err(|error| abandon(&shared, error))?;
         let unix_socket = values.unixsocket.clone();
-        Ok(Handle { shared, addresses, unix_socket, entrance, control: Some(control) })
+        Ok(Handle { shared, addresses, unix_socket, workers, control: Some(control) })
     }
 }
 
@@ -179,7 +179,7 @@ pub struct Handle {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     unix_socket: Option<PathBuf>,
-    entrance: Workers,
+    workers: Workers,
     control: Option<JoinHandle<()>>,
 }
 
@@ -222,7 +222,7 @@ impl Handle {
     /// # Errors
     /// When there are as many clients as `maxclients` allows.
     pub fn client(&self) -> Result<LocalClient, CallError> {
-        LocalClient::connect(&self.entrance)
+        LocalClient::connect(&self.workers)
     }
 
     /// Listens to these channels.
@@ -370,11 +370,11 @@ impl Drop for Handle {
 
 /// The control thread accepts connections. Commands never run on it, and it never waits for a partition.
 fn start_control(
-    entrance: Workers,
-    workers: Vec<JoinHandle<()>>,
+    workers: Workers,
+    threads: Vec<JoinHandle<()>>,
     listeners: Listeners,
 ) -> Result<JoinHandle<()>, StartError> {
-    let shared = Arc::clone(entrance.shared());
+    let shared = Arc::clone(workers.shared());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(StartError::Thread)?;
     // On a thread of its own: the caller may be an async program, whose threads must not enter another runtime.
@@ -391,8 +391,8 @@ fn start_control(
     shared.memory.mark_startup();
     let files = Arc::clone(&shared);
     let thread = std::thread::Builder::new().name("control".into()).spawn(move || {
-        runtime.block_on(control(entrance, listeners, requests, ha));
-        for worker in workers {
+        runtime.block_on(control(workers, listeners, requests, ha));
+        for worker in threads {
             let _ = worker.join();
         }
         cron.thread().unpark();
@@ -408,30 +408,30 @@ fn start_control(
 }
 
 async fn control(
-    entrance: Workers,
+    workers: Workers,
     listeners: Listeners,
     mut reopen: UnboundedReceiver<RebindRequest>,
     ha: Option<redoubt_deployment::ha::ReadyNode>,
 ) {
-    let shared = Arc::clone(entrance.shared());
+    let shared = Arc::clone(workers.shared());
     let mut tasks = JoinSet::new();
     let mut tcp = JoinSet::new();
     let backlog = shared.values().tcp_backlog;
-    let mut places = ListenAddresses::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
+    let mut addresses = ListenAddresses::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
     if ha.is_some() {
         tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
     }
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
     tasks.spawn(redoubt_deployment::sentinel::watch(Arc::clone(&shared)));
     redoubt_deployment::ha::know_oneself(&shared).await;
-    accept_on(&mut tcp, listeners.tcp, 0, &entrance);
-    accept_on(&mut tcp, listeners.sentinel, flag::SENTINEL, &entrance);
-    accept_on(&mut tcp, listeners.tls, flag::TLS, &entrance);
+    accept_on(&mut tcp, listeners.tcp, 0, &workers);
+    accept_on(&mut tcp, listeners.sentinel, flag::SENTINEL, &workers);
+    accept_on(&mut tcp, listeners.tls, flag::TLS, &workers);
     if let Some(socket) = listeners.unix {
         let path = shared.values().unixsocket.clone().unwrap_or_default().display().to_string();
         match tokio::net::UnixListener::from_std(socket) {
             Ok(listener) => {
-                tasks.spawn(accept::accept_unix(listener, path, entrance.clone()));
+                tasks.spawn(accept::accept_unix(listener, path, workers.clone()));
             }
             Err(error) => tracing::error!("the unix socket could not be registered: {error}"),
         }
@@ -445,11 +445,11 @@ async fn control(
                 let Some(wanted) = request.begin() else { continue };
                 // Old and new addresses may overlap: the old sockets go first.
                 tcp.shutdown().await;
-                let outcome = listen_on(&mut tcp, &wanted, &entrance);
+                let outcome = listen_on(&mut tcp, &wanted, &workers);
                 match outcome {
-                    Ok(()) => places = wanted,
+                    Ok(()) => addresses = wanted,
                     Err(_) => {
-                        if let Err(error) = listen_on(&mut tcp, &places, &entrance) {
+                        if let Err(error) = listen_on(&mut tcp, &addresses, &workers) {
                             tracing::error!("the addresses listened on before are lost: {error}");
                         }
                     }
@@ -474,20 +474,20 @@ fn announced_port(sockets: [&[std::net::TcpListener]; 2]) -> usize {
 }
 
 /// Listens on these TCP addresses, on all or none.
-fn listen_on(tasks: &mut JoinSet<()>, places: &ListenAddresses, entrance: &Workers) -> std::io::Result<()> {
-    let BoundListeners { clients, sentinel, tls } = places.open()?;
-    entrance.shared().port.store(announced_port([&clients, &tls]), Relaxed);
-    accept_on(tasks, clients, 0, entrance);
-    accept_on(tasks, sentinel, flag::SENTINEL, entrance);
-    accept_on(tasks, tls, flag::TLS, entrance);
+fn listen_on(tasks: &mut JoinSet<()>, addresses: &ListenAddresses, workers: &Workers) -> std::io::Result<()> {
+    let BoundListeners { clients, sentinel, tls } = addresses.open()?;
+    workers.shared().port.store(announced_port([&clients, &tls]), Relaxed);
+    accept_on(tasks, clients, 0, workers);
+    accept_on(tasks, sentinel, flag::SENTINEL, workers);
+    accept_on(tasks, tls, flag::TLS, workers);
     Ok(())
 }
 
-fn accept_on(tasks: &mut JoinSet<()>, sockets: Vec<std::net::TcpListener>, flags: u32, entrance: &Workers) {
+fn accept_on(tasks: &mut JoinSet<()>, sockets: Vec<std::net::TcpListener>, flags: u32, workers: &Workers) {
     for socket in sockets {
         match tokio::net::TcpListener::from_std(socket) {
             Ok(listener) => {
-                tasks.spawn(accept::accept_tcp(listener, flags, entrance.clone()));
+                tasks.spawn(accept::accept_tcp(listener, flags, workers.clone()));
             }
             Err(error) => tracing::error!("a listening socket could not be registered: {error}"),
         }

@@ -172,7 +172,7 @@ impl ActiveProcess<'_> {
                 self.note(|| format!("proposes {entry:?}"));
                 self.propose(PayloadKind::Entry(entry));
             }
-            NodeEffect::Regroup(step) => self.regroup(step),
+            NodeEffect::Regroup(step) => self.change_membership(step),
             NodeEffect::Transfer(to) => self.transfer(to),
             NodeEffect::Initialise(places) => {
                 self.note(|| format!("initialises the group with {places:?}"));
@@ -343,7 +343,7 @@ impl ActiveProcess<'_> {
     }
 
     /// Carries out one step of a membership change. The Raft model completes half-done changes by itself.
-    fn regroup(&mut self, step: group::GroupStep) {
+    fn change_membership(&mut self, step: group::GroupStep) {
         let group = self.running.raft.members();
         let next = match step {
             group::GroupStep::End => return,
@@ -358,7 +358,7 @@ impl ActiveProcess<'_> {
     fn order(&mut self, number: u64, order: DataOrder) {
         self.running.orders.push_back((number, order));
         if self.setup.thread_lag == 0 && !self.hung {
-            self.obey();
+            self.run_orders();
         } else if self.running.orders_at.is_none() {
             let at = self.now + self.rng.u64(1..=self.setup.thread_lag.max(1));
             self.running.orders_at = Some(at);
@@ -367,7 +367,7 @@ impl ActiveProcess<'_> {
     }
 
     /// Carries out queued orders, unless the data threads hang.
-    fn obey(&mut self) {
+    fn run_orders(&mut self) {
         self.running.orders_at = None;
         while let Some((number, order)) = self.running.orders.pop_front() {
             self.note(|| format!("{order:?}"));
@@ -399,7 +399,7 @@ impl ActiveProcess<'_> {
     /// The data plane has something to tell.
     pub(crate) fn news(&mut self) {
         if self.setup.thread_lag == 0 {
-            self.tell_news();
+            self.report_data_events();
         } else if self.running.news_at.is_none() {
             let at = self.now + self.rng.u64(1..=self.setup.thread_lag);
             self.running.news_at = Some(at);
@@ -409,14 +409,14 @@ impl ActiveProcess<'_> {
 
     pub(crate) fn wake(&mut self) {
         if self.running.orders_at.is_some_and(|at| at <= self.now) && !self.hung {
-            self.obey();
+            self.run_orders();
         }
         if self.running.news_at.is_some_and(|at| at <= self.now) {
-            self.tell_news();
+            self.report_data_events();
         }
     }
 
-    fn tell_news(&mut self) {
+    fn report_data_events(&mut self) {
         self.running.news_at = None;
         let running = &mut *self.running;
         if !self.hung {

@@ -230,7 +230,7 @@ impl SimPlan {
             11 | 12 => SimFault::Hang { machine, length: if rng.u8(0..3) == 0 { FOR_GOOD } else { length } },
             13 => SimFault::Operator(OperatorAction::Transfer { to: machine }),
             14 => SimFault::Operator(OperatorAction::HandOver { leaving: rng.bool() }),
-            _ => SimFault::Weather(SimPlan::weather(rng)),
+            _ => SimFault::Weather(SimPlan::quality(rng)),
         }
     }
 
@@ -274,7 +274,7 @@ impl SimPlan {
         }
     }
 
-    fn weather(rng: &mut Rng) -> NetworkQuality {
+    fn quality(rng: &mut Rng) -> NetworkQuality {
         NetworkQuality {
             loss: [0, 0, 20, 150][rng.usize(0..4)],
             doubled: [0, 50][rng.usize(0..2)],

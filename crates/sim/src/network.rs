@@ -22,7 +22,7 @@ impl NetworkQuality {
 
 #[derive(Debug)]
 pub(crate) struct SimNetwork {
-    pub(crate) weather: NetworkQuality,
+    pub(crate) quality: NetworkQuality,
     /// Until when the link from one to another is cut.
     cut: Vec<Vec<u64>>,
     /// The same for streams of data and their acknowledgements.
@@ -32,7 +32,7 @@ pub(crate) struct SimNetwork {
 impl SimNetwork {
     pub(crate) fn new(machines: usize) -> SimNetwork {
         SimNetwork {
-            weather: NetworkQuality::FAIR,
+            quality: NetworkQuality::FAIR,
             cut: vec![vec![0; machines]; machines],
             cut_streams: vec![vec![0; machines]; machines],
         }
@@ -64,20 +64,20 @@ impl SimNetwork {
             return [Some(now + 1), None];
         }
         let is_cut = self.cut[from][to] > now || (is_stream && self.cut_streams[from][to] > now);
-        if is_cut || rng.u32(0..1000) < self.weather.loss {
+        if is_cut || rng.u32(0..1000) < self.quality.loss {
             return [None, None];
         }
         let mut arrival = || {
-            let longest = if rng.u32(0..1000) < self.weather.slow {
-                self.weather.delay * 30
+            let longest = if rng.u32(0..1000) < self.quality.slow {
+                self.quality.delay * 30
             } else {
-                self.weather.delay
+                self.quality.delay
             };
             now + 50 + rng.u64(0..=longest)
         };
         let first = Some(arrival());
         let second = arrival();
-        let doubled = rng.u32(0..1000) < self.weather.doubled;
+        let doubled = rng.u32(0..1000) < self.quality.doubled;
         [first, doubled.then_some(second)]
     }
 }

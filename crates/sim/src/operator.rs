@@ -84,9 +84,9 @@ impl Simulation {
             machine.running.as_ref().is_some_and(|running| running.raft.leader == Some(running.raft.me))
         };
         if leads(machine) && self.now < leaving.deadline {
-            let heir =
+            let successor =
                 machine.running.as_ref().and_then(|running| running.node.standing().heir(running.raft.me));
-            if let Some(to) = heir {
+            if let Some(to) = successor {
                 self.step(index, |machine, now, rng, step| machine.transfer(now, to, rng, step));
             }
             let deadline = leaving.deadline.min(self.now + TRANSFER);
@@ -200,9 +200,9 @@ impl Simulation {
             topology.members.contains_key(node) || topology.forgotten.contains(node)
         };
         let (all, there) = (group.voters().count(), group.voters().filter(|node| is_there(*node)).count());
-        let has_ghost = group.voters().any(|node| !is_there(node) && !is_known(&node));
-        let bears_as_many = there > all / 2 + target / 2;
-        let is_right = if has_ghost { bears_as_many } else { all == there && all == target };
+        let has_unknown_voter = group.voters().any(|node| !is_there(node) && !is_known(&node));
+        let tolerates_as_many = there > all / 2 + target / 2;
+        let is_right = if has_unknown_voter { tolerates_as_many } else { all == there && all == target };
         is_whole && group.changed().is_none() && is_right
     }
 }

@@ -319,7 +319,7 @@ impl Simulation {
                 if self.now < self.plan.calm_at {
                     let fault = self.plan.fault(&mut self.rng);
                     self.note(|| format!("fault: {fault:?}"));
-                    self.inflict(fault);
+                    self.inject(fault);
                     let next = self.now + self.rng.u64(20_000..self.plan.pace);
                     self.schedule(next, SimEvent::Fault);
                 }
@@ -332,7 +332,7 @@ impl Simulation {
             SimEvent::Inflict(fault) => {
                 if self.now < self.plan.calm_at {
                     self.note(|| format!("fault: {fault:?}"));
-                    self.inflict(fault);
+                    self.inject(fault);
                 }
             }
             SimEvent::Invoke { client } => self.invoke(client),
@@ -511,7 +511,7 @@ impl Simulation {
         self.schedule(self.now + start_after, SimEvent::Start { machine });
     }
 
-    fn inflict(&mut self, fault: SimFault) {
+    fn inject(&mut self, fault: SimFault) {
         let now = self.now;
         match fault {
             SimFault::Isolate { machine, length } => {
@@ -545,7 +545,7 @@ impl Simulation {
                 }
             }
             SimFault::Estrange { one, other, third, by_third, after, length } => {
-                self.inflict(SimFault::Cut { one, other, length });
+                self.inject(SimFault::Cut { one, other, length });
                 let to = if by_third { third } else { other };
                 self.schedule(
                     now + after,
@@ -576,7 +576,7 @@ impl Simulation {
                 }
             }
             SimFault::Hang { machine, length } => self.hang(machine, length),
-            SimFault::Weather(weather) => self.network.weather = weather,
+            SimFault::Weather(quality) => self.network.quality = quality,
             SimFault::Operator(order) => self.operate(order),
         }
     }
@@ -654,7 +654,7 @@ impl Simulation {
     fn calm(&mut self) {
         self.note(|| "calm".into());
         self.network.heal();
-        self.network.weather = NetworkQuality::FAIR;
+        self.network.quality = NetworkQuality::FAIR;
         for machine in 0..self.machines.len() {
             self.machines[machine].paused_until = self.machines[machine].paused_until.min(self.now);
             self.schedule(self.now, SimEvent::Resume { machine });

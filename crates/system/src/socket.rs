@@ -52,8 +52,8 @@ impl UnregisteredSocket {
             UnregisteredSocket::Tls(stream, config) => {
                 Socket::Tls(Box::new(TlsSocket::accept(TcpStream::from_std(stream)?, config)))
             }
-            UnregisteredSocket::Unknown(stream, terms) => {
-                Socket::Unknown(Box::new(MaybeTlsSocket::new(TcpStream::from_std(stream)?, terms)))
+            UnregisteredSocket::Unknown(stream, listener_tls) => {
+                Socket::Unknown(Box::new(MaybeTlsSocket::new(TcpStream::from_std(stream)?, listener_tls)))
             }
             UnregisteredSocket::Memory(stream) => Socket::Memory(stream),
         })

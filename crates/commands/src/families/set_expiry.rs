@@ -209,24 +209,24 @@ struct SaddexOptions {
 impl SaddexOptions {
     /// Reads the options; also the position of MEMBERS.
     fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(SaddexOptions, usize), CommandError> {
-        let (mut adding, mut at) = (SaddexOptions::default(), 2);
+        let (mut options, mut at) = (SaddexOptions::default(), 2);
         while at < args.len() && !args.is(at, "MEMBERS") {
             let unit = FieldTtlUnit::named(args.get(at));
             if args.is(at, "MNX") || args.is(at, "MXX") {
-                if adding.there.replace(args.is(at, "MXX")).is_some() {
+                if options.there.replace(args.is(at, "MXX")).is_some() {
                     return Err(CommandError::text("ERR Only one of MXX or MNX arguments can be specified"));
                 }
             } else if unit.is_some() || args.is(at, "KEEPTTL") {
-                if adding.keep || adding.at.is_some() {
+                if options.keep || options.at.is_some() {
                     return Err(CommandError::TWO_EXPIRIES);
                 }
-                adding.keep = unit.is_none();
+                options.keep = unit.is_none();
                 if let Some(unit) = unit {
                     at += 1;
                     if at >= args.len() {
                         return Err(CommandError::WrongArity(Cow::Borrowed("saddex")));
                     }
-                    adding.at = Some(unit.read(ctx, args, at, "saddex")?);
+                    options.at = Some(unit.read(ctx, args, at, "saddex")?);
                 }
             } else {
                 let word = String::from_utf8_lossy(args.get(at));
@@ -234,7 +234,7 @@ impl SaddexOptions {
             }
             at += 1;
         }
-        Ok((adding, at))
+        Ok((options, at))
     }
 
     /// Adds the members. Returns whether that has changed anything.
@@ -274,15 +274,15 @@ impl SaddexOptions {
 /// SADDEX key [MNX | MXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// MEMBERS count member [member ...]
 pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (adding, first) = SaddexOptions::parse(ctx, args)?;
+    let (options, first) = SaddexOptions::parse(ctx, args)?;
     let names = members(args, first, "saddex")?;
     let key = ctx.key(args.get(1));
     let set = ctx.set_mut(&key)?;
     let has = |name: &&[u8]| set.as_deref().is_some_and(|set| set.contains(name));
-    let allowed = adding.there.is_none_or(|there| names.iter().all(|name| has(name) == there));
-    let past = adding.at.is_some_and(|at| at <= ctx.judged_ms());
+    let allowed = options.there.is_none_or(|there| names.iter().all(|name| has(name) == there));
+    let past = options.at.is_some_and(|at| at <= ctx.judged_ms());
     let changed =
-        allowed && if past { remove_at_once(ctx, &key, names)? } else { adding.run(ctx, &key, names)? };
+        allowed && if past { remove_at_once(ctx, &key, names)? } else { options.run(ctx, &key, names)? };
     reply.int(i64::from(changed));
     Ok(())
 }

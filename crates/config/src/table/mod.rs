@@ -228,7 +228,7 @@ impl Setting {
     }
 
     /// True if this value asks for behavior that the server does not implement.
-    pub(super) fn is_in_vain(&self, value: &Value) -> bool {
+    pub(super) fn has_no_effect(&self, value: &Value) -> bool {
         let text = value.print(&self.kind);
         matches!(self.effect, Effect::NoEffect(_)) && text != self.default && !self.held.contains(&&*text)
     }

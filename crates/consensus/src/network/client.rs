@@ -23,9 +23,9 @@ pub(crate) struct RaftClientFactory(pub(crate) Arc<RaftTransport>);
 impl RaftNetworkFactory<Types> for RaftClientFactory {
     type Network = RaftClient;
 
-    async fn new_client(&mut self, target: u64, place: &MemberAddress) -> RaftClient {
+    async fn new_client(&mut self, target: u64, member: &MemberAddress) -> RaftClient {
         // What the node says of itself is newer.
-        self.0.learn(target, &place.address, 0);
+        self.0.learn(target, &member.address, 0);
         RaftClient { net: Arc::clone(&self.0), target }
     }
 }

@@ -133,17 +133,17 @@ pub(super) struct ConnectionClosed;
 impl Outbox {
     /// Waits until there is room for the frame.
     pub(super) async fn send(&self, frame: Vec<u8>) -> Result<(), ConnectionClosed> {
-        let place = self.frames.reserve().await.map_err(|_| ConnectionClosed)?;
+        let permit = self.frames.reserve().await.map_err(|_| ConnectionClosed)?;
         self.waiting.fetch_add(frame.len(), Relaxed);
-        place.send(frame);
+        permit.send(frame);
         Ok(())
     }
 
     /// Sends the frame if there is room for it now; otherwise it is lost.
     pub(super) fn try_send(&self, frame: Vec<u8>) {
-        if let Ok(place) = self.frames.try_reserve() {
+        if let Ok(permit) = self.frames.try_reserve() {
             self.waiting.fetch_add(frame.len(), Relaxed);
-            place.send(frame);
+            permit.send(frame);
         }
     }
 }

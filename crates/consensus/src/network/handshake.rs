@@ -156,7 +156,7 @@ impl Authenticator {
     }
 
     /// Returns the reason, if any, to refuse a peer that has proved the secret.
-    fn judge(&self, other: &Introduction) -> Option<HandshakeRefusal> {
+    fn reason_to_refuse(&self, other: &Introduction) -> Option<HandshakeRefusal> {
         let differ = |(mine, theirs): (u128, u128)| mine != theirs;
         self.me.cluster.zip(other.cluster).is_some_and(differ).then_some(HandshakeRefusal::Deployment)
     }
@@ -199,7 +199,7 @@ impl Authenticator {
         if expected.verify_slice(&proof).is_err() {
             return Err(HandshakeError::Refusing(HandshakeRefusal::Secret));
         }
-        if let Some(refusal) = self.judge(&other) {
+        if let Some(refusal) = self.reason_to_refuse(&other) {
             return Err(HandshakeError::Refusing(refusal));
         }
         match target {
@@ -233,7 +233,7 @@ impl Authenticator {
         let Some(secret) = self.secrets.iter().find(is_proved) else {
             return Err(self.refuse(stream, HandshakeRefusal::Secret).await);
         };
-        if let Some(refusal) = self.judge(other) {
+        if let Some(refusal) = self.reason_to_refuse(other) {
             return Err(self.refuse(stream, refusal).await);
         }
         if target.is_some_and(|target| target != self.me.node) {

@@ -93,14 +93,14 @@ impl Drop for RpcGuard<'_> {
 }
 
 impl RaftLink {
-    pub(super) fn start(net: &Arc<RaftTransport>, way: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
+    pub(super) fn start(net: &Arc<RaftTransport>, target: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
         let (tell, state) = watch::channel(RaftLinkState::Down(0, "not tried yet".into()));
         let demand = Arc::new(Notify::new());
         let silence = net.times.silence;
         let link =
             RaftLink { state, demand, ids: AtomicU64::new(0), used: Mutex::new(Instant::now()), silence };
         let link = Arc::new(link);
-        let task = keep(Arc::downgrade(net), way, lane, Arc::clone(&link.demand), tell);
+        let task = keep(Arc::downgrade(net), target, lane, Arc::clone(&link.demand), tell);
         let mut stop = net.stop.subscribe();
         tokio::spawn(async move {
             tokio::select! {
@@ -184,7 +184,7 @@ impl RaftLink {
 /// Connects whenever that is asked for, until the link is dropped.
 async fn keep(
     net: Weak<RaftTransport>,
-    way: LinkTarget,
+    target: LinkTarget,
     lane: TrafficClass,
     demand: Arc<Notify>,
     state: watch::Sender<RaftLinkState>,
@@ -197,7 +197,7 @@ async fn keep(
         }
         let Some(net) = net.upgrade() else { return };
         tries += 1;
-        match timeout(net.times.connect, connect(&net, &way)).await {
+        match timeout(net.times.connect, connect(&net, &target)).await {
             Ok(Ok((stream, peer))) => {
                 let why = tokio::select! {
                     why = run(&net, stream, peer, lane, &state) => why,
@@ -207,7 +207,7 @@ async fn keep(
             }
             Ok(Err(error)) => {
                 if error.is_refusal() {
-                    let about = net.describe(&way);
+                    let about = net.describe(&target);
                     net.complain(&about, &error);
                 }
                 state.send_replace(RaftLinkState::Down(tries, error.to_string()));
@@ -224,8 +224,8 @@ async fn keep(
 }
 
 impl RaftTransport {
-    fn describe(&self, way: &LinkTarget) -> String {
-        match way {
+    fn describe(&self, target: &LinkTarget) -> String {
+        match target {
             LinkTarget::Node(node) => self.address(*node).unwrap_or_else(|| format!("node {node:016x}")),
             LinkTarget::Address(address) => address.clone(),
         }
@@ -234,9 +234,9 @@ impl RaftTransport {
 
 async fn connect(
     net: &Arc<RaftTransport>,
-    way: &LinkTarget,
+    target: &LinkTarget,
 ) -> Result<(Box<dyn Stream>, Peer), HandshakeError> {
-    let (address, target) = match way {
+    let (address, node) = match target {
         LinkTarget::Node(node) => (net.address(*node), Some(*node)),
         LinkTarget::Address(address) => (Some(address.clone()), None),
     };
@@ -248,7 +248,7 @@ async fn connect(
         let stream = TcpStream::connect(&address).await.map_err(WireError::from)?;
         stream.set_nodelay(true).map_err(WireError::from)?;
         let mut stream = net.encryption.call(stream).map_err(WireError::from)?;
-        match party.call(&mut stream, target).await {
+        match party.call(&mut stream, node).await {
             // The other may not know of the new password yet.
             Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if party.secrets.len() > 1 => {
                 party.secrets.remove(0);

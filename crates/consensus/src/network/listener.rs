@@ -18,7 +18,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 /// Maximum number of unfinished handshakes. A new connection evicts the oldest: a real node needs only a moment, so
 /// silent connections cannot lock it out.
-const STRANGERS_MAX: usize = 64;
+const UNAUTHENTICATED_MAX: usize = 64;
 /// Maximum number of authenticated connections.
 const PEERS_MAX: usize = 512;
 /// Requests of one connection that are answered at the same time.
@@ -38,7 +38,7 @@ impl PendingHandshakes {
         let mut all = self.0.lock();
         // Under the lock, so that it cannot be known before it is listed.
         all.insert(number, begin());
-        if all.len() > STRANGERS_MAX
+        if all.len() > UNAUTHENTICATED_MAX
             && let Some((_, oldest)) = all.pop_first()
         {
             oldest.abort();
@@ -58,7 +58,7 @@ impl RaftTransport {
         service: Arc<dyn RpcHandler>,
     ) {
         let mut stop = self.stop.subscribe();
-        let (strangers, mut number) = (Arc::new(PendingHandshakes::default()), 0);
+        let (unauthenticated, mut number) = (Arc::new(PendingHandshakes::default()), 0);
         let peers = Arc::new(Semaphore::new(PEERS_MAX));
         let mut connections = JoinSet::new();
         loop {
@@ -77,12 +77,12 @@ impl RaftTransport {
             };
             number += 1;
             let (net, service) = (Arc::clone(&self), Arc::clone(&service));
-            let (unknown, peers) = (Arc::clone(&strangers), Arc::clone(&peers));
+            let (unknown, peers) = (Arc::clone(&unauthenticated), Arc::clone(&peers));
             let connection = async move {
                 let admitted = net.admit(stream, address).await;
                 unknown.leave(number);
                 let Some((stream, from)) = admitted else { return };
-                let Ok(_place) = peers.try_acquire() else {
+                let Ok(_permit) = peers.try_acquire() else {
                     return net.complain(&address.ip(), &"there are too many already");
                 };
                 let why = net.serve(stream, Arc::new(from), &service).await;
@@ -90,7 +90,7 @@ impl RaftTransport {
                     net.complain(&address.ip(), &why);
                 }
             };
-            strangers.enter(number, || connections.spawn(connection));
+            unauthenticated.enter(number, || connections.spawn(connection));
         }
     }
 
@@ -152,14 +152,14 @@ impl RaftTransport {
         out: Outbox,
     ) -> WireError {
         let patience = ReadTimeouts { silence: self.times.idle, frame: self.times.frame };
-        let places = Arc::new(Semaphore::new(REQUESTS_MAX));
+        let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut answers = JoinSet::new();
         loop {
             let frame = wire::read(&mut reader, RecordKind::Frame, patience).await;
             self.connections.count_read(false);
             match frame {
                 Ok(Frame::Request { id, request }) => {
-                    let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+                    let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
                         return WireError::Closed;
                     };
                     let (answer, out) = (service.handle(Arc::clone(from), request), out.clone());
@@ -169,7 +169,7 @@ impl RaftTransport {
                             // The connection may be over.
                             let _ = out.send(bytes).await;
                         }
-                        drop(place);
+                        drop(permit);
                     });
                     while answers.try_join_next().is_some() {}
                 }

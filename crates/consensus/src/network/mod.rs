@@ -112,7 +112,7 @@ pub(super) struct RaftTransport {
     protected: AtomicBool,
     encryption: Arc<dyn Encryption>,
     times: NetworkTimeouts,
-    book: Mutex<HashMap<u64, PeerAddress>>,
+    addresses: Mutex<HashMap<u64, PeerAddress>>,
     links: Mutex<HashMap<(LinkTarget, TrafficClass), Arc<RaftLink>>>,
     pub(super) connections: Arc<Connections>,
     complaints: Mutex<HashMap<String, Instant>>,
@@ -139,7 +139,7 @@ impl RaftTransport {
             protected: AtomicBool::new(false),
             encryption,
             times,
-            book: Mutex::default(),
+            addresses: Mutex::default(),
             links: Mutex::default(),
             connections: Arc::default(),
             complaints: Mutex::default(),
@@ -191,14 +191,14 @@ impl RaftTransport {
         if address.is_empty() || node == self.me.lock().node {
             return;
         }
-        let mut book = self.book.lock();
-        if book.get(&node).is_none_or(|known| known.incarnation <= incarnation) {
-            book.insert(node, PeerAddress { address: address.to_owned(), incarnation });
+        let mut addresses = self.addresses.lock();
+        if addresses.get(&node).is_none_or(|known| known.incarnation <= incarnation) {
+            addresses.insert(node, PeerAddress { address: address.to_owned(), incarnation });
         }
     }
 
     pub(super) fn address(&self, node: u64) -> Option<String> {
-        self.book.lock().get(&node).map(|known| known.address.clone())
+        self.addresses.lock().get(&node).map(|known| known.address.clone())
     }
 
     fn party(&self, patience: ReadTimeouts) -> io::Result<Authenticator> {
@@ -221,14 +221,14 @@ impl RaftTransport {
     }
 
     /// Returns the link to this target, creating it if needed.
-    fn link(self: &Arc<RaftTransport>, way: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
+    fn link(self: &Arc<RaftTransport>, target: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
         let mut links = self.links.lock();
-        if let Some(link) = links.get(&(way.clone(), lane)) {
+        if let Some(link) = links.get(&(target.clone(), lane)) {
             return Arc::clone(link);
         }
         links.retain(|_, link| link.unused_for() < UNUSED);
-        let link = RaftLink::start(self, way.clone(), lane);
-        links.insert((way, lane), Arc::clone(&link));
+        let link = RaftLink::start(self, target.clone(), lane);
+        links.insert((target, lane), Arc::clone(&link));
         link
     }
 

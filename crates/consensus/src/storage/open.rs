@@ -172,8 +172,8 @@ pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&m
     }
     let last = last.ok_or_else(|| damaged("the node was never in a group"))?;
     change(&mut facts);
-    let places = BTreeMap::from([(identity.node, MemberAddress::default())]);
-    let voters = openraft::Membership::new(vec![[identity.node].into()], places);
+    let addresses = BTreeMap::from([(identity.node, MemberAddress::default())]);
+    let voters = openraft::Membership::new(vec![[identity.node].into()], addresses);
     let voters = voters.map_err(|error| damaged(&error.to_string()))?;
     let meta =
         SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), voters) };

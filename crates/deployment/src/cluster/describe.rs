@@ -68,7 +68,7 @@ impl<'v> ClusterDescription<'v> {
     }
 
     /// Returns a node's address. This node uses its own announcement even before it is committed.
-    fn place(&self, node: NodeId, member: &TopologyMember) -> NodePorts {
+    fn ports_of(&self, node: NodeId, member: &TopologyMember) -> NodePorts {
         let own = self.view.own.as_ref().filter(|_| node == self.view.me.node);
         let said = own.unwrap_or(&member.announcement);
         let (host, port) = host_and_port(&said.clients).unwrap_or_default();
@@ -117,7 +117,7 @@ impl<'v> ClusterDescription<'v> {
 
     /// A line of CLUSTER NODES.
     pub(crate) fn line(&self, node: NodeId, member: &TopologyMember) -> String {
-        let NodePorts { host, port, peer_port } = self.place(node, member);
+        let NodePorts { host, port, peer_port } = self.ports_of(node, member);
         let name = name_of(&self.view.topology, node);
         let shard = self.shard_of(node);
         let primary = shard.map(|(_, shard)| shard.primary.node).filter(|primary| *primary != node);
@@ -197,7 +197,7 @@ impl<'v> ClusterDescription<'v> {
             reply.int(i64::from(range.first));
             reply.int(i64::from(range.last));
             for (node, member) in nodes {
-                let NodePorts { host, port, .. } = self.place(node, member);
+                let NodePorts { host, port, .. } = self.ports_of(node, member);
                 reply.array(4);
                 let name = name_of(&self.view.topology, node);
                 match told_host(&host, name, self.endpoints) {
@@ -252,7 +252,7 @@ impl<'v> ClusterDescription<'v> {
         encrypted: bool,
         reply: &mut Reply<'_>,
     ) {
-        let NodePorts { host, port, .. } = self.place(node, member);
+        let NodePorts { host, port, .. } = self.ports_of(node, member);
         let position = self.view.heard.get(&node).and_then(|heard| heard.position);
         let health = match position {
             _ if self.view.is_down(node, self.now) => "fail",
@@ -271,11 +271,11 @@ impl<'v> ClusterDescription<'v> {
             None => reply.null(),
         }
         if let Some(name) = name {
-            reply.bulk_field("hostname", &name);
+            reply.bulk_field("hostname", name);
         }
         reply.bulk_field("role", if leads { "master" } else { "replica" });
         reply.int_field("replication-offset", position.map_or(0, |position| position.offset as i64));
-        reply.bulk_field("health", &health);
+        reply.bulk_field("health", health);
     }
 
     /// CLUSTER INFO. `is_up`: commands on data are answered.

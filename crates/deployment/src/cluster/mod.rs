@@ -23,5 +23,5 @@ pub(crate) use moving::{Migrations, ReplicaMigration};
 pub use names::announce_name;
 pub use shard_calls::AllShards;
 pub(crate) use shard_calls::ShardLinks;
-pub(crate) use slot_route::{LATE, admit_filling, slot_route, tell};
+pub(crate) use slot_route::{LATE, admit_filling, redirection, slot_route};
 pub use slot_route::{forwards, moved};

@@ -29,7 +29,7 @@ struct SlotAccess {
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
 const ONLY_READS: &str = "CLUSTERDOWN The cluster is down and only accepts read commands";
 pub(super) const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
-const WATCHED_APART: CommandError =
+const WATCHED_ELSEWHERE: CommandError =
     CommandError::text("CROSSSLOT Keys in request and watched keys are in different shards");
 /// The answer to a command that has waited too long for a primary of its shard.
 pub(crate) const LATE: CommandError = CommandError::text("CLUSTERDOWN The slot's shard has no primary yet");
@@ -79,7 +79,7 @@ pub(crate) fn slot_route(
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {
-        return Err(WATCHED_APART);
+        return Err(WATCHED_ELSEWHERE);
     }
     let serves = shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
     Ok(direct(view, &values.ha.cluster, serves, slot, intent))
@@ -104,7 +104,7 @@ fn keeps_to_watched(
 }
 
 /// The error that sends a client to the node that has a slot.
-pub(crate) fn tell(view: &View, slot: u16, to: &Endpoint, values: &Values) -> String {
+pub(crate) fn redirection(view: &View, slot: u16, to: &Endpoint, values: &Values) -> String {
     let name = name_of(&view.topology, to.node);
     let host = told_host(&to.host, name, values.ha.cluster.preferred_endpoint_type).unwrap_or_default();
     format!("MOVED {slot} {host}:{}", to.port)
@@ -115,7 +115,7 @@ pub fn moved(shared: &Shared, slot: u16) -> Option<String> {
     let view = shared.ha.as_ref()?.view();
     let owner = view.topology.owner_of(slot)?;
     let shard = view.topology.shards.get(&owner).filter(|shard| !shard.replicas.contains(&view.me.node))?;
-    Some(tell(&view, slot, &view.endpoint(shard.primary.node)?, &shared.values()))
+    Some(redirection(&view, slot, &view.endpoint(shard.primary.node)?, &shared.values()))
 }
 
 fn direct(view: &View, values: &ClusterValues, serves: bool, slot: u16, intent: SlotAccess) -> Route {

@@ -46,13 +46,13 @@ pub(super) struct RelayTimers {
     /// Time of the last decision. Timers that expired later are not handled yet.
     pub(super) decided_at: Instant,
     /// Until when no further attempt at a connection is made.
-    pub(super) rests_until: Option<Instant>,
+    pub(super) backoff_until: Option<Instant>,
     /// Requests wait, and it is unclear for which node.
     pub(super) looks_again: bool,
     /// Since when requests wait to be sent.
     pub(super) waits_since: Option<Instant>,
     /// Since when the node that has requests is no longer the primary.
-    pub(super) strays_since: Option<Instant>,
+    pub(super) misrouted_since: Option<Instant>,
     /// Since when a connection is being made.
     pub(super) connects_since: Option<Instant>,
 }
@@ -63,9 +63,9 @@ impl RelayTimers {
         let ends = |at: Option<Instant>, limit: Duration| at.map(|at| at + limit);
         let is_undecided = |at: &Instant| *at > self.decided_at;
         [
-            self.rests_until.filter(is_undecided),
+            self.backoff_until.filter(is_undecided),
             self.looks_again.then(|| now + LOOK_AGAIN),
-            ends(self.strays_since, limits.grace).filter(is_undecided),
+            ends(self.misrouted_since, limits.grace).filter(is_undecided),
             ends(self.waits_since, limits.patience),
             ends(self.connects_since, limits.connect),
         ]
@@ -210,18 +210,18 @@ mod tests {
         let [soon, now] = [5, 9].map(|ms| decided_at + Duration::from_millis(ms));
         let none = RelayTimers {
             decided_at,
-            rests_until: None,
+            backoff_until: None,
             looks_again: false,
             waits_since: Some(decided_at),
-            strays_since: None,
+            misrouted_since: None,
             connects_since: None,
         };
         assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
-        assert_eq!(RelayTimers { rests_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
-        let strays = RelayTimers { strays_since: Some(soon - LIMITS.grace), ..none };
-        assert_eq!(strays.first(now, &LIMITS), Some(soon));
+        assert_eq!(RelayTimers { backoff_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
+        let misrouted = RelayTimers { misrouted_since: Some(soon - LIMITS.grace), ..none };
+        assert_eq!(misrouted.first(now, &LIMITS), Some(soon));
         // Once it was decided on, it wakes nobody again and again.
-        let decided = RelayTimers { decided_at: now, rests_until: Some(soon), ..strays };
+        let decided = RelayTimers { decided_at: now, backoff_until: Some(soon), ..misrouted };
         assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
     }
 }

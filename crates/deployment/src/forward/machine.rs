@@ -56,9 +56,9 @@ pub struct RequestTraits {
 
 struct RelayedRequest {
     len: usize,
-    nature: RequestTraits,
+    traits: RequestTraits,
     /// Error that answers the request when its turn comes. Its bytes are already dropped.
-    fate: Option<&'static str>,
+    error: Option<&'static str>,
 }
 
 /// Result of processing bytes from the primary.
@@ -103,8 +103,8 @@ pub struct RelayQueue {
     setup: Vec<u8>,
     setup_sent: usize,
     /// Goes behind the queue, and is not answered.
-    word: Vec<u8>,
-    word_sent: usize,
+    interruption: Vec<u8>,
+    interruption_sent: usize,
     scanner: ReplyScanner,
     /// Offset in the buffer of the reply being read.
     frame: usize,
@@ -128,8 +128,8 @@ impl Default for RelayQueue {
             phase: UpstreamPhase::Away,
             setup: Vec::new(),
             setup_sent: 0,
-            word: Vec::new(),
-            word_sent: 0,
+            interruption: Vec::new(),
+            interruption_sent: 0,
             scanner: ReplyScanner::default(),
             frame: 0,
             skipped: 0,
@@ -162,19 +162,19 @@ impl RelayQueue {
     /// True if an unanswered request may block on a key.
     #[inline]
     pub fn may_block(&self) -> bool {
-        self.entries.iter().any(|entry| entry.nature.blocks)
+        self.entries.iter().any(|entry| entry.traits.blocks)
     }
 
     /// True if the oldest request was fully sent and may block on a key.
     #[inline]
     pub fn is_blocked(&self) -> bool {
-        self.entries.front().is_some_and(|entry| entry.nature.blocks && self.front + entry.len <= self.sent)
+        self.entries.front().is_some_and(|entry| entry.traits.blocks && self.front + entry.len <= self.sent)
     }
 
-    /// Queues `word` behind the bytes already sent, if a request is blocked on the primary.
-    pub(crate) fn interrupt(&mut self, word: Vec<u8>) {
-        if self.is_blocked() && self.word.is_empty() {
-            self.word = word;
+    /// Queues `interruption` behind the bytes already sent, if a request is blocked on the primary.
+    pub(crate) fn interrupt(&mut self, interruption: Vec<u8>) {
+        if self.is_blocked() && self.interruption.is_empty() {
+            self.interruption = interruption;
         }
     }
 
@@ -210,18 +210,18 @@ impl RelayQueue {
             self.queue.extend_from_slice(&input[..end]);
             input.drain(..end);
         }
-        let entry = |(len, nature): &(usize, RequestTraits)| RelayedRequest {
+        let entry = |(len, traits): &(usize, RequestTraits)| RelayedRequest {
             len: *len,
-            nature: *nature,
-            fate: None,
+            traits: *traits,
+            error: None,
         };
         self.entries.extend(requests.iter().map(entry));
     }
 
     /// Takes one request.
-    pub(crate) fn carry(&mut self, request: &[u8], nature: RequestTraits) {
+    pub(crate) fn carry(&mut self, request: &[u8], traits: RequestTraits) {
         self.queue.extend_from_slice(request);
-        self.entries.push_back(RelayedRequest { len: request.len(), nature, fate: None });
+        self.entries.push_back(RelayedRequest { len: request.len(), traits, error: None });
     }
 
     /// Begins to use a new upstream connection. `setup` is sent first, and gets `replies` replies.
@@ -248,8 +248,8 @@ impl RelayQueue {
     pub(crate) fn unsent(&self, may_send: bool) -> &[u8] {
         if self.setup_sent < self.setup.len() {
             &self.setup[self.setup_sent..]
-        } else if !self.word.is_empty() && self.is_words_turn() {
-            &self.word[self.word_sent..]
+        } else if !self.interruption.is_empty() && self.may_interrupt() {
+            &self.interruption[self.interruption_sent..]
         } else if self.phase == UpstreamPhase::Ready && may_send {
             &self.queue[self.sent..]
         } else {
@@ -257,9 +257,9 @@ impl RelayQueue {
         }
     }
 
-    /// True if `word` may be written now without splitting a request.
-    fn is_words_turn(&self) -> bool {
-        self.phase == UpstreamPhase::Ready && (self.word_sent > 0 || self.sent == self.queue.len())
+    /// True if `interruption` may be written now without splitting a request.
+    fn may_interrupt(&self) -> bool {
+        self.phase == UpstreamPhase::Ready && (self.interruption_sent > 0 || self.sent == self.queue.len())
     }
 
     /// `n` bytes of what is unsent were written.
@@ -272,10 +272,10 @@ impl RelayQueue {
                 self.setup = Vec::new();
                 self.setup_sent = 0;
             }
-        } else if !self.word.is_empty() && self.is_words_turn() {
-            self.word_sent += n;
-            if self.word_sent == self.word.len() {
-                self.forget_word();
+        } else if !self.interruption.is_empty() && self.may_interrupt() {
+            self.interruption_sent += n;
+            if self.interruption_sent == self.interruption.len() {
+                self.clear_interruption();
             }
         } else {
             self.sent += n;
@@ -285,9 +285,9 @@ impl RelayQueue {
     /// Returns the number of replies expected for the unsent bytes, which are whole requests.
     pub(crate) fn unsent_replies(&self) -> usize {
         let mut left = self.queue.len() - self.sent;
-        let unsent = self.entries.iter().rev().filter(|entry| entry.fate.is_none()).map_while(|entry| {
+        let unsent = self.entries.iter().rev().filter(|entry| entry.error.is_none()).map_while(|entry| {
             left = left.checked_sub(entry.len)?;
-            Some(1 + entry.nature.skips)
+            Some(1 + entry.traits.skips)
         });
         unsent.sum()
     }
@@ -317,10 +317,10 @@ impl RelayQueue {
             }
             self.frame = end;
             self.passing = false;
-            if self.entries.front().is_some_and(|entry| entry.fate.is_some()) {
+            if self.entries.front().is_some_and(|entry| entry.error.is_some()) {
                 out.buffer.extend_from_slice(&buf[from..end]);
                 from = end;
-                self.meet_fates(out);
+                self.answer_failed(out);
             }
         };
         self.pass(buf, from, out);
@@ -346,7 +346,7 @@ impl RelayQueue {
     /// True if the reply that begins with this byte may be streamed to the client before it is complete.
     fn may_pass(&self, first: u8) -> bool {
         let wanted = |entry: &RelayedRequest| {
-            entry.fate.is_none() && !entry.nature.muted && self.skipped == entry.nature.skips
+            entry.error.is_none() && !entry.traits.muted && self.skipped == entry.traits.skips
         };
         self.phase == UpstreamPhase::Ready
             && !matches!(first, b'-' | b'>')
@@ -373,11 +373,11 @@ impl RelayQueue {
         if !self.passing && frame[0] == b'-' && is_refusal(frame) {
             return ReplyDisposition::Stop(ReceiveStatus::NotPrimary);
         }
-        if self.skipped < first.nature.skips {
+        if self.skipped < first.traits.skips {
             self.skipped += 1;
             return ReplyDisposition::Swallow;
         }
-        let muted = first.nature.muted;
+        let muted = first.traits.muted;
         self.listed = self.passing || (frame[0] == b'*' && !frame.starts_with(b"*-1"));
         self.answered();
         if muted { ReplyDisposition::Swallow } else { ReplyDisposition::Pass }
@@ -387,9 +387,9 @@ impl RelayQueue {
     #[inline]
     fn answered(&mut self) {
         let Some(entry) = self.entries.pop_front() else { return };
-        if self.word_sent == 0 && !self.word.is_empty() {
+        if self.interruption_sent == 0 && !self.interruption.is_empty() {
             // It was about this request.
-            self.forget_word();
+            self.clear_interruption();
         }
         self.front += entry.len;
         self.skipped = 0;
@@ -424,9 +424,9 @@ impl RelayQueue {
             let end = at + entry.len;
             // A read that ran again now would show what was written after it.
             let is_overtaken = last_write.is_some_and(|last| number < last);
-            let is_repeated = entry.nature.reads && repeats && !is_overtaken;
-            if end <= self.sent && !is_repeated && entry.fate.is_none() {
-                entry.fate = Some(match entry.nature {
+            let is_repeated = entry.traits.reads && repeats && !is_overtaken;
+            if end <= self.sent && !is_repeated && entry.error.is_none() {
+                entry.error = Some(match entry.traits {
                     RequestTraits { reads: true, .. } if is_overtaken => OVERTAKEN,
                     RequestTraits { reads: true, .. } => UNANSWERED,
                     RequestTraits { blocks: true, .. } => UNKNOWN_BLOCKED,
@@ -441,7 +441,7 @@ impl RelayQueue {
         }
         self.queue = kept;
         self.rewind(0);
-        self.meet_fates(out);
+        self.answer_failed(out);
         Some(unknown)
     }
 
@@ -450,7 +450,7 @@ impl RelayQueue {
         let mut end = self.front;
         let writes = self.entries.iter().enumerate().filter(|(_, entry)| {
             end += entry.len;
-            end <= self.sent && !entry.nature.reads && entry.fate.is_none()
+            end <= self.sent && !entry.traits.reads && entry.error.is_none()
         });
         writes.map(|(number, _)| number).last()
     }
@@ -462,22 +462,22 @@ impl RelayQueue {
         self.rewind(self.front);
     }
 
-    fn forget_word(&mut self) {
-        self.word = Vec::new();
-        self.word_sent = 0;
+    fn clear_interruption(&mut self) {
+        self.interruption = Vec::new();
+        self.interruption_sent = 0;
     }
 
     fn rewind(&mut self, front: usize) {
-        self.forget_word();
+        self.clear_interruption();
         self.front = front;
         self.sent = front;
         self.skipped = 0;
     }
 
     /// Answers the requests at the front of the queue that are marked with an error.
-    fn meet_fates(&mut self, out: &mut Output) {
-        while let Some(entry) = self.entries.pop_front_if(|entry| entry.fate.is_some()) {
-            if let Some(text) = entry.fate.filter(|_| !entry.nature.muted) {
+    fn answer_failed(&mut self, out: &mut Output) {
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.error.is_some()) {
+            if let Some(text) = entry.error.filter(|_| !entry.traits.muted) {
                 Reply::new(&mut out.buffer, false).error(text);
             }
         }
@@ -486,8 +486,8 @@ impl RelayQueue {
     /// Answers everything with an error. There is no connection.
     #[inline]
     pub fn fail(&mut self, text: &str, out: &mut Output) {
-        for entry in self.entries.drain(..).filter(|entry| !entry.nature.muted) {
-            Reply::new(&mut out.buffer, false).error(entry.fate.unwrap_or(text));
+        for entry in self.entries.drain(..).filter(|entry| !entry.traits.muted) {
+            Reply::new(&mut out.buffer, false).error(entry.error.unwrap_or(text));
         }
         output::empty(&mut self.queue);
         self.rewind(0);
@@ -496,12 +496,12 @@ impl RelayQueue {
     /// Gives back the requests, to be executed here. There is no connection.
     pub fn take_back(&mut self, out: &mut Output) -> Vec<u8> {
         // Reads that are to be repeated before an error go with it: their answers could not come in order.
-        let doomed = self.entries.iter().rposition(|entry| entry.fate.is_some()).map_or(0, |last| last + 1);
-        for entry in self.entries.drain(..doomed) {
+        let failed = self.entries.iter().rposition(|entry| entry.error.is_some()).map_or(0, |last| last + 1);
+        for entry in self.entries.drain(..failed) {
             self.front += entry.len;
-            if !entry.nature.muted {
-                let text = if entry.nature.reads { OVERTAKEN } else { UNKNOWN };
-                Reply::new(&mut out.buffer, false).error(entry.fate.unwrap_or(text));
+            if !entry.traits.muted {
+                let text = if entry.traits.reads { OVERTAKEN } else { UNKNOWN };
+                Reply::new(&mut out.buffer, false).error(entry.error.unwrap_or(text));
             }
         }
         self.entries.clear();

@@ -51,13 +51,13 @@ pub fn linger(shared: &Shared) {
 pub async fn watch(shared: Arc<Shared>) {
     let Some(ha) = &shared.ha else { return };
     let mut views = ha.watch();
-    let ways = |view: &View| {
+    let routes = |view: &View| {
         let primaries: Vec<_> = view.topology.shards.values().map(|shard| shard.primary).collect();
         (view.route(), primaries)
     };
     let mut last: Option<(Route, Vec<Process>)> = None;
     while views.changed().await.is_ok() {
-        let now = ways(&views.borrow_and_update());
+        let now = routes(&views.borrow_and_update());
         if last.as_ref() != Some(&now) {
             tracing::debug!("commands on data go: {:?}", now.0);
             shared.clients.iter().for_each(|client| client.mailbox.wake());

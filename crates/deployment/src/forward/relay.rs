@@ -95,11 +95,11 @@ pub struct Forwarder {
     /// The client's state may differ from that of the connection.
     pub changed: bool,
     waits_since: Option<Instant>,
-    strays_since: Option<Instant>,
+    misrouted_since: Option<Instant>,
     is_held_up: bool,
     /// Since when nodes have refused requests, without a reply in between.
     refused_since: Option<Instant>,
-    rests_until: Option<Instant>,
+    backoff_until: Option<Instant>,
     rest: Duration,
     /// Time of the last decision. Timers that expire later wake the client's task.
     decided_at: Instant,
@@ -129,10 +129,10 @@ impl Forwarder {
             special: None,
             changed: true,
             waits_since: None,
-            strays_since: None,
+            misrouted_since: None,
             is_held_up: false,
             refused_since: None,
-            rests_until: None,
+            backoff_until: None,
             rest: REST,
             decided_at: Instant::now(),
         }))
@@ -157,7 +157,7 @@ impl Forwarder {
             && !self.changed
             && !self.moves
             && self.waits_since.is_none()
-            && self.strays_since.is_none()
+            && self.misrouted_since.is_none()
             && self.machine.is_ready()
             && !self.views.has_changed().unwrap_or(false)
     }
@@ -184,8 +184,8 @@ impl Forwarder {
         self.slot = slot;
         self.is_home = slot.is_none_or(|slot| view.has_slot(slot));
         let endpoint = view.endpoint_of(slot);
-        let strays = |upstream: &mut Upstream| endpoint.as_ref() != Some(&upstream.endpoint);
-        let Some(upstream) = self.upstream.take_if(strays) else { return };
+        let misrouted = |upstream: &mut Upstream| endpoint.as_ref() != Some(&upstream.endpoint);
+        let Some(upstream) = self.upstream.take_if(misrouted) else { return };
         if self.machine.is_ready() && !self.moves {
             self.others.push(upstream);
         }
@@ -219,7 +219,7 @@ impl Forwarder {
             UpstreamLink::Connecting(_) => false,
             // Whatever is there to be read, it answers nothing.
             UpstreamLink::Up(stream) => stream.is_quiet(),
-            UpstreamLink::Shared(place) => self.shares && place.is_open(),
+            UpstreamLink::Shared(handle) => self.shares && handle.is_open(),
         };
         is_there.then_some(other)
     }
@@ -229,7 +229,7 @@ impl Forwarder {
         self.decided_at = now;
         let has_changed = self.views.has_changed().unwrap_or(false);
         if has_changed {
-            self.rests_until = None;
+            self.backoff_until = None;
         }
         if self.moves && !self.machine.is_in_flight() {
             self.machine.refused();
@@ -258,9 +258,9 @@ impl Forwarder {
         }
         self.note_waiting(unanswered && !(leads && is_ready), now);
         if leads || self.upstream.is_none() {
-            self.strays_since = None;
+            self.misrouted_since = None;
         } else {
-            self.strays_since.get_or_insert(now);
+            self.misrouted_since.get_or_insert(now);
         }
         let since = |at: Option<Instant>| at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         let connecting = self.upstream.as_ref().filter(|_| leads).map(|upstream| upstream.since);
@@ -271,8 +271,8 @@ impl Forwarder {
             in_flight: self.machine.is_in_flight(),
             unanswered,
             waited: since(connecting.or(self.waits_since)),
-            strayed: since(self.strays_since),
-            rests: self.rests_until.is_some_and(|until| until > now),
+            strayed: since(self.misrouted_since),
+            rests: self.backoff_until.is_some_and(|until| until > now),
             limits: self.limits,
         })
     }
@@ -335,8 +335,8 @@ impl Forwarder {
         }
         self.changed = false;
         let wanted = UpstreamState::of(session, forwarding);
-        if let UpstreamLink::Shared(place) = &upstream.link {
-            self.moves |= wanted.common().as_ref() != Some(place.state());
+        if let UpstreamLink::Shared(handle) = &upstream.link {
+            self.moves |= wanted.common().as_ref() != Some(handle.state());
             return;
         }
         let SetupCommands { bytes, count, .. } = upstream.state.changes(
@@ -382,14 +382,14 @@ impl Forwarder {
 
     /// Closes the connection, if there is one. The machine has been told.
     pub fn hang_up(&mut self) {
-        if let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream
-            && !place.is_open()
+        if let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream
+            && !handle.is_open()
         {
             // Who comes next would wait for the same connection again.
-            place.retire();
+            handle.retire();
         }
         self.upstream = None;
-        self.strays_since = None;
+        self.misrouted_since = None;
         self.replies.clear();
         self.changed = true;
         self.moves = false;
@@ -398,21 +398,21 @@ impl Forwarder {
     /// Backs off after the node could not be reached, or refused.
     #[inline]
     pub fn rest(&mut self, now: Instant) {
-        self.rests_until = Some(now + self.rest);
+        self.backoff_until = Some(now + self.rest);
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
     /// The client logs in differently from now on, so nothing speaks against another attempt.
     #[inline]
     pub fn rest_no_more(&mut self) {
-        self.rests_until = None;
+        self.backoff_until = None;
     }
 
     /// A node said that it is not the primary.
     #[inline]
     pub fn note_refusal(&mut self, now: Instant) {
-        if let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream {
-            place.retire();
+        if let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream {
+            handle.retire();
         }
         self.refused_since.get_or_insert(now);
         self.figures().rerouted.fetch_add(1, Relaxed);
@@ -437,8 +437,8 @@ impl Forwarder {
     /// A node that leads no more may end the reply that it is in, however long that is, unless it falls silent.
     #[inline]
     fn spare(&mut self) {
-        if self.strays_since.is_some() && self.machine.is_within_reply() {
-            self.strays_since = Some(Instant::now());
+        if self.misrouted_since.is_some() && self.machine.is_within_reply() {
+            self.misrouted_since = Some(Instant::now());
         }
     }
 
@@ -450,10 +450,10 @@ impl Forwarder {
         let is_settled = matches!(self.route, Route::To(_));
         let deadlines = RelayTimers {
             decided_at: self.decided_at,
-            rests_until: self.rests_until.filter(|_| self.upstream.is_none()),
+            backoff_until: self.backoff_until.filter(|_| self.upstream.is_none()),
             looks_again: self.waits_since.is_some() && !is_settled,
             waits_since: self.waits_since,
-            strays_since: self.strays_since.filter(|_| self.machine.is_in_flight()),
+            misrouted_since: self.misrouted_since.filter(|_| self.machine.is_in_flight()),
             connects_since: self
                 .upstream
                 .as_ref()
@@ -481,7 +481,7 @@ impl Forwarder {
                     }
                 };
             }
-            UpstreamLink::Shared(place) => match place.poll(cx, room, &mut self.replies) {
+            UpstreamLink::Shared(handle) => match handle.poll(cx, room, &mut self.replies) {
                 Poll::Ready(happened) => return Poll::Ready(self.note_shared(happened)),
                 Poll::Pending => return self.poll_write(cx),
             },
@@ -495,11 +495,11 @@ impl Forwarder {
 
     /// Handles an event of the shared upstream connection.
     fn note_shared(&mut self, happened: UpstreamEvent) -> UpstreamEvent {
-        let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream else {
+        let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream else {
             return happened;
         };
         match happened {
-            UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(place.unwritten()),
+            UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(handle.unwritten()),
             UpstreamEvent::Read if self.replies.len() >= SHARED_BYTES_MAX => self.keep_apart(),
             _ => {}
         }
@@ -556,30 +556,30 @@ impl Forwarder {
             return Poll::Ready(UpstreamEvent::Wrote);
         }
         let bytes = self.machine.unsent(may_send);
-        let Some(Upstream { link: UpstreamLink::Shared(place), .. }) = &self.upstream else {
+        let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream else {
             return Poll::Pending;
         };
         // Its end is yet to be heard of, and what it was given now would count as sent.
-        if bytes.is_empty() || place.is_lost() {
+        if bytes.is_empty() || handle.is_lost() {
             return Poll::Pending;
         }
-        place.push(bytes, self.machine.unsent_replies());
+        handle.push(bytes, self.machine.unsent_replies());
         self.machine.wrote(bytes.len());
         Poll::Ready(UpstreamEvent::Wrote)
     }
 
     /// Takes over the transaction that EXEC ends, to be sent in one piece.
-    pub fn carry_transaction(&mut self, transaction: Multi, nature: RequestTraits) {
+    pub fn carry_transaction(&mut self, transaction: Multi, traits: RequestTraits) {
         self.keep_apart();
         let mut request = SetupCommands::new(self.shared.renamed.as_ref());
         request.add(b"MULTI", &[]);
         transaction.queue().iter().for_each(|queued| write_request(&mut request.bytes, &queued.words()));
         let count = transaction.queue().len();
         request.add(b"EXEC", &[]);
-        self.machine.carry(&request.bytes, RequestTraits { skips: count + 1, ..nature });
+        self.machine.carry(&request.bytes, RequestTraits { skips: count + 1, ..traits });
         self.special = Some(ExclusiveRequest {
             transaction: Some(transaction),
-            muted: nature.muted,
+            muted: traits.muted,
             split: None,
             watches: false,
         });
@@ -587,13 +587,13 @@ impl Forwarder {
 
     /// Takes a request that must be answered before another goes.
     #[inline]
-    pub fn carry_special(&mut self, words: &[&[u8]], nature: RequestTraits) {
+    pub fn carry_special(&mut self, words: &[&[u8]], traits: RequestTraits) {
         self.keep_apart();
         let mut request = Vec::new();
         write_request(&mut request, words);
-        self.machine.carry(&request, nature);
+        self.machine.carry(&request, traits);
         self.special =
-            Some(ExclusiveRequest { transaction: None, muted: nature.muted, split: None, watches: false });
+            Some(ExclusiveRequest { transaction: None, muted: traits.muted, split: None, watches: false });
     }
 
     /// Takes the next parts of a call that is done in parts. Gives it back if there are none.
@@ -603,8 +603,8 @@ impl Forwarder {
         let view = Arc::clone(&self.views.borrow());
         let owner = view.topology.owner_of(slot);
         let together = |other: u16| other == slot || view.topology.owner_of(other) == owner;
-        for (request, nature) in split.requests(together) {
-            self.machine.carry(&request, nature);
+        for (request, traits) in split.requests(together) {
+            self.machine.carry(&request, traits);
         }
         self.special =
             Some(ExclusiveRequest { transaction: None, muted, split: Some(split), watches: false });

@@ -43,7 +43,7 @@ struct SharedConnection {
     /// The node does not accept how its clients log in.
     refused: Cell<bool>,
     sharing: RefCell<SharedQueue>,
-    seats: RefCell<Vec<Rc<ClientReplies>>>,
+    clients: RefCell<Vec<Rc<ClientReplies>>>,
     /// Of the task that reads and writes.
     waker: RefCell<Option<Waker>>,
 }
@@ -51,7 +51,7 @@ struct SharedConnection {
 /// A client's handle on a shared connection. Once it is dropped, the client's outstanding replies are discarded.
 pub(super) struct SharedConnHandle {
     connection: Rc<SharedConnection>,
-    seat: Rc<ClientReplies>,
+    client: Rc<ClientReplies>,
     /// True once the client has got the `Connected` event.
     told: bool,
 }
@@ -74,12 +74,12 @@ impl SharedConnections {
             self.0.push(Rc::downgrade(&connection));
             connection
         });
-        let seat = Rc::new(ClientReplies::default());
-        let mut seats = connection.seats.borrow_mut();
-        seat.index.set(seats.len());
-        seats.push(Rc::clone(&seat));
-        drop(seats);
-        SharedConnHandle { connection, seat, told: false }
+        let client = Rc::new(ClientReplies::default());
+        let mut clients = connection.clients.borrow_mut();
+        client.index.set(clients.len());
+        clients.push(Rc::clone(&client));
+        drop(clients);
+        SharedConnHandle { connection, client, told: false }
     }
 }
 
@@ -94,7 +94,7 @@ impl SharedConnection {
             retired: Cell::new(false),
             refused: Cell::new(false),
             sharing: RefCell::default(),
-            seats: RefCell::default(),
+            clients: RefCell::default(),
             waker: RefCell::default(),
         });
         tokio::task::spawn_local(Rc::clone(&connection).run());
@@ -104,7 +104,7 @@ impl SharedConnection {
     async fn run(self: Rc<SharedConnection>) {
         tokio::select! {
             biased;
-            () = std::future::poll_fn(|cx| self.poll_deserted(cx)) => {}
+            () = std::future::poll_fn(|cx| self.poll_unused(cx)) => {}
             outcome = self.serve() => if let Err(error) = outcome {
                 tracing::debug!("no connection to {}:{}: {error}", self.endpoint.host, self.endpoint.port);
             },
@@ -152,9 +152,9 @@ impl SharedConnection {
     }
 
     /// Ready when nobody uses it any more.
-    fn poll_deserted(&self, cx: &Context<'_>) -> Poll<()> {
+    fn poll_unused(&self, cx: &Context<'_>) -> Poll<()> {
         *self.waker.borrow_mut() = Some(cx.waker().clone());
-        if self.seats.borrow().is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        if self.clients.borrow().is_empty() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Writes what there is and reads what comes.
@@ -185,7 +185,7 @@ impl SharedConnection {
     }
 
     fn wake_all(&self) {
-        self.seats.borrow().iter().for_each(|seat| seat.wake());
+        self.clients.borrow().iter().for_each(|client| client.wake());
     }
 }
 
@@ -206,16 +206,16 @@ impl SharedConnHandle {
         if phase == SharedPhase::Ready && !std::mem::replace(&mut self.told, true) {
             return Poll::Ready(UpstreamEvent::Connected);
         }
-        if self.seat.has_replies() {
+        if self.client.has_replies() {
             if room {
-                self.seat.take_replies(replies);
+                self.client.take_replies(replies);
                 return Poll::Ready(UpstreamEvent::Read);
             }
         } else if phase == SharedPhase::Lost {
             let is_refused = self.connection.refused.get();
             return Poll::Ready(if is_refused { UpstreamEvent::Refused } else { UpstreamEvent::Lost });
         }
-        self.seat.register(cx);
+        self.client.register(cx);
         Poll::Pending
     }
 
@@ -223,7 +223,7 @@ impl SharedConnHandle {
     pub(super) fn push(&self, requests: &[u8], replies: usize) {
         let mut sharing = self.connection.sharing.borrow_mut();
         let wakes = sharing.unsent().is_empty();
-        sharing.push(&self.seat, requests, replies);
+        sharing.push(&self.client, requests, replies);
         if wakes {
             self.connection.wake();
         }
@@ -231,7 +231,7 @@ impl SharedConnHandle {
 
     /// Bytes of its requests that were never written, once the connection is lost.
     pub(super) fn unwritten(&self) -> usize {
-        self.seat.unwritten()
+        self.client.unwritten()
     }
 
     /// True if requests can be sent on the connection.
@@ -252,14 +252,14 @@ impl SharedConnHandle {
 
 impl Drop for SharedConnHandle {
     fn drop(&mut self) {
-        self.seat.leave();
-        let mut seats = self.connection.seats.borrow_mut();
-        let at = self.seat.index.get();
-        seats.swap_remove(at);
-        if let Some(moved) = seats.get(at) {
+        self.client.leave();
+        let mut clients = self.connection.clients.borrow_mut();
+        let at = self.client.index.get();
+        clients.swap_remove(at);
+        if let Some(moved) = clients.get(at) {
             moved.index.set(at);
         }
-        if seats.is_empty() {
+        if clients.is_empty() {
             self.retire();
             self.connection.wake();
         }

@@ -69,7 +69,7 @@ impl ClientReplies {
 
 /// One client's requests on a shared upstream connection that still await replies.
 struct ClientRequests {
-    seat: Rc<ClientReplies>,
+    client: Rc<ClientReplies>,
     replies: usize,
     bytes: usize,
 }
@@ -87,13 +87,15 @@ pub(super) struct SharedQueue {
 
 impl SharedQueue {
     /// Takes requests to be written, which `replies` replies will answer.
-    pub(super) fn push(&mut self, seat: &Rc<ClientReplies>, requests: &[u8], replies: usize) {
+    pub(super) fn push(&mut self, client: &Rc<ClientReplies>, requests: &[u8], replies: usize) {
         self.out.extend_from_slice(requests);
-        match self.loads.back_mut().filter(|load| Rc::ptr_eq(&load.seat, seat)) {
+        match self.loads.back_mut().filter(|load| Rc::ptr_eq(&load.client, client)) {
             Some(load) => (load.replies, load.bytes) = (load.replies + replies, load.bytes + requests.len()),
-            None => {
-                self.loads.push_back(ClientRequests { seat: Rc::clone(seat), replies, bytes: requests.len() })
-            }
+            None => self.loads.push_back(ClientRequests {
+                client: Rc::clone(client),
+                replies,
+                bytes: requests.len(),
+            }),
         }
     }
 
@@ -121,14 +123,14 @@ impl SharedQueue {
             self.frame = None;
             load.replies -= usize::from(!is_push);
             if load.replies == 0 {
-                load.seat.give(&buf[from..end]);
+                load.client.give(&buf[from..end]);
                 from = end;
                 self.loads.pop_front();
             }
         }
         let upto = self.scanner.at();
         if let Some(load) = self.loads.front() {
-            load.seat.give(&buf[from..upto]);
+            load.client.give(&buf[from..upto]);
         }
         if upto == buf.len() {
             buf.clear();
@@ -144,7 +146,7 @@ impl SharedQueue {
         let mut left = self.unsent().len();
         for load in self.loads.iter().rev() {
             let unwritten = left.min(load.bytes);
-            load.seat.unwritten.set(load.seat.unwritten.get() + unwritten);
+            load.client.unwritten.set(load.client.unwritten.get() + unwritten);
             left -= unwritten;
         }
         self.loads.clear();
@@ -156,9 +158,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn taken(seat: &ClientReplies) -> Vec<u8> {
+    fn taken(client: &ClientReplies) -> Vec<u8> {
         let mut replies = Vec::new();
-        seat.take_replies(&mut replies);
+        client.take_replies(&mut replies);
         replies
     }
 
@@ -171,7 +173,7 @@ mod tests {
             cuts in prop::collection::vec(1..40usize, 1..40),
             gone in prop::option::of(0..4usize),
         ) {
-            let seats: Vec<Rc<ClientReplies>> = (0..4).map(|_| Rc::default()).collect();
+            let clients: Vec<Rc<ClientReplies>> = (0..4).map(|_| Rc::default()).collect();
             let mut sharing = SharedQueue::default();
             let mut expected = vec![Vec::new(); 4];
             let mut stream = Vec::new();
@@ -189,11 +191,11 @@ mod tests {
                     stream.extend_from_slice(reply.as_bytes());
                     expected[*client].extend_from_slice(reply.as_bytes());
                 }
-                sharing.push(&seats[*client], b"ask", *count);
+                sharing.push(&clients[*client], b"ask", *count);
             }
             prop_assert_eq!(sharing.unsent().len(), 3 * asks.len());
             if let Some(gone) = gone {
-                seats[gone].leave();
+                clients[gone].leave();
                 expected[gone].clear();
             }
             let mut buf = Vec::new();
@@ -206,8 +208,8 @@ mod tests {
                 rest = more;
             }
             prop_assert!(buf.is_empty() && sharing.loads.is_empty());
-            for (seat, expected) in seats.iter().zip(&expected) {
-                prop_assert_eq!(&taken(seat), expected);
+            for (client, expected) in clients.iter().zip(&expected) {
+                prop_assert_eq!(&taken(client), expected);
             }
         }
     }
@@ -228,9 +230,9 @@ mod tests {
     fn replies_nobody_waits_for_break_it() {
         let mut sharing = SharedQueue::default();
         assert_eq!(sharing.received(&mut b"+OK\r\n".to_vec()), Err(BrokenReply));
-        let seat = Rc::<ClientReplies>::default();
-        sharing.push(&seat, b"x", 1);
+        let client = Rc::<ClientReplies>::default();
+        sharing.push(&client, b"x", 1);
         assert_eq!(sharing.received(&mut b"+OK\r\n+OK\r\n".to_vec()), Err(BrokenReply));
-        assert_eq!(taken(&seat), b"+OK\r\n");
+        assert_eq!(taken(&client), b"+OK\r\n");
     }
 }

@@ -33,11 +33,11 @@ struct SlotRequest {
 /// A call on keys of several slots, split into one request per slot.
 pub struct SplitCall {
     join: ResponsePolicy,
-    nature: RequestTraits,
+    traits: RequestTraits,
     name: Vec<u8>,
     parts: Vec<SlotRequest>,
     /// The parts whose replies come next.
-    under_way: Vec<usize>,
+    in_flight: Vec<usize>,
     /// Replies received for the parts in flight.
     pub(super) replies: Output,
     values: Vec<Vec<u8>>,
@@ -73,11 +73,11 @@ impl SplitCall {
         let mut keys = KeyList::new();
         keys_of(command.spec, &Args::new(words), &mut keys).ok()?;
         let mut parts: Vec<SlotRequest> = Vec::new();
-        let mut places: HashMap<u16, usize> = HashMap::new();
+        let mut part_of_slot: HashMap<u16, usize> = HashMap::new();
         for (number, key) in keys.iter().enumerate() {
             let slot = slot_of(words[key.index]);
             let end = keys.get(number + 1).map_or(words.len(), |next| next.index);
-            let at = *places.entry(slot).or_insert(parts.len());
+            let at = *part_of_slot.entry(slot).or_insert(parts.len());
             if at == parts.len() {
                 parts.push(SlotRequest {
                     slot,
@@ -94,10 +94,10 @@ impl SplitCall {
         }
         Some(SplitCall {
             join,
-            nature: traits_of(command),
+            traits: traits_of(command),
             name: words[0].to_vec(),
             parts,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             replies: Output::default(),
             values: vec![Vec::new(); keys.len()],
             sum: 0,
@@ -119,12 +119,12 @@ impl SplitCall {
                 continue;
             }
             part.is_done = true;
-            self.under_way.push(number);
+            self.in_flight.push(number);
             let mut request = Vec::new();
             Reply::new(&mut request, false).array(1 + part.count);
             Reply::new(&mut request, false).bulk(&self.name);
             request.append(&mut part.words);
-            requests.push((request, self.nature));
+            requests.push((request, self.traits));
         }
         requests
     }
@@ -134,7 +134,7 @@ impl SplitCall {
         let replies = std::mem::take(&mut self.replies.buffer);
         self.replies.discard();
         let mut rest = &replies[..];
-        for number in std::mem::take(&mut self.under_way) {
+        for number in std::mem::take(&mut self.in_flight) {
             let Some(frame) = next_frame(&mut rest) else {
                 self.error.get_or_insert_with(|| "ERR a part of the call was not answered".into());
                 return;

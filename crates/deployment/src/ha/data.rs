@@ -116,13 +116,13 @@ impl Watcher for DataPlaneEvents {
 pub(super) struct OrderQueue {
     sender: mpsc::Sender<OrderTask>,
     waiting: Option<mpsc::Receiver<OrderTask>>,
-    news: Arc<DataPlaneEvents>,
+    data_events: Arc<DataPlaneEvents>,
 }
 
 impl OrderQueue {
-    pub(super) fn new(news: Arc<DataPlaneEvents>) -> OrderQueue {
+    pub(super) fn new(data_events: Arc<DataPlaneEvents>) -> OrderQueue {
         let (sender, waiting) = mpsc::channel();
-        OrderQueue { sender, waiting: Some(waiting), news }
+        OrderQueue { sender, waiting: Some(waiting), data_events }
     }
 
     /// Gives an order. That it is carried out is told by [`DataPlaneEvents::last_done`].
@@ -133,16 +133,16 @@ impl OrderQueue {
 
     /// Starts the thread that executes the orders, once the data is loaded.
     pub(super) fn start(&mut self, shared: &Arc<Shared>) -> std::io::Result<()> {
-        let Some(waiting) = self.waiting.take_if(|_| self.news.is_loaded()) else { return Ok(()) };
-        let (shared, news) = (Arc::clone(shared), Arc::clone(&self.news));
+        let Some(waiting) = self.waiting.take_if(|_| self.data_events.is_loaded()) else { return Ok(()) };
+        let (shared, data_events) = (Arc::clone(shared), Arc::clone(&self.data_events));
         let vital = VitalThread::new(&shared, "the thread that leads and follows");
         let carry_out = move || {
             let _vital = vital;
             for task in waiting {
                 let number = task.number;
                 carry_out(&shared, task);
-                news.done.store(number, Release);
-                news.arrived.notify_one();
+                data_events.done.store(number, Release);
+                data_events.arrived.notify_one();
             }
         };
         std::thread::Builder::new().name("ha-data".into()).spawn(carry_out).map(drop)

@@ -4,8 +4,8 @@
 use super::address::{is_own, password};
 use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
 use super::key::NodeKey;
+use super::own_address::OwnAddress;
 use super::peers::{HaRaftGroup, Invitation};
-use super::place::OwnAddress;
 use super::published::LastPublished;
 use super::view::is_covered;
 use super::watchdog::Watchdog;
@@ -37,7 +37,7 @@ pub(crate) struct HaDriver {
     pub(super) shown: LastPublished,
     pub(super) timing: Timing,
     orders: OrderQueue,
-    news: Arc<DataPlaneEvents>,
+    data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
     promise: peers::StoredPromise,
     /// The password from which the nodes' secret was derived.
@@ -52,7 +52,7 @@ pub(crate) struct HaDriver {
     /// The invitation with which this node joined the deployment.
     pub(super) invitation: Invitation,
     /// Addresses at which to look for other nodes, besides `ha-peers`.
-    pub(super) places: Vec<String>,
+    pub(super) named_addresses: Vec<String>,
     /// The last entry of the log that this node was told of.
     applied: u64,
     /// Slots that nobody serves and this node is to have, and when it last asked for them.
@@ -63,7 +63,7 @@ pub(crate) struct HaDriver {
     /// Since when it listens to the others.
     pub(super) began: redoubt_ha::Time,
     key: NodeKey,
-    place: OwnAddress,
+    own_address: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
     /// True if the data threads serve these slots.
@@ -98,17 +98,17 @@ pub(super) enum ResetReason {
 /// Channels to the data plane, which are kept when a node starts over in the same process.
 pub(crate) struct PreviousNode {
     orders: OrderQueue,
-    news: Arc<DataPlaneEvents>,
+    data_events: Arc<DataPlaneEvents>,
     asked: u64,
 }
 
 impl PreviousNode {
     /// Ready when the data threads have done all that this node wanted.
     pub(super) fn settled(&self) -> impl Future<Output = ()> + use<> {
-        let (news, asked) = (Arc::clone(&self.news), self.asked);
+        let (data_events, asked) = (Arc::clone(&self.data_events), self.asked);
         async move {
-            while news.last_done() < asked {
-                news.arrived.notified().await;
+            while data_events.last_done() < asked {
+                data_events.arrived.notified().await;
             }
         }
     }
@@ -124,10 +124,10 @@ impl HaDriver {
         if let Some(ha) = &shared.ha {
             *ha.connections.lock() = group.connections();
         }
-        let PreviousNode { orders, news, asked } = former.unwrap_or_else(|| {
-            let news = Arc::new(DataPlaneEvents::default());
-            shared.replication.watch(Arc::clone(&news) as _);
-            PreviousNode { orders: OrderQueue::new(Arc::clone(&news)), news, asked: 0 }
+        let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
+            let data_events = Arc::new(DataPlaneEvents::default());
+            shared.replication.watch(Arc::clone(&data_events) as _);
+            PreviousNode { orders: OrderQueue::new(Arc::clone(&data_events)), data_events, asked: 0 }
         });
         let invitation = Invitation::read(&group).await;
         let beginning = NodeSetup {
@@ -148,7 +148,7 @@ impl HaDriver {
             shown: LastPublished::default(),
             timing: values.ha.timing.clone(),
             orders,
-            news,
+            data_events,
             watchdog: Watchdog::default(),
             promise,
             password: password(&values).to_owned(),
@@ -157,14 +157,14 @@ impl HaDriver {
             was_replica: false,
             departure: None,
             invitation,
-            places: Vec::new(),
+            named_addresses: Vec::new(),
             applied: 0,
             claims: Vec::new(),
             asked_for_slots: shared.ha.as_ref().map_or(0, |ha| ha.claims.0.load(Acquire)),
             claimed: None,
             began: redoubt_consensus::now(),
             key: NodeKey::default(),
-            place: OwnAddress::new(&shared),
+            own_address: OwnAddress::new(&shared),
             slots: Vec::new(),
             is_up: false,
             is_between: true,
@@ -175,8 +175,8 @@ impl HaDriver {
     }
 
     /// Returns the channel on which the data plane reports, for example that the data is loaded.
-    pub(crate) fn news(&self) -> Arc<DataPlaneEvents> {
-        Arc::clone(&self.news)
+    pub(crate) fn data_events(&self) -> Arc<DataPlaneEvents> {
+        Arc::clone(&self.data_events)
     }
 
     pub(super) fn ha(&self) -> &Ha {
@@ -194,7 +194,7 @@ impl HaDriver {
             .map(|span| std::time::Duration::from_micros(span.0));
         let mut ticks = redoubt_consensus::AlignedTimer::new(idle);
         let mut stop = self.shared.stop.subscribe();
-        let news = Arc::clone(&self.news);
+        let data_events = Arc::clone(&self.data_events);
         let mut stopped = std::pin::pin!(stopped(&mut stop));
         while self.departure.is_none() {
             let period = if self.is_idle() { idle } else { half };
@@ -206,7 +206,7 @@ impl HaDriver {
                         self.on_applied(applied).await;
                     }
                 }
-                () = news.arrived.notified() => self.tell_news().await,
+                () = data_events.arrived.notified() => self.report_data_events().await,
                 Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
                 Ok(()) = inbox.standing.changed() => {
                     let standing = inbox.standing.borrow_and_update().clone();
@@ -229,7 +229,7 @@ impl HaDriver {
         self.departure.map(|departure| {
             let asked = self.node.asked() + 1;
             self.orders.give(OrderTask { number: asked, order: DataOrder::Rest, cluster: 0, address: None });
-            (PreviousNode { orders: self.orders, news: self.news, asked }, departure)
+            (PreviousNode { orders: self.orders, data_events: self.data_events, asked }, departure)
         })
     }
 
@@ -259,12 +259,12 @@ impl HaDriver {
         }
         self.is_between = !self.is_between && !self.is_idle();
         if !self.is_between {
-            self.look_around().await;
+            self.housekeeping().await;
         }
         // Before the position: a replica that has just finished a long command must not look idle at its old position.
         let applies_for = self.shared.replication.applies_for();
         // Whoever gets nothing of the stream any more says nothing either: the end of the log is looked at all the same.
-        self.tell_news().await;
+        self.report_data_events().await;
         // A failover could have helped meanwhile.
         let patience = self.timing.replica_timeout.0 + self.timing.handover.0;
         let now = redoubt_consensus::now();
@@ -277,26 +277,26 @@ impl HaDriver {
         let lacks_space = self.group.lacks_space();
         let heard = self.group.leader_heard();
         let watch_every = if self.is_idle() { self.timing.node_timeout } else { self.timing.heartbeat };
-        let surroundings = LocalStatus {
+        let status = LocalStatus {
             stalled_for: self.watchdog.look(&self.shared, watch_every).max(waits_for_disk).max(applies_for),
-            writable: !self.shared.refusal.is_on() && !lacks_space && self.news.is_loaded(),
+            writable: !self.shared.refusal.is_on() && !lacks_space && self.data_events.is_loaded(),
             lacks_space,
             priority: self.shared.values().replication.replica_priority,
-            clients: self.place.now(&self.shared),
+            clients: self.own_address.now(&self.shared),
             initialised: !self.node.is_alone() || self.group.is_initialised().await.unwrap_or(false),
             cluster: self.group.cluster(),
             leader_heard: heard.map(|heard| TimeSpan(u64::try_from(heard.as_micros()).unwrap_or(u64::MAX))),
             regrouping: self.regrouping.as_ref().is_some_and(|step| !step.is_finished()),
         };
-        self.tell(NodeInput::Tick(surroundings)).await;
+        self.tell(NodeInput::Tick(status)).await;
     }
 
     /// Does periodic housekeeping.
-    async fn look_around(&mut self) {
+    async fn housekeeping(&mut self) {
         self.shown.may_differ();
         self.guard();
         self.tune_links();
-        self.place_slots();
+        self.update_owned_slots();
         self.claim_slots().await;
         if self.node.standing().leads
             && let Some(entry) = self.key.missing(self.node.topology())
@@ -316,7 +316,7 @@ impl HaDriver {
         let is_complete = shard.is_some_and(|(_, shard)| shard.in_sync.len() == shard.replicas.len());
         let defers = is_complete && topology.acks_local();
         replication.defer_acks(defers);
-        self.news.defer_acks(defers && self.ha().gate.is_open());
+        self.data_events.defer_acks(defers && self.ha().gate.is_open());
     }
 
     /// Applies the current password and protected mode to connections between nodes.
@@ -361,11 +361,11 @@ impl HaDriver {
         self.tell(NodeInput::Applied(applied.facts)).await;
         self.tune_links();
         self.follow_names();
-        self.place_slots();
+        self.update_owned_slots();
     }
 
     /// Tells the data threads which slots they answer for: those of this node's shard, as long as the cluster is up.
-    fn place_slots(&mut self) {
+    fn update_owned_slots(&mut self) {
         let Some(slots) = &self.shared.slots else { return };
         let topology = self.node.topology();
         let shard = topology.shard_of(self.node.me().node).map(|(id, _)| id);
@@ -386,18 +386,18 @@ impl HaDriver {
         }
     }
 
-    async fn tell_news(&mut self) {
+    async fn report_data_events(&mut self) {
         // Before the position is looked at: nobody acknowledges what is not there, and nothing is written after a drain.
-        let (done, drained) = (self.news.last_done(), self.news.last_drained());
-        let (resync, acks) = (self.news.take_resync(), self.news.take_acks());
+        let (done, drained) = (self.data_events.last_done(), self.data_events.last_drained());
+        let (resync, acks) = (self.data_events.take_resync(), self.data_events.take_acks());
         let position =
-            self.news.is_loaded().then(|| self.shared.replication.position(&self.shared)).flatten();
+            self.data_events.is_loaded().then(|| self.shared.replication.position(&self.shared)).flatten();
         let shard = self.shared.replication.held_shard(&self.shared, self.group.cluster());
-        let is_void = self.news.is_loaded() && self.shared.replication.has_given_up(&self.shared);
+        let is_void = self.data_events.is_loaded() && self.shared.replication.has_given_up(&self.shared);
         let acks = acks.into_iter().map(|((from, epoch), offset)| (from, epoch, offset)).collect();
-        let receiving = self.news.take_receiving().into_iter().collect();
-        let news = node::DataReport { done, drained, resync, position, shard, is_void, acks, receiving };
-        self.tell(NodeInput::News(news)).await;
+        let receiving = self.data_events.take_receiving().into_iter().collect();
+        let report = node::DataReport { done, drained, resync, position, shard, is_void, acks, receiving };
+        self.tell(NodeInput::News(report)).await;
     }
 
     /// A node as people know it, or where other nodes find it while the deployment does not know it yet.
@@ -534,8 +534,8 @@ impl HaDriver {
                             .for_each(|address| self.send_to(address, &ControlMessage::Hello(hello)));
                     }
                 }
-                NodeEffect::Initialise(places) => {
-                    if peers::initialise(&self.group, places).await {
+                NodeEffect::Initialise(addresses) => {
+                    if peers::initialise(&self.group, addresses).await {
                         settings::begin(&self.shared.config.read(), &self.group);
                     }
                 }
@@ -549,14 +549,14 @@ impl HaDriver {
             NodeEffect::Tell(nodes, message) => self.send(&nodes, &message),
             NodeEffect::TellAt(address, message) => self.send_to(&address, &message),
             NodeEffect::Propose(entry) => self.propose(entry),
-            NodeEffect::Regroup(step) => self.regroup(step),
+            NodeEffect::Regroup(step) => self.change_membership(step),
             NodeEffect::Transfer(to) => self.transfer(to),
             NodeEffect::Order(number, order) => self.order(number, order),
             NodeEffect::Hold(on) => self.ha().hold(&self.shared, on),
             NodeEffect::Release(offset) => self.ha().release(offset),
             NodeEffect::WatchEnd(on) => {
                 if self.shared.replication.watch_end(on) {
-                    self.news.arrived.notify_one();
+                    self.data_events.arrived.notify_one();
                 }
             }
             NodeEffect::Keep(from) => self.shared.replication.keep_for_others(from),
@@ -578,7 +578,7 @@ impl HaDriver {
             NodeEffect::Drain(number) => self.drain(number),
             NodeEffect::Event(event) => super::events::tell(&event, &self.ha().view()),
             NodeEffect::Meeting(decision) => {
-                super::events::tell_meeting(&decision, &self.shared.values().ha);
+                super::events::log_bootstrap(&decision, &self.shared.values().ha);
             }
             NodeEffect::StartOver => self.leave(),
             NodeEffect::Learn(process, address) => self.group.learn(process, &address),
@@ -652,12 +652,12 @@ impl HaDriver {
         tokio::spawn(async move { drop(group.transfer_leader(to).await) });
     }
 
-    fn regroup(&mut self, step: GroupStep) {
+    fn change_membership(&mut self, step: GroupStep) {
         if let GroupStep::Learn(process, address) = &step {
             self.group.learn(*process, address);
         }
         let done = super::events::regrouped(&step, |node| self.name(node));
-        self.regrouping = Some(tokio::spawn(regroup(self.group.clone(), step, done)));
+        self.regrouping = Some(tokio::spawn(change_membership(self.group.clone(), step, done)));
     }
 
     fn order(&mut self, number: u64, order: DataOrder) {
@@ -697,19 +697,19 @@ impl HaDriver {
 
     /// Every thread that serves clients is asked, and answers between two batches: what it had admitted has ended then.
     fn drain(&self, number: u64) {
-        let (workers, news) = (self.shared.ask_workers(), Arc::clone(&self.news));
+        let (workers, data_events) = (self.shared.ask_workers(), Arc::clone(&self.data_events));
         tokio::spawn(async move {
             for worker in workers {
                 // A worker that is gone runs nothing any more.
                 let _ = worker.await;
             }
-            news.drained(number);
+            data_events.drained(number);
         });
     }
 }
 
 /// Performs one step of a Raft membership change. `done` describes the change for the log.
-async fn regroup(group: HaRaftGroup, step: GroupStep, done: String) {
+async fn change_membership(group: HaRaftGroup, step: GroupStep, done: String) {
     let outcome = match &step {
         GroupStep::End => group.end_change().await,
         GroupStep::Learn(process, address) => group.add_learner(process.node, address).await,

@@ -55,7 +55,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
 }
 
 /// Says that a majority cannot be reached any more, or can be again.
-pub(super) fn tell_majority(before: &View, is_lost: bool) {
+pub(super) fn log_majority(before: &View, is_lost: bool) {
     match is_lost {
         true => tracing::warn!(
             "No majority: {}. Nothing can be agreed on until they are back",
@@ -109,7 +109,7 @@ fn reason(cause: FailoverCause) -> Option<String> {
 }
 
 /// Logs the progress of bootstrapping a deployment.
-pub(super) fn tell_meeting(decision: &BootstrapDecision, values: &HaValues) {
+pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues) {
     match decision {
         BootstrapDecision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
         BootstrapDecision::Join(_) => tracing::info!("Joining the deployment that is there already"),

@@ -14,14 +14,14 @@ mod data;
 mod driver;
 mod encryption;
 mod events;
-mod finding;
 mod key;
+mod manual_cluster;
 mod message;
+mod own_address;
 mod peers;
-mod place;
+mod publish_view;
 mod published;
 mod settings;
-mod show;
 mod start;
 mod view;
 mod watchdog;
@@ -152,7 +152,7 @@ pub struct Ha {
     /// Holds replies back until the in-sync set has what they tell of, while this node leads.
     hold: Mutex<Option<ReleaseGate>>,
     /// Told when the data is loaded.
-    news: OnceLock<Arc<data::DataPlaneEvents>>,
+    data_events: OnceLock<Arc<data::DataPlaneEvents>>,
     /// Description of the data that may be lost after continuing without a majority; kept until it is reported to the
     /// operator.
     pub missing: Mutex<String>,
@@ -176,7 +176,7 @@ impl Ha {
             view: watch::Sender::new(Arc::new(View::new(values))),
             requests,
             hold: Mutex::default(),
-            news: OnceLock::new(),
+            data_events: OnceLock::new(),
             missing: Mutex::default(),
             applied: AtomicU64::new(0),
             claims: Default::default(),
@@ -335,10 +335,10 @@ impl Ha {
     /// When it is heard again.
     fn await_silence(&self, node: NodeId) -> Result<(), String> {
         let asked = redoubt_consensus::now();
-        let on_its_way = self.view().timing.heartbeat.times(2);
+        let in_flight = self.view().timing.heartbeat.times(2);
         while !self.view().is_down(node, redoubt_consensus::now()) {
             let heard = self.view().heard.get(&node).map(|heard| heard.at);
-            if heard > Some(asked.plus(on_its_way)) {
+            if heard > Some(asked.plus(in_flight)) {
                 return Err("This node is alive: stop it before it is forgotten".into());
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -452,8 +452,8 @@ impl Ha {
 
     /// Tells the driver that the data is loaded.
     pub fn loaded(&self) {
-        if let Some(news) = self.news.get() {
-            news.loaded();
+        if let Some(data_events) = self.data_events.get() {
+            data_events.loaded();
         }
     }
 

@@ -149,7 +149,7 @@ pub fn new_name() -> std::io::Result<u128> {
 }
 
 /// Begins a deployment of these nodes. Says whether it has begun.
-pub(super) async fn initialise(group: &HaRaftGroup, places: BTreeMap<NodeId, String>) -> bool {
+pub(super) async fn initialise(group: &HaRaftGroup, addresses: BTreeMap<NodeId, String>) -> bool {
     let name = match new_name() {
         Ok(name) => name,
         Err(error) => {
@@ -157,6 +157,6 @@ pub(super) async fn initialise(group: &HaRaftGroup, places: BTreeMap<NodeId, Str
             return false;
         }
     };
-    let outcome = group.initialise(name, places).await;
+    let outcome = group.initialise(name, addresses).await;
     outcome.inspect_err(|error| tracing::error!("The deployment could not begin: {error}")).is_ok()
 }

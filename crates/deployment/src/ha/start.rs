@@ -3,8 +3,8 @@
 use super::address::{is_own, password};
 use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
 use super::encryption::NodeEncryption;
+use super::own_address::announcement;
 use super::peers::RAFT_PORT_OFFSET;
-use super::place::announcement;
 use super::{Request, Route, View};
 use crate::Shared;
 use redoubt_config::Values;
@@ -139,7 +139,7 @@ pub async fn start(shared: &Arc<Shared>) -> Result<Option<ReadyNode>, String> {
         return Err(why);
     }
     let driver = HaDriver::new(opened, None).await;
-    let _ = ha.news.set(driver.news());
+    let _ = ha.data_events.set(driver.data_events());
     let requests = ha.pending.lock().take().expect("a server starts once");
     Ok(Some(ReadyNode { shared: Arc::clone(shared), driver, inbox, requests }))
 }

@@ -86,8 +86,8 @@ pub(super) fn is_covered(
     let is_served = |range: &SlotAssignment| {
         shards.get(&range.shard).is_some_and(|shard| !shard.in_sync.keys().all(is_gone))
     };
-    let dealt: usize = slots.iter().map(|range| usize::from(range.last - range.first) + 1).sum();
-    dealt == redoubt_store::SLOTS && slots.iter().all(is_served)
+    let assigned: usize = slots.iter().map(|range| usize::from(range.last - range.first) + 1).sum();
+    assigned == redoubt_store::SLOTS && slots.iter().all(is_served)
 }
 
 /// True if no in-sync node of a shard was heard within `patience`.
@@ -230,9 +230,9 @@ impl View {
     /// True if writes can succeed, as far as this node knows: its shard has enough replicas, and in a cluster every slot has an
     /// owner, unless the slots are assigned by hand.
     pub fn takes_writes(&self, cluster: &ClusterValues) -> bool {
-        let deals = cluster.enabled && cluster.require_full_coverage && !cluster.is_by_hand();
+        let assigns_slots = cluster.enabled && cluster.require_full_coverage && !cluster.is_by_hand();
         self.shard().is_none_or(|shard| self.topology.has_enough_copies(shard))
-            && (!deals || self.is_covered(redoubt_consensus::now(), cluster.node_timeout))
+            && (!assigns_slots || self.is_covered(redoubt_consensus::now(), cluster.node_timeout))
     }
 
     /// True if clients get answers to reads and writes through this node. A node without a shard redirects or forwards them.
@@ -289,8 +289,8 @@ impl View {
     /// Why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         let View { me, topology, is_cut_off, cannot_follow, .. } = self;
-        let outlook = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
-        outlook.may_fail_over(to).map_err(ToOwned::to_owned)
+        let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };
+        check.may_fail_over(to).map_err(ToOwned::to_owned)
     }
 
     /// True if the slot belongs to this node's shard.
@@ -306,7 +306,7 @@ impl View {
                 ranges.iter().all(|(first, _)| self.topology.owner_of(*first) == *to)
             }
             TopologyEntry::Resettle { shard, .. } => {
-                self.topology.shard_of(self.me.node).is_some_and(|(home, _)| home == *shard)
+                self.topology.shard_of(self.me.node).is_some_and(|(own_shard, _)| own_shard == *shard)
             }
             _ => true,
         }

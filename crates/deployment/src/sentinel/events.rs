@@ -174,9 +174,9 @@ impl EventList {
 }
 
 /// Returns the events of SENTINEL RESET.
-pub(super) fn reset(sight: &DeploymentSnapshot) -> Vec<SentinelEvent> {
+pub(super) fn reset(snapshot: &DeploymentSnapshot) -> Vec<SentinelEvent> {
     let mut told = EventList::default();
-    told.add(EventKind::ResetMaster, sight.master().map(|master| format!("master {master}")));
+    told.add(EventKind::ResetMaster, snapshot.master().map(|master| format!("master {master}")));
     told.0
 }
 

@@ -5,17 +5,17 @@
 //! The bytes of a primary are told to a [`Relay`] under the locks of the commit, a transaction in one piece, so that a cut of the
 //! data always lies between two of them.
 
-mod passage;
+mod batch_bytes;
 
 pub use crate::session::{Fault, Origin};
-pub use passage::Relay;
+pub use batch_bytes::Relay;
 
 use crate::client::Client;
 use crate::core::Core;
 use crate::local::{BATCH, WorkerLocal, recycled};
 use crate::output::{self, Output};
 use crate::session::{CommandStream, Flow, Host, Session, StreamProgress};
-use passage::BatchBytes;
+use batch_bytes::BatchBytes;
 use redoubt_clock::unix_ms;
 use redoubt_resp::{ParseStatus, ProtocolError, RequestLimits, RequestParser, WordSpan};
 use smallvec::SmallVec;
@@ -238,15 +238,15 @@ impl StreamApplier {
         let ranges: SmallVec<[_; BATCH]> =
             self.batch.iter().map(|request| (request.from, request.to)).collect();
         let ends: SmallVec<[_; BATCH]> = self.batch.iter().map(|request| request.end - start).collect();
-        let mut passage = BatchBytes::new(bytes, &ends, &mut self.withheld, self.relay.as_deref_mut());
+        let mut batch_bytes = BatchBytes::new(bytes, &ends, &mut self.withheld, self.relay.as_deref_mut());
         let mut flow = Flow::Continue;
         if !ranges.is_empty() {
-            let source = Some(&mut passage as &mut dyn StreamProgress);
+            let source = Some(&mut batch_bytes as &mut dyn StreamProgress);
             let (local, output) = (&mut self.local, &mut self.output);
             (_, flow) = self.session.run_from(local, &words, &ranges, output, &mut *self.host, source);
             self.output.discard();
         }
-        let ran = passage.ran();
+        let ran = batch_bytes.ran();
         if flow == Flow::Close {
             let kind = match self.stream().fault.take() {
                 Some(fault) if fault.refused => ApplyErrorKind::Refused(fault),
@@ -254,7 +254,7 @@ impl StreamApplier {
             };
             return Err(ApplyError { offset: self.position + (start + ran) as u64, kind });
         }
-        passage.finish(self.session.db(), self.session.multi().is_some());
+        batch_bytes.finish(self.session.db(), self.session.multi().is_some());
         output::empty(&mut words);
         self.local.words = recycled(words);
         output::empty(&mut self.spans);
@@ -267,7 +267,7 @@ impl StreamApplier {
     /// The number of the request that cannot be run, and why.
     pub fn run(&mut self, words: &[&[u8]], ranges: &[(usize, usize)]) -> Result<(), (usize, ApplyErrorKind)> {
         for (number, ranges) in ranges.chunks(BATCH).enumerate() {
-            let mut count = passage::RequestCounter::default();
+            let mut count = batch_bytes::RequestCounter::default();
             let source = Some(&mut count as &mut dyn StreamProgress);
             let (local, output) = (&mut self.local, &mut self.output);
             let (_, flow) = self.session.run_from(local, words, ranges, output, &mut *self.host, source);

@@ -19,7 +19,7 @@ pub type Hold = ReleaseGate;
 /// reply waits until the gate has released what the reply tells of. A new gate replaces the one before it.
 pub struct ReleaseGate {
     holds: Arc<ReleaseGates>,
-    keeper: ReleaseSource,
+    source: ReleaseSource,
     number: u64,
     /// The run of the log that `release` refers to.
     run: u64,
@@ -34,8 +34,8 @@ impl ReleaseGate {
     /// As `release`, for this run of the log.
     pub fn release_of(&self, run: u64, offset: u64) {
         let mut state = self.holds.state.lock();
-        if state.present[self.keeper as usize] == self.number {
-            state.ledger.release(self.keeper, run, offset);
+        if state.present[self.source as usize] == self.number {
+            state.ledger.release(self.source, run, offset);
             self.holds.settle(state);
         }
     }
@@ -146,39 +146,39 @@ impl ReleaseGates {
     }
 
     /// A new hold, switched off.
-    pub(super) fn add(self: &Arc<ReleaseGates>, keeper: ReleaseSource) -> ReleaseGate {
+    pub(super) fn add(self: &Arc<ReleaseGates>, source: ReleaseSource) -> ReleaseGate {
         let mut state = self.state.lock();
         state.count += 1;
         let number = state.count;
-        state.present[keeper as usize] = number;
-        state.ledger.ask(keeper, false);
+        state.present[source as usize] = number;
+        state.ledger.ask(source, false);
         let run = state.ledger.run();
         self.settle(state);
-        ReleaseGate { holds: Arc::clone(self), keeper, number, run }
+        ReleaseGate { holds: Arc::clone(self), source, number, run }
     }
 
     /// Switches a gate on or off for replies written from now on. Returns true if it was on.
     pub(super) fn switch(&self, hold: &ReleaseGate, on: bool) -> bool {
         let mut state = self.state.lock();
-        if state.present[hold.keeper as usize] != hold.number {
+        if state.present[hold.source as usize] != hold.number {
             return false;
         }
-        let was_on = state.ledger.asks(hold.keeper);
-        state.ledger.ask(hold.keeper, on);
+        let was_on = state.ledger.asks(hold.source);
+        state.ledger.ask(hold.source, on);
         self.settle(state);
         was_on
     }
 
     /// Records the end offset of the log at which the gate was switched off.
     pub(super) fn owes(&self, hold: &ReleaseGate, end: u64) {
-        self.state.lock().owed[hold.keeper as usize] = end;
+        self.state.lock().owed[hold.source as usize] = end;
     }
 
     /// Retires a gate: nothing more is released through it, so replies that still wait for it are voided.
     pub(super) fn retire(&self, hold: &ReleaseGate) {
         let mut state = self.state.lock();
-        let keeper = hold.keeper as usize;
-        if state.ledger.released().upto[keeper] < state.owed[keeper] {
+        let source = hold.source as usize;
+        if state.ledger.released().upto[source] < state.owed[source] {
             state.ledger.end_life();
             self.settle(state);
         }

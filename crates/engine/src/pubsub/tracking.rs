@@ -96,7 +96,7 @@ impl Tracking {
 
     /// Tells a client of these keys as if they had changed.
     pub(crate) fn tell_again(&self, delivery: &mut Delivery, clients: &Clients, id: u64, keys: &[&[u8]]) {
-        self.tell_one(delivery, clients, id, Some(keys), 0);
+        self.send_invalidation(delivery, clients, id, Some(keys), 0);
     }
 
     /// Sends invalidations for keys changed by client `by` (0: the server). Their partitions are locked.
@@ -109,21 +109,23 @@ impl Tracking {
         if keys.is_empty() {
             return;
         }
-        keys.iter().for_each(|key| self.tell_readers(delivery, clients, key, by));
+        keys.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, by));
         let prefixes = self.prefixes.read();
         for (prefix, followers) in &*prefixes {
             let names: Vec<&[u8]> = keys.iter().copied().filter(|key| key.starts_with(prefix)).collect();
             if !names.is_empty() {
-                followers.iter().for_each(|id| self.tell_one(delivery, clients, *id, Some(&names), by));
+                followers
+                    .iter()
+                    .for_each(|id| self.send_invalidation(delivery, clients, *id, Some(&names), by));
             }
         }
     }
 
-    fn tell_readers(&self, delivery: &mut Delivery, clients: &Clients, key: &[u8], by: u64) {
+    fn invalidate_readers(&self, delivery: &mut Delivery, clients: &Clients, key: &[u8], by: u64) {
         let Some((_, readers)) = self.readers.remove(key) else { return };
         self.items.fetch_sub(readers.len(), Relaxed);
         for reader in readers {
-            self.tell_one(delivery, clients, reader.client, Some(&[key]), by);
+            self.send_invalidation(delivery, clients, reader.client, Some(&[key]), by);
             if reader.stays && self.trackers.contains_key(&reader.client) {
                 self.remember(key, reader.client, true);
             }
@@ -135,11 +137,18 @@ impl Tracking {
         self.readers.clear();
         self.items.store(0, Relaxed);
         let all: Vec<u64> = self.trackers.iter().map(|tracker| *tracker.key()).collect();
-        all.into_iter().for_each(|id| self.tell_one(delivery, clients, id, None, 0));
+        all.into_iter().for_each(|id| self.send_invalidation(delivery, clients, id, None, 0));
     }
 
     /// Tells a client that these keys have changed, or all.
-    fn tell_one(&self, delivery: &mut Delivery, clients: &Clients, id: u64, keys: Option<&[&[u8]]>, by: u64) {
+    fn send_invalidation(
+        &self,
+        delivery: &mut Delivery,
+        clients: &Clients,
+        id: u64,
+        keys: Option<&[&[u8]]>,
+        by: u64,
+    ) {
         let Some(tracker) = self.trackers.get(&id).map(|tracker| tracker.value().clone()) else { return };
         if tracker.no_loop && by == id {
             return;
@@ -201,9 +210,9 @@ impl Tracking {
         for key in some {
             let Some((_, readers)) = self.readers.remove(&key) else { continue };
             self.items.fetch_sub(readers.len(), Relaxed);
-            readers
-                .iter()
-                .for_each(|reader| self.tell_one(delivery, clients, reader.client, Some(&[&key]), 0));
+            readers.iter().for_each(|reader| {
+                self.send_invalidation(delivery, clients, reader.client, Some(&[&key]), 0)
+            });
         }
     }
 

@@ -83,7 +83,7 @@ impl Consumer for AofQueue {
         if self.timestamps.load(Relaxed) {
             inner.annotate();
         }
-        inner.note_place(offset, frames.len());
+        inner.annotate_position(offset, frames.len());
         inner.longest = inner.longest.max(frames.len());
         inner.current.bytes.extend_from_slice(frames);
         inner.current.end = offset + frames.len() as u64;
@@ -155,7 +155,7 @@ impl AofQueueState {
     /// Says where in the stream the next command stands, where that does not follow from what comes before it in the
     /// file: not all of the log is written, and not all that is written is of the log.
     #[inline]
-    fn note_place(&mut self, offset: u64, len: usize) {
+    fn annotate_position(&mut self, offset: u64, len: usize) {
         let Some(stream) = &self.stream else { return };
         if self.expected != Some(offset) {
             annotate_place(&mut self.current.bytes, stream.as_str(), offset);

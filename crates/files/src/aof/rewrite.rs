@@ -144,7 +144,7 @@ fn prepare(
 pub fn look(shared: &Arc<Storage>) {
     let aof = &shared.aof;
     resume_if_due(shared);
-    look_for_files(shared);
+    rewrite_if_removed(shared);
     let limited =
         aof.figures.failures.load(Relaxed) >= FAILURES_LIMIT && steady_ms() < aof.not_before_ms.load(Relaxed);
     if limited || shared.snapshots.running().is_some() {
@@ -170,7 +170,7 @@ pub fn look(shared: &Arc<Storage>) {
 
 /// Has the append-only file written anew if somebody has removed it: what is appended to a file without a name is lost with the
 /// process.
-fn look_for_files(shared: &Storage) {
+fn rewrite_if_removed(shared: &Storage) {
     let (aof, now) = (&shared.aof, steady_ms());
     if now < aof.look_at_ms.load(Relaxed)
         || aof.is_rewrite_scheduled()

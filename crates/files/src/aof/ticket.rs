@@ -48,8 +48,8 @@ impl RotationTicket {
         }
     }
 
-    /// Waits for the writer. If it does not come because `hopeless` says so, the ticket is taken back.
-    pub(super) fn wait(&self, hopeless: impl Fn() -> bool) -> Result<(), String> {
+    /// Waits for the writer to begin the next file. Once `gives_up` returns true, the ticket is cancelled.
+    pub(super) fn wait(&self, gives_up: impl Fn() -> bool) -> Result<(), String> {
         const LOOK_EVERY: Duration = Duration::from_millis(50);
         let mut stage = self.stage.lock();
         loop {
@@ -57,7 +57,7 @@ impl RotationTicket {
                 RotationStage::Done => return Ok(()),
                 RotationStage::Failed(reason) => return Err(reason.clone()),
                 RotationStage::Dropped => return Err("the append-only file cannot be written".into()),
-                RotationStage::Waiting if hopeless() => *stage = RotationStage::Dropped,
+                RotationStage::Waiting if gives_up() => *stage = RotationStage::Dropped,
                 RotationStage::Waiting => drop(self.changed.wait_for(&mut stage, LOOK_EVERY)),
             }
         }

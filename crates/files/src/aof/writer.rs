@@ -202,14 +202,14 @@ impl AofWriter {
     fn advance(&mut self) -> io::Result<()> {
         let always = self.policy() == Policy::Always;
         *self.shared.aof.figures.writing.lock() = always.then(Instant::now);
-        let outcome = self.go_on(always);
+        let outcome = self.write_pending(always);
         *self.shared.aof.figures.writing.lock() = None;
         outcome
     }
 
     /// Writes the pending batch. After an error the whole batch is redone from the last known good position in the
     /// file.
-    fn go_on(&mut self, always: bool) -> io::Result<()> {
+    fn write_pending(&mut self, always: bool) -> io::Result<()> {
         let is_left = always && self.size > self.synced && self.pending.is_none();
         if is_left && !self.shared.aof.spares_sync(&self.shared) {
             // `always` begins with what other policies left.

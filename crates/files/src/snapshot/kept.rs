@@ -33,8 +33,8 @@ impl KeptSnapshots {
         if every == 0 {
             return;
         }
-        let place = shared.place();
-        let folder = place.join(FOLDER);
+        let dir = shared.place();
+        let folder = dir.join(FOLDER);
         let before = self.before.load(Relaxed);
         if before == NOBODY {
             let newest = kept(&folder).pop().map_or(0, |(at, _)| at);
@@ -44,7 +44,7 @@ impl KeptSnapshots {
             }
         } else if saves.succeeded() > before {
             self.before.store(NOBODY, Relaxed);
-            let kept = keep(&folder, &place.join(&values.snapshot.dbfilename), values.snapshot.keep);
+            let kept = keep(&folder, &dir.join(&values.snapshot.dbfilename), values.snapshot.keep);
             if let Err(error) = kept {
                 tracing::warn!("The snapshot could not be kept in {}: {error}", folder.display());
             }

@@ -168,7 +168,7 @@ impl SnapshotWriter<'_> {
         if let Some(trailer) = self.trailer.take() {
             self.write(&trailer.end())?;
         } else {
-            self.write(&crate::place::place_as_commands(aux))?;
+            self.write(&crate::position_commands::position_as_commands(aux))?;
         }
         Ok(())
     }

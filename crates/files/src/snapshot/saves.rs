@@ -119,11 +119,11 @@ impl Saves {
             }
             Err(_) => {}
         }
-        self.judge_writes(shared, &shared.values());
+        self.update_write_refusal(shared, &shared.values());
     }
 
     /// Writes are refused while the last save has failed, where the settings say so.
-    pub(crate) fn judge_writes(&self, shared: &Storage, values: &Values) {
+    pub(crate) fn update_write_refusal(&self, shared: &Storage, values: &Values) {
         let refuses = values.snapshot.stop_writes_on_bgsave_error && !values.snapshot.save.is_empty();
         shared.refusal.set_snapshot(refuses && self.has_failed());
     }

@@ -38,7 +38,7 @@ struct ChunkedKey {
     open: bool,
     bytes: Vec<u8>,
     /// Position at which the next part of the key begins.
-    place: PartPlace,
+    cursor: PartPlace,
 }
 
 /// A writer of keys. They are kept between keys because they own tables for compression.
@@ -107,13 +107,13 @@ impl Sink {
     fn append_part(&self, key: &CutKey<'_>, first: bool) -> Result<bool, Error> {
         let mut encoder = self.encoder()?;
         let mut parts = self.parts.lock();
-        let ChunkedKey { bytes, place, open } = &mut *parts;
+        let ChunkedKey { bytes, cursor, open } = &mut *parts;
         if first {
             // What is saved by now stands before, and what comes from now on stands after, perhaps in another database.
             let mut stage = self.stage.lock();
             bytes.append(&mut stage.bytes);
             stage.db = None;
-            *place = PartPlace::default();
+            *cursor = PartPlace::default();
             match encoder {
                 KeyEncoder::Rdb(_) => rdb::write_select(bytes, key.db as u64),
                 KeyEncoder::Commands => aof::write_select(bytes, key.db),
@@ -121,12 +121,12 @@ impl Sink {
         }
         let written = match &mut encoder {
             KeyEncoder::Rdb(writer) => {
-                let written = writer.key_part(key.key, key.value, self.info(key), place);
+                let written = writer.key_part(key.key, key.value, self.info(key), cursor);
                 writer.take_into(bytes);
                 written
             }
             KeyEncoder::Commands => {
-                let more = aof::write_key_part(bytes, key.key, key.value, key.expire_ms, place);
+                let more = aof::write_key_part(bytes, key.key, key.value, key.expire_ms, cursor);
                 if key.is_blessed && !more {
                     aof::write_blessing(bytes, key.key);
                 }

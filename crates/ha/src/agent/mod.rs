@@ -491,7 +491,7 @@ impl Agent {
             leadership.announced = Some(offset);
             effects.push(AgentEffect::Commit { epoch: leadership.epoch, offset });
         }
-        self.surrender_when_drained(now, effects);
+        self.request_promotion_when_drained(now, effects);
     }
 
     fn hand_over(&mut self, now: Time, to: Option<NodeId>, leaving: bool, effects: &mut Vec<AgentEffect>) {
@@ -504,7 +504,7 @@ impl Agent {
 
     /// Asks for the successor's promotion once it has caught up. From that heartbeat on nothing is acknowledged here
     /// (rule 9).
-    fn surrender_when_drained(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
+    fn request_promotion_when_drained(&mut self, now: Time, effects: &mut Vec<AgentEffect>) {
         let AgentRole::Primary(leadership) = &mut self.role else { return };
         let Some(handover) = leadership.handover else { return };
         let end = self.position.map_or(0, |position| position.offset);

@@ -119,7 +119,7 @@ pub struct Controller {
     rules: SafetyRules,
     topology: Arc<Topology>,
     voters: BTreeSet<NodeId>,
-    office: Option<LeaderState>,
+    leadership: Option<LeaderState>,
     tenure: u64,
     seen: BTreeMap<NodeId, LastHeartbeat>,
     /// Time of the last heartbeat of each removed member. Such nodes vote until they are replaced.
@@ -158,7 +158,7 @@ impl Controller {
             rules,
             topology: Arc::default(),
             voters: BTreeSet::new(),
-            office: None,
+            leadership: None,
             tenure: 0,
             seen: BTreeMap::new(),
             leaving: BTreeMap::new(),
@@ -178,7 +178,7 @@ impl Controller {
     pub fn in_office(&self) -> bool {
         let holder = MandateHolder { process: self.me, tenure: self.tenure };
         let has_mandate = self.topology.controller == Some(holder) || !self.rules.hold(SafetyRule::Mandate);
-        self.office.is_some() && has_mandate
+        self.leadership.is_some() && has_mandate
     }
 
     /// Returns the time since the node was last heard.
@@ -200,7 +200,7 @@ impl Controller {
 
     /// Processes one input and appends the resulting actions to `effects`.
     pub fn step(&mut self, now: Time, input: ControllerInput, effects: &mut Vec<ControllerEffect>) {
-        self.forgive_own_pause(now);
+        self.discount_own_pause(now);
         let mut answer = None;
         let heard = match &input {
             ControllerInput::Heartbeat(heartbeat)
@@ -214,11 +214,11 @@ impl Controller {
             ControllerInput::Tick => {}
             ControllerInput::Topology(topology) => self.on_topology(now, topology),
             ControllerInput::Heartbeat(heartbeat) => answer = self.on_heartbeat(now, heartbeat),
-            ControllerInput::Elected { by_transfer } => self.take_office(now, by_transfer, effects),
-            ControllerInput::Deposed => self.office = None,
+            ControllerInput::Elected { by_transfer } => self.become_leader(now, by_transfer, effects),
+            ControllerInput::Deposed => self.leadership = None,
             ControllerInput::Quorum { sent } => {
-                if let Some(office) = &mut self.office {
-                    office.quorum_sent = office.quorum_sent.max(sent);
+                if let Some(leadership) = &mut self.leadership {
+                    leadership.quorum_sent = leadership.quorum_sent.max(sent);
                 }
             }
             ControllerInput::Voters(voters) => {
@@ -253,7 +253,7 @@ impl Controller {
     }
 
     /// Excludes a pause of this process from the time that other nodes count as silent.
-    fn forgive_own_pause(&mut self, now: Time) {
+    fn discount_own_pause(&mut self, now: Time) {
         let gap = now.since(self.last_step);
         if gap > self.timing.heartbeat.times(3) {
             for seen in self.seen.values_mut() {
@@ -273,10 +273,10 @@ impl Controller {
 
     /// Starts acting as Raft leader by proposing a mandate. Once that is applied, all decisions of earlier controllers
     /// are applied or void, and leases may be granted (rule 2).
-    fn take_office(&mut self, now: Time, by_transfer: bool, effects: &mut Vec<ControllerEffect>) {
+    fn become_leader(&mut self, now: Time, by_transfer: bool, effects: &mut Vec<ControllerEffect>) {
         let waits = by_transfer && self.rules.hold(SafetyRule::TransferWait);
         let quiet_until = if waits { now.plus(self.timing.lease) } else { now };
-        self.office = Some(LeaderState { quiet_until, quorum_sent: Time(0) });
+        self.leadership = Some(LeaderState { quiet_until, quorum_sent: Time(0) });
         self.new_tenure(now, effects);
         effects.push(ControllerEffect::Event(HaEvent::TookOffice));
     }
@@ -294,7 +294,7 @@ impl Controller {
     }
 
     fn renew_mandate(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
-        if self.office.is_some() {
+        if self.leadership.is_some() {
             self.propose_mandate(now, effects);
         }
     }
@@ -338,14 +338,14 @@ impl Controller {
         let Some(LastHeartbeat { heartbeat, .. }) = self.seen.get(&node) else { return };
         let Some(leading) = &heartbeat.leading else { return };
         let Some(shard) = self.topology.shards.get(&leading.shard) else { return };
-        let Some(office) = &self.office else { return };
+        let Some(leadership) = &self.leadership else { return };
         let leads = shard.primary == heartbeat.from && shard.epoch == leading.epoch;
         let holds = leading.surrender.is_none() || !self.rules.hold(SafetyRule::HoldOnHandover);
         let may = leads && holds && self.topology.is_current(heartbeat.from);
         if !may || self.moving.contains_key(&leading.shard) || self.withholds(now, shard) {
             return;
         }
-        let Some((left, end)) = lease::grant(now, office.quorum_sent, &self.timing) else { return };
+        let Some((left, end)) = lease::grant(now, leadership.quorum_sent, &self.timing) else { return };
         let lease = Lease {
             to: heartbeat.from,
             shard: leading.shard,
@@ -364,7 +364,7 @@ impl Controller {
     /// True if every lease of the shard's epoch has certainly expired.
     fn leases_are_over(&self, now: Time, id: ShardId, shard: &Shard) -> bool {
         let granted = self.granted.get(&id).filter(|(epoch, _)| *epoch == shard.epoch);
-        let quiet = self.office.as_ref().is_some_and(|office| now >= office.quiet_until);
+        let quiet = self.leadership.as_ref().is_some_and(|leadership| now >= leadership.quiet_until);
         quiet && granted.is_none_or(|(_, end)| now >= *end)
     }
 
@@ -404,13 +404,13 @@ impl Controller {
         let mut entries = Vec::new();
         for LastHeartbeat { heartbeat, .. } in self.seen.values() {
             let known = self.topology.members.get(&heartbeat.from.node);
-            let is_news = known.is_none_or(|member| {
+            let has_changed = known.is_none_or(|member| {
                 let is_newer = member.incarnation < heartbeat.from.incarnation;
                 let has_moved = member.incarnation == heartbeat.from.incarnation
                     && member.announcement != heartbeat.announcement;
                 is_newer || has_moved
             });
-            if is_news {
+            if has_changed {
                 let announcement = heartbeat.announcement.clone();
                 entries.push(TopologyEntry::Announce { process: heartbeat.from, announcement });
             }

@@ -43,7 +43,7 @@ impl Controller {
         if let Some(failing) = self.failing(now, shard) {
             return self.replace_primary(now, id, shard, &failing, effects);
         }
-        self.relieve_unwritable(now, shard, effects);
+        self.hand_over_if_unwritable(now, shard, effects);
         if let Some(change) = self.set_change(now, shard) {
             self.change(now, id, shard, change, effects);
         }
@@ -198,11 +198,11 @@ impl Controller {
             let anyone = |process: &Process| process.node != shard.primary.node && self.is_fit(now, *process);
             return self.replicas(&self.topology, shard).find(anyone).and_then(|one| self.candidate(one));
         }
-        best(self.successors(now, shard), self.has_heir(now, shard))
+        best(self.successors(now, shard), self.has_successor(now, shard))
     }
 
     /// True if a replica with a priority above 0 is alive. Until it has the data, a node with priority 0 can stand in for it.
-    fn has_heir(&self, now: Time, shard: &Shard) -> bool {
+    fn has_successor(&self, now: Time, shard: &Shard) -> bool {
         self.replicas(&self.topology, shard).any(|process| {
             let may_lead = self.candidate(process).is_some_and(|candidate| candidate.may_lead());
             process != shard.primary && self.is_heard(now, process) && may_lead
@@ -313,9 +313,10 @@ impl Controller {
         };
         let all = self.replicas(&topology, shard).filter(|process| self.is_heard(now, *process));
         let (new, known): (Vec<Process>, Vec<Process>) = all.partition(is_new);
-        let has_heir = self.has_heir(now, shard);
-        let best_of =
-            |all: Vec<Process>| best(all.into_iter().filter_map(|process| self.candidate(process)), has_heir);
+        let has_successor = self.has_successor(now, shard);
+        let best_of = |all: Vec<Process>| {
+            best(all.into_iter().filter_map(|process| self.candidate(process)), has_successor)
+        };
         let nobody = || self.empty_candidate(now, shard);
         let Some(candidate) = best_of(known).or_else(|| best_of(new)).or_else(nobody) else {
             let event = HaEvent::NoCandidate { shard: id, why: FailoverBlocker::ForCandidate };
@@ -388,7 +389,7 @@ impl Controller {
     }
 
     /// A primary that cannot take writes (its disk is full) is asked to hand over to one that can.
-    fn relieve_unwritable(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
+    fn hand_over_if_unwritable(&mut self, now: Time, shard: &Shard, effects: &mut Vec<ControllerEffect>) {
         if self.report(shard).is_none() || self.is_writable(shard.primary) {
             return;
         }

@@ -39,13 +39,13 @@ impl HaNode {
     /// Returns the lowest offset from which another node may resume. Nodes have at least the offset they last reported.
     fn needed_of(&self, now: Time, shard: &Shard) -> Option<u64> {
         let end = self.position.map_or(0, |position| position.offset);
-        let place = |node: &NodeId| {
+        let offset_of = |node: &NodeId| {
             let heard = self.heard.get(node)?;
             let offset = heard.position?.offset;
             let is_there = now.since(heard.at) < self.timing.reachable;
             let is_near = is_there && end.saturating_sub(offset) <= NEAR_BYTES;
             (is_near || shard.is_in_sync(heard.process)).then_some(offset)
         };
-        shard.replicas.iter().filter(|node| **node != self.me().node).filter_map(place).min()
+        shard.replicas.iter().filter(|node| **node != self.me().node).filter_map(offset_of).min()
     }
 }

@@ -87,17 +87,17 @@ impl Discovery {
     }
 
     /// Returns the addresses of these nodes; `None` unless all are known.
-    fn places(
+    fn addresses_of(
         &self,
         me: NodeId,
         nodes: impl IntoIterator<Item = NodeId>,
     ) -> Option<BTreeMap<NodeId, String>> {
-        let place = |node: NodeId| {
+        let address_of = |node: NodeId| {
             let said_it = self.hellos.iter().find(|(_, (_, other))| *other == node);
             let address = if node == me { Some(&self.own) } else { said_it.map(|(address, _)| address) };
             Some((node, address?.clone()))
         };
-        nodes.into_iter().map(place).collect()
+        nodes.into_iter().map(address_of).collect()
     }
 }
 
@@ -118,7 +118,7 @@ impl HaNode {
             self.bootstrap(now, effects);
         } else if has_begun || self.is_lonely() || self.misses_members(now) {
             // Nodes may be where nobody looks for them: by the names, and the addresses that people give, they find each other again.
-            self.say_hello(self.meeting.others(), effects);
+            self.send_hello(self.meeting.others(), effects);
             self.ask_to_join(effects);
         }
     }
@@ -143,14 +143,14 @@ impl HaNode {
         match decision {
             BootstrapDecision::Wait(_) => {}
             BootstrapDecision::Initialise(voters) => {
-                effects.extend(self.meeting.places(self.me().node, voters).map(NodeEffect::Initialise));
+                effects.extend(self.meeting.addresses_of(self.me().node, voters).map(NodeEffect::Initialise));
             }
             BootstrapDecision::Join(_) => self.ask_to_join(effects),
         }
-        self.say_hello(self.meeting.others(), effects);
+        self.send_hello(self.meeting.others(), effects);
     }
 
-    fn say_hello(&mut self, to: Vec<String>, effects: &mut Vec<NodeEffect>) {
+    fn send_hello(&mut self, to: Vec<String>, effects: &mut Vec<NodeEffect>) {
         let me = self.me();
         let seq = self.meeting.next_seq(me);
         effects.push(match &self.meeting.bootstrap {
@@ -175,7 +175,7 @@ impl HaNode {
         }
         self.meeting.heard(now, from, hello);
         if !self.meeting.is_alone() && !hello.initialised {
-            self.say_hello(vec![from.address.clone()], effects);
+            self.send_hello(vec![from.address.clone()], effects);
         }
     }
 

@@ -131,9 +131,9 @@ impl HaNode {
             return;
         }
         let topology = Arc::clone(&self.topology);
-        let home = topology.shard_of(self.me().node).map(|(_, shard)| &shard.replicas);
+        let own_shard = topology.shard_of(self.me().node).map(|(_, shard)| &shard.replicas);
         for (&node, member) in &topology.members {
-            if silent.contains(&node) || home.is_some_and(|home| home.contains(&node)) {
+            if silent.contains(&node) || own_shard.is_some_and(|own_shard| own_shard.contains(&node)) {
                 continue;
             }
             let process = Process { node, incarnation: member.incarnation };

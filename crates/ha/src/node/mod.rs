@@ -271,15 +271,15 @@ pub struct HaNode {
     others: Option<BacklogNeeds>,
     drain: Option<WriteDrain>,
     plan: Option<PlannedFailover>,
-    refounding: Option<QuorumRecovery>,
+    quorum_recovery: Option<QuorumRecovery>,
     /// Since when no leader of the group was heard, and whether that is so long that its voters may be gone for good: then
     /// all nodes hear all others, however many they are.
-    lonely_since: Option<Time>,
+    leaderless_since: Option<Time>,
     is_headless: bool,
     /// Time of the Raft leader's last report that it hears no majority of the voters.
     minority_reported: Option<Time>,
     /// Time at which this node last transferred Raft leadership because it cannot write or is about to stop.
-    stepped_aside: Option<Time>,
+    transferred_at: Option<Time>,
     /// Set when the node is about to stop. If it still runs at this time, the stop counts as cancelled.
     leaves_until: Option<Time>,
     /// The last tick, and the one since which they have come without a long pause: a process that was suspended has heard nobody.
@@ -337,12 +337,12 @@ impl HaNode {
             others: None,
             drain: None,
             plan: None,
-            refounding: None,
-            lonely_since: None,
+            quorum_recovery: None,
+            leaderless_since: None,
             is_headless: false,
             minority_reported: None,
             is_void: false,
-            stepped_aside: None,
+            transferred_at: None,
             leaves_until: None,
             ticked: now,
             awake_since: now,
@@ -425,7 +425,7 @@ impl HaNode {
             NodeInput::Applied(topology) => self.on_applied(topology, effects),
             NodeInput::Standing(standing) => self.on_standing(standing),
             NodeInput::Message(from, message) => self.on_message(now, &from, message, effects),
-            NodeInput::News(news) => self.on_news(news, effects),
+            NodeInput::News(report) => self.on_data_report(report, effects),
             NodeInput::Addresses(addresses) => self.meeting.addresses = addresses,
         }
         self.settle(now, effects);
@@ -439,7 +439,7 @@ impl HaNode {
                 QueuedInput::Controller(input) => self.step_controller(now, input, effects),
             }
         }
-        self.tell_data(effects);
+        self.instruct_data_threads(effects);
     }
 
     fn tick(&mut self, now: Time, around: LocalStatus, effects: &mut Vec<NodeEffect>) {
@@ -451,17 +451,17 @@ impl HaNode {
         if self.needs_attention(now) {
             self.last_activity = now;
         }
-        self.lonely_since = self.is_lonely().then(|| self.lonely_since.unwrap_or(now));
-        self.is_headless = self.lonely_since.is_some_and(|since| now.since(since) > self.timing.replace);
-        self.step_aside(now, effects);
+        self.leaderless_since = self.is_lonely().then(|| self.leaderless_since.unwrap_or(now));
+        self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
+        self.transfer_leadership_if_unfit(now, effects);
         // Of what a node announces, what may change while it runs.
         self.agent.announce(self.around.priority, &self.around.clients);
         let (stalled_for, writable) = (self.around.stalled_for, self.around.writable);
         self.agent_input(agent::AgentInput::Health { stalled_for, writable });
         self.controller_input(controller::ControllerInput::Tick);
-        self.regroup(now, effects);
-        self.pursue_plan(now, effects);
-        self.pursue_refounding(now, effects);
+        self.change_membership(now, effects);
+        self.repeat_handover_request(now, effects);
+        self.continue_quorum_recovery(now, effects);
         self.give_up_drain(now);
         self.hand_data_on(now, effects);
         self.keep_stream(now, effects);
@@ -469,16 +469,16 @@ impl HaNode {
     }
 
     /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall.
-    fn step_aside(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let is_due = self.stepped_aside.is_none_or(|at| now.since(at) > self.timing.retry);
+    fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
         if self.around.lacks_space && is_due {
-            self.stepped_aside = Some(now);
+            self.transferred_at = Some(now);
             effects.extend(self.standing.heir(self.me().node).map(NodeEffect::Transfer));
         }
     }
 
     /// On the leader, starts the next step of a membership change once the previous one has ended.
-    fn regroup(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+    fn change_membership(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let may = self.standing.leads && (self.standing.settled || self.standing.half_changed);
         if !may || self.around.regrouping {
             return;
@@ -497,15 +497,15 @@ impl HaNode {
         let since = Time(now.0.saturating_sub(self.timing.heartbeat.times(2).0));
         let (me, standing) = (self.me().node, &self.standing);
         if standing.voters.len() == 1 {
-            let is_heir =
+            let is_successor =
                 |node: &&NodeId| !self.topology.forgotten.contains(node) && standing.may_vote(**node, since);
-            let heir = standing.learners.iter().find(is_heir)?;
-            return Some(NodeEffect::Regroup(GroupStep::Vote([me, *heir].into())));
+            let successor = standing.learners.iter().find(is_successor)?;
+            return Some(NodeEffect::Regroup(GroupStep::Vote([me, *successor].into())));
         }
-        let is_due = self.stepped_aside.is_none_or(|at| now.since(at) > self.timing.election_max);
-        let heir = standing.heir(me).filter(|_| standing.voters.len() == 2 && is_due)?;
-        self.stepped_aside = Some(now);
-        Some(NodeEffect::Transfer(heir))
+        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.election_max);
+        let successor = standing.heir(me).filter(|_| standing.voters.len() == 2 && is_due)?;
+        self.transferred_at = Some(now);
+        Some(NodeEffect::Transfer(successor))
     }
 
     fn agent_input(&mut self, input: agent::AgentInput) {
@@ -525,7 +525,7 @@ impl HaNode {
     fn on_applied(&mut self, topology: Arc<Topology>, effects: &mut Vec<NodeEffect>) {
         let before = std::mem::replace(&mut self.topology, Arc::clone(&topology));
         // This node may be elsewhere than it was when its data were looked at.
-        self.look_at_data(effects);
+        self.accept_data_position(effects);
         self.agent_input(agent::AgentInput::Topology(Arc::clone(&topology)));
         self.controller_input(controller::ControllerInput::Topology(topology));
         if self.topology.settings != before.settings {
@@ -554,26 +554,26 @@ impl HaNode {
         }
     }
 
-    fn on_news(&mut self, news: DataReport, effects: &mut Vec<NodeEffect>) {
-        self.done = self.done.max(news.done);
-        if news.resync.is_some() && news.resync == self.agent.follows().map(|(_, epoch)| epoch) {
+    fn on_data_report(&mut self, report: DataReport, effects: &mut Vec<NodeEffect>) {
+        self.done = self.done.max(report.done);
+        if report.resync.is_some() && report.resync == self.agent.follows().map(|(_, epoch)| epoch) {
             self.agent_input(agent::AgentInput::ResyncNeeded);
         }
-        (self.reported, self.held, self.is_void) = (news.position, news.shard, news.is_void);
+        (self.reported, self.held, self.is_void) = (report.position, report.shard, report.is_void);
         // Before the acknowledgements: nobody acknowledges what is not there, or is about to go.
-        self.look_at_data(effects);
-        for (from, epoch, offset) in news.acks {
+        self.accept_data_position(effects);
+        for (from, epoch, offset) in report.acks {
             self.agent_input(agent::AgentInput::Acked { from, epoch, offset });
         }
-        for (from, epoch) in news.receiving {
+        for (from, epoch) in report.receiving {
             self.agent_input(agent::AgentInput::Receives { from, epoch });
         }
-        self.hand_over_if_drained(news.drained);
+        self.hand_over_if_drained(report.drained);
     }
 
     /// Accepts the reported position if the data is to be kept and belongs to this node's shard. With several shards, a
     /// process is sure of its shard only once it sees itself as a member.
-    fn look_at_data(&mut self, effects: &mut Vec<NodeEffect>) {
+    fn accept_data_position(&mut self, effects: &mut Vec<NodeEffect>) {
         let (me, settled) = (self.me(), self.done >= self.discard);
         if settled && self.empties {
             self.empties = false;
@@ -587,12 +587,12 @@ impl HaNode {
             self.agent_input(agent::AgentInput::Holds(position));
         }
         // Others may wait to hear what is here of their shard: it is nothing.
-        let home = self.topology.shard_of(me.node).map(|(_, shard)| shard);
-        let is_alone = home.is_some_and(|shard| shard.in_sync.keys().eq([&me.node]));
+        let own_shard = self.topology.shard_of(me.node).map(|(_, shard)| shard);
+        let is_alone = own_shard.is_some_and(|shard| shard.in_sync.keys().eq([&me.node]));
         if self.is_void && is_alone && is_placed && settled {
             // Whoever had data of this shard is gone for good.
             self.empty(effects);
-        } else if is_foreign && is_placed && home.is_some() && settled && self.reported.is_some() {
+        } else if is_foreign && is_placed && own_shard.is_some() && settled && self.reported.is_some() {
             // It is empty also if nobody else has ever had any.
             if is_alone {
                 self.empty(effects);
@@ -612,7 +612,7 @@ impl HaNode {
     fn is_foreign(&self, shard: Option<ShardId>) -> bool {
         let Some(shard) = shard else { return false };
         match self.topology.shard_of(self.me().node) {
-            Some((home, _)) => home != shard,
+            Some((own_shard, _)) => own_shard != shard,
             None => self.topology.shard_count() != 1,
         }
     }

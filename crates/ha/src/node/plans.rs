@@ -144,26 +144,26 @@ impl HaNode {
         leaving: bool,
         effects: &mut Vec<NodeEffect>,
     ) -> Result<(), &'static str> {
-        let outlook = FailoverCheck {
+        let check = FailoverCheck {
             me: self.me().node,
             topology: &self.topology,
             is_cut_off: self.is_lonely(),
             cannot_follow: &self.controller.cannot_follow(now),
         };
-        outlook.may_fail_over(to)?;
+        check.may_fail_over(to)?;
         let Some((_, shard)) = self.topology.shard_of(self.me().node) else { return Ok(()) };
         if shard.primary == self.me() {
             self.begin_handover(now, to, leaving, effects);
         } else {
             self.plan =
                 Some(PlannedFailover { epoch: shard.epoch, to, until: now.plus(self.timing.handover) });
-            self.pursue_plan(now, effects);
+            self.repeat_handover_request(now, effects);
         }
         Ok(())
     }
 
     /// Repeats the handover request until the epoch changes, because messages may be lost.
-    pub(super) fn pursue_plan(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+    pub(super) fn repeat_handover_request(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let Some(PlannedFailover { epoch, to, until }) = self.plan else { return };
         let shard = self.topology.shard_of(self.me().node).map(|(_, shard)| shard);
         match shard.filter(|shard| shard.epoch == epoch && now < until) {
@@ -196,7 +196,7 @@ impl HaNode {
         let number = self.asked;
         self.drain = Some(WriteDrain { number, to, leaving, since: now });
         // Writes are held before it is asked whether those before have ended.
-        self.tell_data(effects);
+        self.instruct_data_threads(effects);
         effects.push(NodeEffect::Drain(number));
     }
 
@@ -207,8 +207,8 @@ impl HaNode {
             topology.members.get(&process.node).is_some_and(|member| member.announcement.priority != 0)
         };
         let shard = topology.shard_of(self.me().node).map(|(_, shard)| shard);
-        let has_heir = shard.is_some_and(|shard| topology.current_in_sync(shard).any(may_lead));
-        if has_heir && self.agent.stands_in() {
+        let has_successor = shard.is_some_and(|shard| topology.current_in_sync(shard).any(may_lead));
+        if has_successor && self.agent.stands_in() {
             self.begin_handover(now, None, false, effects);
         }
     }

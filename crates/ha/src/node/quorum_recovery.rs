@@ -30,21 +30,21 @@ impl HaNode {
         if !self.is_lonely() {
             return Err("a majority of the nodes can be reached");
         }
-        if self.refounding.is_none() {
-            self.refounding = Some(QuorumRecovery { cluster, left: self.survivors(now), since: now });
+        if self.quorum_recovery.is_none() {
+            self.quorum_recovery = Some(QuorumRecovery { cluster, left: self.survivors(now), since: now });
         }
         Ok(())
     }
 
     /// Keeps notifying the other survivors until they fall silent, which means that they have left for the new group.
-    pub(super) fn pursue_refounding(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let Some(QuorumRecovery { cluster, left, since }) = &self.refounding else { return };
+    pub(super) fn continue_quorum_recovery(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let Some(QuorumRecovery { cluster, left, since }) = &self.quorum_recovery else { return };
         let there = self.survivors(now);
         let others: Vec<_> =
             left.keys().copied().filter(|node| *node != self.me().node && there.contains_key(node)).collect();
         if others.is_empty() || now.since(*since) > self.timing.handover {
             effects.push(NodeEffect::Refound(*cluster, left.clone()));
-            self.refounding = None;
+            self.quorum_recovery = None;
         } else {
             let address = self.agent().announcement().peers.clone();
             effects.push(NodeEffect::Tell(others, ControlMessage::Refounded(*cluster, address)));

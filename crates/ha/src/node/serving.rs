@@ -70,7 +70,7 @@ impl HaNode {
             // What becomes of writes is the agent's to say again.
             self.drain = None;
         }
-        self.tell_data(effects);
+        self.instruct_data_threads(effects);
     }
 
     fn on_agent(&mut self, now: Time, effect: agent::AgentEffect, effects: &mut Vec<NodeEffect>) {
@@ -154,7 +154,7 @@ impl HaNode {
 
     /// Sends changed instructions to the data threads. A lease counts once the data plane leads in its epoch, and is
     /// passed on last.
-    pub(super) fn tell_data(&mut self, effects: &mut Vec<NodeEffect>) {
+    pub(super) fn instruct_data_threads(&mut self, effects: &mut Vec<NodeEffect>) {
         let writes = if self.drain.is_some() { Some(WriteAdmission::ReplyWait) } else { self.told.wanted };
         if writes != self.told.writes {
             self.told.writes = writes;

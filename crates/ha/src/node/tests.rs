@@ -153,7 +153,7 @@ fn order(effects: &[NodeEffect]) -> u64 {
     effects.iter().rev().find_map(number).expect("an order")
 }
 
-fn place(effects: &[NodeEffect], is_it: impl Fn(&NodeEffect) -> bool) -> usize {
+fn index_of(effects: &[NodeEffect], is_it: impl Fn(&NodeEffect) -> bool) -> usize {
     effects.iter().position(is_it).unwrap_or_else(|| panic!("not among {effects:?}"))
 }
 
@@ -170,7 +170,7 @@ fn it_serves_once_the_data_plane_leads() {
         "not before the data plane is there"
     );
     let effects = bench.news(number, 0, 10, &[(2, 10), (3, 8)]);
-    place(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
+    index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
     assert!(bench.news(number, 0, 10, &[(3, 10)]).contains(&NodeEffect::Release(10)));
 }
 
@@ -188,8 +188,8 @@ fn nothing_is_released_once_the_lease_is_over() {
     assert!(effects.contains(&NodeEffect::Lapse), "noticed with whatever comes first: {effects:?}");
     assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_))));
     let effects = bench.lease();
-    let release = place(&effects, |effect| *effect == NodeEffect::Release(20));
-    assert!(release < place(&effects, |effect| matches!(effect, NodeEffect::Serve(_))), "{effects:?}");
+    let release = index_of(&effects, |effect| *effect == NodeEffect::Release(20));
+    assert!(release < index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_))), "{effects:?}");
 }
 
 #[test]
@@ -199,9 +199,9 @@ fn a_successor_is_heard_of_before_the_lease_ends() {
     let cause = FailoverCause::Blocked(TimeSpan::millis(1));
     bench.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: true, cause });
     let effects = bench.apply();
-    let fence = place(&effects, |effect| *effect == NodeEffect::Fence);
+    let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert!(
-        fence < place(&effects, |effect| *effect == NodeEffect::Hold(false)),
+        fence < index_of(&effects, |effect| *effect == NodeEffect::Hold(false)),
         "else a reply slips through"
     );
     assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_) | NodeEffect::Serve(_))));
@@ -223,12 +223,12 @@ fn a_handover_begins_when_no_write_is_running() {
     );
     let effects = bench.news(0, number, 11, &[(2, 11), (3, 11)]);
     let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)));
-    let fence = place(&effects, |effect| *effect == NodeEffect::Fence);
+    let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert!(
-        place(&effects, |effect| *effect == NodeEffect::Release(11)) < fence,
+        index_of(&effects, |effect| *effect == NodeEffect::Release(11)) < fence,
         "the last writers are told"
     );
-    assert!(fence < place(&effects, heartbeat));
+    assert!(fence < index_of(&effects, heartbeat));
 }
 
 #[test]
@@ -293,8 +293,8 @@ fn who_may_not_lead_takes_no_writes_and_hands_over() {
     let number = order(&bench.apply());
     assert!(bench.lease().contains(&NodeEffect::Writes(WriteAdmission::ReplyWait)));
     let effects = bench.news(number, 0, 10, &[(2, 10), (3, 10)]);
-    place(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
-    place(&bench.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
+    index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
+    index_of(&bench.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
     // Whose setting was changed since takes writes as ever.
     bench.around.priority = 100;
     for _ in 0..8 {
@@ -464,7 +464,7 @@ fn a_write_or_a_silent_member_ends_idleness() {
     let idle = || {
         let mut bench = NodeFixture::serving();
         for _ in 0..5 {
-            place(&bench.hear(&[(2, 1), (3, 1)]), |effect| {
+            index_of(&bench.hear(&[(2, 1), (3, 1)]), |effect| {
                 matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)))
             });
         }

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// Time between two signs of life to the primary.
-const SIGN: Duration = Duration::from_secs(1);
+const KEEPALIVE_PERIOD: Duration = Duration::from_secs(1);
 /// Bytes between two looks at whether others keep up with a snapshot that goes into the log.
 const PACE_BYTES: usize = 1 << 20;
 /// Time between two looks while they do not.
@@ -35,10 +35,11 @@ pub(super) fn begin_outside(
     outcome: SyncOutcome,
 ) -> Result<(), SessionError> {
     let replication = &shared.replication;
-    let (place, db) = match outcome {
+    let (position, db) = match outcome {
         SyncOutcome::Partial { id } => {
-            let place = replication.outside_stream().at(shared.log.end());
-            let (known, offset) = place.ok_or_else(|| SessionError::Other("nothing was asked for".into()))?;
+            let position = replication.outside_stream().at(shared.log.end());
+            let (known, offset) =
+                position.ok_or_else(|| SessionError::Other("nothing was asked for".into()))?;
             if id.is_none_or(|id| id == known) {
                 return Ok(());
             }
@@ -50,7 +51,7 @@ pub(super) fn begin_outside(
     let _busy = state.busy.lock();
     if !state.is_over() {
         state.db.store(db, Relaxed);
-        shared.while_all_held(|txn| replication.begin_outside_stream(shared, txn, place, db));
+        shared.while_all_held(|txn| replication.begin_outside_stream(shared, txn, position, db));
         shared.log.wake_reader();
     }
     Ok(())
@@ -69,16 +70,16 @@ fn import(
         return Err(SessionError::Other("stopped".into()));
     }
     let replication = &shared.replication;
-    replication.drop_strangers(shared);
+    replication.drop_external_replicas(shared);
     shared.while_all_held(|txn| replication.empty_for(shared, txn, OutsideStream::Partial));
-    let retelling = SnapshotImporter {
+    let importer = SnapshotImporter {
         shared,
         state,
-        signs: wire.stream.clone(),
+        keepalive: wire.stream.clone(),
         told: Cell::new(0),
         db: Cell::new(None),
     };
-    let received = receive(shared, state, wire, payload, Some(&retelling));
+    let received = receive(shared, state, wire, payload, Some(&importer));
     indexes::finish_loading(shared);
     let received = received?;
     tracing::info!("The snapshot of the outside primary is taken over");
@@ -90,7 +91,7 @@ struct SnapshotImporter<'a> {
     shared: &'a Arc<Replicated>,
     state: &'a PrimaryLinkState,
     /// To show the primary that somebody is there.
-    signs: PeerSocket,
+    keepalive: PeerSocket,
     /// Bytes since it was last looked at whether others keep up.
     told: Cell<usize>,
     /// The database that the log is at.
@@ -150,12 +151,12 @@ impl SnapshotImporter<'_> {
             return Ok(());
         }
         self.told.set(0);
-        let mut signed = Instant::now();
+        let mut last_keepalive = Instant::now();
         self.shared.log.wake_reader();
         while !self.state.is_over() && self.shared.replication.lags(self.shared) {
-            if signed.elapsed() >= SIGN {
-                signed = Instant::now();
-                self.signs.write_all(b"\n")?;
+            if last_keepalive.elapsed() >= KEEPALIVE_PERIOD {
+                last_keepalive = Instant::now();
+                self.keepalive.write_all(b"\n")?;
             }
             std::thread::sleep(PAUSE);
         }
@@ -168,7 +169,7 @@ pub(super) fn take_over(
     shared: &Arc<Replicated>,
     state: &Arc<PrimaryLinkState>,
     wire: &mut PrimarySocket,
-    place: Option<(ReplId, u64)>,
+    position: Option<(ReplId, u64)>,
 ) -> Result<(), SessionError> {
     let payload = begin(state, wire)?;
     let _busy = state.busy.lock();
@@ -182,7 +183,7 @@ pub(super) fn take_over(
     replication.drop_feeds(shared);
     replication.distrust();
     shared.situation.set(Situation::LOADING, true);
-    let (id, offset) = place.unwrap_or_else(|| (new_id(), 0));
+    let (id, offset) = position.unwrap_or_else(|| (new_id(), 0));
     empty(shared, offset, 0);
     let loaded = receive(shared, state, wire, payload, None);
     match &loaded {
@@ -233,7 +234,7 @@ fn await_header(state: &PrimaryLinkState, wire: &mut PrimarySocket) -> Result<Pa
                 return Err(SessionError::Other("what comes is no snapshot".into()));
             }
         }
-        wire.fill(state, SIGN)?;
+        wire.fill(state, KEEPALIVE_PERIOD)?;
         if state.is_over() {
             return Err(SessionError::Other("stopped".into()));
         }
@@ -288,11 +289,11 @@ fn receive(
     state: &PrimaryLinkState,
     wire: &mut PrimarySocket,
     payload: Payload,
-    retelling: Option<&SnapshotImporter<'_>>,
+    importer: Option<&SnapshotImporter<'_>>,
 ) -> Result<SnapshotStreamInfo, SessionError> {
     let values = shared.values();
     let mut incoming =
-        SyncPayloadReader { state, wire, payload, free: 0, ended: false, signed: Instant::now() };
+        SyncPayloadReader { state, wire, payload, free: 0, ended: false, last_keepalive: Instant::now() };
     let mut reader = Reader::new(&mut incoming, values.commands.encoding)?;
     reader.skip_unknown(values.load.skip_unknown);
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
@@ -301,16 +302,16 @@ fn receive(
     let mut loaded = Loaded::default();
     for record in &mut reader {
         match record? {
-            Record::Key(record) => insert(shared, &mut txn, *record, retelling)?,
+            Record::Key(record) => insert(shared, &mut txn, *record, importer)?,
             Record::Aux(name, value) if name == b"lua" => {
                 redoubt_engine::interpreter::remember_script(shared, &value);
-                tell_words(retelling, &[b"SCRIPT", b"LOAD", &value]);
+                append_command(importer, &[b"SCRIPT", b"LOAD", &value]);
             }
             Record::Aux(name, value)
-                if indexes::load_field(shared, &name, &value, |call| tell_words(retelling, call)) => {}
+                if indexes::load_field(shared, &name, &value, |call| append_command(importer, call)) => {}
             Record::Aux(name, value) => received.note(&name, &value),
             Record::Function(library) => {
-                tell_words(retelling, &[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
+                append_command(importer, &[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
                 functions.push(library);
             }
             Record::Unknown { db, key, what } => loaded.leave_out(db, &key, &what),
@@ -336,11 +337,11 @@ impl SnapshotStreamInfo {
     }
 }
 
-fn tell_words(retelling: Option<&SnapshotImporter<'_>>, words: &[&[u8]]) {
-    if let Some(retelling) = retelling {
+fn append_command(importer: Option<&SnapshotImporter<'_>>, words: &[&[u8]]) {
+    if let Some(importer) = importer {
         let mut frames = Vec::new();
         frame(&mut frames, words);
-        retelling.tell(&frames, retelling.db.get().unwrap_or(0));
+        importer.tell(&frames, importer.db.get().unwrap_or(0));
     }
 }
 
@@ -348,13 +349,13 @@ fn insert(
     shared: &Replicated,
     txn: &mut Txn<'_>,
     record: KeyRecord,
-    retelling: Option<&SnapshotImporter<'_>>,
+    importer: Option<&SnapshotImporter<'_>>,
 ) -> Result<(), SessionError> {
     let db = usize::try_from(record.db).unwrap_or(usize::MAX);
     if !shared.keyspace.take_database(db) {
         return Err(SessionError::Databases);
     }
-    let mut command = retelling.map(|_| SnapshotImporter::command(&record)).transpose()?;
+    let mut command = importer.map(|_| SnapshotImporter::command(&record)).transpose()?;
     if let Some(command) = command.as_mut().filter(|_| record.is_blessed) {
         aof::write_blessing(command, &record.key);
     }
@@ -364,14 +365,14 @@ fn insert(
     txn.insert(&key, record.value, record.expire_ms);
     txn.set_access(&key, record.idle_s, record.frequency);
     txn.bless(&key, record.is_blessed);
-    if let Some((retelling, command)) = retelling.zip(command) {
-        let end = retelling.tell(&command, db);
+    if let Some((importer, command)) = importer.zip(command) {
+        let end = importer.tell(&command, db);
         txn.set_log_offset(end);
     }
     redoubt_engine::post_rechecks(txn);
     txn.events.clear();
     txn.release();
-    retelling.map_or(Ok(()), SnapshotImporter::keep_pace)?;
+    importer.map_or(Ok(()), SnapshotImporter::keep_pace)?;
     Ok(())
 }
 
@@ -384,7 +385,7 @@ struct SyncPayloadReader<'a> {
     free: usize,
     /// They are the last ones.
     ended: bool,
-    signed: Instant,
+    last_keepalive: Instant,
 }
 
 impl SyncPayloadReader<'_> {
@@ -408,12 +409,12 @@ impl SyncPayloadReader<'_> {
         if self.state.is_over() {
             return Err(io::Error::other("stopped"));
         }
-        if self.signed.elapsed() >= SIGN {
-            self.signed = Instant::now();
+        if self.last_keepalive.elapsed() >= KEEPALIVE_PERIOD {
+            self.last_keepalive = Instant::now();
             // The primary must not think that nobody is there.
             self.wire.stream.write_all(b"\n")?;
         }
-        self.wire.fill(self.state, SIGN).map(drop)
+        self.wire.fill(self.state, KEEPALIVE_PERIOD).map(drop)
     }
 
     /// Passes over what is left after the snapshot's own end.

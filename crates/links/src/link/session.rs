@@ -97,10 +97,10 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
             ));
         }
         *state.at.lock() = (host, port);
-    } else if let Some(place) = shared.replication.deployment.primary_place() {
-        *state.at.lock() = place;
+    } else if let Some(address) = shared.replication.deployment.primary_address() {
+        *state.at.lock() = address;
     }
-    let (host, port) = state.place();
+    let (host, port) = state.address();
     tracing::info!("Connecting to MASTER {host}:{port}");
     let tls = match &outside {
         Some(remote) => remote.tls(),
@@ -122,7 +122,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         member.iter().for_each(|member| replication.need_resync(state, member, why));
         SessionError::ResyncNeeded
     };
-    let outcome = match wire.shake_hands(shared, state, &values, member) {
+    let outcome = match wire.handshake(shared, state, &values, member) {
         Err(SessionError::Handshake(SyncError::ResyncNeeded(why))) => return Err(unasked(&why)),
         outcome => outcome?,
     };
@@ -149,7 +149,7 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
 }
 
 impl PrimarySocket {
-    fn shake_hands(
+    fn handshake(
         &mut self,
         shared: &Replicated,
         state: &PrimaryLinkState,
@@ -182,7 +182,7 @@ impl PrimarySocket {
             self.input.drain(..read);
             if let Some(outcome) = outcome {
                 self.stream.write_all(&out)?;
-                let (host, port) = state.place();
+                let (host, port) = state.address();
                 match outcome {
                     SyncOutcome::Partial { .. } => tracing::info!("Partial resync from {host}:{port}"),
                     SyncOutcome::Full { .. } | SyncOutcome::FullWithoutOffset => {
@@ -207,7 +207,7 @@ impl PrimarySocket {
         if !applier.select(state.db.load(Relaxed)) {
             return Err(SessionError::Databases);
         }
-        judge_errors(&mut applier, shared, is_member);
+        set_fatal_errors(&mut applier, shared, is_member);
         applier.relay_to(Box::new(LogRelay { shared: Arc::clone(shared), state: Arc::clone(state) }));
         let (mut ack_at, before) = (Instant::now(), self.bytes_read);
         while !state.is_over() {
@@ -236,7 +236,7 @@ impl PrimarySocket {
                 Some(_) => LAST_WORD,
                 None => ack_at.saturating_duration_since(Instant::now()),
             };
-            self.look_at_disk(shared);
+            self.check_disk_backlog(shared);
             if self.waits_for_disk {
                 std::thread::sleep(wait.min(DISK_PAUSE));
             } else if !self.fill(state, wait)? && ends {
@@ -281,7 +281,7 @@ impl PrimarySocket {
             return Ok(false);
         }
         if shared.log.end() == end {
-            self.say_receiving()?;
+            self.report_receiving()?;
             return Ok(false);
         }
         self.told_bytes = self.bytes_read;
@@ -291,7 +291,7 @@ impl PrimarySocket {
     /// Decides whether the disk has to catch up, whose file lacks so many bytes, before more is read: what comes would only
     /// gather in memory. The primary keeps it as long as its buffer may grow, and sees from what is acknowledged how far
     /// behind this is.
-    fn look_at_disk(&mut self, shared: &Replicated) {
+    fn check_disk_backlog(&mut self, shared: &Replicated) {
         let lacks = shared.aof.gathered_bytes();
         if self.waits_for_disk {
             // This node is slow, and well.
@@ -405,8 +405,8 @@ impl crate::Replication {
     /// Returns the replication id and offset for a partial resync, if there are any.
     fn resume(&self, shared: &Replicated, state: &PrimaryLinkState) -> ResumePoint {
         if state.outside().is_some() {
-            let place = self.outside.stream().at(shared.log.end());
-            return place.map_or(ResumePoint::Nothing, |(id, offset)| ResumePoint::From { id, offset });
+            let position = self.outside.stream().at(shared.log.end());
+            return position.map_or(ResumePoint::Nothing, |(id, offset)| ResumePoint::From { id, offset });
         }
         if self.deployment.is_void() {
             return ResumePoint::Nothing;
@@ -441,7 +441,7 @@ impl crate::Replication {
 }
 
 /// Says which errors end the stream.
-fn judge_errors(applier: &mut Applier, shared: &Replicated, is_member: bool) {
+fn set_fatal_errors(applier: &mut Applier, shared: &Replicated, is_member: bool) {
     // Where clients write too, what they did may be in the primary's way.
     if is_member || shared.situation.any(Situation::OWN_WRITES) {
         applier.end_at_refusals();

@@ -90,7 +90,7 @@ impl PrimarySocket {
         traffic: &Arc<AtomicU64>,
     ) -> io::Result<PrimarySocket> {
         let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        let (host, port) = state.place();
+        let (host, port) = state.address();
         for address in (host.as_str(), port).to_socket_addrs()? {
             let source = &values.replication.bind_source_addr;
             match socket::connect_from(source, address, values.replication.repl_timeout) {
@@ -143,7 +143,7 @@ impl PrimarySocket {
 
     /// Says that more of a command or a transaction has come, which cannot be acknowledged before all of it is there. To earlier
     /// versions a blank line means nothing.
-    pub(super) fn say_receiving(&mut self) -> io::Result<()> {
+    pub(super) fn report_receiving(&mut self) -> io::Result<()> {
         if self.bytes_read - self.told_bytes < TOLD_EVERY_BYTES {
             return Ok(());
         }

@@ -6,8 +6,8 @@
 mod directory;
 mod manifest;
 mod mark;
-mod others;
 mod reader;
+mod renamed;
 mod rewrite;
 mod words;
 
@@ -16,8 +16,8 @@ pub use directory::{Directory, DirectoryError, Rewritten};
 pub use manifest::Kind;
 pub use manifest::{Entry, FileKind, Manifest, ManifestError};
 pub use mark::Mark;
-pub use others::find_others;
 pub use reader::{Chunk, CommandReader, Place};
+pub use renamed::find_others;
 pub use rewrite::{write_blessing, write_key, write_key_part, write_select};
 
 /// Adds the line that says from when the commands after it are (`aof-timestamp-enabled`).

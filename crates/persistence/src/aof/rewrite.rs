@@ -1,6 +1,6 @@
 //! Keys as the commands that make them: the base of an append-only file that is no snapshot.
 
-use crate::place::{BYTES, ELEMENTS, JsonCursor, PartPlace, StreamCursor};
+use crate::part_cursor::{BYTES, ELEMENTS, JsonCursor, PartPlace, StreamCursor};
 use crate::rdb::{dump, score_text};
 use redoubt_store::json::{Format, Node, Printer};
 use redoubt_store::packed::PackedValue;
@@ -20,8 +20,8 @@ pub fn write_select(out: &mut Vec<u8>, db: usize) {
 
 /// Writes the commands that make this key.
 pub fn write_key(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>, expire_ms: Option<i64>) {
-    let mut place = PartPlace::default();
-    while write_key_part(out, key, value, expire_ms, &mut place) {}
+    let mut progress = PartPlace::default();
+    while write_key_part(out, key, value, expire_ms, &mut progress) {}
 }
 
 /// Writes the part of them that begins at `place`, and moves that on. Returns whether there is more. The value must be the
@@ -32,22 +32,22 @@ pub fn write_key_part(
     key: &[u8],
     value: ValueRef<'_>,
     expire_ms: Option<i64>,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> bool {
     let end = out.len() + BYTES as usize;
     let more = match value {
         ValueRef::Str(text) => {
             let mut buffer = itoa::Buffer::new();
-            write_text(out, key, text.as_bytes(&mut buffer), place)
+            write_text(out, key, text.as_bytes(&mut buffer), progress)
         }
-        ValueRef::List(list) => write_list(out, key, list, place, end),
-        ValueRef::Set(set) => write_set(out, key, set, place, end),
-        ValueRef::SortedSet(zset) => write_zset(out, key, zset, place, end),
-        ValueRef::Hash(hash) => write_hash(out, key, hash, place, end),
-        ValueRef::Stream(stream) => write_stream(out, key, stream, place, end),
+        ValueRef::List(list) => write_list(out, key, list, progress, end),
+        ValueRef::Set(set) => write_set(out, key, set, progress, end),
+        ValueRef::SortedSet(zset) => write_zset(out, key, zset, progress, end),
+        ValueRef::Hash(hash) => write_hash(out, key, hash, progress, end),
+        ValueRef::Stream(stream) => write_stream(out, key, stream, progress, end),
         ValueRef::Sketch(_) | ValueRef::Vectors(_) => write_dump(out, key, value),
-        ValueRef::Json(document) => write_json(out, key, document, place),
-        ValueRef::Array(array) => write_array(out, key, array, place, end),
+        ValueRef::Json(document) => write_json(out, key, document, progress),
+        ValueRef::Array(array) => write_array(out, key, array, progress, end),
     };
     if let Some(at) = expire_ms.filter(|_| !more) {
         CommandWriter::new(out, 3).word(b"PEXPIREAT").word(key).number(at);
@@ -140,15 +140,15 @@ fn write_dump(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>) -> bool {
 }
 
 /// Writes the next part of a string's single command. Returns true if more follows.
-fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], place: &mut PartPlace) -> bool {
-    let from = place.at as usize;
-    if !std::mem::replace(&mut place.begun, true) {
+fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], progress: &mut PartPlace) -> bool {
+    let from = progress.at as usize;
+    if !std::mem::replace(&mut progress.begun, true) {
         CommandWriter::new(out, 3).word(b"SET").word(key);
         head(out, b'$', text.len());
     }
     let upto = text.len().min(from + TEXT_AT_ONCE);
     out.extend_from_slice(&text[from..upto]);
-    place.at = upto as u64;
+    progress.at = upto as u64;
     if upto == text.len() {
         out.extend_from_slice(b"\r\n");
     }
@@ -156,9 +156,9 @@ fn write_text(out: &mut Vec<u8>, key: &[u8], text: &[u8], place: &mut PartPlace)
 }
 
 /// Writes the next part of a document's single command, like `write_text`. The text's length comes first.
-fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, place: &mut PartPlace) -> bool {
+fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, progress: &mut PartPlace) -> bool {
     let (plain, end) = (Format::default(), out.len() + TEXT_AT_ONCE);
-    match &mut place.json {
+    match &mut progress.json {
         JsonCursor::Measure { printer, len, .. } => {
             let mut piece = Vec::new();
             let more = printer.write(document, &plain, &mut piece, TEXT_AT_ONCE);
@@ -173,7 +173,7 @@ fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, place: &mut Par
                 out.extend_from_slice(b"\r\n");
                 return false;
             }
-            place.json = JsonCursor::Plain(Printer::default());
+            progress.json = JsonCursor::Plain(Printer::default());
             true
         }
         JsonCursor::Plain(printer) => {
@@ -187,16 +187,16 @@ fn write_json(out: &mut Vec<u8>, key: &[u8], document: Node<'_>, place: &mut Par
     }
 }
 
-fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, place: &mut PartPlace, end: usize) -> bool {
+fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"RPUSH", key, 1);
-    let mut nodes = list.nodes().skip(place.at as usize);
+    let mut nodes = list.nodes().skip(progress.at as usize);
     for node in nodes.by_ref() {
         node.iter().for_each(|value| {
             batch.add(out, |call| {
                 call.value(value);
             })
         });
-        place.at += 1;
+        progress.at += 1;
         if out.len() >= end {
             break;
         }
@@ -205,14 +205,14 @@ fn write_list(out: &mut Vec<u8>, key: &[u8], list: &List, place: &mut PartPlace,
     nodes.next().is_some()
 }
 
-fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, place: &mut PartPlace, end: usize) -> bool {
+fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"ARMSET", key, 2);
-    let mut rest = array.range(place.at..=INDEX_MAX);
+    let mut rest = array.range(progress.at..=INDEX_MAX);
     for (index, value) in rest.by_ref() {
         batch.add(out, |call| {
             call.count(index).value(value);
         });
-        place.at = index + 1;
+        progress.at = index + 1;
         if out.len() >= end {
             break;
         }
@@ -225,26 +225,26 @@ fn write_array(out: &mut Vec<u8>, key: &[u8], array: &Array, place: &mut PartPla
     more
 }
 
-fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, place: &mut PartPlace, end: usize) -> bool {
+fn write_zset(out: &mut Vec<u8>, key: &[u8], zset: &SortedSet, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"ZADD", key, 2);
-    let from = place.at as usize;
+    let from = progress.at as usize;
     for (member, score) in zset.range(from..zset.len().min(from + ELEMENTS), false) {
         batch.add(out, |call| {
             call.word(score_text(score).as_bytes()).value(member);
         });
-        place.at += 1;
+        progress.at += 1;
         if out.len() >= end {
             break;
         }
     }
     batch.end(out);
-    (place.at as usize) < zset.len()
+    (progress.at as usize) < zset.len()
 }
 
-fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, place: &mut PartPlace, end: usize) -> bool {
+fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"SADD", key, 1);
     // Members must be there before they can expire.
-    let (mut expiries, mut cursor) = (Vec::new(), place.at);
+    let (mut expiries, mut cursor) = (Vec::new(), progress.at);
     let (timed, mut buffer) = (set.next_expiry().is_some(), itoa::Buffer::new());
     loop {
         cursor = set.scan(cursor, ELEMENTS_MAX, |member| {
@@ -262,13 +262,13 @@ fn write_set(out: &mut Vec<u8>, key: &[u8], set: &Set, place: &mut PartPlace, en
     }
     batch.end(out);
     out.append(&mut expiries);
-    place.go(cursor)
+    progress.go(cursor)
 }
 
-fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, place: &mut PartPlace, end: usize) -> bool {
+fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, progress: &mut PartPlace, end: usize) -> bool {
     let mut batch = ElementBatch::new(b"HSET", key, 2);
     // Fields must be there before they can expire.
-    let (mut expiries, mut cursor) = (Vec::new(), place.at);
+    let (mut expiries, mut cursor) = (Vec::new(), progress.at);
     loop {
         cursor = hash.scan_timed(cursor, |field, value, expiry| {
             batch.add(out, |call| {
@@ -285,13 +285,19 @@ fn write_hash(out: &mut Vec<u8>, key: &[u8], hash: &Hash, place: &mut PartPlace,
     }
     batch.end(out);
     out.append(&mut expiries);
-    place.go(cursor)
+    progress.go(cursor)
 }
 
-fn write_stream(out: &mut Vec<u8>, key: &[u8], stream: &Stream, place: &mut PartPlace, end: usize) -> bool {
+fn write_stream(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    stream: &Stream,
+    progress: &mut PartPlace,
+    end: usize,
+) -> bool {
     let nth = |at: usize| stream.group_at(at).expect("the stream does not change meanwhile");
     while out.len() < end {
-        place.stream = match place.stream {
+        progress.stream = match progress.stream {
             StreamCursor::Entries(from) => write_entries(out, key, stream, from),
             StreamCursor::Summary => {
                 write_summary(out, key, stream);

@@ -3,7 +3,7 @@
 use super::input::RdbResult;
 use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
-use crate::place::{BYTES, ELEMENTS, PartPlace};
+use crate::part_cursor::{BYTES, ELEMENTS, PartPlace};
 use redoubt_store::Array;
 use redoubt_store::packed::PackedValue;
 use redoubt_store::types::array::INDEX_MAX;
@@ -28,16 +28,16 @@ pub(super) fn write_array_part(
     out: &mut RdbOutput<Vec<u8>>,
     array: &Array,
     first: bool,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> RdbResult<bool> {
     if first {
         write_head(out, array);
     }
     let end = out.position() + BYTES;
-    let mut rest = array.range(place.at..=INDEX_MAX);
+    let mut rest = array.range(progress.at..=INDEX_MAX);
     for element in rest.by_ref().take(ELEMENTS) {
         write_element(out, element)?;
-        place.at = element.0 + 1;
+        progress.at = element.0 + 1;
         if out.position() >= end {
             break;
         }

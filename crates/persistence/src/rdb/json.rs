@@ -5,7 +5,7 @@ use super::input::RdbResult;
 use super::module::{JSON, JSON_VERSION, id_of, mark};
 use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
-use crate::place::{JsonCursor, PartPlace};
+use crate::part_cursor::{JsonCursor, PartPlace};
 use redoubt_store::Value;
 use redoubt_store::json::{Document, Format, Node, Printer};
 use std::io::{Read, Write};
@@ -26,13 +26,13 @@ pub(super) fn write_json<W: Write>(out: &mut RdbOutput<W>, document: Node<'_>) -
 pub(super) fn write_json_part(
     out: &mut RdbOutput<Vec<u8>>,
     document: Node<'_>,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> RdbResult<bool> {
     if document.document_bytes().len() < LONG {
         return write_json(out, document).map(|()| false);
     }
     let (plain, mut piece) = (Format::default(), Vec::new());
-    let more = match &mut place.json {
+    let more = match &mut progress.json {
         JsonCursor::Measure { printer, len, pieces } => {
             let more = printer.write(document, &plain, &mut piece, LONG);
             *len += piece.len() as u64;
@@ -47,7 +47,7 @@ pub(super) fn write_json_part(
                 let (len, pieces) = (*len, pieces.take());
                 out.length(id_of(JSON));
                 out.length(mark::STRING);
-                place.json = match pieces {
+                progress.json = match pieces {
                     Some(pieces) => {
                         out.compressed_head(pieces.len(), len as usize);
                         JsonCursor::Compressed(pieces, 0)

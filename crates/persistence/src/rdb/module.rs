@@ -7,7 +7,7 @@ use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use super::text_part::text_part;
 use crate::error::ErrorKind;
-use crate::place::{BYTES, PartPlace, TextCursor};
+use crate::part_cursor::{BYTES, PartPlace, TextCursor};
 use redoubt_store::Value;
 use redoubt_store::sketches::{
     Bloom, CountMin, Cuckoo, Sketch, TDigest, TopK, bloom, cuckoo, t_digest, top_k,

@@ -71,12 +71,12 @@ pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -
     for _ in 0..input.length()? {
         names.push(input.string()?);
     }
-    let place = input.position();
+    let values_offset = input.position();
     let values = input.string()?;
     if input.position() != offset + payload.len() as u64 {
         return input.corrupt("more than a value");
     }
-    located(place, listpack(&values).and_then(|values| zip(&names, &values, limits)))
+    located(values_offset, listpack(&values).and_then(|values| zip(&names, &values, limits)))
 }
 
 fn zip(

@@ -3,7 +3,7 @@
 use super::KEPT_COMPRESSED_MAX;
 use super::output::RdbOutput;
 use crate::error::Error;
-use crate::place::{PartPlace, TextCursor};
+use crate::part_cursor::{PartPlace, TextCursor};
 
 /// Bytes of a long string that are compressed in a part, and that are copied in one.
 const COMPRESSED_AT_ONCE: usize = 64 * 1024;
@@ -13,24 +13,24 @@ const COPIED_AT_ONCE: usize = 256 * 1024;
 pub(super) fn text_part(
     out: &mut RdbOutput<Vec<u8>>,
     text: &[u8],
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> Result<bool, Error> {
-    let from = place.at as usize;
-    match &mut place.text {
+    let from = progress.at as usize;
+    match &mut progress.text {
         TextCursor::Compress(done) => {
             let piece = &text[from..text.len().min(from + COMPRESSED_AT_ONCE)];
             let upto = from + piece.len();
             let worth = out.compress_piece(piece, done)
                 && done.len() <= KEPT_COMPRESSED_MAX
                 && done.len() < upto - upto / 32;
-            place.at = upto as u64;
+            progress.at = upto as u64;
             if !worth {
                 out.length(text.len() as u64);
-                (place.text, place.at) = (TextCursor::Plain, 0);
+                (progress.text, progress.at) = (TextCursor::Plain, 0);
             } else if upto == text.len() {
                 out.compressed_head(done.len(), text.len());
                 let done = std::mem::take(done);
-                place.text = TextCursor::Compressed(done, 0);
+                progress.text = TextCursor::Compressed(done, 0);
             }
             Ok(true)
         }
@@ -43,7 +43,7 @@ pub(super) fn text_part(
         TextCursor::Plain => {
             let upto = text.len().min(from + COPIED_AT_ONCE);
             out.raw(&text[from..upto])?;
-            place.at = upto as u64;
+            progress.at = upto as u64;
             Ok(upto < text.len())
         }
     }

@@ -5,7 +5,7 @@ use super::module::{Field, VECTORS, id_of, write_field};
 use super::output::RdbOutput;
 use super::read_value::{ValueReader, located};
 use crate::error::ErrorKind;
-use crate::place::{BYTES, PartPlace};
+use crate::part_cursor::{BYTES, PartPlace};
 use redoubt_store::Value;
 use redoubt_store::vectors::{
     DIMENSIONS_MAX, Element, LINKS_MAX, LINKS_MIN, Near, Packed, Projection, Quantization, Records, Shape,
@@ -91,20 +91,20 @@ pub(super) fn write_vectors<W: Write>(out: &mut RdbOutput<W>, set: &VectorSet) -
 pub(super) fn write_vectors_part(
     out: &mut RdbOutput<Vec<u8>>,
     set: &VectorSet,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> RdbResult<bool> {
-    if place.at == 0 {
+    if progress.at == 0 {
         out.length(id_of(VECTORS));
         write(out, &head(set))?;
     }
     let end = out.position() + BYTES;
     while out.position() < end {
-        if place.at == set.len() as u64 {
+        if progress.at == set.len() as u64 {
             out.length(super::module::mark::END);
             return Ok(false);
         }
-        write(out, &element(set, place.at as u32))?;
-        place.at += 1;
+        write(out, &element(set, progress.at as u32))?;
+        progress.at += 1;
     }
     Ok(true)
 }

@@ -11,7 +11,7 @@ use super::write_file::{KeyInfo, Writer};
 use super::write_stream::write_stream_part;
 use super::write_value::{kind_of, write_node, write_value};
 use crate::error::Error;
-use crate::place::{BYTES, ELEMENTS, PartPlace};
+use crate::part_cursor::{BYTES, ELEMENTS, PartPlace};
 use redoubt_store::{Hash, List, SortedSet, Str, ValueRef};
 
 /// Members of a set between two looks at how much was written.
@@ -31,23 +31,23 @@ impl Writer<Vec<u8>> {
         key: &[u8],
         value: ValueRef<'_>,
         info: KeyInfo,
-        place: &mut PartPlace,
+        progress: &mut PartPlace,
     ) -> Result<bool, Error> {
         let kind = kind_of(value, self.version());
-        let first = !std::mem::replace(&mut place.begun, true);
+        let first = !std::mem::replace(&mut progress.begun, true);
         if first {
             self.beside(value)?;
             self.head(key, kind, info)?;
         }
         let out = self.output();
         match (kind, value) {
-            (kind::STRING, ValueRef::Str(Str::Bytes(text))) => text_part(out, text, place),
-            (kind::LIST_OF_LISTPACKS, ValueRef::List(list)) => list_part(out, list, first, place),
+            (kind::STRING, ValueRef::Str(Str::Bytes(text))) => text_part(out, text, progress),
+            (kind::LIST_OF_LISTPACKS, ValueRef::List(list)) => list_part(out, list, first, progress),
             (kind::SET, ValueRef::Set(set)) => {
                 if first {
                     out.length(set.len() as u64);
                 }
-                scanned(out, place, |out, cursor, failed| {
+                scanned(out, progress, |out, cursor, failed| {
                     set.scan(cursor, MEMBERS, |member| note(failed, out.value(member)))
                 })
             }
@@ -55,30 +55,30 @@ impl Writer<Vec<u8>> {
                 if first {
                     out.length(hash.len() as u64);
                 }
-                scanned(out, place, |out, cursor, failed| {
+                scanned(out, progress, |out, cursor, failed| {
                     hash.scan(cursor, i64::MIN, |field, value| {
                         note(failed, out.value(field).and_then(|()| out.value(value)));
                     })
                 })
             }
-            (kind::HASH_TIMED, ValueRef::Hash(hash)) => timed_part(out, hash, first, place),
+            (kind::HASH_TIMED, ValueRef::Hash(hash)) => timed_part(out, hash, first, progress),
             (kind::VALKEY_HASH_TIMED, ValueRef::Hash(hash)) => {
                 if first {
                     out.length(hash.len() as u64);
                 }
-                scanned(out, place, |out, cursor, failed| {
+                scanned(out, progress, |out, cursor, failed| {
                     hash.scan_timed(cursor, |field, value, expiry| {
                         note(failed, out.value(field).and_then(|()| out.value(value)));
                         out.millis(expiry.unwrap_or(-1));
                     })
                 })
             }
-            (kind::ZSET, ValueRef::SortedSet(zset)) => sorted_set_part(out, zset, first, place),
-            (_, ValueRef::Sketch(sketch)) => write_sketch_part(out, sketch, place),
-            (_, ValueRef::Json(document)) => write_json_part(out, document, place),
-            (_, ValueRef::Vectors(set)) => write_vectors_part(out, set, place),
-            (_, ValueRef::Array(array)) => write_array_part(out, array, first, place),
-            (_, ValueRef::Stream(stream)) => write_stream_part(out, kind, stream, place),
+            (kind::ZSET, ValueRef::SortedSet(zset)) => sorted_set_part(out, zset, first, progress),
+            (_, ValueRef::Sketch(sketch)) => write_sketch_part(out, sketch, progress),
+            (_, ValueRef::Json(document)) => write_json_part(out, document, progress),
+            (_, ValueRef::Vectors(set)) => write_vectors_part(out, set, progress),
+            (_, ValueRef::Array(array)) => write_array_part(out, array, first, progress),
+            (_, ValueRef::Stream(stream)) => write_stream_part(out, kind, stream, progress),
             // Flat encodings, which settings keep small.
             _ => write_value(out, kind, value).map(|()| false),
         }
@@ -89,23 +89,23 @@ fn sorted_set_part(
     out: &mut PartOutput,
     zset: &SortedSet,
     first: bool,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> Result<bool, Error> {
     if first {
         out.length(zset.len() as u64);
     }
     // From the highest down, as a whole one is written.
-    let left = zset.len().saturating_sub(place.at as usize);
+    let left = zset.len().saturating_sub(progress.at as usize);
     let limit = out.position() + BYTES;
     for (member, score) in zset.range(left.saturating_sub(ELEMENTS)..left, true) {
         out.value(member)?;
         out.raw(&score.to_le_bytes())?;
-        place.at += 1;
+        progress.at += 1;
         if out.position() >= limit {
             break;
         }
     }
-    Ok((place.at as usize) < zset.len())
+    Ok((progress.at as usize) < zset.len())
 }
 
 fn note(failed: &mut Option<Error>, result: Result<(), Error>) {
@@ -117,11 +117,11 @@ fn note(failed: &mut Option<Error>, result: Result<(), Error>) {
 /// Calls `scan` with one cursor after the other until enough is written.
 fn scanned(
     out: &mut PartOutput,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
     mut scan: impl FnMut(&mut PartOutput, u64, &mut Option<Error>) -> u64,
 ) -> Result<bool, Error> {
     let (mut failed, end) = (None, out.position() + BYTES);
-    let (mut cursor, mut steps) = (place.at, 0);
+    let (mut cursor, mut steps) = (progress.at, 0);
     loop {
         cursor = scan(out, cursor, &mut failed);
         steps += 1;
@@ -131,33 +131,43 @@ fn scanned(
     }
     match failed {
         Some(error) => Err(error),
-        None => Ok(place.go(cursor)),
+        None => Ok(progress.go(cursor)),
     }
 }
 
-fn list_part(out: &mut PartOutput, list: &List, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
+fn list_part(
+    out: &mut PartOutput,
+    list: &List,
+    first: bool,
+    progress: &mut PartPlace,
+) -> Result<bool, Error> {
     let nodes = list.nodes().count() as u64;
     if first {
         out.length(nodes);
     }
     let end = out.position() + BYTES;
-    for node in list.nodes().skip(place.at as usize) {
+    for node in list.nodes().skip(progress.at as usize) {
         write_node(out, node)?;
-        place.at += 1;
+        progress.at += 1;
         if out.position() >= end {
             break;
         }
     }
-    Ok(place.at < nodes)
+    Ok(progress.at < nodes)
 }
 
-fn timed_part(out: &mut PartOutput, hash: &Hash, first: bool, place: &mut PartPlace) -> Result<bool, Error> {
+fn timed_part(
+    out: &mut PartOutput,
+    hash: &Hash,
+    first: bool,
+    progress: &mut PartPlace,
+) -> Result<bool, Error> {
     let least = hash.next_expiry().unwrap_or(0);
     if first {
         out.millis(least);
         out.length(hash.len() as u64);
     }
-    scanned(out, place, |out, cursor, failed| {
+    scanned(out, progress, |out, cursor, failed| {
         hash.scan_timed(cursor, |field, value, expiry| {
             out.length(expiry.map_or(0, |at| at.abs_diff(least) + 1));
             note(failed, out.value(field).and_then(|()| out.value(value)));

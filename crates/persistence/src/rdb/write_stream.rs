@@ -3,7 +3,7 @@
 use super::kind;
 use super::output::RdbOutput;
 use crate::error::Error;
-use crate::place::{BYTES, ELEMENTS, PartPlace, StreamCursor};
+use crate::part_cursor::{BYTES, ELEMENTS, PartPlace, StreamCursor};
 use redoubt_store::packed::{Packed, PackedValue};
 use redoubt_store::types::stream::{Entry, Group, Producers};
 use redoubt_store::{Stream, StreamId};
@@ -12,8 +12,8 @@ use std::io::Write;
 const SAME_FIELDS: i64 = 2;
 
 pub(super) fn write_stream<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
-    let mut place = PartPlace { begun: true, ..PartPlace::default() };
-    while write_stream_part(out, kind, stream, &mut place)? {}
+    let mut progress = PartPlace { begun: true, ..PartPlace::default() };
+    while write_stream_part(out, kind, stream, &mut progress)? {}
     match stream.producers() {
         Some(known) if kind == kind::STREAM_4 => write_producers(out, known),
         _ => Ok(()),
@@ -25,14 +25,14 @@ pub(super) fn write_stream_part<W: Write>(
     out: &mut RdbOutput<W>,
     kind: u8,
     stream: &Stream,
-    place: &mut PartPlace,
+    progress: &mut PartPlace,
 ) -> Result<bool, Error> {
-    if let StreamCursor::Entries(StreamId::MIN) = place.stream {
+    if let StreamCursor::Entries(StreamId::MIN) = progress.stream {
         out.length(stream.blocks() as u64);
     }
     let end = out.position() + BYTES;
     while out.position() < end {
-        place.stream = match place.stream {
+        progress.stream = match progress.stream {
             StreamCursor::Entries(from) => write_entries(out, stream, from)?,
             StreamCursor::Summary => {
                 out.length(stream.len());

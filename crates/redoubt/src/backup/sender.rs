@@ -164,11 +164,11 @@ impl KeySender {
                 None => Ok(()),
             };
         }
-        let mut place = PartPlace::default();
+        let mut progress = PartPlace::default();
         loop {
             let from = self.out.len();
             let more =
-                write_key_part(&mut self.out, name, record.value.as_ref(), record.expire_ms, &mut place);
+                write_key_part(&mut self.out, name, record.value.as_ref(), record.expire_ms, &mut progress);
             for _ in 0..calls(&self.out[from..]) {
                 self.awaited.push_back(ExpectedReply::Done);
             }

@@ -154,34 +154,34 @@ impl AofFileCheck<'_> {
         if size == 0 {
             return Ok(true);
         }
-        let look = self.look(file, size, action, console)?;
+        let scan = self.scan(file, size, action, console)?;
         match action {
-            AofCheckMode::TruncateTo(at) if look.damage.is_none() || look.later.is_some() => {
-                return self.truncate_to(&look, at, console).map(|()| false);
+            AofCheckMode::TruncateTo(at) if scan.damage.is_none() || scan.later.is_some() => {
+                return self.truncate_to(&scan, at, console).map(|()| false);
             }
             _ => {}
         }
-        if let Some(error) = &look.damage {
+        if let Some(error) = &scan.damage {
             console.say(format_args!("0x{:>16x}: {}", error.offset, error.kind));
         }
         console.say(format_args!(
             "AOF analyzed: filename={}, size={size}, ok_up_to={}, ok_up_to_line={}, diff={}",
             self.shown,
-            look.intact,
-            look.line,
-            size - look.intact
+            scan.intact,
+            scan.line,
+            size - scan.intact
         ));
-        if look.intact == size {
+        if scan.intact == size {
             return Ok(false);
         }
         match action {
-            AofCheckMode::Fix { unasked } => self.fix(&look, unasked, console).map(|()| false),
+            AofCheckMode::Fix { unasked } => self.fix(&scan, unasked, console).map(|()| false),
             _ => Err(format!("AOF {} is not valid. Use the --fix option to try fixing it.", self.shown)),
         }
     }
 
     /// Scans the whole file.
-    fn look(
+    fn scan(
         &self,
         mut file: File,
         size: u64,
@@ -192,7 +192,7 @@ impl AofFileCheck<'_> {
         let snapshot = begins_as_rdb(again);
         file.rewind().map_err(cannot_open(self.path))?;
         if !snapshot {
-            return Ok(look_at_commands(file, 0, size, action));
+            return Ok(scan_commands(file, 0, size, action));
         }
         console.say(format_args!("[offset 0] Checking RDB file {}", self.shown));
         let Some((bytes, rest, file)) = rdb::check(file, false, console) else {
@@ -202,40 +202,40 @@ impl AofFileCheck<'_> {
             ));
         };
         console.say("RDB preamble is OK, proceeding with AOF tail...");
-        Ok(look_at_commands(Cursor::new(rest).chain(file), bytes, size, action))
+        Ok(scan_commands(Cursor::new(rest).chain(file), bytes, size, action))
     }
 
-    fn truncate_to(&self, look: &AofScan, at: i64, console: &mut Console<'_>) -> AofCheckResult {
-        let Some(place) = look.later else {
+    fn truncate_to(&self, scan: &AofScan, at: i64, console: &mut Console<'_>) -> AofCheckResult {
+        let Some(offset) = scan.later else {
             console.say(format_args!("Truncate nothing in AOF {} to timestamp {at}", self.shown));
             return Ok(());
         };
-        if place == 0 {
+        if offset == 0 {
             let path = self.path.display();
             return Err(format!("AOF {path} has nothing before timestamp {at}, aborting..."));
         }
         if !self.last {
             return Err(format!(
-                "Failed to truncate AOF {} to timestamp {at} to offset {place} because it is not the last file.",
+                "Failed to truncate AOF {} to timestamp {at} to offset {offset} because it is not the last file.",
                 self.shown
             ));
         }
-        self.cut(place, console)?;
+        self.cut(offset, console)?;
         console.say(format_args!("Successfully truncated AOF {} to timestamp {at}", self.shown));
         Ok(())
     }
 
-    fn fix(&self, look: &AofScan, unasked: bool, console: &mut Console<'_>) -> AofCheckResult {
+    fn fix(&self, scan: &AofScan, unasked: bool, console: &mut Console<'_>) -> AofCheckResult {
         if !self.last {
             return Err(format!("Failed to truncate AOF {} because it is not the last file", self.shown));
         }
-        if look.intact == 0 && !self.begins_as_commands() {
+        if scan.intact == 0 && !self.begins_as_commands() {
             return Err(format!(
                 "AOF {} does not begin as an append-only file or an RDB file does: it is left as it is",
                 self.shown
             ));
         }
-        let (size, intact) = (look.size, look.intact);
+        let (size, intact) = (scan.size, scan.intact);
         console.say(format_args!(
             "This will shrink the AOF {} from {size} bytes, with {} bytes, to {intact} bytes",
             self.shown,
@@ -283,37 +283,37 @@ impl AofFileCheck<'_> {
     }
 }
 
-fn look_at_commands(source: impl Read, offset: u64, size: u64, action: AofCheckMode) -> AofScan {
+fn scan_commands(source: impl Read, offset: u64, size: u64, action: AofCheckMode) -> AofScan {
     let mut reader = CommandReader::new(source, offset, size);
-    let mut look = AofScan { size, intact: offset, line: 1, damage: None, later: None };
+    let mut scan = AofScan { size, intact: offset, line: 1, damage: None, later: None };
     // Lines up to `intact`; those of a MULTI that is open do not count yet.
     let (mut lines, mut counted) = (1, offset);
     loop {
-        let (place, timestamp, found) = match reader.next_chunk() {
+        let (start, timestamp, found) = match reader.next_chunk() {
             Ok(Some(chunk)) => {
                 let found = memchr::memchr_iter(b'\n', chunk.bytes).count() as u64;
                 (chunk.offset, chunk.timestamp, found)
             }
             Ok(None) => break,
             Err(error) => {
-                look.damage = Some(error);
+                scan.damage = Some(error);
                 break;
             }
         };
         if let AofCheckMode::TruncateTo(at) = action
             && timestamp.is_some_and(|found| found > at)
         {
-            look.later = Some(place);
+            scan.later = Some(start);
             break;
         }
         lines += found + u64::from(timestamp.is_some());
         if reader.intact() > counted {
-            (look.line, counted) = (lines, reader.intact());
+            (scan.line, counted) = (lines, reader.intact());
         }
     }
-    look.intact = reader.intact();
-    if look.damage.is_none() && look.later.is_none() && look.intact < size {
-        look.damage = Some(Error { offset: size, kind: ErrorKind::Truncated });
+    scan.intact = reader.intact();
+    if scan.damage.is_none() && scan.later.is_none() && scan.intact < size {
+        scan.damage = Some(Error { offset: size, kind: ErrorKind::Truncated });
     }
-    look
+    scan
 }

@@ -92,13 +92,13 @@ pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
     let mut before = DemoSnapshot::default();
     while !ended.load(Relaxed) {
         for node in &mut nodes {
-            if let Some(line) = node.look_after(REST)? {
+            if let Some(line) = node.supervise(REST)? {
                 say(&line);
             }
         }
         let now = DemoSnapshot::of(&mut nodes);
         now.changes(&before).iter().for_each(|line| say(line));
-        writer.news().for_each(|news| say(&news.tell(writer.acknowledged())));
+        writer.interruptions().for_each(|interruptions| say(&interruptions.tell(writer.acknowledged())));
         before = now;
         std::thread::sleep(LOOK);
     }

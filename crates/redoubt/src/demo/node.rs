@@ -51,7 +51,7 @@ impl DemoNode {
     ///
     /// # Errors
     /// Returns why the node cannot start.
-    pub(super) fn look_after(&mut self, rest: Duration) -> Result<Option<String>, String> {
+    pub(super) fn supervise(&mut self, rest: Duration) -> Result<Option<String>, String> {
         let Some(since) = self.down_since else {
             let ended = self.process.try_wait().map_err(|error| error.to_string())?;
             if ended.is_some_and(|status| !self.has_answered && status.code().is_some()) {

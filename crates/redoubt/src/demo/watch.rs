@@ -24,20 +24,20 @@ struct DemoNodeStatus {
 pub(super) struct DemoSnapshot {
     nodes: BTreeMap<String, DemoNodeStatus>,
     /// Port and process.
-    places: BTreeMap<String, (u16, u32)>,
+    processes: BTreeMap<String, (u16, u32)>,
 }
 
 impl DemoSnapshot {
     pub(super) fn of(nodes: &mut [DemoNode]) -> DemoSnapshot {
-        let mut picture = DemoSnapshot::default();
+        let mut snapshot = DemoSnapshot::default();
         for node in nodes {
-            picture.places.insert(node.name().to_owned(), (node.port(), node.pid()));
+            snapshot.processes.insert(node.name().to_owned(), (node.port(), node.pid()));
             if let Ok(facts) = facts(node.port()) {
                 node.answered();
-                picture.nodes.insert(node.name().to_owned(), DemoNodeStatus::from(&facts));
+                snapshot.nodes.insert(node.name().to_owned(), DemoNodeStatus::from(&facts));
             }
         }
-        picture
+        snapshot
     }
 
     /// The node that serves in the newest epoch.
@@ -48,10 +48,10 @@ impl DemoSnapshot {
     /// Returns a line for each change since `before`.
     pub(super) fn changes(&self, before: &DemoSnapshot) -> Vec<String> {
         let mut lines = Vec::new();
-        for name in self.places.keys() {
+        for name in self.processes.keys() {
             match (before.nodes.contains_key(name), self.nodes.contains_key(name)) {
                 (true, false) => lines.push(format!("{name} does not answer")),
-                (false, true) if !before.places.is_empty() => lines.push(format!("{name} answers")),
+                (false, true) if !before.processes.is_empty() => lines.push(format!("{name} answers")),
                 _ => {}
             }
         }
@@ -61,7 +61,7 @@ impl DemoSnapshot {
             (_, Some((name, seen)))
                 if old.is_none_or(|(other, was)| (other, was.epoch) != (name, seen.epoch)) =>
             {
-                let (port, pid) = self.places.get(name).copied().unwrap_or_default();
+                let (port, pid) = self.processes.get(name).copied().unwrap_or_default();
                 let took = seen.took_ms.map(|ms| format!(", {ms} ms after the last sign of the old one"));
                 lines.push(format!(
                     "{name} (port {port}) is the primary of epoch {}: {}{}",
@@ -77,7 +77,7 @@ impl DemoSnapshot {
         if let Some(count) = in_sync(new)
             && in_sync(old) != Some(count)
         {
-            lines.push(format!("{count} of {} copies are in sync", self.places.len()));
+            lines.push(format!("{count} of {} copies are in sync", self.processes.len()));
         }
         lines
     }
@@ -107,24 +107,24 @@ mod tests {
     use super::*;
     use redis_protocol::resp2::types::OwnedFrame;
 
-    fn picture(nodes: &[(&str, bool, u64, u64)]) -> DemoSnapshot {
-        let mut picture = DemoSnapshot::default();
+    fn snapshot(nodes: &[(&str, bool, u64, u64)]) -> DemoSnapshot {
+        let mut snapshot = DemoSnapshot::default();
         for name in ["a", "b"] {
-            picture.places.insert(name.into(), (7000, 42));
+            snapshot.processes.insert(name.into(), (7000, 42));
         }
         for &(name, serving, epoch, in_sync) in nodes {
             let cause = "first primary".into();
-            picture
+            snapshot
                 .nodes
                 .insert(name.into(), DemoNodeStatus { serving, epoch, in_sync, cause, took_ms: None });
         }
-        picture
+        snapshot
     }
 
     #[test]
     fn what_changes_is_told_once() {
-        let nobody = picture(&[("a", false, 0, 0)]);
-        let first = picture(&[("a", true, 1, 1), ("b", false, 1, 0)]);
+        let nobody = snapshot(&[("a", false, 0, 0)]);
+        let first = snapshot(&[("a", true, 1, 1), ("b", false, 1, 0)]);
         let lines = first.changes(&nobody);
         assert_eq!(
             lines,
@@ -136,9 +136,9 @@ mod tests {
             ]
         );
         assert!(first.changes(&first).is_empty());
-        let gone = picture(&[("b", false, 1, 0)]);
+        let gone = snapshot(&[("b", false, 1, 0)]);
         assert_eq!(gone.changes(&first), ["a does not answer", "no primary: a has stopped serving"]);
-        let next = picture(&[("b", true, 2, 1)]);
+        let next = snapshot(&[("b", true, 2, 1)]);
         assert!(next.changes(&gone)[0].starts_with("b (port 7000) is the primary of epoch 2"));
     }
 

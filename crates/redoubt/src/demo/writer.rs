@@ -41,7 +41,7 @@ impl Interruption {
 pub(super) struct DemoWriter {
     acknowledged: Arc<AtomicU64>,
     stops: Arc<AtomicBool>,
-    news: mpsc::Receiver<Interruption>,
+    interruptions: mpsc::Receiver<Interruption>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -49,12 +49,12 @@ impl DemoWriter {
     /// Writes through whichever of these nodes answers.
     pub(super) fn start(ports: Vec<u16>) -> Result<DemoWriter, String> {
         let (acknowledged, stops) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
-        let (tell, news) = mpsc::channel();
+        let (tell, interruptions) = mpsc::channel();
         let (count, ends) = (Arc::clone(&acknowledged), Arc::clone(&stops));
         let write = move || IncrementLoop { ports, count, tell, last: 0, at: None }.run(&ends);
         let thread = std::thread::Builder::new().name("writer".into()).spawn(write);
         let thread = thread.map_err(|error| format!("could not start a thread: {error}"))?;
-        Ok(DemoWriter { acknowledged, stops, news, thread: Some(thread) })
+        Ok(DemoWriter { acknowledged, stops, interruptions, thread: Some(thread) })
     }
 
     /// Returns the number of acknowledged writes.
@@ -63,8 +63,8 @@ impl DemoWriter {
     }
 
     /// Returns the interruptions since the last call.
-    pub(super) fn news(&self) -> impl Iterator<Item = Interruption> + '_ {
-        self.news.try_iter()
+    pub(super) fn interruptions(&self) -> impl Iterator<Item = Interruption> + '_ {
+        self.interruptions.try_iter()
     }
 }
 
@@ -127,15 +127,15 @@ mod tests {
 
     #[test]
     fn lost_writes_are_told() {
-        let (tell, news) = mpsc::channel();
+        let (tell, interruptions) = mpsc::channel();
         let mut count = IncrementLoop { ports: Vec::new(), count: Arc::default(), tell, last: 0, at: None };
         // The third reply was lost with its connection, and its write was not.
         for value in [1, 2, 4] {
             count.note(value);
         }
-        assert!(news.try_recv().is_err());
+        assert!(interruptions.try_recv().is_err());
         count.note(3);
-        let told = news.try_recv().unwrap();
+        let told = interruptions.try_recv().unwrap();
         assert_eq!(told.lost, 2);
         assert!(told.tell(count.count.load(Relaxed)).contains("4 acknowledged, 2 ARE LOST"));
     }

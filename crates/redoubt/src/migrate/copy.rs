@@ -119,13 +119,13 @@ impl Copier<'_> {
     /// Returns the keys that belong to another node than was known.
     fn try_copy(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
         self.select(db)?;
-        let places: Vec<usize> = keys.iter().map(|key| self.to.place_of(key)).collect();
+        let connections: Vec<usize> = keys.iter().map(|key| self.to.connection_of(key)).collect();
         for key in keys {
             self.from.send(&[b"PTTL".as_slice(), key]).map_err(in_words)?;
             self.from.send(&[b"DUMP".as_slice(), key]).map_err(in_words)?;
         }
-        for (key, place) in keys.iter().zip(&places) {
-            let to = self.to.client(*place);
+        for (key, connection) in keys.iter().zip(&connections) {
+            let to = self.to.client(*connection);
             let expires_in = text(&self.from.receive().map_err(in_words)?);
             match self.from.receive().map_err(in_words)? {
                 OwnedFrame::BulkString(value) => {
@@ -144,12 +144,12 @@ impl Copier<'_> {
             .map_err(in_words)?;
         }
         let (mut elsewhere, mut unknown) = (Vec::new(), Vec::new());
-        for (key, place) in keys.iter().zip(places) {
-            match self.to.client(place).receive().map_err(in_words)? {
+        for (key, connection) in keys.iter().zip(connections) {
+            match self.to.client(connection).receive().map_err(in_words)? {
                 OwnedFrame::Error(error) if self.to.learn(&error)? => elsewhere.push(key.clone()),
                 // What was there under this name is not what is there now.
                 OwnedFrame::Error(error) if self.left_out.is_some() && error.contains(UNKNOWN) => {
-                    unknown.push((key, place));
+                    unknown.push((key, connection));
                 }
                 OwnedFrame::Error(error) => {
                     let hint = if error.contains("DUMP payload version") {
@@ -164,9 +164,9 @@ impl Copier<'_> {
                 _ => {}
             }
         }
-        for (key, place) in unknown {
-            self.to.client(place).send(&[b"DEL".as_slice(), key]).map_err(in_words)?;
-            self.to.client(place).receive().map_err(in_words)?;
+        for (key, connection) in unknown {
+            self.to.client(connection).send(&[b"DEL".as_slice(), key]).map_err(in_words)?;
+            self.to.client(connection).receive().map_err(in_words)?;
             let left_out = self.left_out.get_or_insert_default();
             if left_out.insert((db, key.clone())) && left_out.len() <= UNKNOWN_NAMED {
                 println!("'{}' of database {db} is left out: its type is not known", key.escape_ascii());

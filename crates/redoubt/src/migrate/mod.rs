@@ -3,8 +3,8 @@
 
 mod copy;
 pub(crate) mod indexes;
-mod look;
 pub(crate) mod nodes;
+mod profile;
 mod report;
 mod sentinels;
 pub(crate) mod server;
@@ -107,7 +107,7 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         }
     };
     let options = &MigrateOptions { from, ..options.clone() };
-    let facts = look::look(&options.from)?;
+    let facts = profile::inspect(&options.from)?;
     if let Some(to) = &options.to
         && steps::has_moved(&options.from, to, &facts)?
     {
@@ -115,8 +115,8 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         return Ok(());
     }
     let own = match &options.to {
-        Some(to) => look::settings(&mut RemoteServer::new(to))?,
-        None => look::defaults(),
+        Some(to) => profile::settings(&mut RemoteServer::new(to))?,
+        None => profile::defaults(),
     };
     let findings = report::findings(&facts, options, &own);
     println!("{}", report::summary(&options.from.shown(), &facts));
@@ -124,7 +124,7 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         println!("{finding}");
     }
     let obstacles = findings.iter().filter(|finding| finding.blocks).count();
-    let way = match obstacles {
+    let verdict = match obstacles {
         0 => "Nothing stands in the way.".to_owned(),
         1 => "One thing stands in the way.".to_owned(),
         count => format!("{count} things stand in the way."),
@@ -132,14 +132,14 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
     let Some(to) = &options.to else {
         println!();
         return if obstacles == 0 {
-            println!("{way}");
+            println!("{verdict}");
             Ok(())
         } else {
-            Err(way)
+            Err(verdict)
         };
     };
     if obstacles > 0 && !options.forced {
-        return Err(format!("\n{way} With --force the data are moved all the same."));
+        return Err(format!("\n{verdict} With --force the data are moved all the same."));
     }
     let limit: u64 = RemoteServer::new(to).setting("maxmemory")?.parse().unwrap_or(0);
     let used: u64 = facts.info.get("used_memory").and_then(|used| used.parse().ok()).unwrap_or(0);
@@ -173,7 +173,7 @@ fn move_to(options: &MigrateOptions, to: &Source) -> Result<(), String> {
         let cutover = options.cutover;
         copy::run(&mut from, &mut to, options.skips_unknown, move || {
             // Whatever the answer is, what was written until then is copied.
-            ServerMigration::await_word(cutover);
+            ServerMigration::await_cutover(cutover);
         })?;
         println!("{} has everything that {} told of.", to.address.shown(), from.address.shown());
         return Ok(());
@@ -205,7 +205,7 @@ fn move_to(options: &MigrateOptions, to: &Source) -> Result<(), String> {
     }
     println!("{} follows {}.", to.shown(), options.from.shown());
     all.catch_up()?;
-    if options.cutover == Cutover::Never || !ServerMigration::await_word(options.cutover) {
+    if options.cutover == Cutover::Never || !ServerMigration::await_cutover(options.cutover) {
         println!("{} goes on following. The same command with --cutover auto lets it take over.", to.shown());
         return Ok(());
     }

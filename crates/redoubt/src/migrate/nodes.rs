@@ -22,7 +22,7 @@ pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, Stri
     if !server.is_cluster()? {
         return Ok(vec![(RemoteServer::new(&server.address), vec![(0, u16::MAX)])]);
     }
-    let (host, _) = server.place()?;
+    let (host, _) = server.host_and_port()?;
     let nodes = text(&server.call(&["CLUSTER", "NODES"])?);
     let found: Vec<_> =
         nodes.lines().filter_map(|line| Some((server.at(primary(line, &host)?), slots(line)))).collect();
@@ -52,7 +52,7 @@ fn primary(line: &str, asked: &str) -> Option<(String, u16)> {
 /// Connections to the target of a migration; each key goes to the node that owns its slot.
 pub(super) struct ClusterWriter<'s> {
     start: &'s RemoteServer,
-    places: Vec<(String, u16)>,
+    addresses: Vec<(String, u16)>,
     clients: Vec<Client>,
     /// Index of the connection for each slot, as far as learned from MOVED errors.
     owners: BTreeMap<u16, usize>,
@@ -60,12 +60,12 @@ pub(super) struct ClusterWriter<'s> {
 
 impl ClusterWriter<'_> {
     pub(super) fn new(start: &RemoteServer) -> Result<ClusterWriter<'_>, String> {
-        let (places, clients) = (vec![start.place()?], vec![start.open()?]);
-        Ok(ClusterWriter { start, places, clients, owners: BTreeMap::new() })
+        let (addresses, clients) = (vec![start.host_and_port()?], vec![start.open()?]);
+        Ok(ClusterWriter { start, addresses, clients, owners: BTreeMap::new() })
     }
 
     /// The number of the connection that a key goes to.
-    pub(super) fn place_of(&self, key: &[u8]) -> usize {
+    pub(super) fn connection_of(&self, key: &[u8]) -> usize {
         self.owners.get(&slot_of(key)).copied().unwrap_or(0)
     }
 
@@ -75,18 +75,18 @@ impl ClusterWriter<'_> {
 
     /// Understands `MOVED slot host:port`. False if it is something else.
     pub(super) fn learn(&mut self, error: &str) -> Result<bool, String> {
-        let Some((slot, place)) = error.strip_prefix("MOVED ").and_then(|rest| rest.split_once(' ')) else {
+        let Some((slot, address)) = error.strip_prefix("MOVED ").and_then(|rest| rest.split_once(' ')) else {
             return Ok(false);
         };
-        let (Ok(slot), Some((host, port))) = (slot.parse(), host_and_port(place)) else { return Ok(false) };
-        let host = if host.is_empty() { self.places[0].0.clone() } else { host };
-        let place = (host, port);
-        let number = match self.places.iter().position(|known| *known == place) {
+        let (Ok(slot), Some((host, port))) = (slot.parse(), host_and_port(address)) else { return Ok(false) };
+        let host = if host.is_empty() { self.addresses[0].0.clone() } else { host };
+        let address = (host, port);
+        let number = match self.addresses.iter().position(|known| *known == address) {
             Some(number) => number,
             None => {
-                self.clients.push(self.start.at(place.clone()).open()?);
-                self.places.push(place);
-                self.places.len() - 1
+                self.clients.push(self.start.at(address.clone()).open()?);
+                self.addresses.push(address);
+                self.addresses.len() - 1
             }
         };
         self.owners.insert(slot, number);

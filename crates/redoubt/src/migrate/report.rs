@@ -1,7 +1,7 @@
 //! Turns the inspection of a server into findings about migrating it. No I/O.
 
 use super::MigrateOptions;
-use super::look::{CARRIED, ServerProfile, TYPES};
+use super::profile::{CARRIED, ServerProfile, TYPES};
 use super::server::{can_follow, databases, keys, major};
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
@@ -162,7 +162,7 @@ fn missing_commands(facts: &ServerProfile) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::migrate::look::defaults;
+    use crate::migrate::profile::defaults;
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()

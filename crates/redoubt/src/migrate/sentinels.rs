@@ -43,13 +43,13 @@ fn known(source: &Source, name: &str) -> BTreeSet<(String, u16)> {
         let Ok(OwnedFrame::Array(others)) = ask(source, host, *port, &["SENTINELS", name]) else {
             continue;
         };
-        all.extend(others.iter().filter_map(place));
+        all.extend(others.iter().filter_map(address_of));
     }
     all
 }
 
 /// Returns a Sentinel's address from another's description of it, a list of alternating names and values.
-fn place(told: &OwnedFrame) -> Option<(String, u16)> {
+fn address_of(told: &OwnedFrame) -> Option<(String, u16)> {
     let OwnedFrame::Array(fields) = told else { return None };
     let field =
         |name: &str| fields.chunks_exact(2).find(|pair| text(&pair[0]) == name).map(|pair| text(&pair[1]));

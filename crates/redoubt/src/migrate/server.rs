@@ -32,12 +32,12 @@ impl RemoteServer {
     }
 
     /// Another server of the same login.
-    pub(super) fn at(&self, place: (String, u16)) -> RemoteServer {
-        RemoteServer::new(&Source { hosts: vec![place], sentinel: None, ..self.address.clone() })
+    pub(super) fn at(&self, address: (String, u16)) -> RemoteServer {
+        RemoteServer::new(&Source { hosts: vec![address], sentinel: None, ..self.address.clone() })
     }
 
     /// Host and port, as they are now.
-    pub(super) fn place(&self) -> Result<(String, u16), String> {
+    pub(super) fn host_and_port(&self) -> Result<(String, u16), String> {
         self.find().map_err(|error| self.failed(&error))
     }
 
@@ -47,7 +47,7 @@ impl RemoteServer {
 
     /// Stays with the server that the address means now, also when its Sentinels know it no more.
     pub(super) fn pin(&mut self) -> Result<(), String> {
-        self.pinned = Some(self.place()?);
+        self.pinned = Some(self.host_and_port()?);
         Ok(())
     }
 
@@ -138,9 +138,9 @@ impl RemoteServer {
         }
         let mut nodes = ha.iter().filter(|(name, _)| name.starts_with("ha_node")).map(|(_, node)| node);
         let primary = nodes.find(|node| node.contains(",role=primary,"));
-        let place = primary.and_then(|node| node.split(',').find_map(|part| part.strip_prefix("address=")));
-        Ok(match place.and_then(host_and_port) {
-            Some(place) => self.at(place),
+        let address = primary.and_then(|node| node.split(',').find_map(|part| part.strip_prefix("address=")));
+        Ok(match address.and_then(host_and_port) {
+            Some(address) => self.at(address),
             None => self,
         })
     }

@@ -1,7 +1,7 @@
 //! Moving: the new server follows the old one, takes over when told, and the old one follows it then.
 
 use super::Cutover;
-use super::look::ServerProfile;
+use super::profile::ServerProfile;
 use super::sentinels;
 use super::server::{ENCRYPTS, RemoteServer, can_follow};
 use redoubt_server::config::Source;
@@ -41,7 +41,7 @@ fn lift_fence(from: &mut RemoteServer, before: Option<&str>) -> Result<(), Strin
 
 /// True if the old server follows the new one: an earlier run has finished the migration, or nearly so.
 pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Result<bool, String> {
-    let (host, port) = RemoteServer::new(to).place()?;
+    let (host, port) = RemoteServer::new(to).host_and_port()?;
     let is = |name: &str, value: &str| facts.info.get(name).is_some_and(|found| found == value);
     let follows = is("role", "slave") && is("master_host", &host) && is("master_port", &port.to_string());
     let mut from = RemoteServer::new(from);
@@ -135,7 +135,7 @@ impl ServerMigration {
 
     /// True if the new server already follows the old one, after an interrupted earlier run.
     fn follows_already(&mut self) -> Result<bool, String> {
-        let (host, port) = self.from.place()?;
+        let (host, port) = self.from.host_and_port()?;
         if self.is_deployment {
             return Ok(self.to.setting("ha-follow")? == self.from.address.to_string());
         }
@@ -160,7 +160,7 @@ impl ServerMigration {
         if self.is_deployment {
             return self.to.order(&["CONFIG", "SET", "ha-follow", &self.from.address.to_string()]);
         }
-        let (host, port) = self.from.place()?;
+        let (host, port) = self.from.host_and_port()?;
         let login = [("masteruser", &self.from.address.user), ("masterauth", &self.from.address.password)];
         for (name, value) in login {
             let before = self.to.setting(name)?;
@@ -245,7 +245,7 @@ impl ServerMigration {
     }
 
     /// Waits for the word to switch. False: not now.
-    pub(super) fn await_word(cutover: Cutover) -> bool {
+    pub(super) fn await_cutover(cutover: Cutover) -> bool {
         match cutover {
             Cutover::Auto => return true,
             Cutover::Never => return false,
@@ -331,7 +331,7 @@ impl ServerMigration {
             // Its nodes have a login of their own in the settings.
             self.from.order(&["CONFIG", "SET", "ha-follow", &self.to.address.to_string()])?;
         } else {
-            let (host, port) = self.to.place()?;
+            let (host, port) = self.to.host_and_port()?;
             let login = &self.to.address;
             for (name, value) in [("masteruser", &login.user), ("masterauth", &login.password)] {
                 // Old versions have no users, and without a password there need not be such a setting.

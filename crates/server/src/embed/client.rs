@@ -46,20 +46,20 @@ pub struct LocalClient {
 }
 
 impl LocalClient {
-    pub(crate) fn connect(entrance: &Workers) -> Result<LocalClient, CallError> {
-        LocalClient::connect_as(entrance, flag::EMBEDDING)
+    pub(crate) fn connect(workers: &Workers) -> Result<LocalClient, CallError> {
+        LocalClient::connect_as(workers, flag::EMBEDDING)
     }
 
     /// Connects an internal client for the server's own use.
-    pub(crate) fn observe(entrance: &Workers) -> Result<LocalClient, CallError> {
-        LocalClient::connect_as(entrance, flag::EMBEDDING | flag::INTERNAL)
+    pub(crate) fn observe(workers: &Workers) -> Result<LocalClient, CallError> {
+        LocalClient::connect_as(workers, flag::EMBEDDING | flag::INTERNAL)
     }
 
-    fn connect_as(entrance: &Workers, flags: u32) -> Result<LocalClient, CallError> {
+    fn connect_as(workers: &Workers, flags: u32) -> Result<LocalClient, CallError> {
         let (stream, theirs) = tokio::io::duplex(PIPE_BYTES);
         let addr = "embedded:0".to_owned();
         let origin = ConnectionOrigin { laddr: addr.clone(), addr, fd: -1, flags };
-        let admitted = entrance.admit(UnregisteredSocket::Memory(theirs), origin);
+        let admitted = workers.admit(UnregisteredSocket::Memory(theirs), origin);
         admitted.map_err(|_| CallError::Refused(TOO_MANY.to_string()))?;
         Ok(LocalClient { stream, input: Vec::new(), scanner: ReplyScanner::default(), is_behind: false })
     }

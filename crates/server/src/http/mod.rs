@@ -8,13 +8,13 @@
 //! - `history`, `status`, `verdict`: the page.
 
 mod access;
+mod findings;
 mod health;
 mod history;
 mod metrics;
 mod names;
 mod status;
 mod status_data;
-mod verdict;
 
 use crate::net::workers::Workers;
 use history::StatusHistory;
@@ -51,17 +51,17 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ances
 /// State shared by all HTTP connections.
 struct HttpState {
     shared: Arc<Shared>,
-    entrance: Workers,
+    workers: Workers,
     started: Instant,
     history: StatusHistory,
 }
 
 /// Starts the thread, which ends with the server.
-pub(crate) fn start(entrance: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
-    let shared = Arc::clone(entrance.shared());
+pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
+    let shared = Arc::clone(workers.shared());
     let site = HttpState {
         shared,
-        entrance: entrance.clone(),
+        workers: workers.clone(),
         started: Instant::now(),
         history: StatusHistory::default(),
     };
@@ -87,17 +87,17 @@ async fn accept(site: Arc<HttpState>, listener: TcpListener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!("The HTTP port cannot be used: {error}"),
     };
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
             // Out of descriptors: accepting again at once would spin.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
         let site = Arc::clone(&site);
         tokio::spawn(async move {
-            let _place = place;
+            let _permit = permit;
             let answer = service_fn(|request| site.answer(request, peer.ip()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -142,7 +142,7 @@ impl HttpState {
     /// Responds with the metrics or the status page.
     async fn tell(&self, metrics: bool) -> Response<Full<Bytes>> {
         let begun = Instant::now();
-        match tokio::time::timeout(ANSWER_WITHIN, StatusData::ask(&self.entrance)).await {
+        match tokio::time::timeout(ANSWER_WITHIN, StatusData::ask(&self.workers)).await {
             Ok(Ok(facts)) if metrics => {
                 let text = metrics::write(&facts, &self.shared.values(), &self.history, begun.elapsed());
                 reply(StatusCode::OK, METRICS, text)

@@ -1,8 +1,8 @@
 //! The status page: made here as a whole, so that a browser runs and loads nothing. What users write is text.
 
+use super::findings::{HealthLevel, NodeStatus, findings, members};
 use super::history::{ChartSample, StatusHistory};
 use super::status_data::{StatusData, parts};
-use super::verdict::{HealthLevel, NodeStatus, findings, members};
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
 use std::fmt::{Display, Write};

@@ -34,8 +34,8 @@ pub(super) struct StatusData {
 }
 
 impl StatusData {
-    pub(super) async fn ask(entrance: &Workers) -> Result<StatusData, CallError> {
-        let mut client = LocalClient::observe(entrance)?;
+    pub(super) async fn ask(workers: &Workers) -> Result<StatusData, CallError> {
+        let mut client = LocalClient::observe(workers)?;
         let info = client.call(["INFO", "EVERYTHING"]).await?;
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let host = host.trim().to_owned();

@@ -91,12 +91,12 @@ pub(super) fn find(shared: &Replicated) -> Result<LoadSource, LoadError> {
         |log: &AofCandidate| snapshot.is_none_or(|snapshot| is_newer(log, &snapshot, appends));
     Ok(match log {
         Some((directory, log)) if snapshot_is_older(&log) => {
-            let place = directory.place();
+            let path = directory.place();
             if !appends {
-                tracing::warn!("Loading {place} although appendonly is no: {name} is older or missing");
+                tracing::warn!("Loading {path} although appendonly is no: {name} is older or missing");
             } else if !is_configured {
                 tracing::warn!(
-                    "Loading {place}: {folder_name}/{file_name} does not exist yet and begins with that"
+                    "Loading {path}: {folder_name}/{file_name} does not exist yet and begins with that"
                 );
             }
             LoadSource::Log(directory)

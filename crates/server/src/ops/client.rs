@@ -86,7 +86,7 @@ fn list(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let bad_id = (i64::MIN, CommandError::text("ERR Invalid client ID"));
     let filter = ClientFilter::parse(args.cursor(2), &call.shared.acl.users(), false, bad_id)?;
     let chosen = match filter.only_ids() {
-        Some(ids) => ids.iter().filter_map(|id| fellow(call, *id)).collect(),
+        Some(ids) => ids.iter().filter_map(|id| client_by_id(call, *id)).collect(),
         None => filtered(call, &filter),
     };
     call.session.show_call(Some(args));
@@ -101,22 +101,22 @@ fn list(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
 }
 
 /// True if both clients use the same API: the server's or the Sentinel's.
-fn is_fellow(call: &ServerCall<'_, '_>, other: &Client) -> bool {
+fn uses_same_api(call: &ServerCall<'_, '_>, other: &Client) -> bool {
     call.session.is_sentinel() == other.has(flag::SENTINEL)
 }
 
 /// The client of this number.
-fn fellow(call: &ServerCall<'_, '_>, id: i64) -> Option<Arc<Client>> {
+fn client_by_id(call: &ServerCall<'_, '_>, id: i64) -> Option<Arc<Client>> {
     let shared = call.shared;
     let client = shared.clients.get(&(id as u64)).map(|entry| Arc::clone(entry.value()));
-    client.filter(|client| is_fellow(call, client))
+    client.filter(|client| uses_same_api(call, client))
 }
 
 /// Clients that a filter lets through, by id.
 fn filtered(call: &ServerCall<'_, '_>, filter: &ClientFilter<'_>) -> Vec<Arc<Client>> {
     let (shared, own, now_ms) = (call.shared, call.client().id, call.batch.ctx.now_ms());
     let fits = |client: &Client| {
-        is_fellow(call, client) && !(filter.skip_me && client.id == own) && filter.fits(client, now_ms)
+        uses_same_api(call, client) && !(filter.skip_me && client.id == own) && filter.fits(client, now_ms)
     };
     let all = shared.clients.iter().filter(|entry| fits(entry.value()));
     let mut chosen: Vec<Arc<Client>> = all.map(|entry| Arc::clone(entry.value())).collect();
@@ -154,7 +154,7 @@ fn kill(call: &mut ServerCall<'_, '_>) -> OpResult {
 fn setinfo(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     let (option, value) = (args.get(2), args.get(3));
-    let place = if args.is(2, "LIB-NAME") {
+    let field = if args.is(2, "LIB-NAME") {
         &call.client().lib_name
     } else if args.is(2, "LIB-VER") {
         &call.client().lib_version
@@ -168,7 +168,7 @@ fn setinfo(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
             "ERR {option} cannot contain spaces, newlines or special characters."
         )));
     }
-    *place.lock() = value.to_vec();
+    *field.lock() = value.to_vec();
     call.reply().ok();
     Ok(())
 }
@@ -237,7 +237,7 @@ fn unblock(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
         _ => return Err(CommandError::Syntax),
     };
     let id = args.int(2)?;
-    let blocked = fellow(call, id).filter(|client| client.has(flag::BLOCKED));
+    let blocked = client_by_id(call, id).filter(|client| client.has(flag::BLOCKED));
     call.reply().int(i64::from(blocked.is_some()));
     if let Some(client) = blocked {
         client.mailbox.post(Mail::Unblock { with_error });

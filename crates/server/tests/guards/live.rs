@@ -112,29 +112,29 @@ fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(),
     let server = Server::builder().config(config).start().map_err(|error| error.to_string())?;
     let recorder = Arc::new(LiveLogRecorder::default());
     server.shared().log.attach(Arc::clone(&recorder) as _, None);
-    let mut talk = LiveConversation { server, clients: BTreeMap::new(), current: "main".into() };
+    let mut live = LiveConversation { server, clients: BTreeMap::new(), current: "main".into() };
     for step in &conversation.steps {
-        let before = talk.server.shared().log.end();
+        let before = live.server.shared().log.end();
         let goes_on = match &step.action {
             StepAction::Client(name) => {
-                talk.current = name.clone();
+                live.current = name.clone();
                 true
             }
             StepAction::Resp(version) => {
-                let _ = talk.client().try_call(&["HELLO", &version.to_string()]);
+                let _ = live.client().try_call(&["HELLO", &version.to_string()]);
                 true
             }
             StepAction::Send(words) => {
-                let blocked = talk.server.shared().stats.blocked.load(Relaxed);
-                let sent = talk.client().send(words).is_ok();
-                talk.settle(blocked);
+                let blocked = live.server.shared().stats.blocked.load(Relaxed);
+                let sent = live.client().send(words).is_ok();
+                live.settle(blocked);
                 sent
             }
-            StepAction::Call(words, _) => talk.client().send(words).is_ok() && talk.read(),
-            StepAction::Read(_) => talk.read(),
+            StepAction::Call(words, _) => live.client().send(words).is_ok() && live.read(),
+            StepAction::Read(_) => live.read(),
         };
         if let (StepAction::Call(words, _) | StepAction::Send(words), true) =
-            (&step.action, talk.server.shared().log.end() > before)
+            (&step.action, live.server.shared().log.end() > before)
         {
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             wrote.extend(find(&Args::new(&words)).map(|command| command.id));
@@ -143,8 +143,8 @@ fn check(conversation: &Conversation, wrote: &mut BTreeSet<usize>) -> Result<(),
             break;
         }
     }
-    drop(talk.clients);
-    compare(&talk.server, &recorder, &settings)
+    drop(live.clients);
+    compare(&live.server, &recorder, &settings)
 }
 
 /// True if a conversation creates keys with DEBUG POPULATE, which is not logged, here or in Redis.

@@ -44,7 +44,7 @@ impl Watcher for RecordingWatcher {
 /// A node, its disk, and what it was told.
 pub(crate) struct MemberNode {
     pub(crate) server: Handle,
-    pub(crate) news: Arc<RecordingWatcher>,
+    pub(crate) watcher: Arc<RecordingWatcher>,
     pub(crate) me: Process,
     pub(crate) disk: Disk,
     pub(crate) cluster: u128,
@@ -63,13 +63,13 @@ impl MemberNode {
         let real = settings.iter().any(|(name, _)| *name == "dir");
         let builder = if real { builder } else { builder.disk(disk.root()) };
         let server = builder.open().expect("a free port");
-        let news = Arc::new(RecordingWatcher::default());
+        let watcher = Arc::new(RecordingWatcher::default());
         server.shared().keyspace.let_grow();
-        server.shared().replication.watch(Arc::clone(&news) as _);
+        server.shared().replication.watch(Arc::clone(&watcher) as _);
         assert_eq!(server.shared().replication.position(server.shared()), None, "nothing is loaded");
         server.load().expect("readable files");
         let me = Process { node: NodeId(number), incarnation: Incarnation(incarnation) };
-        MemberNode { server, news, me, disk, cluster: 0xc0ffee }
+        MemberNode { server, watcher, me, disk, cluster: 0xc0ffee }
     }
 
     pub(crate) fn port(&self) -> u16 {
@@ -129,13 +129,13 @@ impl MemberNode {
 
     /// The highest offset that this process has acknowledged in this epoch, as the node was told.
     pub(crate) fn acked(&self, from: Process, epoch: u64) -> Option<u64> {
-        let acks = self.news.acks.lock().expect("no panic");
+        let acks = self.watcher.acks.lock().expect("no panic");
         let its = acks.iter().filter(|(process, of, _)| *process == from && *of == Epoch(epoch));
         its.map(|(.., offset)| *offset).max()
     }
 
     pub(crate) fn resyncs(&self) -> Vec<u64> {
-        self.news.resyncs.lock().expect("no panic").iter().map(|epoch| epoch.0).collect()
+        self.watcher.resyncs.lock().expect("no panic").iter().map(|epoch| epoch.0).collect()
     }
 
     /// Waits until a follower has acknowledged all there is.

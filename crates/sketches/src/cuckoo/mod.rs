@@ -100,8 +100,8 @@ impl CuckooLayer {
 
     /// The two buckets of an item, which may be the same.
     #[inline]
-    fn buckets(&self, size: usize, place: CuckooHash) -> [&[u8]; 2] {
-        [place.first, place.second].map(|hash| {
+    fn buckets(&self, size: usize, hashes: CuckooHash) -> [&[u8]; 2] {
+        [hashes.first, hashes.second].map(|hash| {
             let start = self.start(size, hash);
             &self.slots[start..start + size]
         })
@@ -109,8 +109,8 @@ impl CuckooLayer {
 
     /// Position of a fingerprint in one of the two buckets.
     #[inline]
-    fn find(&self, size: usize, place: CuckooHash, fingerprint: u8) -> Option<usize> {
-        [place.first, place.second].into_iter().find_map(|hash| {
+    fn find(&self, size: usize, hashes: CuckooHash, fingerprint: u8) -> Option<usize> {
+        [hashes.first, hashes.second].into_iter().find_map(|hash| {
             let start = self.start(size, hash);
             let bucket = &self.slots[start..start + size];
             bucket.iter().position(|slot| *slot == fingerprint).map(|at| start + at)
@@ -119,17 +119,17 @@ impl CuckooLayer {
 
     /// Puts an item where there is room for it.
     #[inline]
-    fn place(&mut self, size: usize, place: CuckooHash) -> bool {
-        let free = self.find(size, place, 0);
+    fn place(&mut self, size: usize, hashes: CuckooHash) -> bool {
+        let free = self.find(size, hashes, 0);
         if let Some(at) = free {
-            self.slots[at] = place.fingerprint;
+            self.slots[at] = hashes.fingerprint;
         }
         free.is_some()
     }
 
     /// Makes room by pushing others on. Without success everything is as before.
-    fn push(&mut self, size: usize, iterations: u16, place: CuckooHash) -> bool {
-        let (mut fingerprint, mut bucket) = (place.fingerprint, place.first);
+    fn push(&mut self, size: usize, iterations: u16, hashes: CuckooHash) -> bool {
+        let (mut fingerprint, mut bucket) = (hashes.fingerprint, hashes.first);
         let mut moved = Vec::new();
         for number in 0..usize::from(iterations) {
             let at = self.start(size, bucket) + number % size;
@@ -230,15 +230,15 @@ impl Cuckoo {
     /// Returns true if the item is in the filter, or another that looks like it.
     #[inline]
     pub fn contains(&self, item: &[u8]) -> bool {
-        let place = CuckooHash::of(item);
-        self.layers.iter().rev().any(|layer| layer.find(self.size(), place, place.fingerprint).is_some())
+        let hashes = CuckooHash::of(item);
+        self.layers.iter().rev().any(|layer| layer.find(self.size(), hashes, hashes.fingerprint).is_some())
     }
 
     /// Number of times that the item is in it, with others that look like it.
     pub fn count(&self, item: &[u8]) -> u64 {
-        let place = CuckooHash::of(item);
-        let buckets = self.layers.iter().flat_map(|layer| layer.buckets(self.size(), place));
-        buckets.flatten().filter(|slot| **slot == place.fingerprint).count() as u64
+        let hashes = CuckooHash::of(item);
+        let buckets = self.layers.iter().flat_map(|layer| layer.buckets(self.size(), hashes));
+        buckets.flatten().filter(|slot| **slot == hashes.fingerprint).count() as u64
     }
 
     /// Adds an item, also if it is there already. With a new layer the filter takes up to `limit` bytes.
@@ -247,9 +247,9 @@ impl Cuckoo {
     /// `Full` where it must not grow, `TooLarge` where the new layer would be; nothing has changed then.
     #[inline]
     pub fn add(&mut self, item: &[u8], limit: usize) -> Result<(), Refusal> {
-        let (size, place) = (self.size(), CuckooHash::of(item));
-        if !self.layers.iter_mut().rev().any(|layer| layer.place(size, place)) {
-            self.make_room(place, limit)?;
+        let (size, hashes) = (self.size(), CuckooHash::of(item));
+        if !self.layers.iter_mut().rev().any(|layer| layer.place(size, hashes)) {
+            self.make_room(hashes, limit)?;
         }
         self.items = self.items.wrapping_add(1);
         Ok(())
@@ -263,28 +263,27 @@ impl Cuckoo {
     }
 
     #[cold]
-    fn make_room(&mut self, place: CuckooHash, limit: usize) -> Result<(), Refusal> {
+    fn make_room(&mut self, hashes: CuckooHash, limit: usize) -> Result<(), Refusal> {
         let (size, iterations) = (self.size(), self.shape.iterations);
         let newest = self.layers.last_mut().expect("there is at least one layer");
-        if newest.push(size, iterations, place) {
+        if newest.push(size, iterations, hashes) {
             return Ok(());
         }
         if self.shape.expansion == 0 {
             return Err(Refusal::Full);
         }
         self.grow(limit)?;
-        self.layers.last_mut().expect("it has just grown").place(size, place);
+        self.layers.last_mut().expect("it has just grown").place(size, hashes);
         Ok(())
     }
 
     /// Removes an item once. Returns whether it was there. One that was never added may take another with it.
     pub fn remove(&mut self, item: &[u8]) -> bool {
-        let (size, place) = (self.size(), CuckooHash::of(item));
-        let found = self
-            .layers
-            .iter_mut()
-            .rev()
-            .find_map(|layer| layer.find(size, place, place.fingerprint).map(|at| &mut layer.slots[at]));
+        let (size, hashes) = (self.size(), CuckooHash::of(item));
+        let found =
+            self.layers.iter_mut().rev().find_map(|layer| {
+                layer.find(size, hashes, hashes.fingerprint).map(|at| &mut layer.slots[at])
+            });
         let Some(slot) = found else { return false };
         *slot = 0;
         self.items = self.items.wrapping_sub(1);
@@ -308,8 +307,8 @@ impl Cuckoo {
             let (older, newer) = self.layers.split_at_mut(number);
             let mut left = 0;
             for (at, slot) in newer[0].slots.iter_mut().enumerate().filter(|(_, slot)| **slot != 0) {
-                let place = CuckooHash::at(*slot, (at / size) as u64);
-                if older.iter_mut().any(|layer| layer.place(size, place)) {
+                let hashes = CuckooHash::at(*slot, (at / size) as u64);
+                if older.iter_mut().any(|layer| layer.place(size, hashes)) {
                     *slot = 0;
                 } else {
                     left += 1;

@@ -80,26 +80,26 @@ impl RebindSender {
 /// Asks the control thread to listen on other addresses instead of those it listens on.
 pub struct RebindRequest {
     /// Empty once the control thread has begun, or whoever asked has given up: only one of the two happens.
-    places: Arc<Mutex<Option<ListenAddresses>>>,
+    addresses: Arc<Mutex<Option<ListenAddresses>>>,
     done: Sender<io::Result<()>>,
 }
 
 /// The requester's handle for awaiting the result of a rebind.
 struct PendingRebind {
-    places: Arc<Mutex<Option<ListenAddresses>>>,
+    addresses: Arc<Mutex<Option<ListenAddresses>>>,
     outcome: Receiver<io::Result<()>>,
 }
 
 impl RebindRequest {
-    fn new(places: ListenAddresses) -> (RebindRequest, PendingRebind) {
+    fn new(addresses: ListenAddresses) -> (RebindRequest, PendingRebind) {
         let (done, outcome) = channel();
-        let places = Arc::new(Mutex::new(Some(places)));
-        (RebindRequest { places: Arc::clone(&places), done }, PendingRebind { places, outcome })
+        let addresses = Arc::new(Mutex::new(Some(addresses)));
+        (RebindRequest { addresses: Arc::clone(&addresses), done }, PendingRebind { addresses, outcome })
     }
 
     /// Takes the addresses, after which the request cannot be cancelled. `None` if the requester has given up.
     pub fn begin(&self) -> Option<ListenAddresses> {
-        self.places.lock().take()
+        self.addresses.lock().take()
     }
 
     /// Says how it went. On an error the old addresses are listened on again.
@@ -112,7 +112,7 @@ impl RebindRequest {
 impl PendingRebind {
     /// Waits for the result. The request is cancelled if the control thread does not start it within `patience`.
     fn wait(self, patience: Duration) -> io::Result<()> {
-        let outcome = self.outcome.recv_timeout(patience).or_else(|_| match self.places.lock().take() {
+        let outcome = self.outcome.recv_timeout(patience).or_else(|_| match self.addresses.lock().take() {
             Some(_) => Ok(Err(late("the control thread", patience))),
             // It has begun, and what is left are a few system calls.
             None => self.outcome.recv(),
@@ -136,16 +136,16 @@ pub fn listen_again(
     values: &Values,
     patience: Duration,
 ) -> io::Result<()> {
-    let (found, places) = channel();
+    let (found, addresses) = channel();
     let values = values.clone();
     let look_up = move || {
         // Nobody may wait any more.
         let _ = found.send(ListenAddresses::look_up(&values));
     };
     std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
-    let places =
-        places.recv_timeout(patience).map_err(|_| late("looking up a name of 'bind'", patience))??;
-    let (request, asked) = RebindRequest::new(places);
+    let addresses =
+        addresses.recv_timeout(patience).map_err(|_| late("looking up a name of 'bind'", patience))??;
+    let (request, asked) = RebindRequest::new(addresses);
     control.send(request).map_err(|_| io::Error::other("the server ends"))?;
     asked.wait(patience)
 }
@@ -157,7 +157,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_millis(20);
 
-    fn places(port: u16) -> ListenAddresses {
+    fn addresses(port: u16) -> ListenAddresses {
         let config =
             Config::new().with("port", &port.to_string()).unwrap().with("bind", "127.0.0.1").unwrap();
         ListenAddresses::look_up(&config.values()).unwrap()
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn what_was_given_up_never_happens() {
-        let (request, asked) = RebindRequest::new(places(7000));
+        let (request, asked) = RebindRequest::new(addresses(7000));
         assert_eq!(asked.wait(SOON).unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert!(request.begin().is_none());
     }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn what_has_begun_is_waited_for() {
         for outcome in [Ok(()), Err(io::ErrorKind::AddrInUse.into())] {
-            let (request, asked) = RebindRequest::new(places(7000));
+            let (request, asked) = RebindRequest::new(addresses(7000));
             assert!(request.begin().is_some());
             let is_ok = outcome.is_ok();
             let control = std::thread::spawn(move || {
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn all_sockets_open_or_none() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let wanted = places(taken.local_addr().unwrap().port());
+        let wanted = addresses(taken.local_addr().unwrap().port());
         assert!(wanted.open().is_err());
         drop(taken);
         let opened = wanted.open().unwrap();

@@ -60,7 +60,7 @@ impl TlsSocket {
             TlsPhase::Accepting(accept) => {
                 let peer = accept.get_ref().and_then(|stream| stream.peer_addr().ok());
                 let accepted = ready!(Pin::new(accept).poll(cx));
-                self.state = TlsPhase::Open(accepted.inspect_err(|error| tell_refused(peer, error))?.into());
+                self.state = TlsPhase::Open(accepted.inspect_err(|error| log_refused(peer, error))?.into());
             }
             TlsPhase::Connecting(connect) => {
                 self.state = TlsPhase::Open(ready!(Pin::new(connect).poll(cx))?.into());
@@ -101,7 +101,7 @@ impl TlsSocket {
 }
 
 /// Says why somebody was not let in. Probes that connect and hang up are no news.
-fn tell_refused(peer: Option<SocketAddr>, error: &io::Error) {
+fn log_refused(peer: Option<SocketAddr>, error: &io::Error) {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) {
         return;
@@ -116,7 +116,7 @@ fn tell_refused(peer: Option<SocketAddr>, error: &io::Error) {
 pub struct MaybeTlsSocket {
     /// None once it is known.
     stream: Option<TcpStream>,
-    terms: ListenerTls,
+    listener_tls: ListenerTls,
 }
 
 /// TLS rules of a listener that accepts both plain and TLS connections.
@@ -136,8 +136,8 @@ pub(crate) enum AcceptedSocket {
 
 impl MaybeTlsSocket {
     /// Wraps a connection whose first byte has not been read yet.
-    pub fn new(stream: TcpStream, terms: ListenerTls) -> MaybeTlsSocket {
-        MaybeTlsSocket { stream: Some(stream), terms }
+    pub fn new(stream: TcpStream, listener_tls: ListenerTls) -> MaybeTlsSocket {
+        MaybeTlsSocket { stream: Some(stream), listener_tls }
     }
 
     /// Waits for the first byte.
@@ -148,12 +148,12 @@ impl MaybeTlsSocket {
         let count = ready!(stream.poll_peek(cx, &mut ReadBuf::new(&mut byte)))?;
         let is_encrypted = count > 0 && byte[0] == HANDSHAKE;
         let Some(stream) = self.stream.take() else { return Poll::Pending };
-        match (is_encrypted, self.terms.config.take()) {
+        match (is_encrypted, self.listener_tls.config.take()) {
             (true, Some(config)) => {
                 Poll::Ready(Ok(AcceptedSocket::Encrypted(Box::new(TlsSocket::accept(stream, config)))))
             }
             (true, None) => refused("it uses TLS, for which this server has no certificate or authority"),
-            (false, _) if self.terms.requires_tls && count > 0 => {
+            (false, _) if self.listener_tls.requires_tls && count > 0 => {
                 refused("it does not encrypt, and this port takes only connections with TLS")
             }
             (false, _) => Poll::Ready(Ok(AcceptedSocket::Plain(stream))),

@@ -217,8 +217,8 @@ fn cuts(contenders: &[Contender]) -> Result<()> {
         let mut cells = Vec::new();
         for contender in contenders {
             eprintln!("cut: {}, {pace} per second", contender.name);
-            let (way, seconds) = cut(contender, pace, backlog)?;
-            cells.push(format!("{way}, {:.0} ms", seconds * 1e3));
+            let (resync, seconds) = cut(contender, pace, backlog)?;
+            cells.push(format!("{resync}, {:.0} ms", seconds * 1e3));
         }
         table.row(&[pace.to_string(), backlog.to_owned()], &cells);
     }

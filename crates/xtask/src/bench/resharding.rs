@@ -53,13 +53,13 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     let columns = ["seconds", "calls", "longest wait, ms", "redirected", "errors"];
     let mut table = MarkdownTable::new(&["server", "moved by"], &columns);
     for contender in contenders {
-        for way in [ReshardMethod::Tool, ReshardMethod::Whole] {
-            if way == ReshardMethod::Whole && contender.name.starts_with("redis") {
+        for method in [ReshardMethod::Tool, ReshardMethod::Whole] {
+            if method == ReshardMethod::Whole && contender.name.starts_with("redis") {
                 continue;
             }
             eprintln!("resharding: {}", contender.name);
-            let (took, seen) = measure(options, contender, way)?;
-            let name = if way == ReshardMethod::Tool {
+            let (took, seen) = measure(options, contender, method)?;
+            let name = if method == ReshardMethod::Tool {
                 "redis-cli --cluster reshard"
             } else {
                 "CLUSTER MIGRATESLOTS"
@@ -81,7 +81,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
 fn measure(
     options: &BenchOptions,
     contender: &Contender,
-    way: ReshardMethod,
+    method: ReshardMethod,
 ) -> Result<(Duration, ReshardStats)> {
     let mut cluster = BenchCluster::start(contender)?;
     cluster.fill(options.keys)?;
@@ -91,7 +91,7 @@ fn measure(
         let client = scope.spawn(|| write(ports, options.keys, &stop));
         std::thread::sleep(Duration::from_millis(500));
         let began = Instant::now();
-        let moved = cluster.reshard(way);
+        let moved = cluster.reshard(method);
         let took = began.elapsed();
         std::thread::sleep(Duration::from_millis(500));
         stop.store(true, Relaxed);
@@ -142,9 +142,9 @@ impl BenchCluster {
     }
 
     /// Moves the first quarter of the slots to the other node.
-    fn reshard(&self, way: ReshardMethod) -> Result<()> {
+    fn reshard(&self, method: ReshardMethod) -> Result<()> {
         let [from, to] = &self.ids;
-        if way == ReshardMethod::Tool {
+        if method == ReshardMethod::Tool {
             let address = format!("127.0.0.1:{}", self.nodes[0].port);
             let slots = MOVED.to_string();
             output(

@@ -162,8 +162,8 @@ fn distance(link: &mut BenchClient, items: u64) -> Result<f64> {
     for part in parts {
         let found = link.number(&["TDIGEST.QUANTILE", "digest", &part.to_string()])?;
         // Its place among all numbers is what a quantile means.
-        let place = values.partition_point(|value| *value < found) as f64 / items as f64;
-        sum += (place - part).abs() * 100.0;
+        let quantile = values.partition_point(|value| *value < found) as f64 / items as f64;
+        sum += (quantile - part).abs() * 100.0;
     }
     Ok(sum / parts.len() as f64)
 }

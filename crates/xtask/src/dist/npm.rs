@@ -23,9 +23,9 @@ pub(super) fn pack(programs: &[Program], out: &Path) -> Result<()> {
     about["cpu"] = programs.iter().map(|program| program.machine.node).collect();
     fs::write(folder.join("package.json"), serde_json::to_string_pretty(&about)?)?;
     for program in programs {
-        let place = folder.join("programs").join(program.machine.node);
-        fs::create_dir_all(&place)?;
-        fs::copy(&program.path, place.join("redoubt-server"))?;
+        let destination = folder.join("programs").join(program.machine.node);
+        fs::create_dir_all(&destination)?;
+        fs::copy(&program.path, destination.join("redoubt-server"))?;
     }
     run_tool(
         Command::new("npm").args(["pack", "--silent", "--pack-destination"]).arg(out).current_dir(folder),

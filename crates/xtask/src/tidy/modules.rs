@@ -167,19 +167,19 @@ fn upwards(siblings: &Siblings<'_>, floors: &[&[&str]]) -> Vec<String> {
 fn circle<'t>(siblings: &Siblings<'t>) -> Option<Vec<(&'t str, &'t str)>> {
     fn back<'t>(
         siblings: &Siblings<'t>,
-        way: &mut Vec<&'t str>,
+        path: &mut Vec<&'t str>,
         clear: &mut BTreeSet<&'t str>,
     ) -> Option<Vec<(&'t str, &'t str)>> {
-        let here = *way.last()?;
+        let here = *path.last()?;
         for next in siblings.get(here).into_iter().flat_map(BTreeMap::keys) {
-            if let Some(at) = way.iter().position(|name| name == next) {
-                let turn = way[at..].iter().copied();
+            if let Some(at) = path.iter().position(|name| name == next) {
+                let turn = path[at..].iter().copied();
                 return Some(turn.clone().zip(turn.skip(1).chain([*next])).collect());
             }
             if !clear.contains(next) {
-                way.push(next);
-                let found = back(siblings, way, clear);
-                way.pop();
+                path.push(next);
+                let found = back(siblings, path, clear);
+                path.pop();
                 if found.is_some() {
                     return found;
                 }

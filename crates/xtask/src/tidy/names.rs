@@ -79,8 +79,8 @@ impl TypeIndex {
         let mut found = TypeCollector::default();
         found.visit_file(&file);
         for ident in found.0 {
-            let place = format!("{name}:{}", ident.span().start().line);
-            self.0.entry(ident.to_string()).or_default().push((folder.to_owned(), place));
+            let location = format!("{name}:{}", ident.span().start().line);
+            self.0.entry(ident.to_string()).or_default().push((folder.to_owned(), location));
         }
     }
 
@@ -88,11 +88,11 @@ impl TypeIndex {
     pub(super) fn offences(&self) -> Vec<String> {
         let mut offences = Vec::new();
         for (name, types) in self.0.iter().filter(|(_, types)| types.len() > 1) {
-            let (mut crates, places): (Vec<&str>, Vec<&str>) =
-                types.iter().map(|(folder, place)| (&**folder, &**place)).unzip();
+            let (mut crates, locations): (Vec<&str>, Vec<&str>) =
+                types.iter().map(|(folder, location)| (&**folder, &**location)).unzip();
             crates.sort_unstable();
             if !EXPORTED_NAMES.contains(&(name, &crates)) {
-                offences.push(format!("several types are called {name}: {}", places.join(", ")));
+                offences.push(format!("several types are called {name}: {}", locations.join(", ")));
             }
         }
         offences

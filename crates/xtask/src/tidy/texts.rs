@@ -31,10 +31,10 @@ impl Texts {
         let mut found = Literals::default();
         found.visit_file(&file);
         for (line, text) in found.0 {
-            let place = format!("{name}:{line}");
+            let location = format!("{name}:{line}");
             match self.0.get(&text) {
-                Some(first) => offences.push(format!("{place}: {text:?} stands in {first} already")),
-                None => drop(self.0.insert(text, place)),
+                Some(first) => offences.push(format!("{location}: {text:?} stands in {first} already")),
+                None => drop(self.0.insert(text, location)),
             }
         }
         offences

@@ -20,10 +20,10 @@ use redoubt_store::packed::PackedValue;
 use redoubt_store::types::array::INDEX_MAX;
 
 /// Most places that a call may answer, used or not.
-const PLACES_MAX: u64 = 1_000_000;
+const POSITIONS_MAX: u64 = 1_000_000;
 
 const BAD_INDEX: CommandError = CommandError::text("ERR invalid array index");
-const TOO_MANY_PLACES: CommandError = CommandError::text("ERR range exceeds maximum of 1000000 items");
+const TOO_MANY_POSITIONS: CommandError = CommandError::text("ERR range exceeds maximum of 1000000 items");
 
 /// Reads a number from 0 to 2^64 - 1. As in Redis, it may begin with blanks, `+` and zeros.
 fn parse_u64(word: &[u8]) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! Commands that read elements of arrays, and what is known of them.
 
-use super::{PLACES_MAX, TOO_MANY_PLACES, between, index, limit, reply_pair, reply_u64, reply_value};
+use super::{POSITIONS_MAX, TOO_MANY_POSITIONS, between, index, limit, reply_pair, reply_u64, reply_value};
 use crate::args::Args;
 use crate::budget::READ_NS;
 use crate::context::Context;
@@ -34,20 +34,20 @@ pub fn argetrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     let (start, end) = (index(args.get(2))?, index(args.get(3))?);
     let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
     let array = ctx.array(&key)?;
-    let places = start.abs_diff(end) + 1;
-    if places > PLACES_MAX {
-        return Err(TOO_MANY_PLACES);
+    let positions = start.abs_diff(end) + 1;
+    if positions > POSITIONS_MAX {
+        return Err(TOO_MANY_POSITIONS);
     }
-    budget.spend(places as usize, READ_NS)?;
-    reply.array(places as usize);
+    budget.spend(positions as usize, READ_NS)?;
+    reply.array(positions as usize);
     let mut answered = 0;
     for (index, value) in array.into_iter().flat_map(|array| between(array, start, end)) {
-        let place = index.abs_diff(start);
-        (answered..place).for_each(|_| reply.null());
+        let position = index.abs_diff(start);
+        (answered..position).for_each(|_| reply.null());
         reply_value(reply, Some(value));
-        answered = place + 1;
+        answered = position + 1;
     }
-    (answered..places).for_each(|_| reply.null());
+    (answered..positions).for_each(|_| reply.null());
     Ok(())
 }
 

@@ -92,17 +92,17 @@ fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<Vec<BitfieldOp>, CommandE
     while !cursor.is_done() {
         let words = cursor.remaining();
         if words >= 3 && cursor.token("GET") {
-            let (field, offset) = place(ctx, &mut cursor)?;
+            let (field, offset) = type_and_offset(ctx, &mut cursor)?;
             operations.push(BitfieldOp { action: BitfieldAction::Get, field, offset });
         } else if words >= 4 && cursor.token("SET") {
-            let (field, offset) = place(ctx, &mut cursor)?;
+            let (field, offset) = type_and_offset(ctx, &mut cursor)?;
             operations.push(BitfieldOp {
                 action: BitfieldAction::Set(cursor.int()?, overflow),
                 field,
                 offset,
             });
         } else if words >= 4 && cursor.token("INCRBY") {
-            let (field, offset) = place(ctx, &mut cursor)?;
+            let (field, offset) = type_and_offset(ctx, &mut cursor)?;
             operations.push(BitfieldOp {
                 action: BitfieldAction::IncrBy(cursor.int()?, overflow),
                 field,
@@ -125,7 +125,7 @@ fn read_overflow(word: &[u8]) -> Result<Overflow, CommandError> {
 }
 
 /// Type and offset; `#n` is the n-th field of this width.
-fn place(ctx: &Context<'_>, cursor: &mut Cursor<'_>) -> Result<(FieldType, usize), CommandError> {
+fn type_and_offset(ctx: &Context<'_>, cursor: &mut Cursor<'_>) -> Result<(FieldType, usize), CommandError> {
     let field = field_type(cursor.word()?).ok_or(CommandError::BadFieldType)?;
     let at = match cursor.word()? {
         [b'#', index @ ..] => offset(ctx, index, i64::from(field.bits))?,

@@ -125,8 +125,8 @@ fn insert_accessed(
 
 /// COPY source destination [DB n] [REPLACE]: 1 when copied. <https://redis.io/docs/latest/commands/copy/>
 pub fn copy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
-    let home = ctx.txn.db();
-    let (mut target, mut replace) = (home, false);
+    let source_db = ctx.txn.db();
+    let (mut target, mut replace) = (source_db, false);
     let mut cursor = args.cursor(3);
     while !cursor.is_done() {
         if cursor.token("REPLACE") {
@@ -144,7 +144,7 @@ pub fn copy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
         }
     }
     let (from, to) = (ctx.key(args.get(1)), ctx.key(args.get(2)));
-    if target == home && from.bytes == to.bytes {
+    if target == source_db && from.bytes == to.bytes {
         return Err(SAME_OBJECT);
     }
     ctx.budget().spend(ctx.txn.elements(&from), LOOK_UP_NS)?;
@@ -162,7 +162,7 @@ pub fn copy(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
             ctx.txn.changed(&to, Class::Generic, "copy_to");
             ctx.txn.overwritten(&to, before);
         }
-        ctx.txn.set_db(home);
+        ctx.txn.set_db(source_db);
     }
     reply.int(i64::from(copied));
     Ok(())
@@ -173,16 +173,16 @@ pub fn move_key(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     if ctx.has_one_database() {
         return Err(CommandError::text("ERR MOVE is not allowed in cluster mode"));
     }
-    let home = ctx.txn.db();
+    let source_db = ctx.txn.db();
     let target = db_index(ctx, db_number(args.get(2))?)?;
-    if target == home {
+    if target == source_db {
         return Err(SAME_OBJECT);
     }
     let key = ctx.key(args.get(1));
     let found = ctx.txn.touch(&key);
     ctx.txn.set_db(target);
     let taken = ctx.txn.contains(&key);
-    ctx.txn.set_db(home);
+    ctx.txn.set_db(source_db);
     if !found || taken {
         reply.int(0);
         return Ok(());
@@ -191,11 +191,11 @@ pub fn move_key(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     let (value, expire_ms) = ctx.txn.take(&key).expect("found above");
     ctx.txn.set_db(target);
     insert_accessed(ctx, &key, value, expire_ms, access);
-    ctx.txn.set_db(home);
+    ctx.txn.set_db(source_db);
     ctx.txn.changed(&key, Class::Generic, "move_from");
     ctx.txn.set_db(target);
     ctx.txn.changed_too(&key, Class::Generic, "move_to");
-    ctx.txn.set_db(home);
+    ctx.txn.set_db(source_db);
     reply.int(1);
     Ok(())
 }

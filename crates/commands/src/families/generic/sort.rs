@@ -82,7 +82,7 @@ impl<'a> SortOptions<'a> {
     }
 
     /// Positions of the elements to read of `len`. All are needed to sort them.
-    fn places(&self, len: usize) -> Range<usize> {
+    fn positions(&self, len: usize) -> Range<usize> {
         let window = self.window(len);
         match (self.unsorted(), self.descending) {
             (false, _) => 0..len,
@@ -166,21 +166,21 @@ fn elements(
     let mut elements: Vec<Vec<u8>> = match ctx.txn.get(&key) {
         None => Vec::new(),
         Some(ValueRef::List(list)) => {
-            let places = options.places(list.len());
-            list.range(places.start, places.len()).map(|element| element.to_vec()).collect()
+            let positions = options.positions(list.len());
+            list.range(positions.start, positions.len()).map(|element| element.to_vec()).collect()
         }
         Some(ValueRef::SortedSet(zset)) => {
-            zset.range(options.places(zset.len()), false).map(|(member, _)| member.to_vec()).collect()
+            zset.range(options.positions(zset.len()), false).map(|(member, _)| member.to_vec()).collect()
         }
         // A set has no order of its own; what is stored must not depend on the one it happens to have here.
         Some(ValueRef::Set(set)) if options.unsorted() && options.store.is_some() => {
             let mut members: Vec<Vec<u8>> = set.iter().map(|member| member.to_vec()).collect();
             members.sort_unstable();
-            members.drain(options.places(set.len())).collect()
+            members.drain(options.positions(set.len())).collect()
         }
         Some(ValueRef::Set(set)) => {
-            let places = options.places(set.len());
-            set.iter().skip(places.start).take(places.len()).map(|member| member.to_vec()).collect()
+            let positions = options.positions(set.len());
+            set.iter().skip(positions.start).take(positions.len()).map(|member| member.to_vec()).collect()
         }
         Some(_) => return Err(CommandError::WrongType),
     };

@@ -55,8 +55,8 @@ fn write_distance(reply: &mut Reply<'_>, distance: f64) {
     let digits = digits.format(whole).as_bytes();
     text[..digits.len()].copy_from_slice(digits);
     text[digits.len()] = b'.';
-    for (place, divisor) in [1000, 100, 10, 1].into_iter().enumerate() {
-        text[digits.len() + 1 + place] = b'0' + (decimals / divisor % 10) as u8;
+    for (at, divisor) in [1000, 100, 10, 1].into_iter().enumerate() {
+        text[digits.len() + 1 + at] = b'0' + (decimals / divisor % 10) as u8;
     }
     reply.bulk(&text[..digits.len() + 5]);
 }

@@ -122,7 +122,7 @@ fn polygon(words: &mut Cursor<'_>) -> Result<Polygon, CommandError> {
 }
 
 /// Place of a member; nothing is asked of it when the key is missing.
-fn place(set: Option<&SortedSet>, member: &[u8]) -> Result<Option<Point>, CommandError> {
+fn position_of(set: Option<&SortedSet>, member: &[u8]) -> Result<Option<Point>, CommandError> {
     let Some(set) = set else { return Ok(None) };
     match set.score(member) {
         Some(score) => Ok(Some(Point::of_score(score))),
@@ -183,7 +183,7 @@ impl<'a> GeoQuery<'a> {
                 4
             }
             GeoSearchKind::RadiusByMember | GeoSearchKind::RadiusByMemberReadOnly => {
-                parts.centre = place(set, args.get(2))?;
+                parts.centre = position_of(set, args.get(2))?;
                 if set.is_none() {
                     // As in Redis the distance is not looked at then.
                     return Ok(args.cursor(5));
@@ -240,7 +240,7 @@ impl<'a> GeoQuery<'a> {
             return Ok(false);
         }
         if left > 1 && !parts.from_point && words.token("frommember") {
-            parts.centre = place(set, words.word()?)?;
+            parts.centre = position_of(set, words.word()?)?;
             parts.from_member = true;
         } else if left > 2 && !parts.from_member && words.token("fromlonlat") {
             parts.centre = Some(point(words.word()?, words.word()?)?);
@@ -274,14 +274,14 @@ impl<'a> GeoQuery<'a> {
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             )));
         }
-        let needs_place = kind.is_search() && parts.polygon.is_none();
-        if needs_place && !parts.from_member && !parts.from_point {
+        let needs_centre = kind.is_search() && parts.polygon.is_none();
+        if needs_centre && !parts.from_member && !parts.from_point {
             return Err(CommandError::owned(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {}",
                 name()
             )));
         }
-        if needs_place && parts.extent.is_none() {
+        if needs_centre && parts.extent.is_none() {
             return Err(CommandError::owned(format!(
                 "ERR exactly one of BYRADIUS and BYBOX can be specified for {}",
                 name()

@@ -38,7 +38,7 @@ impl Polygon {
     }
 
     /// Centre, width and height in meters of a box around it.
-    pub(super) fn surroundings(&self) -> (Point, f64, f64) {
+    pub(super) fn bounding_box(&self) -> (Point, f64, f64) {
         let Area { west, east, south, north } = self.bounds;
         let centre = Point { longitude: f64::midpoint(west, east), latitude: f64::midpoint(south, north) };
         // Meridians are the furthest apart where the box is nearest to the equator.

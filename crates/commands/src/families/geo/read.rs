@@ -16,8 +16,8 @@ pub fn geodist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     };
     let key = ctx.key(args.get(1));
     let set = ctx.sorted_set(&key)?;
-    let place = |member| set.and_then(|set| set.score(member)).map(Point::of_score);
-    match (place(args.get(2)), place(args.get(3))) {
+    let position_of = |member| set.and_then(|set| set.score(member)).map(Point::of_score);
+    match (position_of(args.get(2)), position_of(args.get(3))) {
         (Some(from), Some(to)) => write_distance(reply, distance(from, to) / meters),
         _ => reply.null(),
     }
@@ -38,8 +38,8 @@ pub fn geohash(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
         let code = GeohashCell::of(Point::of_score(score), 90.0, STEP_MAX);
         // 52 bits make ten characters; the last one is always 0.
         let mut text = [ALPHABET[0]; 11];
-        for (place, character) in text[..10].iter_mut().enumerate() {
-            *character = ALPHABET[(code.bits >> (52 - (place + 1) * 5)) as usize & 0x1f];
+        for (at, character) in text[..10].iter_mut().enumerate() {
+            *character = ALPHABET[(code.bits >> (52 - (at + 1) * 5)) as usize & 0x1f];
         }
         reply.bulk(&text);
     }

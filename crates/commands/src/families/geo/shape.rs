@@ -81,7 +81,7 @@ impl GeoShape {
 
     /// A shape with corners. Distances are measured from the mean of these.
     pub(super) fn of_polygon(polygon: Polygon) -> GeoShape {
-        let (centre, width, height) = polygon.surroundings();
+        let (centre, width, height) = polygon.bounding_box();
         let origin = DistanceOrigin::new(polygon.centre());
         GeoShape { origin, polygon: Some(polygon), ..GeoShape::new(centre, Extent::Box(width, height)) }
     }
@@ -113,9 +113,9 @@ impl GeoShape {
                 if latitude_distance(point.latitude, self.centre.latitude) > height / 2.0 {
                     return None;
                 }
-                let abreast = Point { longitude: self.centre.longitude, latitude: point.latitude };
-                let aside = DistanceOrigin::new(point).distance(abreast);
-                (aside <= width / 2.0).then(|| self.origin.distance(point))
+                let same_latitude = Point { longitude: self.centre.longitude, latitude: point.latitude };
+                let east_west = DistanceOrigin::new(point).distance(same_latitude);
+                (east_west <= width / 2.0).then(|| self.origin.distance(point))
             }
         }
     }
@@ -126,8 +126,8 @@ impl GeoShape {
         if radians(point.latitude - self.centre.latitude).abs() > self.latitude_reach {
             return true;
         }
-        let aside = (point.longitude - self.centre.longitude).abs();
-        radians(aside.min(360.0 - aside)) > self.longitude_reach
+        let east_west = (point.longitude - self.centre.longitude).abs();
+        radians(east_west.min(360.0 - east_west)) > self.longitude_reach
     }
 
     /// The rectangle around the shape: as wide as on its side towards the pole.

@@ -117,30 +117,30 @@ struct HsetexOptions {
 impl HsetexOptions {
     /// Reads the options; also the position of FIELDS.
     fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(HsetexOptions, usize), CommandError> {
-        let mut setting = HsetexOptions::default();
+        let mut options = HsetexOptions::default();
         let mut at = 2;
         while at < args.len() {
             if args.is(at, "FIELDS") {
-                return Ok((setting, at));
+                return Ok((options, at));
             }
             let unit = FieldTtlUnit::named(args.get(at));
             if args.is(at, "FNX") || args.is(at, "FXX") {
-                if setting.only_new || setting.only_existing {
+                if options.only_new || options.only_existing {
                     return Err(CommandError::text("ERR Only one of FXX or FNX arguments can be specified"));
                 }
-                setting.only_new = args.is(at, "FNX");
-                setting.only_existing = !setting.only_new;
+                options.only_new = args.is(at, "FNX");
+                options.only_existing = !options.only_new;
             } else if unit.is_some() || args.is(at, "KEEPTTL") {
-                if setting.keep || setting.at.is_some() {
+                if options.keep || options.at.is_some() {
                     return Err(CommandError::TWO_EXPIRIES);
                 }
-                setting.keep = unit.is_none();
+                options.keep = unit.is_none();
                 if let Some(unit) = unit {
                     at += 1;
                     if at >= args.len() {
                         return Err(CommandError::WrongArity(Cow::Borrowed("hsetex")));
                     }
-                    setting.at = Some(unit.read(ctx, args, at, "hsetex")?);
+                    options.at = Some(unit.read(ctx, args, at, "hsetex")?);
                 }
             } else {
                 let word = String::from_utf8_lossy(args.get(at));
@@ -221,22 +221,22 @@ fn pairs<'a>(args: &Args<'a>, at: usize) -> Result<&'a [&'a [u8]], CommandError>
 /// HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// FIELDS count field value [field value ...]
 pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (setting, first) = HsetexOptions::parse(ctx, args)?;
+    let (options, first) = HsetexOptions::parse(ctx, args)?;
     let pairs = pairs(args, first)?;
     let key = ctx.key(args.get(1));
     if !matches!(ctx.txn.peek(&key), None | Some(ValueRef::Hash(_))) {
         return Err(CommandError::WrongType);
     }
     let fields: SmallVec<[&[u8]; 8]> = pairs.iter().step_by(2).copied().collect();
-    let allowed = setting.allows(ctx, &key, &fields)?;
+    let allowed = options.allows(ctx, &key, &fields)?;
     reply.int(i64::from(allowed));
     if !allowed {
         return Ok(());
     }
-    let past = setting.at.is_some_and(|at| at <= ctx.judged_ms());
+    let past = options.at.is_some_and(|at| at <= ctx.judged_ms());
     let limits = &ctx.settings.encoding;
     let empty = change(ctx, &key, |hash: &mut Hash| {
-        setting.apply(hash, pairs, limits);
+        options.apply(hash, pairs, limits);
         if past {
             for field in &fields {
                 hash.remove(field);
@@ -250,9 +250,9 @@ pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         return Ok(());
     }
     ctx.txn.changed_times(&key, Class::Hash, "hset", fields.len());
-    if setting.at.is_some() {
+    if options.at.is_some() {
         ctx.txn.fields_expire(&key);
         ctx.txn.changed_too(&key, Class::Hash, "hexpire");
     }
-    setting.log(ctx, &key, pairs)
+    options.log(ctx, &key, pairs)
 }

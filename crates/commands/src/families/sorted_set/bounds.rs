@@ -45,11 +45,11 @@ pub(super) fn positions(start: &[u8], stop: &[u8]) -> Result<(i64, i64), Command
 
 /// Ranks of the positions `start..=stop` of `len` members.
 pub(super) fn ranks((start, stop): (i64, i64), len: usize) -> Range<usize> {
-    let place = |position: i64| {
+    let rank = |position: i64| {
         if position < 0 { position.saturating_add(len as i64) } else { position }
     };
-    let start = place(start).max(0) as usize;
-    let end = place(stop).saturating_add(1).clamp(0, len as i64) as usize;
+    let start = rank(start).max(0) as usize;
+    let end = rank(stop).saturating_add(1).clamp(0, len as i64) as usize;
     if start >= end { 0..0 } else { start..end }
 }
 

@@ -137,8 +137,8 @@ pub fn bzmove(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
         return Ok(());
     }
     // Nothing would ever come of waiting.
-    let is_vain = args.get(1) == args.get(2);
-    if is_vain || !blocking::park(ctx, deadline) {
+    let is_same_key = args.get(1) == args.get(2);
+    if is_same_key || !blocking::park(ctx, deadline) {
         reply.null_array();
     }
     Ok(())

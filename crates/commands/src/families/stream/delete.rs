@@ -57,8 +57,8 @@ pub(super) fn log_references(
     }
     let Some(stream) = ctx.stream_mut(key)? else { return Ok(()) };
     let names: Vec<Vec<u8>> = stream.groups().map(|group| group.name().to_vec()).collect();
-    for (place, name) in names.iter().enumerate() {
-        let of_group = references.iter().filter(|(group, _)| *group == place);
+    for (group_index, name) in names.iter().enumerate() {
+        let of_group = references.iter().filter(|(group, _)| *group == group_index);
         let ids: Vec<StreamId> = of_group.map(|(_, id)| *id).collect();
         log_ids(ctx, &[b"XACK", key.bytes, name], &ids);
     }
@@ -133,8 +133,10 @@ pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     let key = ctx.key(args.get(1));
     reply.array(ids.len());
     let stream = ctx.stream_mut(&key)?;
-    let place = |stream: &Stream| stream.groups().position(|group| group.name() == args.get(2));
-    let Some((stream, place)) = stream.and_then(|stream| place(stream).map(|place| (stream, place))) else {
+    let group_index = |stream: &Stream| stream.groups().position(|group| group.name() == args.get(2));
+    let Some((stream, group_index)) =
+        stream.and_then(|stream| group_index(stream).map(|group_index| (stream, group_index)))
+    else {
         ids.iter().for_each(|_| reply.int(DeleteOutcome::Missing as i64));
         return Ok(());
     };
@@ -149,7 +151,7 @@ pub(crate) fn xackdel(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
             continue;
         }
         acknowledged += 1;
-        done.references.push((place, id));
+        done.references.push((group_index, id));
         reply.int(match done.delete(stream, id, references) {
             DeleteOutcome::Needed => DeleteOutcome::Needed as i64,
             // An entry that was gone before is acknowledged all the same.

@@ -39,7 +39,7 @@ impl<'a> IncrexArgs<'a> {
             },
         );
         let mut words = args.cursor(2);
-        let once = |place: &mut Option<&'a [u8]>, word| match place.replace(word) {
+        let once = |option: &mut Option<&'a [u8]>, word| match option.replace(word) {
             None => Ok(()),
             Some(_) => Err(CommandError::Syntax),
         };

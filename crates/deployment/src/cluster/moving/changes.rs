@@ -79,7 +79,7 @@ impl<'m> SlotChanges<'m> {
             self.spans.clear();
             match self.parser.parse(&mut self.input, &mut self.spans, &self.limits) {
                 Ok(ParseStatus::Complete { end }) => {
-                    self.judge(from..end, coverage, link).map_err(|error| error.to_string())?
+                    self.add_if_copied(from..end, coverage, link).map_err(|error| error.to_string())?
                 }
                 Ok(ParseStatus::Incomplete) => break,
                 Err(error) => return Err(format!("the log is broken: {error}")),
@@ -92,9 +92,9 @@ impl<'m> SlotChanges<'m> {
     }
 
     /// Adds the command that stands there, unless it is about other keys.
-    fn judge(
+    fn add_if_copied(
         &mut self,
-        place: std::ops::Range<usize>,
+        bytes: std::ops::Range<usize>,
         coverage: &mut CopyCoverage,
         link: &mut MigrationLink,
     ) -> Result<(), CommandError> {
@@ -112,7 +112,7 @@ impl<'m> SlotChanges<'m> {
         } else if writes {
             let keys = touched(self.shared, self.db, command, &args)?;
             if !keys.is_empty() && coverage.repeats(&keys) {
-                link.add_frames(self.db, &self.input[place]);
+                link.add_frames(self.db, &self.input[bytes]);
             }
         }
         Ok(())

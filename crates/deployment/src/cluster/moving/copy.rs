@@ -81,10 +81,10 @@ impl<'m> SlotCopy<'m> {
     /// Adds the next keys to what is sent, those of many slots if there are few.
     fn walk(&mut self, txn: &mut Txn<'_>, link: &mut MigrationLink) -> Result<(), String> {
         let (mut bytes, mut failed) = (0, None);
-        while let Some((db, slot, place)) = self.coverage.next().filter(|_| bytes < SLICE_BYTES) {
+        while let Some((db, slot, cursor)) = self.coverage.next().filter(|_| bytes < SLICE_BYTES) {
             txn.set_db(db);
             let coverage = &mut self.coverage;
-            let next = txn.walk_slot(slot, place, LONG_FROM, |key, value, lasting| {
+            let next = txn.walk_slot(slot, cursor, LONG_FROM, |key, value, lasting| {
                 let Some(value) = value else { return coverage.put_off(db, key.bytes) };
                 match rdb::dump(value) {
                     Ok(value) => {
@@ -111,12 +111,12 @@ impl<'m> SlotCopy<'m> {
     fn send(&self, ((db, name), value): CopiedKey, link: &mut MigrationLink) -> Result<(), String> {
         link.add(db, &[b"UNLINK", &name]);
         let Some((value, lasting)) = value else { return Ok(()) };
-        let (mut place, mut bytes, mut more) = (PartPlace::default(), 0, true);
+        let (mut cursor, mut bytes, mut more) = (PartPlace::default(), 0, true);
         while more {
             self.check()?;
             let out = link.select(db);
             let before = out.len();
-            more = aof::write_key_part(out, &name, value.as_ref(), lasting.expire_ms, &mut place);
+            more = aof::write_key_part(out, &name, value.as_ref(), lasting.expire_ms, &mut cursor);
             if lasting.is_blessed && !more {
                 aof::write_blessing(out, &name);
             }

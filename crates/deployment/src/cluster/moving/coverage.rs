@@ -30,7 +30,7 @@ pub(super) struct CopyCoverage {
     /// Keys whose values are long. They are copied one by one, after all others: then few changes are of them and of what is not copied.
     long: HashSet<MigratingKey>,
     /// One of these has to be copied again, because another one had not been: now they go together.
-    is_tangled: bool,
+    is_interdependent: bool,
 }
 
 impl CopyCoverage {
@@ -42,7 +42,7 @@ impl CopyCoverage {
             next,
             lacking: HashSet::new(),
             long: HashSet::new(),
-            is_tangled: false,
+            is_interdependent: false,
         }
     }
 
@@ -52,12 +52,12 @@ impl CopyCoverage {
     }
 
     /// The walk has come to this place in its slot, 0 at the slot's end.
-    pub(super) fn advance(&mut self, place: u64) {
+    pub(super) fn advance(&mut self, cursor: u64) {
         let (db, slot, _) = self.next;
-        self.next = match place {
+        self.next = match cursor {
             0 if slot == self.slots.1 => (db + 1, self.slots.0, 0),
             0 => (db, slot + 1, 0),
-            _ => (db, slot, place),
+            _ => (db, slot, cursor),
         };
     }
 
@@ -78,7 +78,8 @@ impl CopyCoverage {
         let (mut wait, mut due): (HashSet<MigratingKey>, Vec<MigratingKey>) = (HashSet::new(), Vec::new());
         let mut may_be_long = is_walked;
         for name in std::mem::take(&mut self.lacking) {
-            if !self.long.contains(&name) || std::mem::replace(&mut may_be_long, is_walked && self.is_tangled)
+            if !self.long.contains(&name)
+                || std::mem::replace(&mut may_be_long, is_walked && self.is_interdependent)
             {
                 due.push(name);
             } else {
@@ -99,7 +100,7 @@ impl CopyCoverage {
         for touched in keys.iter().filter(|touched| touched.is_written) {
             if self.has(touched) {
                 let name = (touched.db, touched.key.bytes.into());
-                self.is_tangled |= self.long.contains(&name);
+                self.is_interdependent |= self.long.contains(&name);
                 self.lacking.insert(name);
             }
         }
@@ -119,8 +120,8 @@ mod tests {
     use super::*;
 
     /// A key in slot 5 that stands at this place.
-    fn at(place: u64, bytes: &[u8]) -> Key<'_> {
-        Key { bytes, hash: place << 32, slot: 5 }
+    fn at(cursor: u64, bytes: &[u8]) -> Key<'_> {
+        Key { bytes, hash: cursor << 32, slot: 5 }
     }
 
     fn write(key: Key<'_>) -> AffectedKey<'_> {
@@ -139,12 +140,12 @@ mod tests {
     #[test]
     fn a_walk_passes_all_slots_of_all_databases() {
         let mut coverage = CopyCoverage::new((5, 6), 2);
-        let mut places = Vec::new();
+        let mut cursors = Vec::new();
         while let Some(next) = coverage.next() {
-            places.push(next);
+            cursors.push(next);
             coverage.advance(if next.2 == 0 && next.1 == 5 { 7 } else { 0 });
         }
-        assert_eq!(places, [(0, 5, 0), (0, 5, 7), (0, 6, 0), (1, 5, 0), (1, 5, 7), (1, 6, 0)]);
+        assert_eq!(cursors, [(0, 5, 0), (0, 5, 7), (0, 6, 0), (1, 5, 0), (1, 5, 7), (1, 6, 0)]);
         assert!(coverage.is_complete());
     }
 

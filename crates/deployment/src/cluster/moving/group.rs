@@ -38,7 +38,7 @@ pub(super) struct GroupMigration<'m> {
     pub(super) shared: &'m Arc<Shared>,
     pub(super) ha: &'m Ha,
     pub(super) task: &'m MigrationTask,
-    pub(super) way: MigrationRoute,
+    pub(super) route: MigrationRoute,
     pub(super) slots: SlotBounds,
 }
 
@@ -96,7 +96,7 @@ impl GroupMigration<'_> {
     fn add_indexes(&self, link: &mut MigrationLink) {
         let catalog = self.shared.keyspace.indexes().catalog();
         if catalog.iter().len() == 0
-            || self.ha.view().topology.slots.iter().any(|range| range.shard == self.way.to.0)
+            || self.ha.view().topology.slots.iter().any(|range| range.shard == self.route.to.0)
         {
             return;
         }
@@ -110,7 +110,7 @@ impl GroupMigration<'_> {
     }
 
     fn begin(&self, link: &mut MigrationLink) -> Result<(), String> {
-        let MigrationRoute { to, from } = self.way;
+        let MigrationRoute { to, from } = self.route;
         let cluster = self.ha.view().cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         let (first, last) = (u64::from(self.slots.0), u64::from(self.slots.1));
         let numbers = [to.0.0, to.1.0, first, last, from.0.0, from.1.0].map(|number| number.to_string());
@@ -199,7 +199,7 @@ impl GroupMigration<'_> {
     /// Proposes the change of owner until its outcome is certain. A lost proposal may still arrive, but retries are
     /// identical and only one can take effect.
     fn agree(&self) -> Result<(), String> {
-        let MigrationRoute { from, to } = self.way;
+        let MigrationRoute { from, to } = self.route;
         let plan = SlotMove { slots: self.slots, from, to };
         loop {
             let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });

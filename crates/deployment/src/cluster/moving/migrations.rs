@@ -206,7 +206,7 @@ fn run(shared: &Arc<Shared>, one: &MigrationTask, is_gentle: bool) -> Result<(),
 }
 
 /// The shards of two primaries, as they are now.
-fn way(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
+fn route_of(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
     let led = |node: NodeId| {
         let found = view.topology.shard_of(node).filter(|(_, shard)| shard.primary.node == node);
         found.map(|(id, shard)| (id, shard.epoch))
@@ -217,7 +217,7 @@ fn way(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
 
 fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &MigrationTask, is_gentle: bool) -> Result<(), String> {
     let view = ha.view();
-    let way = way(&view, one)?;
+    let route = route_of(&view, one)?;
     let endpoint = view.endpoint(one.target).ok_or("the other node has no address")?;
     let mut link = MigrationLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
     for &(first, last) in &one.slots {
@@ -230,10 +230,10 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &MigrationTask, is_gentle: bool)
             };
             let end = (slot..slot + GROUP).take_while(|other| is_near(other)).last().unwrap_or(slot);
             // Another move may have come before.
-            if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(way.from.0)) {
+            if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            GroupMigration { shared, ha, task: one, way, slots: (slot, end) }.run(&mut link)?;
+            GroupMigration { shared, ha, task: one, route, slots: (slot, end) }.run(&mut link)?;
             slot = end + 1;
             one.has_moved(u64::from(slot - begin));
             if is_gentle {

@@ -174,8 +174,8 @@ impl SlotMoveQueue {
         for lane in [&self.own, &self.others] {
             let mut state = lane.state.lock();
             let slots: Vec<u16> = state.slots().collect();
-            let is_on_its_way = |state: &mut SlotLaneState| slots.iter().any(|slot| state.has(*slot));
-            lane.changed.wait_while_until(&mut state, is_on_its_way, end);
+            let is_migrating = |state: &mut SlotLaneState| slots.iter().any(|slot| state.has(*slot));
+            lane.changed.wait_while_until(&mut state, is_migrating, end);
         }
     }
 
@@ -240,17 +240,17 @@ fn run(shared: &Arc<Shared>, whose: SlotOwnership) {
     let (queue, Some(ha)) = (shared.jobs.queue(), &shared.ha) else { return };
     while let Some((slots, is_urgent)) = queue.lane(whose).next() {
         let began = Instant::now();
-        let mut ways: BTreeMap<(Option<ShardId>, NodeId), BTreeSet<u16>> = BTreeMap::new();
-        for (slot, way) in slots {
-            ways.entry(way).or_default().insert(slot);
+        let mut batches: BTreeMap<(Option<ShardId>, NodeId), BTreeSet<u16>> = BTreeMap::new();
+        for (slot, route) in slots {
+            batches.entry(route).or_default().insert(slot);
         }
-        let ways = ways.into_iter().map(|((from, to), slots)| SlotBatch { from, to, slots });
-        let outcome = ways.into_iter().try_for_each(|way| match whose {
-            SlotOwnership::Own => match way.left(&ha.view()) {
+        let batches = batches.into_iter().map(|((from, to), slots)| SlotBatch { from, to, slots });
+        let outcome = batches.into_iter().try_for_each(|batch| match whose {
+            SlotOwnership::Own => match batch.left(&ha.view()) {
                 left if left.is_empty() => Ok(()),
-                left => shared.jobs.run(shared, (ranges(left), way.to)),
+                left => shared.jobs.run(shared, (ranges(left), batch.to)),
             },
-            SlotOwnership::Others => take(shared, ha, &way, is_urgent),
+            SlotOwnership::Others => take(shared, ha, &batch, is_urgent),
         });
         queue.lane(whose).end(began.elapsed(), outcome);
         queue.show(shared);
@@ -258,19 +258,19 @@ fn run(shared: &Arc<Shared>, whose: SlotOwnership) {
 }
 
 /// Asks the owner to migrate the slots. Slots that no shard serves are assigned directly.
-fn take(shared: &Arc<Shared>, ha: &Ha, way: &SlotBatch, is_urgent: bool) -> Result<(), String> {
+fn take(shared: &Arc<Shared>, ha: &Ha, batch: &SlotBatch, is_urgent: bool) -> Result<(), String> {
     let (view, now) = (ha.view(), redoubt_consensus::now());
-    let home = view.topology.shard_of(way.to).map(|(id, _)| id);
-    let free = claims(&view.topology, way.left(&view), home, |shard| view.is_lost(shard, now));
+    let own_shard = view.topology.shard_of(batch.to).map(|(id, _)| id);
+    let free = claims(&view.topology, batch.left(&view), own_shard, |shard| view.is_lost(shard, now));
     free.iter().try_for_each(|entry| ha.decide(entry))?;
-    let have_moved = |view: &View| way.left(view).is_empty();
+    let have_moved = |view: &View| batch.left(view).is_empty();
     // The tool tells their owner as well.
     if !is_urgent && ha.await_view(have_moved, LEAVES_IT).is_ok() {
         return Ok(());
     }
     let end = Instant::now() + PATIENCE;
     while !have_moved(&ha.view()) {
-        ask(shared, ha, way)?;
+        ask(shared, ha, batch)?;
         match ha.await_view(have_moved, ASK_AGAIN) {
             Err(late) if Instant::now() > end => return Err(late),
             _ => {}
@@ -280,14 +280,14 @@ fn take(shared: &Arc<Shared>, ha: &Ha, way: &SlotBatch, is_urgent: bool) -> Resu
 }
 
 /// Asks the primary that has the slots to give them away.
-fn ask(shared: &Arc<Shared>, ha: &Ha, way: &SlotBatch) -> Result<(), String> {
+fn ask(shared: &Arc<Shared>, ha: &Ha, batch: &SlotBatch) -> Result<(), String> {
     let view = ha.view();
-    let owner = way.from.and_then(|from| view.topology.shards.get(&from));
+    let owner = batch.from.and_then(|from| view.topology.shards.get(&from));
     let owner = owner.ok_or("the slots have no owner")?.primary.node;
     let endpoint = view.endpoint(owner).ok_or("the slots' owner has no address")?;
     let asked = MigrationLink::connect(shared, &endpoint).and_then(|mut link| {
-        for slot in way.left(&view) {
-            let (slot, to) = (slot.to_string(), run_id(way.to));
+        for slot in batch.left(&view) {
+            let (slot, to) = (slot.to_string(), run_id(batch.to));
             link.add(0, &[b"CLUSTER", b"SETSLOT", slot.as_bytes(), b"NODE", to.as_bytes()]);
         }
         link.settle()

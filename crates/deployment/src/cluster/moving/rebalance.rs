@@ -16,7 +16,7 @@ pub fn rebalance(shared: &Arc<Shared>) {
     }
     let (view, values) = (ha.view(), shared.values());
     let draining = DrainPlan::new(&view.topology, values.ha.cluster.copies());
-    step_aside(ha, &view, &draining);
+    hand_over_if_draining(ha, &view, &draining);
     let plans = plans(&view, &draining, values.ha.cluster.rebalances);
     if plans.is_empty() {
         return;
@@ -33,9 +33,9 @@ pub fn rebalance(shared: &Arc<Shared>) {
 }
 
 /// Hands over where another is to lead the shard because nodes are to leave.
-fn step_aside(ha: &Ha, view: &View, draining: &DrainPlan) {
-    let Some((home, _)) = view.topology.shard_of(view.me.node) else { return };
-    let successors = draining.successors(&view.topology, home);
+fn hand_over_if_draining(ha: &Ha, view: &View, draining: &DrainPlan) {
+    let Some((own_shard, _)) = view.topology.shard_of(view.me.node) else { return };
+    let successors = draining.successors(&view.topology, own_shard);
     if let Some(successor) = successors.into_iter().find(|node| view.may_fail_over(Some(*node)).is_ok()) {
         tracing::info!("Nodes are to leave the cluster: another becomes the primary (cluster-drain)");
         // If nothing comes of it, it is asked for again.
@@ -46,16 +46,16 @@ fn step_aside(ha: &Ha, view: &View, draining: &DrainPlan) {
 /// Returns the migrations out of this shard: enough slots to even out the shards, or all if it is being drained.
 fn plans(view: &View, draining: &DrainPlan, rebalances: bool) -> Vec<MigrationPlan> {
     let topology = &view.topology;
-    let Some((home, _)) = topology.shard_of(view.me.node) else { return Vec::new() };
-    let ends = draining.shards.contains(&home);
+    let Some((own_shard, _)) = topology.shard_of(view.me.node) else { return Vec::new() };
+    let ends = draining.shards.contains(&own_shard);
     if !rebalances && !ends {
         return Vec::new();
     }
     // Slots are to be as safe as before: a new shard gets its replicas first.
     let copies = |id: ShardId| topology.shards[&id].in_sync.len();
-    let is_ready = |to: ShardId| ends || copies(to) >= copies(home).min(2);
+    let is_ready = |to: ShardId| ends || copies(to) >= copies(own_shard).min(2);
     let own = placement::even_out(topology, &draining.shards)
         .into_iter()
-        .filter(|(_, from, to)| *from == home && is_ready(*to));
+        .filter(|(_, from, to)| *from == own_shard && is_ready(*to));
     own.map(|(ranges, _, to)| (ranges, topology.shards[&to].primary.node)).collect()
 }

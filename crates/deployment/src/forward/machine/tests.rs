@@ -50,15 +50,15 @@ fn replies_go_through_without_a_copy() {
     let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
     let mut input = [request(1), request(2)].concat();
-    let (place, len) = (input.as_ptr(), input.len());
+    let (address, len) = (input.as_ptr(), input.len());
     machine.carry_run(&mut input, &[plain(len / 2), plain(len / 2)]);
     assert!(input.is_empty());
-    assert_eq!(machine.unsent(true).as_ptr(), place);
+    assert_eq!(machine.unsent(true).as_ptr(), address);
     machine.wrote(len);
     let mut replies = b":1\r\n:2\r\n".to_vec();
-    let place = replies.as_ptr();
+    let address = replies.as_ptr();
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
-    assert_eq!(output.sendable(Log::default().released()).as_ptr(), place);
+    assert_eq!(output.sendable(Log::default().released()).as_ptr(), address);
     assert!(machine.is_idle() && machine.unanswered() == 0 && replies.is_empty());
 }
 
@@ -141,12 +141,12 @@ fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
 fn reads_are_repeated_and_errors_keep_their_places() {
     let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);
-    let nature = |reads, blocks| RequestTraits { reads, blocks, ..RequestTraits::default() };
-    machine.carry(b"write1", nature(false, false));
-    machine.carry(b"read2", nature(true, false));
-    machine.carry(b"block3", nature(false, true));
-    machine.carry(b"write4", nature(false, false));
-    machine.carry(b"read5", nature(true, false));
+    let traits = |reads, blocks| RequestTraits { reads, blocks, ..RequestTraits::default() };
+    machine.carry(b"write1", traits(false, false));
+    machine.carry(b"read2", traits(true, false));
+    machine.carry(b"block3", traits(false, true));
+    machine.carry(b"write4", traits(false, false));
+    machine.carry(b"read5", traits(true, false));
     write(&mut machine, 100, "write1read2block3wri".len());
     assert_eq!(machine.lost(&mut output), Some(3));
     // The blocked call may have taken what the read before it would have shown.
@@ -252,13 +252,13 @@ fn history(steps: &[RelayStep]) -> (Vec<bool>, Vec<usize>, String) {
                 let mut run = Vec::new();
                 for _ in 0..count {
                     let bytes = request(reads.len());
-                    let nature = RequestTraits {
+                    let traits = RequestTraits {
                         reads: reads.len().is_multiple_of(every),
                         ..RequestTraits::default()
                     };
-                    run.push((bytes.len(), nature));
+                    run.push((bytes.len(), traits));
                     input.extend_from_slice(&bytes);
-                    reads.push(nature.reads);
+                    reads.push(traits.reads);
                     executed.push(0);
                 }
                 machine.carry_run(&mut input, &run);

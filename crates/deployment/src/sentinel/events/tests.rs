@@ -12,7 +12,7 @@ fn lines(before: &DeploymentSnapshot, after: &DeploymentSnapshot) -> Vec<String>
     between(before, after).iter().map(|event| format!("{} {}", event.kind.channel(), event.text)).collect()
 }
 
-fn sight(view: &View) -> DeploymentSnapshot {
+fn snapshot(view: &View) -> DeploymentSnapshot {
     DeploymentSnapshot::of(view, NOW)
 }
 
@@ -37,7 +37,7 @@ fn promoted(view: &View) -> View {
 fn the_first_look_announces_everybody() {
     let id = |node: u64| run_id(NodeId(node));
     assert_eq!(
-        lines(&DeploymentSnapshot::default(), &sight(&sample(3))),
+        lines(&DeploymentSnapshot::default(), &snapshot(&sample(3))),
         [
             "+new-epoch 3".to_owned(),
             "+monitor master mymaster 10.0.0.1 6379 quorum 2".to_owned(),
@@ -55,7 +55,7 @@ fn a_failover_from_the_silence_to_the_return() {
     let down = silent(healthy.clone(), 1);
     let id = run_id(NodeId(1));
     assert_eq!(
-        lines(&sight(&healthy), &sight(&down)),
+        lines(&snapshot(&healthy), &snapshot(&down)),
         [
             "+sdown master mymaster 10.0.0.1 6379".to_owned(),
             format!("+sdown sentinel {id} 10.0.0.1 6379 @ mymaster 10.0.0.1 6379"),
@@ -64,7 +64,7 @@ fn a_failover_from_the_silence_to_the_return() {
     );
     let switched = promoted(&down);
     assert_eq!(
-        lines(&sight(&down), &sight(&switched)),
+        lines(&snapshot(&down), &snapshot(&switched)),
         [
             "+new-epoch 4",
             "+promoted-slave slave 10.0.0.2:6379 10.0.0.2 6379 @ mymaster 10.0.0.1 6379",
@@ -79,14 +79,14 @@ fn a_failover_from_the_silence_to_the_return() {
     let third = Process { node: NodeId(3), incarnation: Incarnation(30) };
     caught.heard.insert(third.node, heard(third, 4, 200));
     let done = "+slave-reconf-done slave 10.0.0.3:6379 10.0.0.3 6379 @ mymaster 10.0.0.2 6379";
-    assert_eq!(lines(&sight(&switched), &sight(&caught)), [done]);
-    let reborn = Process { node: NodeId(1), incarnation: Incarnation(11) };
+    assert_eq!(lines(&snapshot(&switched), &snapshot(&caught)), [done]);
+    let restarted = Process { node: NodeId(1), incarnation: Incarnation(11) };
     let mut back = changed(&caught, |topology| {
-        topology.members.get_mut(&reborn.node).expect("a member").incarnation = reborn.incarnation;
+        topology.members.get_mut(&restarted.node).expect("a member").incarnation = restarted.incarnation;
     });
-    back.heard.insert(reborn.node, heard(reborn, 4, 200));
+    back.heard.insert(restarted.node, heard(restarted, 4, 200));
     assert_eq!(
-        lines(&sight(&caught), &sight(&back)),
+        lines(&snapshot(&caught), &snapshot(&back)),
         [
             "-sdown slave 10.0.0.1:6379 10.0.0.1 6379 @ mymaster 10.0.0.2 6379".to_owned(),
             format!("-sdown sentinel {id} 10.0.0.1 6379 @ mymaster 10.0.0.2 6379"),
@@ -103,7 +103,7 @@ fn a_primary_that_moves_house_is_no_failover() {
         let member = topology.members.get_mut(&NodeId(1)).expect("a member");
         member.announcement.clients = "[fe80::1]:7000".into();
     });
-    let told = lines(&sight(&view), &sight(&moved));
+    let told = lines(&snapshot(&view), &snapshot(&moved));
     assert_eq!(told[0], "+switch-master mymaster 10.0.0.1 6379 fe80::1 7000");
     assert!(told[1..].iter().all(|line| line.starts_with("+slave slave 10.0.0.")), "{told:?}");
 }
@@ -114,16 +114,16 @@ fn a_primary_that_is_cut_off_says_so_to_its_own() {
     let mut alone = silent(silent(view.clone(), 2), 3);
     alone.is_cut_off = true;
     alone.role = crate::ha::Role::Primary { epoch: Epoch(3), serving: false };
-    let told = lines(&sight(&view), &sight(&alone));
+    let told = lines(&snapshot(&view), &snapshot(&alone));
     assert_eq!(told.last().map(String::as_str), Some("+sdown master mymaster 10.0.0.1 6379"));
     assert!(!told.iter().any(|line| line.starts_with("+odown")), "nobody agrees with it: {told:?}");
-    let back = lines(&sight(&alone), &sight(&view));
+    let back = lines(&snapshot(&alone), &snapshot(&view));
     assert!(back.contains(&"-sdown master mymaster 10.0.0.1 6379".to_owned()), "{back:?}");
 }
 
 #[test]
 fn a_reset_announces_anew() {
-    let seen = sight(&sample(3));
+    let seen = snapshot(&sample(3));
     let told = reset(&seen);
     assert_eq!(told[0].text, "master mymaster 10.0.0.1 6379");
     let mut forgotten = seen.clone();
@@ -164,11 +164,11 @@ proptest! {
     #[test]
     fn followers_of_the_messages_know_the_primary(steps in proptest::collection::vec((0..6usize, 1..4u64), 1..30)) {
         let mut view = sample(1);
-        let mut before = sight(&view);
+        let mut before = snapshot(&view);
         let mut known = "10.0.0.1 6379".to_owned();
         for (what, node) in steps {
             view = happen(&view, what, node);
-            let after = sight(&view);
+            let after = snapshot(&view);
             prop_assert!(between(&after, &after).is_empty());
             for event in between(&before, &after) {
                 let words: Vec<&str> = event.text.split(' ').collect();

@@ -1,15 +1,15 @@
 //! CLUSTER: <https://redis.io/docs/latest/commands/?group=cluster>. A deployment with one shard answers what it has a use for.
 
 mod failover;
-mod making;
+mod import;
 mod moving;
 mod scan;
 mod setslot;
+mod setup;
 mod slot_stats;
-mod taking;
 
+pub(super) use import::{begin as begin_taking, end as end_taking};
 pub(super) use setslot::hand_over;
-pub(super) use taking::{begin as begin_taking, end as end_taking};
 
 use super::ServerCall;
 use redoubt_clock::unix_ms;
@@ -117,7 +117,7 @@ fn describe(call: &mut ServerCall<'_, '_>, view: &View, op: ClusterOp) -> OpResu
         }
         ClusterOp::SlotStats => slot_stats::run(call, view)?,
         ClusterOp::Slots => description.slots(&mut call.reply()),
-        _ => return making::run(call, view, op),
+        _ => return setup::run(call, view, op),
     }
     Ok(RunStatus::Done)
 }

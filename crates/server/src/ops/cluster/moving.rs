@@ -32,13 +32,13 @@ fn no_thread(error: io::Error) -> CommandError {
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: begins, and answers at once. A primary that wants slots adds
 /// `NAME` and what it calls the move.
 pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
-    let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
-    if home.is_none_or(|home| view.topology.shards[&home].primary != view.me) {
+    let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    if own_shard.is_none_or(|own_shard| view.topology.shards[&own_shard].primary != view.me) {
         return Err(NOT_PRIMARY);
     }
     let (plans, name) = plans(call.args, view)?;
     let slots = || plans.iter().flat_map(|(ranges, _)| each(ranges));
-    if !slots().all(|slot| view.topology.owner_of(slot) == home) {
+    if !slots().all(|slot| view.topology.owner_of(slot) == own_shard) {
         return Err(CommandError::text("ERR Slots are not served by this node."));
     }
     let shared = Arc::clone(call.shared);
@@ -148,13 +148,13 @@ fn wanted(args: &Args<'_>, view: &View) -> Result<(Vec<SlotBounds>, NodeId), Com
     }
     let slots = ranges(args, 3, args.len())?;
     let topology = &view.topology;
-    let home = topology.shard_of(view.me.node).filter(|(_, shard)| shard.primary == view.me);
-    let (home, _) = home.ok_or(NOT_PRIMARY)?;
+    let own_shard = topology.shard_of(view.me.node).filter(|(_, shard)| shard.primary == view.me);
+    let (own_shard, _) = own_shard.ok_or(NOT_PRIMARY)?;
     let mut source = None;
     for slot in each(&slots) {
         let owner = topology.server_of(slot);
         let owner = owner.ok_or_else(|| CommandError::owned(format!("ERR slot has no owner: {slot}")))?;
-        if owner == home {
+        if owner == own_shard {
             let text = format!("ERR this node is already the owner of the slot: {slot}");
             return Err(CommandError::owned(text));
         }

@@ -15,9 +15,9 @@ fn tags() -> &'static [u32] {
     TAGS.get_or_init(|| {
         let (mut tags, mut missing) = (vec![None; SLOTS], SLOTS);
         for number in 0.. {
-            let place = &mut tags[usize::from(slot_of(itoa::Buffer::new().format(number).as_bytes()))];
-            if place.is_none() {
-                (*place, missing) = (Some(number), missing - 1);
+            let tag = &mut tags[usize::from(slot_of(itoa::Buffer::new().format(number).as_bytes()))];
+            if tag.is_none() {
+                (*tag, missing) = (Some(number), missing - 1);
             }
             if missing == 0 {
                 break;
@@ -97,23 +97,23 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Comm
     }
     let fingerprint = txn.key(b"").hash as u32;
     let begins = call.args.get(1) == b"0";
-    let mut place = ClusterCursor::parse(call.args.get(1), fingerprint).ok_or(CommandError::BAD_CURSOR)?;
+    let mut position = ClusterCursor::parse(call.args.get(1), fingerprint).ok_or(CommandError::BAD_CURSOR)?;
     if let Some(only) = options.slot {
-        if !begins && place.slot != only {
+        if !begins && position.slot != only {
             return Err(CommandError::BAD_CURSOR);
         }
-        place.slot = only;
+        position.slot = only;
     }
-    let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
-    let is_other = |slot: &usize| home.is_none() || view.topology.owner_of(*slot as u16) != home;
+    let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    let is_other = |slot: &usize| own_shard.is_none() || view.topology.owner_of(*slot as u16) != own_shard;
     // Where others go on, or nobody has to.
     let end = match options.slot {
         Some(only) => only + 1,
-        None => (place.slot..SLOTS).find(is_other).unwrap_or(SLOTS),
+        None => (position.slot..SLOTS).find(is_other).unwrap_or(SLOTS),
     };
     let mut found: Vec<Box<[u8]>> = Vec::new();
-    if place.slot < end && !is_other(&place.slot) {
-        let next = txn.scan(place.at << 14 | place.slot as u64, options.count, |key, value| {
+    if position.slot < end && !is_other(&position.slot) {
+        let next = txn.scan(position.at << 14 | position.slot as u64, options.count, |key, value| {
             let fits = usize::from(slot_of(key)) < end
                 && options.pattern.is_none_or(|pattern| glob::matches(pattern, key))
                 && options.kind.is_none_or(|kind| value.type_name().as_bytes().eq_ignore_ascii_case(kind));
@@ -124,12 +124,12 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Comm
         txn.release();
         // Those that have expired go when somebody looks for them.
         txn.lapsed.clear();
-        place = ClusterCursor { slot: (next & 0x3fff) as usize, at: next >> 14 };
-        if next == 0 || place.slot >= end {
-            place = ClusterCursor { slot: if options.slot.is_some() { SLOTS } else { end }, at: 0 };
+        position = ClusterCursor { slot: (next & 0x3fff) as usize, at: next >> 14 };
+        if next == 0 || position.slot >= end {
+            position = ClusterCursor { slot: if options.slot.is_some() { SLOTS } else { end }, at: 0 };
         }
     }
-    let cursor = place.cursor(fingerprint);
+    let cursor = position.cursor(fingerprint);
     let mut reply = call.reply();
     reply.array(2);
     reply.bulk(cursor.as_bytes());
@@ -144,9 +144,9 @@ mod tests {
     #[test]
     fn cursors_are_in_the_slots_that_they_name() {
         for slot in [0, 1, 5000, SLOTS - 1] {
-            let place = ClusterCursor { slot, at: 77 };
-            let cursor = place.cursor(0xab);
-            assert_eq!(ClusterCursor::parse(cursor.as_bytes(), 0xab), Some(place), "{cursor}");
+            let position = ClusterCursor { slot, at: 77 };
+            let cursor = position.cursor(0xab);
+            assert_eq!(ClusterCursor::parse(cursor.as_bytes(), 0xab), Some(position), "{cursor}");
             assert_eq!(
                 ClusterCursor::parse(cursor.as_bytes(), 0xac),
                 Some(ClusterCursor { slot, at: 0 }),

@@ -17,11 +17,11 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> OpResult {
     }
     let args = call.args;
     let slot = super::slot(args, 2)?;
-    let home = view.topology.shard_of(view.me.node);
-    if home.is_none_or(|(_, shard)| shard.primary.node != view.me.node) {
+    let own_shard = view.topology.shard_of(view.me.node);
+    if own_shard.is_none_or(|(_, shard)| shard.primary.node != view.me.node) {
         return Err(CommandError::text("ERR Please use SETSLOT only with masters."));
     }
-    let is_ours = view.topology.owner_of(slot) == home.map(|(id, _)| id);
+    let is_ours = view.topology.owner_of(slot) == own_shard.map(|(id, _)| id);
     let queue = call.shared.jobs.queue();
     if args.len() == 4 && args.is(3, "STABLE") {
         queue.announce(call.shared, slot, None);

@@ -18,12 +18,12 @@ enum SlotStatsQuery {
 
 pub(super) fn run(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
     let query = query(call.args)?;
-    let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     let (first, last) = match query {
         SlotStatsQuery::Range(range) => range,
         SlotStatsQuery::ByCount { .. } => (0, SLOTS as u16 - 1),
     };
-    let own = (first..=last).filter(|slot| home.is_some() && view.topology.owner_of(*slot) == home);
+    let own = (first..=last).filter(|slot| own_shard.is_some() && view.topology.owner_of(*slot) == own_shard);
     let txn = &mut call.batch.ctx.txn;
     // One slot after the other: nobody has to wait for all.
     let count = |slot| {

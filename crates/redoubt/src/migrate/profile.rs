@@ -79,7 +79,7 @@ pub(super) fn defaults() -> BTreeMap<String, String> {
 }
 
 /// Looks at a server. The error is for the operator.
-pub(super) fn look(from: &Source) -> Result<ServerProfile, String> {
+pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
     let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
     let remote = remote(from).map_err(failed)?;
     let (host, port) = remote.find(PATIENCE).map_err(failed)?;
@@ -116,7 +116,7 @@ fn ask(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
     if let OwnedFrame::Array(found) = client.call(&["COMMAND", "INFO", "psync"])? {
         facts.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
     }
-    look_at_types(client, facts)
+    sample_types(client, facts)
 }
 
 fn count(found: &mut BTreeMap<String, (usize, String)>, kind: String, key: &[u8]) {
@@ -132,7 +132,7 @@ fn has_kinds_of_sets(info: &BTreeMap<String, String>) -> bool {
 }
 
 /// Reads the values of some keys, as far as they are small.
-fn look_at_values(
+fn sample_values(
     client: &mut Client,
     keys: &[Vec<u8>],
     kinds: &[String],
@@ -167,7 +167,7 @@ fn look_at_values(
 }
 
 /// Looks at the types of some keys of the first database.
-fn look_at_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
+fn sample_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     let end = Instant::now() + KEYS_WITHIN;
     while seen < KEYS_MAX && Instant::now() < end {
@@ -189,7 +189,7 @@ fn look_at_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<(
             count(&mut facts.types, kind, key);
         }
         if has_kinds_of_sets(&facts.info) {
-            look_at_values(client, &keys, &kinds, facts)?;
+            sample_values(client, &keys, &kinds, facts)?;
         }
         seen += keys.len();
         cursor = text(next);

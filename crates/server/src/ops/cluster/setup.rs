@@ -81,24 +81,24 @@ fn plan(
     op: ClusterOp,
 ) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &*view.topology);
-    let home = topology.shard_of(view.me.node).map(|(id, _)| id);
+    let own_shard = topology.shard_of(view.me.node).map(|(id, _)| id);
     match op {
         ClusterOp::Addslots | ClusterOp::Addslotsrange => {
             let is_queued = !call.batch.ctx.may_block;
-            add_slots(view, home, &slots(args, op == ClusterOp::Addslotsrange)?, is_queued).map(Some)
+            add_slots(view, own_shard, &slots(args, op == ClusterOp::Addslotsrange)?, is_queued).map(Some)
         }
         ClusterOp::Delslots | ClusterOp::Delslotsrange => {
             let is_queued = !call.batch.ctx.may_block;
-            remove_slots(view, home, &slots(args, op == ClusterOp::Delslotsrange)?, is_queued)
+            remove_slots(view, own_shard, &slots(args, op == ClusterOp::Delslotsrange)?, is_queued)
         }
         ClusterOp::Flushslots if count_keys(call) > 0 => {
             Err(CommandError::text("ERR DB must be empty to perform CLUSTER FLUSHSLOTS."))
         }
-        ClusterOp::Flushslots => Ok(give_up_slots(topology, home)),
+        ClusterOp::Flushslots => Ok(give_up_slots(topology, own_shard)),
         ClusterOp::SetConfigEpoch => check_epoch(args, topology).map(|()| None),
         ClusterOp::Meet => plan_meeting(args).map(Some),
-        ClusterOp::Replicate => plan_copy(call, view, home),
-        ClusterOp::Reset => plan_reset(call, view, home),
+        ClusterOp::Replicate => plan_copy(call, view, own_shard),
+        ClusterOp::Reset => plan_reset(call, view, own_shard),
         _ => Err(CommandError::Syntax),
     }
 }
@@ -107,7 +107,7 @@ fn plan(
 /// shard is lost has no owner.
 fn add_slots(
     view: &View,
-    home: Option<ShardId>,
+    own_shard: Option<ShardId>,
     slots: &BTreeSet<u16>,
     is_queued: bool,
 ) -> Result<ClusterAction, CommandError> {
@@ -119,18 +119,18 @@ fn add_slots(
     if let Some(busy) = slots.iter().find(is_busy) {
         return Err(CommandError::owned(format!("ERR Slot {busy} is already busy")));
     }
-    let home = home.ok_or(CommandError::text("ERR this node has no shard yet"))?;
+    let own_shard = own_shard.ok_or(CommandError::text("ERR this node has no shard yet"))?;
     let slots = slots.iter().copied();
     Ok(match is_queued {
         true => ClusterAction::Claim(ranges(slots)),
-        false => ClusterAction::Decide(claims(&view.topology, slots, Some(home), |_| false)),
+        false => ClusterAction::Decide(claims(&view.topology, slots, Some(own_shard), |_| false)),
     })
 }
 
 /// Slots of this node's shard, and those of shards that are lost.
 fn remove_slots(
     view: &View,
-    home: Option<ShardId>,
+    own_shard: Option<ShardId>,
     slots: &BTreeSet<u16>,
     is_queued: bool,
 ) -> Result<Option<ClusterAction>, CommandError> {
@@ -139,14 +139,16 @@ fn remove_slots(
         return Err(CommandError::owned(format!("ERR Slot {free} is already unassigned")));
     }
     let is_others = |slot: &&u16| {
-        topology.server_of(**slot).is_some_and(|id| Some(id) != home && !is_lost(&topology.shards[&id]))
+        topology.server_of(**slot).is_some_and(|id| Some(id) != own_shard && !is_lost(&topology.shards[&id]))
     };
     if let Some(other) = slots.iter().find(is_others) {
         return Err(CommandError::owned(format!("ERR Slot {other} belongs to another shard: ask there")));
     }
-    let is_own = |shard: &Shard| home.is_some_and(|home| topology.shards[&home].primary == shard.primary);
+    let is_own = |shard: &Shard| {
+        own_shard.is_some_and(|own_shard| topology.shards[&own_shard].primary == shard.primary)
+    };
     let entries = claims(topology, slots.iter().copied(), None, |shard| is_own(shard) || is_lost(shard));
-    let has_own = slots.iter().any(|slot| topology.owner_of(*slot) == home);
+    let has_own = slots.iter().any(|slot| topology.owner_of(*slot) == own_shard);
     // What is lost need not be given up before somebody takes it.
     Ok((!is_queued || has_own).then_some(ClusterAction::Decide(entries)))
 }
@@ -157,10 +159,10 @@ fn is_lost(view: &View) -> impl Fn(&Shard) -> bool + '_ {
 }
 
 /// All slots of this node's shard.
-fn give_up_slots(topology: &Topology, home: Option<ShardId>) -> Option<ClusterAction> {
-    let own: Vec<(u16, u16)> = own_slots(topology, home).collect();
-    let entry = TopologyEntry::MoveSlots { ranges: own, from: home, to: None, epochs: Vec::new() };
-    own_slots(topology, home).next().is_some().then(|| ClusterAction::Decide(vec![entry]))
+fn give_up_slots(topology: &Topology, own_shard: Option<ShardId>) -> Option<ClusterAction> {
+    let own: Vec<(u16, u16)> = own_slots(topology, own_shard).collect();
+    let entry = TopologyEntry::MoveSlots { ranges: own, from: own_shard, to: None, epochs: Vec::new() };
+    own_slots(topology, own_shard).next().is_some().then(|| ClusterAction::Decide(vec![entry]))
 }
 
 /// Epochs are counted by the deployment that the node will join.
@@ -194,11 +196,11 @@ fn plan_meeting(args: &Args<'_>) -> Result<ClusterAction, CommandError> {
 fn plan_copy(
     call: &mut ServerCall<'_, '_>,
     view: &View,
-    home: Option<ShardId>,
+    own_shard: Option<ShardId>,
 ) -> Result<Option<ClusterAction>, CommandError> {
     const NO_PRIMARY: CommandError = CommandError::text("ERR I can only replicate a master, not a replica.");
     if call.args.len() > 3 {
-        return plan_own_shard(call.args, view, home);
+        return plan_own_shard(call.args, view, own_shard);
     }
     let (topology, primary) = (&view.topology, named(view, call.args.get(2))?);
     if primary == view.me.node {
@@ -206,10 +208,10 @@ fn plan_copy(
     }
     let shard = topology.shard_of(primary).filter(|(_, shard)| shard.primary.node == primary);
     let (shard, _) = shard.ok_or(NO_PRIMARY)?;
-    if home == Some(shard) {
+    if own_shard == Some(shard) {
         return Ok(None);
     }
-    if leads(view, home) && (own_slots(topology, home).next().is_some() || count_keys(call) > 0) {
+    if leads(view, own_shard) && (own_slots(topology, own_shard).next().is_some() || count_keys(call) > 0) {
         return Err(CommandError::text(
             "ERR To set a master the node must be empty and without assigned slots.",
         ));
@@ -221,38 +223,38 @@ fn plan_copy(
 fn plan_own_shard(
     args: &Args<'_>,
     view: &View,
-    home: Option<ShardId>,
+    own_shard: Option<ShardId>,
 ) -> Result<Option<ClusterAction>, CommandError> {
     if args.len() != 4 || !args.is(2, "NO") || !args.is(3, "ONE") {
         return Err(CommandError::WrongArity("cluster|replicate".into()));
     }
     let entry = TopologyEntry::Resettle { process: view.me, shard: view.topology.next_shard() };
-    Ok((!leads(view, home)).then(|| ClusterAction::Decide(vec![entry])))
+    Ok((!leads(view, own_shard)).then(|| ClusterAction::Decide(vec![entry])))
 }
 
 fn plan_reset(
     call: &mut ServerCall<'_, '_>,
     view: &View,
-    home: Option<ShardId>,
+    own_shard: Option<ShardId>,
 ) -> Result<Option<ClusterAction>, CommandError> {
     let (args, topology) = (call.args, &view.topology);
     if args.len() > 3 || (args.len() == 3 && !args.is(2, "SOFT") && !args.is(2, "HARD")) {
         return Err(CommandError::Syntax);
     }
-    if leads(view, home) && count_keys(call) > 0 {
+    if leads(view, own_shard) && count_keys(call) > 0 {
         return Err(CommandError::text(
             "ERR CLUSTER RESET can't be called with master nodes containing keys",
         ));
     }
-    match topology.members.len() > 1 || home.is_none() {
+    match topology.members.len() > 1 || own_shard.is_none() {
         true => Ok(Some(ClusterAction::Leave)),
-        false => Ok(give_up_slots(topology, home)),
+        false => Ok(give_up_slots(topology, own_shard)),
     }
 }
 
 /// True if this node is the primary of its shard.
-fn leads(view: &View, home: Option<ShardId>) -> bool {
-    home.is_some_and(|home| view.topology.shards[&home].primary.node == view.me.node)
+fn leads(view: &View, own_shard: Option<ShardId>) -> bool {
+    own_shard.is_some_and(|own_shard| view.topology.shards[&own_shard].primary.node == view.me.node)
 }
 
 fn count_keys(call: &mut ServerCall<'_, '_>) -> usize {
@@ -261,8 +263,8 @@ fn count_keys(call: &mut ServerCall<'_, '_>) -> usize {
 }
 
 /// Slots of a shard, first and last of each range.
-fn own_slots(topology: &Topology, home: Option<ShardId>) -> impl Iterator<Item = (u16, u16)> + '_ {
-    let own = topology.slots.iter().filter(move |range| Some(range.shard) == home);
+fn own_slots(topology: &Topology, own_shard: Option<ShardId>) -> impl Iterator<Item = (u16, u16)> + '_ {
+    let own = topology.slots.iter().filter(move |range| Some(range.shard) == own_shard);
     own.map(|range| (range.first, range.last))
 }
 
@@ -420,10 +422,10 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
             "{host}:{port} belongs to another cluster of several nodes: two clusters do not become one"
         ));
     }
-    let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+    let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     let filled = filled_slots(shared, |_| true);
     let keeps_data = !filled.is_empty();
-    let own = own_slots(&view.topology, home).flat_map(|(first, last)| first..=last);
+    let own = own_slots(&view.topology, own_shard).flat_map(|(first, last)| first..=last);
     let slots = ranges(own.chain(filled).collect::<BTreeSet<u16>>());
     let taken = |&&(first, last): &&(u16, u16)| {
         neighbour.slots.iter().any(|(other_first, other_last)| first <= *other_last && last >= *other_first)
@@ -440,10 +442,10 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
     ha.request_blocking(|done| Request::Join { invitation, done })?;
     // Tools go on with the node as a member that has its slots.
     let has_joined = |view: &View| {
-        let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+        let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
         view.cluster.is_some_and(|own| format!("{own:032x}") == cluster)
-            && home.is_some()
-            && slots.iter().all(|(first, _)| view.topology.owner_of(*first) == home)
+            && own_shard.is_some()
+            && slots.iter().all(|(first, _)| view.topology.owner_of(*first) == own_shard)
             && ha.gate.is_serving()
     };
     ha.await_view(has_joined, JOINS_WITHIN)

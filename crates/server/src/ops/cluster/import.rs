@@ -93,8 +93,8 @@ pub(in crate::ops) fn end(call: &mut ServerCall<'_, '_>, at: usize, is_void: boo
     Ok(call.session.wait_for("slots", move || {
         let Some(ha) = &shared.ha else { return Ok(()) };
         let is_ours = |view: &View| {
-            let home = view.topology.shard_of(view.me.node).map(|(id, _)| id);
-            home.is_some() && view.topology.owner_of(first) == home
+            let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
+            own_shard.is_some() && view.topology.owner_of(first) == own_shard
         };
         let end = Instant::now() + TAKE_OVER;
         while !is_ours(&ha.view()) {

@@ -53,9 +53,9 @@ impl HaDriver {
         self.shown.at = Some(redoubt_consensus::now());
         if is_cut_off && !old.is_cut_off {
             self.shown.lost_majority = true;
-            super::events::tell_majority(&old, true);
+            super::events::log_majority(&old, true);
         } else if !is_cut_off && std::mem::take(&mut self.shown.lost_majority) {
-            super::events::tell_majority(&old, false);
+            super::events::log_majority(&old, false);
         }
         let view = View {
             me,

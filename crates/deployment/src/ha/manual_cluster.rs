@@ -23,14 +23,14 @@ impl HaDriver {
             return;
         }
         let (topology, me) = (self.node.topology(), self.node.me().node);
-        let Some((home, shard)) = topology.shard_of(me) else { return };
+        let Some((own_shard, shard)) = topology.shard_of(me) else { return };
         let leads = shard.primary.node == me;
         let (now, heard) = (redoubt_consensus::now(), self.node.heard());
         let silence = |node: NodeId| now.since(heard.get(&node).map_or(self.began, |heard| heard.at));
         let is_lost = |shard: &Shard| view::is_silent(shard, silence, self.timing.replica_timeout);
         let wanted =
             self.invitation.slots.iter().chain(&self.claims).flat_map(|(first, last)| *first..=*last);
-        let entries = if leads { claims(topology, wanted, Some(home), is_lost) } else { Vec::new() };
+        let entries = if leads { claims(topology, wanted, Some(own_shard), is_lost) } else { Vec::new() };
         if entries.is_empty() {
             self.claims.clear();
             if !self.invitation.slots.is_empty() {
@@ -55,28 +55,28 @@ impl HaDriver {
 
     /// Updates the hostnames at which peers are looked for, since all addresses may change at once.
     pub(super) fn follow_names(&mut self) {
-        let places = named_places(self.node.topology());
-        if places != self.places {
-            self.places = places;
+        let addresses = named_addresses(self.node.topology());
+        if addresses != self.named_addresses {
+            self.named_addresses = addresses;
             self.seek();
         }
     }
 
     fn seek(&mut self) {
-        let met = self.invitation.peers.iter().chain(&self.places).cloned().collect();
+        let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned().collect();
         self.addresses = peers::look_up(self.shared.values().ha.peers.clone(), met);
     }
 }
 
 /// Returns the members' peer addresses, using their announced hostnames (`cluster-announce-hostname`).
-fn named_places(topology: &Topology) -> Vec<String> {
+fn named_addresses(topology: &Topology) -> Vec<String> {
     let names = topology.settings.range(HOST_NAME.to_owned()..);
     let names = names.take_while(|(key, _)| key.starts_with(HOST_NAME));
-    let place = |(key, name): (&String, &String)| {
+    let address_of = |(key, name): (&String, &String)| {
         let node = u64::from_str_radix(key.strip_prefix(HOST_NAME)?, 16).ok()?;
         let member = topology.members.get(&NodeId(node))?;
         let (_, port) = host_and_port(&member.announcement.peers)?;
         Some(join_host_port(name, port))
     };
-    names.filter_map(place).collect()
+    names.filter_map(address_of).collect()
 }

@@ -15,12 +15,12 @@ pub fn find_others(root: &Arc<dyn Folder>, file_name: &str, folder_name: &str) -
     let mut found = Vec::new();
     let open = |file: &str, folder: &str| Directory::open(Arc::clone(root), file, folder).ok();
     for name in root.names()? {
-        if is_aside(&name, folder_name) {
+        if is_variant_of(&name, folder_name) {
             continue;
         }
         let Ok(folder) = root.subfolder(&name) else {
             let is_single =
-                name.ends_with(".aof") && !name.starts_with("temp-") && !is_aside(&name, file_name);
+                name.ends_with(".aof") && !name.starts_with("temp-") && !is_variant_of(&name, file_name);
             found.extend(is_single.then(|| open(&name, folder_name)).flatten());
             continue;
         };
@@ -28,7 +28,7 @@ pub fn find_others(root: &Arc<dyn Folder>, file_name: &str, folder_name: &str) -
         let names = folder.names().unwrap_or_default();
         for file in names.iter().filter_map(|name| name.strip_suffix(".manifest")) {
             let is_configured = name == folder_name && file == file_name;
-            if !is_configured && !file.starts_with("temp-") && !is_aside(file, file_name) {
+            if !is_configured && !file.starts_with("temp-") && !is_variant_of(file, file_name) {
                 found.extend(open(file, &name));
             }
         }
@@ -38,7 +38,7 @@ pub fn find_others(root: &Arc<dyn Folder>, file_name: &str, folder_name: &str) -
 }
 
 /// True if `name` is the configured name with an addition before or after its extension.
-fn is_aside(name: &str, configured: &str) -> bool {
+fn is_variant_of(name: &str, configured: &str) -> bool {
     let stem = configured.rsplit_once('.').map_or(configured, |(stem, _)| stem);
     let rest = name.strip_prefix(stem).filter(|_| name != configured);
     rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_alphanumeric()))
