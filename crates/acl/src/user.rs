@@ -68,7 +68,7 @@ impl User {
     /// Applies one ACL rule to the user.
     ///
     /// # Errors
-    /// Why it makes no sense; then nothing has changed.
+    /// Returns why it makes no sense; then nothing has changed.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         match (rule.to_ascii_lowercase().as_slice(), rule) {
             (b"", _) => {}

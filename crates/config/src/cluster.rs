@@ -29,7 +29,7 @@ pub struct ClusterValues {
     pub allow_reads_when_down: bool,
     pub allow_pubsubshard_when_down: bool,
     pub preferred_endpoint_type: EndpointType,
-    /// So long a shard may have no live copy before the cluster counts as down.
+    /// Time for which a shard may have no live copy before the cluster counts as down.
     pub node_timeout: TimeSpan,
     /// Announced address of this node, if it differs from the listening one; the ports are for clients and for nodes.
     pub announce_ip: String,

@@ -26,7 +26,7 @@ pub struct HaValues {
     /// Host and client port of nodes to meet: a list, or one name that has the addresses of all.
     pub peers: Vec<(String, u16)>,
     pub bootstrap_expect: usize,
-    /// Those of the peers that never begin a deployment.
+    /// Peers that only join a deployment, and never bootstrap one.
     pub joining: Vec<(String, u16)>,
     pub name: String,
     /// 0: the client port and 10000.

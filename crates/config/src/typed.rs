@@ -143,7 +143,7 @@ pub struct Values {
     pub load: LoadValues,
     /// `no`, or what the scores are: `absolute`, or `relative` (also `yes`) to the one the process was started with.
     pub oom_score_adj: &'static str,
-    /// Of a primary and of a replica.
+    /// OOM score adjustments of a primary and of a replica.
     pub oom_score_adj_values: [i64; 2],
     pub databases: usize,
     pub io_threads: usize,

@@ -48,7 +48,7 @@ impl Config {
     /// The users as they are configured. Where there is an `aclfile`, it is read.
     ///
     /// # Errors
-    /// Why that file cannot be used.
+    /// Returns why that file cannot be used.
     pub fn users(&self) -> Result<Users, String> {
         let mut users = Users::new(&self.text("requirepass"));
         if self.acl_file().is_some() {

@@ -100,7 +100,7 @@ impl<F: Facts> Driver<F> {
     /// Proposes an entry, if this node leads, and waits until it is applied here. Returns its index and outcome.
     ///
     /// # Errors
-    /// Why there is no outcome.
+    /// Returns why there is no outcome.
     pub async fn propose(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
         let proposal = Proposal::new(entry).map_err(failed)?;
         outcome::<F>(self.propose_here(proposal).await?)
@@ -109,7 +109,7 @@ impl<F: Facts> Driver<F> {
     /// Proposes an entry through the leader, whichever node that is. It is applied there, and here soon.
     ///
     /// # Errors
-    /// Why there is no outcome.
+    /// Returns why there is no outcome.
     pub async fn propose_anywhere(&self, entry: &F::Entry) -> Result<(u64, F::Outcome), ProposeError> {
         let proposal = Proposal::new(entry).map_err(failed)?;
         let proposed = match self.propose_here(proposal.clone()).await {

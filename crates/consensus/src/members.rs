@@ -13,7 +13,7 @@ impl Node {
     /// committed; how far the node has come is told by the standing.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason.
     pub fn add_learner<'a>(
         &'a self,
         node: NodeId,
@@ -31,7 +31,7 @@ impl Node {
     /// once committed; every step keeps a majority of the old and of the new voters.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason.
     pub fn change_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async move {
             let ids: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
@@ -42,7 +42,7 @@ impl Node {
     /// Ends a change of the voters that was left half done ([`Standing::half_changed`](super::Standing)).
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason.
     pub fn end_change(&self) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async move { self.change(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await })
     }
@@ -60,7 +60,7 @@ impl Node {
     /// Removes a node from the group, whether it votes or learns.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason.
     pub fn remove(&self, node: NodeId) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async move {
             let voters: BTreeSet<u64> = self.raft.voter_ids().collect();

@@ -108,7 +108,7 @@ fn switch_append_only(shared: &Arc<Storage>, on: bool) -> Result<(), ConfigError
 /// Longest time until the control thread begins with new sockets.
 const LISTEN_WITHIN: Duration = Duration::from_secs(5);
 
-/// Has the control thread listen on the addresses of `values`; logs why it cannot.
+/// Makes the control thread listen on the addresses of `values`; logs why it cannot.
 fn listen_again(control: &RebindSender, values: &Values) -> Result<(), ()> {
     let control = control.get().ok_or(())?;
     listen::listen_again(&control, values, LISTEN_WITHIN).map_err(|error| tracing::warn!("{error}"))

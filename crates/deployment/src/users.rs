@@ -46,10 +46,10 @@ impl UserChange {
     }
 }
 
-/// Has all nodes agree on changes of users. Returns when they hold here.
+/// Commits changes of users through Raft. Returns when they hold here.
 ///
 /// # Errors
-/// Why they do not.
+/// Returns why they do not.
 pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Ok(()) };
     let mut last = 0;

@@ -111,11 +111,11 @@ pub struct HotKeysReport {
     pub duration_ms: i64,
     /// Processor time since the start: in the server's own code and in the system's, milliseconds.
     pub cpu_ms: [u64; 2],
-    /// Of all calls.
+    /// Cost of all calls.
     pub all: CallCost,
-    /// Of calls on keys of the slots asked for.
+    /// Cost of the calls on keys of the selected slots.
     pub selected: CallCost,
-    /// Of those that were looked at.
+    /// Cost of the calls that were sampled.
     pub sampled: CallCost,
     /// Keys with their nanoseconds, the largest first.
     pub by_time: Vec<(Box<[u8]>, u64)>,

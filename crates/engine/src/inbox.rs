@@ -89,7 +89,7 @@ struct InboxState {
 /// Messages that other connections have left for one client, in the order in which they were sent.
 #[derive(Default)]
 pub struct Inbox {
-    /// Something is in it, and somebody has undertaken to wake the task.
+    /// True if the inbox is not empty and a sender has taken on waking the client's task.
     filled: AtomicBool,
     inner: Mutex<InboxState>,
 }

@@ -35,14 +35,14 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Says in the log how many keys were left out because their types are not known.
+    /// Logs how many keys were left out because their types are not known.
     pub fn tell_unknown(&self) {
         if self.unknown > 0 {
             tracing::warn!("{} keys were left out, whose types this server does not know", self.unknown);
         }
     }
 
-    /// Says in the log that a key is left out because its type is not known. Counts it.
+    /// Logs that a key is left out because its type is not known. Counts it.
     pub fn leave_out(&mut self, db: u64, key: &[u8], what: &str) {
         self.unknown += 1;
         if self.unknown <= UNKNOWN_NAMED {
@@ -53,7 +53,7 @@ impl Loaded {
         }
     }
 
-    /// Says in the log what was loaded.
+    /// Logs what was loaded.
     pub fn tell(&self) {
         if self.empty > 0 {
             tracing::info!(

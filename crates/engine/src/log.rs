@@ -205,7 +205,7 @@ impl Log {
         self.active.store(inner.attached.iter().any(listens), Release);
     }
 
-    /// Says whether the log is the stream of another server from now on. All partitions must be locked, so that each
+    /// Sets whether the log is the replication stream of another server. All partitions must be locked, so that each
     /// change is recorded for the right readers.
     pub fn set_foreign(&self, foreign: bool) {
         let mut inner = self.inner.lock();
@@ -403,7 +403,7 @@ impl Log {
         self.holds.run()
     }
 
-    /// Says which database the stream has selected.
+    /// Sets the database that the stream has selected.
     pub fn set_db(&self, db: usize) {
         self.inner.lock().db = Some(db);
     }

@@ -287,7 +287,7 @@ pub fn muzzy_bytes() -> usize {
     figures[0] * figures[1]
 }
 
-/// Has the allocator give pages without data back to the system (MEMORY PURGE). Without jemalloc nothing happens.
+/// Makes the allocator return unused pages to the system (MEMORY PURGE). Without jemalloc nothing happens.
 pub fn purge() {
     let arenas = tikv_jemalloc_ctl::arenas::narenas::read().unwrap_or(0);
     for arena in 0..arenas {

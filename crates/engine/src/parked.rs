@@ -126,8 +126,8 @@ pub(crate) fn steady_deadline(deadline: Deadline, unix_ms: i64, steady_ms: i64) 
     }
 }
 
-/// Has the clients that need a stream which has just gone run their calls again, for where no session could: each does
-/// it on its own. The partitions of the keys are held.
+/// Wakes the clients that are blocked on a stream which has just been removed, so that each runs its call again. For
+/// callers without a session. The partitions of the keys are held.
 pub fn post_rechecks(txn: &mut Txn<'_>) {
     let before = txn.db();
     for signal in std::mem::take(&mut txn.signalled) {

@@ -18,9 +18,9 @@ pub struct Totals {
     pub net_in: u64,
     /// Bytes written to clients.
     pub net_out: u64,
-    /// Of those read, from the primary.
+    /// The part of the bytes read that came from the primary.
     pub repl_in: u64,
-    /// Of those written, to replicas.
+    /// The part of the bytes written that went to replicas.
     pub repl_out: u64,
     /// Number of times that workers became idle.
     pub cycles: u64,

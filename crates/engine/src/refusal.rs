@@ -27,12 +27,12 @@ impl Refusal {
         self.reasons.load(Relaxed) & APPEND != 0
     }
 
-    /// Says whether the last snapshot failed, where that forbids writes (`stop-writes-on-bgsave-error`).
+    /// Records whether the last snapshot failed, where that forbids writes (`stop-writes-on-bgsave-error`).
     pub fn set_snapshot(&self, failed: bool) {
         self.set(SNAPSHOT, failed);
     }
 
-    /// Says whether the append-only file can be written, and if not, the system's reason.
+    /// Records whether the append-only file can be written, and if not, the system's reason.
     pub fn set_append(&self, reason: Option<&str>) {
         if let Some(reason) = reason {
             *self.append.lock() = reason.to_owned();

@@ -10,7 +10,7 @@ pub type SlotBounds = (u16, u16);
 #[derive(Debug, Default)]
 pub struct OwnedSlots {
     open: SlotSet,
-    /// They belong to somebody else within a moment, or not: their commands wait.
+    /// Slots whose owner may be about to change. Commands on them wait.
     held: SlotSet,
     ranges: Mutex<OwnedRanges>,
 }
@@ -47,12 +47,12 @@ impl OwnedSlots {
         self.held.has(slot)
     }
 
-    /// These slots are this server's from now on, and no others.
+    /// Replaces the slots that this server owns.
     pub fn set(&self, owned: Vec<SlotBounds>) {
         self.change(|ranges| ranges.owned = owned);
     }
 
-    /// Has commands on these slots wait. What was admitted before goes on.
+    /// Makes commands on these slots wait. What was admitted before goes on.
     pub fn hold(&self, held: Vec<SlotBounds>) {
         self.change(|ranges| ranges.held = held);
     }

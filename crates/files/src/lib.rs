@@ -90,7 +90,7 @@ impl Storage {
         Arc::clone(home.insert(known.unwrap_or_else(|| Arc::new(DiskFolder::new(&values.dir)))))
     }
 
-    /// Has files go to another disk than the file system. Before anything uses it.
+    /// Stores files on this disk instead of the file system. Before anything uses it.
     pub fn use_disk(&self, disk: Arc<dyn Folder>) {
         let _ = self.disk.set(disk);
     }

@@ -26,7 +26,7 @@ pub struct Hello {
     pub seq: u64,
     /// True if the sender's Raft log was ever initialised.
     pub initialised: bool,
-    /// Its own try, while it makes one.
+    /// The sender's own attempt to bootstrap, while it makes one.
     pub attempt: Option<u64>,
     /// The attempt that the sender has promised to take part in.
     pub promised: Option<BootstrapAttempt>,

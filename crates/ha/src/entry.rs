@@ -207,7 +207,7 @@ impl Topology {
     /// topology.
     ///
     /// # Errors
-    /// Why the entry is void; then nothing has changed.
+    /// Returns why the entry is void; then nothing has changed.
     pub fn apply(&mut self, entry: &TopologyEntry, rules: SafetyRules) -> Result<TopologyChange, VoidReason> {
         // Debug builds only: an entry that ended the process would end every node, at every start.
         let before = cfg!(debug_assertions).then(|| self.clone());

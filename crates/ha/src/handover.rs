@@ -21,7 +21,7 @@ pub enum HandoverState {
     Surrendered {
         /// The promotion request that heartbeats carry.
         surrender: PromotionRequest,
-        /// Since when writes are held.
+        /// Time since which writes are held.
         since: Time,
     },
 }

@@ -59,7 +59,7 @@ pub(crate) fn ancestors_of(bytes: &[u8], place: Place) -> AncestorChain {
     ancestors
 }
 
-/// Tells all on the way that they have `len` more bytes, and the last one that it has `count` more elements or members.
+/// Adds `len` bytes to the size of each ancestor, and `count` elements or members to the innermost one.
 pub(crate) fn adjust(bytes: &mut Vec<u8>, ancestors: &[Ancestor], mut len: isize, mut count: isize) {
     for ancestor in ancestors.iter().rev() {
         if let Some((_, numbers)) = form::numbers(bytes, ancestor.at) {

@@ -61,7 +61,8 @@ impl Printer {
         Printer { first: Some(place), levels: SmallVec::new(), text: None, outer }
     }
 
-    /// Goes on until `out` has about `limit` bytes. Returns whether there is more. `document` is any of its values.
+    /// Continues printing until `out` has about `limit` bytes. Returns whether there is more. `document` is any of its
+    /// values.
     pub fn write(
         &mut self,
         document: Node<'_>,

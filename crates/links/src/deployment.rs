@@ -322,7 +322,7 @@ impl Replication {
         self.backlog.need(from);
     }
 
-    /// These are in the in-sync set of the shard.
+    /// Sets the members of the shard's in-sync set.
     pub fn set_in_sync(&self, members: Vec<Process>) {
         *self.deployment.in_sync.lock() = members;
     }
@@ -385,7 +385,7 @@ impl Replication {
         });
     }
 
-    /// Has the append-only file say whose stream it is part of.
+    /// Gives the append-only file the id of the replication stream that it records.
     pub(super) fn name_stream(&self, shared: &Replicated) {
         if let Some(id) = self.stream_for_files() {
             shared.aof.set_stream(id);
@@ -557,7 +557,7 @@ impl Replication {
         self.deployment.take_said()
     }
 
-    /// Tells the watcher that `position` may be another.
+    /// Tells the watcher that `position` may have changed.
     pub(super) fn moved(&self) {
         if let Some(watcher) = self.deployment.watcher() {
             watcher.moved();

@@ -37,7 +37,7 @@ struct RunningFailover {
     request: FailoverArgs,
     deadline: Option<Instant>,
     stage: FailoverStage,
-    /// Nothing of before the pause runs any more, and the replicas were asked where they are.
+    /// True once the commands from before the pause have ended and the replicas were asked for their offsets.
     asked: bool,
 }
 
@@ -128,7 +128,7 @@ impl Replication {
         self.failover.is_running()
     }
 
-    /// Goes on as before, or, `back`, as primary again.
+    /// Ends the FAILOVER. With `back`, this server becomes the primary again.
     fn end_failover(&self, shared: &Arc<Replicated>, back: bool) {
         self.failover.takes_over.store(false, Release);
         self.failover.refused.store(false, Release);

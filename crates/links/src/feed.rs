@@ -63,7 +63,7 @@ struct FeedState {
     new_format: bool,
     /// True once the replica has acknowledged an offset after its snapshot, which shows that it loaded it.
     confirmed: bool,
-    /// Since when it is behind its soft limit.
+    /// Time since which the replica's output is above its soft limit.
     soft_ms: Option<u64>,
 }
 

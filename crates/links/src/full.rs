@@ -67,7 +67,7 @@ struct FullSyncTarget {
     shared: Arc<Replicated>,
     /// Replicas that can do without the length.
     streamed: Vec<Arc<Feed>>,
-    /// Those that cannot, and where the snapshot is kept for them.
+    /// Replicas that need the length first, and the file that holds the snapshot for them.
     spooled: Vec<Arc<Feed>>,
     spool: Option<File>,
     /// Ends the snapshot for the former.

@@ -121,7 +121,7 @@ const OF_REPLICAS: Situation =
 /// Both sides of replication: the replicas of this server, and the primary that it follows.
 pub struct Replication {
     situation: Arc<SharedSituation>,
-    /// There is a backlog, so that whatever is no data (PUBLISH) must be told, too.
+    /// True if there is a backlog, so that commands without data (PUBLISH) must be propagated, too.
     active: AtomicBool,
     history: Mutex<ReplIdHistory>,
     backlog: Arc<Backlog>,
@@ -147,7 +147,7 @@ pub struct Replication {
     nodes: node_login::NodeLogin,
     outside: external_primary::ExternalPrimary,
     progress: pace::ReplicaProgress,
-    /// Since when there is a backlog and no replica.
+    /// Time since which there is a backlog and no replica.
     no_replica_since: Mutex<Option<Instant>>,
     /// Database that the stream of a loaded snapshot was at.
     restored_db: AtomicUsize,
@@ -158,9 +158,10 @@ pub struct Replication {
     /// Bytes read from the primary and written to replicas.
     read: Arc<AtomicU64>,
     written: AtomicU64,
-    /// Since when a piece of the primary's stream is being applied, on the clock of leases; 0: none is.
+    /// Time since which a piece of the primary's stream is being applied, on the clock of leases; 0: none is.
     applying: AtomicU64,
-    /// Since when a command of it has come in part only (0: none has), and when more of it came last, on the same clock.
+    /// Time since which a command of it has arrived only in part (0: none has), and when more of it came last, on the
+    /// same clock.
     receiving: (AtomicU64, AtomicU64),
     /// The clock of acknowledgements begins here.
     started: Instant,
@@ -230,7 +231,7 @@ impl Replication {
         (self.read.load(Relaxed), self.written.load(Relaxed))
     }
 
-    /// So many more bytes have gone to a replica.
+    /// Counts bytes that were sent to a replica.
     #[inline]
     pub fn has_written(&self, bytes: usize) {
         self.written.fetch_add(bytes as u64, Relaxed);
@@ -436,7 +437,7 @@ impl Replication {
         }
     }
 
-    /// Has the clients in WAIT and WAITAOF look again.
+    /// Wakes the clients in WAIT and WAITAOF to check their conditions again.
     pub(crate) fn wake_waiting(&self) {
         self.waiting.lock().iter().for_each(|client| client.mailbox.wake());
     }

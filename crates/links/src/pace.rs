@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub(super) struct ReplicaProgress {
     /// Every member of the in-sync set that lacks something is getting it.
     confirms: AtomicBool,
-    /// Somebody who is not in the set is on the way there.
+    /// True if a replica outside the in-sync set is catching up to join it.
     joins: AtomicBool,
 }
 
 impl Replication {
-    /// Looks at how far the nodes have come that are fed from here, and lets writes go on as far as that allows.
+    /// Checks the progress of this server's replicas, and admits as many writes as it allows.
     pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut WritePacer) {
         let hard = values.client_output_buffer_limit.replica.hard_bytes;
         let limit = hard.max(values.replication.repl_backlog_size) / 4 * 3;

@@ -71,7 +71,7 @@ impl Origin {
         self.db = db;
     }
 
-    /// So many bytes of the stream followed, or fewer than was said.
+    /// Advances the position in the stream by `bytes`, which may be negative.
     pub fn pass(&mut self, bytes: i64) {
         self.offset = self.offset.map(|offset| offset.saturating_add_signed(bytes));
     }

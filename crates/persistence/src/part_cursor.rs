@@ -80,7 +80,7 @@ impl Default for JsonCursor {
 }
 
 impl PartPlace {
-    /// Moves on: to `next`, or to the end if that is 0. Whether there is more.
+    /// Advances to `next`, or to the end if that is 0. Returns true if there is more.
     pub(crate) fn go(&mut self, next: u64) -> bool {
         self.at = next;
         next != 0

@@ -70,7 +70,7 @@ pub(crate) fn split(args: &[String]) -> Result<(Vec<String>, Encryption), String
     Ok((rest, given.unwrap_or_default()))
 }
 
-/// Has all connections of this process use these files.
+/// Makes all connections of this process use these files.
 pub(crate) fn use_files(files: &Encryption) {
     let _ = GIVEN.set(files.clone());
 }

@@ -38,7 +38,7 @@ pub(crate) fn run(config: Config) -> Result<(), String> {
     outcome
 }
 
-/// Says once which settings ask for something that does not happen.
+/// Warns once of settings that have no effect in this server.
 fn warn_of_ineffective_settings(config: &Config) {
     let settings: Vec<String> =
         config.in_vain().into_iter().map(|(name, instead)| format!("{name} ({instead})")).collect();
@@ -47,7 +47,7 @@ fn warn_of_ineffective_settings(config: &Config) {
     }
 }
 
-/// Looks whether this process may write in `dir`. In containers the folder often belongs to another user.
+/// Checks that this process may write in `dir`. In containers the folder often belongs to another user.
 fn check_folder(values: &Values) -> Result<(), String> {
     let path = values.dir.join(format!("temp-{}.check", std::process::id()));
     let error = match std::fs::File::create(&path) {

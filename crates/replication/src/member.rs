@@ -40,7 +40,7 @@ pub enum MemberMismatch {
     /// The same deployment, another shard.
     #[error("another shard: {theirs}, here it is {ours}")]
     Shard {
-        /// That of the peer.
+        /// The peer's value.
         theirs: u64,
         /// Our own.
         ours: u64,
@@ -48,7 +48,7 @@ pub enum MemberMismatch {
     /// Another epoch.
     #[error("another epoch: {theirs}, here it is {ours}")]
     Epoch {
-        /// That of the peer.
+        /// The peer's value.
         theirs: u64,
         /// Our own.
         ours: u64,

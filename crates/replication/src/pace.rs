@@ -23,7 +23,7 @@ pub enum CatchUpStage {
 /// A replica's progress in the replication stream, for throttling writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacedReplica {
-    /// Tells it from others.
+    /// The replica's client id.
     pub id: u64,
     /// Up to which offset it has the stream, or will have once it has copied the data.
     pub place: u64,

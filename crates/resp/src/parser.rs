@@ -210,7 +210,7 @@ impl RequestParser {
         }
     }
 
-    /// Goes on with a request of which a part was read before.
+    /// Continues a request of which a part was read before.
     #[cold]
     fn resume(
         &mut self,

@@ -298,7 +298,7 @@ impl Handle {
     /// ```
     ///
     /// # Errors
-    /// Why it has not changed.
+    /// Returns why it has not changed.
     pub fn configure(&self, name: &str, value: &str) -> Result<(), ConfigError> {
         let shared = &self.shared;
         let pairs = [(name, value)];

@@ -114,7 +114,7 @@ struct SimReplica {
     acked: usize,
     /// Time of the last send.
     fed: Time,
-    /// Since when it has acknowledged nothing of what was sent.
+    /// Time since which the replica has acknowledged nothing of what was sent.
     waiting: Time,
 }
 

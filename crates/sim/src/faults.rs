@@ -101,7 +101,7 @@ pub(crate) struct SimPlan {
     pub(crate) deadly: u32,
     /// Out of a hundred faults, so many cut streams of data and nothing else.
     pub(crate) starved: u32,
-    /// Out of a hundred faults, so many try the edges of leases and elections.
+    /// Percentage of the faults that try the edges of leases and elections.
     pub(crate) sly: u32,
     /// Out of a hundred faults, so many are what operators do.
     pub(crate) operated: u32,

@@ -37,7 +37,7 @@ pub(crate) struct KeyExport {
     pub(crate) target: NodeId,
     pub(crate) plan: SlotMove,
     pub(crate) stage: KeyMoveStage,
-    /// Of the last message.
+    /// Sequence number of the last message.
     pub(crate) number: u32,
     /// Time of the last request.
     pub(crate) asked: Time,

@@ -6,13 +6,13 @@ use fastrand::Rng;
 /// Loss, duplication and delay on links that are not cut.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NetworkQuality {
-    /// Of a thousand messages, so many are lost.
+    /// Messages per thousand that are lost.
     pub(crate) loss: u32,
-    /// Of a thousand messages, so many arrive twice.
+    /// Messages per thousand that arrive twice.
     pub(crate) doubled: u32,
     /// Longest delay in microseconds.
     pub(crate) delay: u64,
-    /// Of a thousand messages, so many take up to thirty times as long.
+    /// Messages per thousand that take up to thirty times as long.
     pub(crate) slow: u32,
 }
 
@@ -23,7 +23,7 @@ impl NetworkQuality {
 #[derive(Debug)]
 pub(crate) struct SimNetwork {
     pub(crate) quality: NetworkQuality,
-    /// Until when the link from one to another is cut.
+    /// Time until which the link from one machine to another is cut.
     cut: Vec<Vec<u64>>,
     /// The same for streams of data and their acknowledgements.
     cut_streams: Vec<Vec<u64>>,

@@ -169,7 +169,7 @@ struct OomScore {
     asked: i64,
 }
 
-/// That of this process; nothing while it is left alone.
+/// The OOM score of this process; `None` while it is not adjusted.
 static OOM_SCORE: Mutex<Option<OomScore>> = Mutex::new(None);
 const OOM_SCORE_FILE: &str = "/proc/self/oom_score_adj";
 
@@ -206,7 +206,7 @@ fn read_oom_score() -> io::Result<i64> {
 
 /// Descriptors the server needs beside its clients' (listeners, log, disk).
 const FILES_RESERVED: u64 = 32;
-/// Those a node of a deployment keeps for the others, whatever its clients do.
+/// File descriptors that a node of a deployment reserves for the other nodes, whatever its clients do.
 const FILES_FOR_NODES: u64 = 64;
 /// The limit of open files as it was last raised; 0: not known.
 static OPEN_FILES: AtomicU64 = AtomicU64::new(0);

@@ -39,7 +39,7 @@ const SLOW: [(&str, &[&str]); 4] = [
 /// A compiled test executable, with the arguments to run it.
 pub(crate) struct Binary {
     program: PathBuf,
-    /// Of its package.
+    /// The folder of its package.
     folder: PathBuf,
     /// Cargo's name for the program, with its package.
     name: String,

@@ -95,7 +95,7 @@ fn expire(
     Ok(())
 }
 
-/// Tells that members expire at `at`.
+/// Publishes and logs that members expire at `at`.
 fn expires(ctx: &mut Context<'_>, key: &Key<'_>, at: i64, names: &[&[u8]]) {
     ctx.txn.fields_expire(key);
     ctx.txn.changed_times(key, Class::Set, "sexpire", names.len());
@@ -103,7 +103,7 @@ fn expires(ctx: &mut Context<'_>, key: &Key<'_>, at: i64, names: &[&[u8]]) {
     log(ctx, &[b"SPEXPIREAT", key.bytes, digits.format(at).as_bytes()], names);
 }
 
-/// Tells that members were removed, and removes the key if they were the last.
+/// Publishes and logs the removal of members, and removes the key if they were the last.
 fn removed(ctx: &mut Context<'_>, key: &Key<'_>, names: &[&[u8]]) {
     ctx.txn.changed_times(key, Class::Set, "srem", names.len());
     if ctx.txn.effects.is_enabled() {

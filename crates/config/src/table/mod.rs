@@ -34,7 +34,7 @@ pub struct Setting {
     pub default: &'static str,
     /// Mutability: at runtime, only at startup, or protected.
     pub change: Change,
-    /// Says where or how data are kept: it stays as it is while they are being loaded.
+    /// True if the setting decides where or how data are stored. It cannot change while they are being loaded.
     pub of_data: bool,
     /// Holds a password: never logged.
     pub secret: bool,
@@ -48,7 +48,7 @@ pub struct Setting {
     pub held: &'static [&'static str],
     /// Scope in a deployment: all nodes, or one.
     pub scope: Scope,
-    /// Says why a text is no value, where its kind alone does not tell.
+    /// Further validation of a value, beyond what its kind demands.
     pub verify: Option<Verify>,
     /// Description with the unit; empty where Redis's or Valkey's manual has one.
     pub about: &'static str,
@@ -216,7 +216,7 @@ impl Setting {
     /// Checks that the server supports this value.
     ///
     /// # Errors
-    /// Why not, where it would mislead to accept it.
+    /// Returns the reason if accepting the value would mislead.
     pub(super) fn check(&self, value: &Value) -> Result<(), String> {
         self.verify.map_or(Ok(()), |verify| verify(&value.print(&self.kind)))?;
         match self.effect {

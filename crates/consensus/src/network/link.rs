@@ -58,7 +58,7 @@ type PendingRpcs = HashMap<u64, oneshot::Sender<RaftResponse>>;
 #[derive(Debug, Clone)]
 struct OpenLink {
     out: Outbox,
-    /// Nothing once the connection is over.
+    /// Requests that wait for their responses; `None` once the connection has ended.
     waiting: Arc<Mutex<Option<PendingRpcs>>>,
     heard: Arc<Mutex<Instant>>,
     close: Arc<Notify>,

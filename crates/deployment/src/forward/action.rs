@@ -45,15 +45,15 @@ pub(super) struct RelayTimeouts {
 pub(super) struct RelayTimers {
     /// Time of the last decision. Timers that expired later are not handled yet.
     pub(super) decided_at: Instant,
-    /// Until when no further attempt at a connection is made.
+    /// End of the backoff after a failed attempt to connect.
     pub(super) backoff_until: Option<Instant>,
     /// Requests wait, and it is unclear for which node.
     pub(super) looks_again: bool,
-    /// Since when requests wait to be sent.
+    /// Time since which requests have been waiting to be sent.
     pub(super) waits_since: Option<Instant>,
-    /// Since when the node that has requests is no longer the primary.
+    /// Time since which the node with requests in flight is no longer the primary.
     pub(super) misrouted_since: Option<Instant>,
-    /// Since when a connection is being made.
+    /// Start of the present attempt to connect.
     pub(super) connects_since: Option<Instant>,
 }
 

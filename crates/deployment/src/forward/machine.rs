@@ -36,7 +36,7 @@ const UNANSWERED: &str =
 /// A reply that is larger goes to the client as it comes; smaller ones in one piece, bytes. A reply that went in part
 /// cannot be replaced by an error: if the primary is lost then, the client's connection ends.
 const WHOLE_BYTES_MAX: usize = 256 * 1024;
-/// So often reads are repeated until one is answered: a request that ends the connection it comes on would go on for ever.
+/// Most repeats of reads without any reply. A request that ends its connection would otherwise be repeated for ever.
 const REPEATS_MAX: u32 = 3;
 /// Answered requests up to this size may stay in front of the queue, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
@@ -102,7 +102,7 @@ pub struct RelayQueue {
     /// Handshake or state-changing commands, sent before the queue.
     setup: Vec<u8>,
     setup_sent: usize,
-    /// Goes behind the queue, and is not answered.
+    /// Command that is sent behind the queue to interrupt a blocked request. It gets no reply.
     interruption: Vec<u8>,
     interruption_sent: usize,
     scanner: ReplyScanner,

@@ -97,7 +97,7 @@ pub struct Forwarder {
     waits_since: Option<Instant>,
     misrouted_since: Option<Instant>,
     is_held_up: bool,
-    /// Since when nodes have refused requests, without a reply in between.
+    /// Time since which nodes have refused requests, without a reply in between.
     refused_since: Option<Instant>,
     backoff_until: Option<Instant>,
     rest: Duration,

@@ -38,13 +38,13 @@ struct SharedConnection {
     endpoint: Endpoint,
     state: UpstreamState,
     phase: Cell<SharedPhase>,
-    /// Nobody else is to use it.
+    /// True if no further client may join this connection.
     retired: Cell<bool>,
     /// The node does not accept how its clients log in.
     refused: Cell<bool>,
     sharing: RefCell<SharedQueue>,
     clients: RefCell<Vec<Rc<ClientReplies>>>,
-    /// Of the task that reads and writes.
+    /// Waker of the task that reads and writes.
     waker: RefCell<Option<Waker>>,
 }
 
@@ -151,7 +151,7 @@ impl SharedConnection {
         Ok(buf)
     }
 
-    /// Ready when nobody uses it any more.
+    /// Ready when no client uses the connection any more.
     fn poll_unused(&self, cx: &Context<'_>) -> Poll<()> {
         *self.waker.borrow_mut() = Some(cx.waker().clone());
         if self.clients.borrow().is_empty() { Poll::Ready(()) } else { Poll::Pending }

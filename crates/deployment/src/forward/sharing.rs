@@ -22,7 +22,7 @@ pub(super) struct ClientReplies {
 }
 
 impl ClientReplies {
-    /// Has the client's task woken when something comes.
+    /// Registers the client's task to be woken when replies arrive.
     pub(super) fn register(&self, cx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
         if !waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {

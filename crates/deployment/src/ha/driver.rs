@@ -60,7 +60,7 @@ pub(crate) struct HaDriver {
     /// Number of requests for slots.
     pub(super) asked_for_slots: u64,
     pub(super) claimed: Option<std::time::Instant>,
-    /// Since when it listens to the others.
+    /// Time at which this node began to listen to the others.
     pub(super) began: redoubt_ha::Time,
     key: NodeKey,
     own_address: OwnAddress,
@@ -487,7 +487,7 @@ impl HaDriver {
         self.departure = Some(ResetReason::Forgotten { was_replica: self.was_replica });
     }
 
-    /// Has all nodes agree on something that no controller has decided.
+    /// Commits an entry through Raft that does not come from the controller.
     fn decide(&self, entry: TopologyEntry, done: Done) {
         let group = self.group.clone();
         tokio::spawn(async move {

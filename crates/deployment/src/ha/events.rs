@@ -54,7 +54,7 @@ pub(super) fn tell(event: &HaEvent, view: &View) {
     }
 }
 
-/// Says that a majority cannot be reached any more, or can be again.
+/// Logs that a majority cannot be reached any more, or can be again.
 pub(super) fn log_majority(before: &View, is_lost: bool) {
     match is_lost {
         true => tracing::warn!(

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 const CLAIM_AGAIN: Duration = Duration::from_secs(1);
 
 impl HaDriver {
-    /// Has the slots that this node had before it came to this deployment, or is to have now, once it leads a shard: as far as
-    /// nobody else serves them.
+    /// Claims the slots that this node had before it joined this deployment, or was given since. It does so once it leads a
+    /// shard, and only for slots that nobody else serves.
     pub(super) async fn claim_slots(&mut self) {
         if self.claims.is_empty() && self.invitation.slots.is_empty() {
             self.ha().claims.1.store(self.asked_for_slots, Release);
@@ -42,7 +42,7 @@ impl HaDriver {
         }
     }
 
-    /// Looks for a node of this deployment at another address from now on, too: also after a restart.
+    /// Adds an address at which to look for nodes of this deployment. It is kept across restarts.
     pub(super) async fn find(&mut self, address: String) -> Result<(), String> {
         if !self.invitation.peers.contains(&address) {
             self.invitation.peers.push(address);

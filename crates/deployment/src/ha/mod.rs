@@ -151,12 +151,12 @@ pub struct Ha {
     requests: mpsc::UnboundedSender<Request>,
     /// Holds replies back until the in-sync set has what they tell of, while this node leads.
     hold: Mutex<Option<ReleaseGate>>,
-    /// Told when the data is loaded.
+    /// Events for the driver, which hears through them that the data is loaded.
     data_events: OnceLock<Arc<data::DataPlaneEvents>>,
     /// Description of the data that may be lost after continuing without a majority; kept until it is reported to the
     /// operator.
     pub missing: Mutex<String>,
-    /// Index of the last entry that the view tells of.
+    /// Index of the last Raft entry that the view reflects.
     applied: AtomicU64,
     /// Number of requests for slots in transactions, and of those that are settled.
     claims: (AtomicU64, AtomicU64),
@@ -209,10 +209,10 @@ impl Ha {
         self.view.subscribe()
     }
 
-    /// Asks the driver for something.
+    /// Sends a request to the driver and waits for its outcome.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Returns why it was refused.
     pub async fn request(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
         let (done, answer) = oneshot::channel();
         let gone = || "the server is shutting down".to_owned();
@@ -220,20 +220,20 @@ impl Ha {
         answer.await.map_err(|_| gone())?
     }
 
-    /// Begins a planned change of primary; nobody named: to whoever has everything first. Returns at once.
+    /// Begins a planned failover, to the named node or else to the first replica that catches up. Returns at once.
     ///
     /// # Errors
-    /// Why that makes no sense now.
+    /// Returns why that makes no sense now.
     pub fn fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         self.view().may_fail_over(to)?;
         self.ask(|done| Request::Failover { to, leaving: false, done })
     }
 
-    /// Has another node become the primary, as planned, and returns when it is; nobody named: whoever has everything first. For
+    /// Runs a planned failover and blocks until it has ended. Without `to`, the first replica that catches up takes over. For
     /// threads that may block.
     ///
     /// # Errors
-    /// Why the primary is the one that it was.
+    /// Returns why the primary is the one that it was.
     pub fn fail_over_blocking(&self, to: Option<NodeId>) -> Result<(), String> {
         let epoch = || self.view().shard().map(|shard| shard.epoch);
         let (before, limit) = (epoch(), Duration::from_micros(self.view().timing.handover.0) * 2);
@@ -250,7 +250,7 @@ impl Ha {
         Ok(())
     }
 
-    /// Asks the driver for something, and does not wait for what comes of it.
+    /// Sends a request to the driver without waiting for its outcome.
     ///
     /// # Errors
     /// When there is no driver any more.
@@ -259,7 +259,7 @@ impl Ha {
         self.requests.send(make(done)).map_err(|_| "the server is shutting down".to_owned())
     }
 
-    /// Has this node get slots, as far as nobody serves them, and does not wait for it.
+    /// Claims those of the slots for this node that nobody serves. Does not wait for the outcome.
     ///
     /// # Errors
     /// When there is no driver any more.
@@ -273,10 +273,10 @@ impl Ha {
         self.claims.0.load(Acquire) > self.claims.1.load(Acquire)
     }
 
-    /// Has all nodes agree on an entry, whatever comes of it. Returns its index.
+    /// Commits an entry through Raft, even if applying it changes nothing. Returns its index.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Returns why that is not known.
     pub(crate) fn agreed_blocking(&self, entry: TopologyEntry) -> Result<u64, String> {
         let (done, answer) = oneshot::channel();
         let gone = || "the server is shutting down".to_owned();
@@ -289,7 +289,7 @@ impl Ha {
         self.view().cluster.is_some_and(|id| format!("{id:032x}").as_bytes() == deployment)
     }
 
-    /// Index of the last entry that the view tells of.
+    /// Index of the last Raft entry that the view reflects.
     pub(crate) fn applied(&self) -> u64 {
         self.applied.load(Acquire)
     }
@@ -297,7 +297,7 @@ impl Ha {
     /// As `request`, for threads that may block.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Returns why it was refused.
     pub fn request_blocking(&self, make: impl FnOnce(Done) -> Request) -> Result<(), String> {
         let (done, answer) = oneshot::channel();
         let gone = || "the server is shutting down".to_owned();
@@ -308,7 +308,7 @@ impl Ha {
     /// Commits an entry through Raft, and returns once this node's view shows it.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// Returns why it was refused.
     pub fn decide(&self, entry: &TopologyEntry) -> Result<(), String> {
         self.request_blocking(|done| Request::Decide { entry: entry.clone(), done })?;
         self.await_view(|view| view.shows(entry), TAKE_OVER)
@@ -349,7 +349,7 @@ impl Ha {
     /// Removes a node for good. Returns when it is no member any more. `may_live`: nobody misses it, whether it runs or not.
     ///
     /// # Errors
-    /// Why it still is one.
+    /// Returns why it still is one.
     pub fn forget(&self, node: NodeId, may_live: bool) -> Result<(), String> {
         if !may_live {
             self.await_silence(node)?;

@@ -17,7 +17,7 @@ const KEPT: &str = "bootstrap";
 pub(super) const RAFT_PORT_OFFSET: u16 = 10_000;
 const LOOK_UP: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Looks the peers' names up, again and again: the addresses behind them change. Ends with the receiver.
+/// Resolves the peers' names periodically, because their addresses change. Ends with the receiver.
 /// `met`: where nodes are that this one was told to meet.
 pub(super) fn look_up(peers: Vec<(String, u16)>, met: Vec<String>) -> mpsc::Receiver<Vec<String>> {
     let (found, addresses) = mpsc::channel(1);

@@ -22,10 +22,10 @@ const TAKE_OVER: Duration = Duration::from_secs(5);
 /// Between two tries while a new deployment has no leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Has all nodes agree on these values. Returns when they hold here.
+/// Commits these settings through Raft. Returns when they hold here.
 ///
 /// # Errors
-/// Why they do not.
+/// Returns why they do not.
 pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Err("failover is switched off".into()) };
     let source = settings.iter().find(|(name, _)| name == FOLLOW).map(|(_, source)| source.clone());
@@ -100,7 +100,7 @@ pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String
     shared.replication.follow_outside(shared, source.and_then(|source| source.parse().ok()));
 }
 
-/// Has the new deployment agree on its first settings, once it has a leader.
+/// Commits the first settings of a new deployment, once it has a leader.
 async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
     let end = Instant::now() + TAKE_OVER;
     for (name, value) in settings {
@@ -116,7 +116,7 @@ async fn begin_with(driver: HaRaftGroup, settings: Vec<(String, String)>) {
     }
 }
 
-/// Has a new deployment agree on its first settings: those of the node that began it, where they are decided by all.
+/// Proposes the first settings of a new deployment: the replicated settings of the node that bootstrapped it.
 pub(super) fn begin(config: &Config, group: &HaRaftGroup) {
     let value = |name: &str| config.get(&[name]).into_iter().next().map(|(_, value)| value);
     let min_replicas = value(MIN_REPLICAS).filter(|value| value != "0").unwrap_or_else(|| "auto".into());

@@ -116,7 +116,7 @@ pub struct View {
     pub standing: Standing,
     /// True while this node cannot reach a majority: it has not heard of a Raft leader for too long.
     pub is_cut_off: bool,
-    /// Since when this node listens: those that it has never heard are silent from then on.
+    /// Time at which this node began to listen. Nodes that it has never heard count as silent since then.
     pub began: Time,
     /// By node, this one included.
     pub heard: BTreeMap<NodeId, Heard>,
@@ -286,7 +286,7 @@ impl View {
     /// Checks that a planned failover can begin.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// Returns why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), String> {
         let View { me, topology, is_cut_off, cannot_follow, .. } = self;
         let check = FailoverCheck { me: me.node, topology, is_cut_off: *is_cut_off, cannot_follow };

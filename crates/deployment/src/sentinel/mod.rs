@@ -36,7 +36,7 @@ pub struct Sentinel {
 }
 
 impl Sentinel {
-    /// Has everything announced anew.
+    /// Makes this node publish all Sentinel events anew.
     pub fn reset(&self) {
         self.reset.notify_one();
     }

@@ -125,7 +125,7 @@ impl StreamApplier {
         self.stream().passed = Some(BTreeSet::new());
     }
 
-    /// Goes on with this database, which the writer of the stream has. False if there can be none of that number.
+    /// Selects the database that the writer of the stream has selected. False if there can be none of that number.
     pub fn select(&mut self, db: usize) -> bool {
         let exists = self.session.core().keyspace.take_database(db);
         if exists {

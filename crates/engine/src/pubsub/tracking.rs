@@ -50,14 +50,14 @@ pub struct Tracking {
 }
 
 impl Tracking {
-    /// Has transactions note changes as long as there is anybody to be told.
+    /// Makes transactions record changed keys while any client has tracking on.
     pub fn settle(&self, keyspace: &Keyspace) {
         // Clients come and go at the same time: whoever looks last must be the last to say it.
         let _alone = self.prefixes.write();
         keyspace.note_changes(!self.trackers.is_empty());
     }
 
-    /// Tells the client of changes from now on; `prefixes`: in broadcast mode.
+    /// Starts tracking for a client. `prefixes` are those of broadcast mode.
     pub fn enter(&self, tracker: Tracker, prefixes: &[Vec<u8>]) {
         let id = tracker.client.id;
         self.trackers.insert(id, tracker);
@@ -94,7 +94,7 @@ impl Tracking {
         self.trackers.get(&client).map_or(0, |tracker| tracker.told.load(Relaxed))
     }
 
-    /// Tells a client of these keys as if they had changed.
+    /// Sends a client invalidations for these keys as if they had changed.
     pub(crate) fn tell_again(&self, delivery: &mut Delivery, clients: &Clients, id: u64, keys: &[&[u8]]) {
         self.send_invalidation(delivery, clients, id, Some(keys), 0);
     }
@@ -140,7 +140,7 @@ impl Tracking {
         all.into_iter().for_each(|id| self.send_invalidation(delivery, clients, id, None, 0));
     }
 
-    /// Tells a client that these keys have changed, or all.
+    /// Sends a client an invalidation of these keys, or of all keys.
     fn send_invalidation(
         &self,
         delivery: &mut Delivery,
@@ -191,7 +191,7 @@ impl Tracking {
             }
             match keys {
                 Some(keys) => {
-                    reply.bulk_array(&keys);
+                    reply.bulk_array(keys);
                 }
                 None => frame.extend_from_slice(if resp3 { b"_\r\n" } else { b"$-1\r\n" }),
             }

@@ -24,7 +24,7 @@ pub(super) enum IncrementalPlan {
     Next {
         /// Queue in which the end of the previous file is marked.
         queue: Arc<AofQueue>,
-        /// Asks for it.
+        /// The request to the writer to begin the next file.
         ticket: Arc<RotationTicket>,
     },
     /// The first file of a log that begins at the cut.

@@ -16,7 +16,7 @@ pub struct Figures {
     pub(super) base_bytes: AtomicU64,
     /// Bytes that the writer has taken from the queue and not yet finished.
     pub(super) pending_bytes: AtomicU64,
-    /// Since when the writer is at what replies wait for, with `always`.
+    /// Start of the write that replies are waiting for, with `appendfsync always`.
     pub(super) writing: Mutex<Option<Instant>>,
     /// Run and offset of the log up to which everything is safe.
     pub(super) synced: Mutex<(u64, u64)>,

@@ -212,7 +212,7 @@ impl Aof {
         self.scheduled.load(Relaxed)
     }
 
-    /// Has a rewrite begin when it can.
+    /// Schedules a rewrite, which begins as soon as it can.
     pub(crate) fn schedule_rewrite(&self) {
         self.scheduled.store(true, Relaxed);
     }

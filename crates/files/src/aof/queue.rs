@@ -130,7 +130,7 @@ impl Consumer for AofQueue {
 }
 
 impl AofQueueState {
-    /// Says from when the next command is, where a new second has begun.
+    /// Writes a timestamp annotation before the next command if a new second has begun.
     #[cold]
     fn annotate(&mut self) {
         let second = unix_ms() / 1000;
@@ -152,8 +152,8 @@ impl AofQueueState {
         Some(std::mem::replace(&mut self.current, next))
     }
 
-    /// Says where in the stream the next command stands, where that does not follow from what comes before it in the
-    /// file: not all of the log is written, and not all that is written is of the log.
+    /// Annotates the replication offset of the next command, unless it follows from what precedes it in the file: not
+    /// all of the log is written, and not all that is written is of the log.
     #[inline]
     fn annotate_position(&mut self, offset: u64, len: usize) {
         let Some(stream) = &self.stream else { return };
@@ -211,14 +211,14 @@ impl AofQueue {
         self.filled.notify_one();
     }
 
-    /// Nothing will be appended any more.
+    /// Closes the queue: nothing will be appended any more.
     pub(super) fn close(&self) {
         self.inner.lock().closed = true;
         self.filled.notify_one();
         self.hurry.notify_one();
     }
 
-    /// Has the writer's thread write what is there without waiting for more.
+    /// Makes the writer's thread write what is queued without waiting for more.
     pub(super) fn hurry(&self) {
         self.inner.lock().hurried = true;
         self.hurry.notify_one();
@@ -232,7 +232,7 @@ impl AofQueue {
         inner.hurried = false;
     }
 
-    /// Has the writer look at what it should do: the policy has changed.
+    /// Wakes the writer after a change of the `appendfsync` policy.
     pub(super) fn nudge(&self) {
         self.inner.lock().nudged = true;
         self.filled.notify_one();

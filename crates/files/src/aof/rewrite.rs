@@ -168,7 +168,7 @@ pub fn look(shared: &Arc<Storage>) {
     }
 }
 
-/// Has the append-only file written anew if somebody has removed it: what is appended to a file without a name is lost with the
+/// Rewrites the append-only file if somebody has removed it: what is appended to a file without a name is lost with the
 /// process.
 fn rewrite_if_removed(shared: &Storage) {
     let (aof, now) = (&shared.aof, steady_ms());

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// has been loaded either, and the folder begins with an empty base file.
 ///
 /// # Errors
-/// The system's; nothing has begun then.
+/// The error of the file system; nothing has begun then.
 pub fn start(shared: &Arc<Storage>, directory: Directory) -> io::Result<()> {
     append_to(shared, directory, !shared.values().aof_disable_auto_gc)
 }
@@ -28,7 +28,7 @@ pub fn start(shared: &Arc<Storage>, directory: Directory) -> io::Result<()> {
 /// any more, and stays until the next rewrite all the same.
 ///
 /// # Errors
-/// The system's; nothing has begun then, and the data are where they were.
+/// The error of the file system; nothing has begun then, and the data are where they were.
 pub fn start_anew(shared: &Arc<Storage>) -> io::Result<()> {
     super::rewrite::write_base(shared)?;
     let values = shared.values();

@@ -62,7 +62,7 @@ pub(super) struct AofWriter {
     /// The batch that is not done with: not written, or with `always` not synced.
     pending: Option<AofBatch>,
     written: bool,
-    /// There is more in the file than `size` says.
+    /// True if the file holds more bytes than `size`.
     torn: bool,
     /// Error of the last attempt, kept so that it is logged only once.
     failing: Option<String>,
@@ -198,7 +198,8 @@ impl AofWriter {
         self.advance()
     }
 
-    /// Goes on with the pending batch, and tells since when while a deployment's replies wait for it: disks may hang.
+    /// Writes the pending batch. While replies wait for it, its start time is published, so that a hung disk is
+    /// noticed.
     fn advance(&mut self) -> io::Result<()> {
         let always = self.policy() == Policy::Always;
         *self.shared.aof.figures.writing.lock() = always.then(Instant::now);
@@ -357,7 +358,7 @@ impl AofWriter {
         Ok(())
     }
 
-    /// Goes on in the next file, unless the rewrite that wanted it is over.
+    /// Switches to the next incremental file, unless the rewrite that asked for it has ended.
     fn rotate(&mut self, ticket: &RotationTicket) {
         let rotated = ticket.settle(|| {
             // The file before must not lack its end when this one is there.

@@ -102,7 +102,7 @@ pub type Running = RunningSnapshot;
 pub struct RunningSnapshot {
     /// Purpose of the snapshot.
     pub purpose: Purpose,
-    /// Since when.
+    /// Start of the snapshot.
     pub started: Instant,
     /// Keys that are saved, and keys there were.
     pub keys: (u64, u64),

@@ -129,7 +129,7 @@ fn facts(shared: &Storage) -> AccessMetadata {
 struct SnapshotWriter<'s> {
     shared: &'s Storage,
     sink: &'s Sink,
-    /// Those that have not failed.
+    /// The targets that have not failed.
     targets: Vec<Box<dyn Target>>,
     /// The search indexes at the cut, and the calls that define them.
     indexes: (Vec<OwnedCall>, Vec<Arc<SearchIndex>>),

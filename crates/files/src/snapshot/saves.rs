@@ -78,7 +78,7 @@ impl Saves {
         shared.stats.dirty().saturating_sub(self.saved_changes.load(Relaxed))
     }
 
-    /// Has a save begin as soon as nothing else runs.
+    /// Schedules a save, which begins as soon as no other snapshot runs.
     pub fn schedule(&self) {
         self.scheduled.store(true, Relaxed);
     }

@@ -15,7 +15,7 @@ pub struct ShutdownState {
     pub hurried: AtomicBool,
     /// The last attempt ended because the data could not be saved.
     pub save_failed: AtomicBool,
-    /// Until when replicas are waited for, by `steady_ms`; 0: they are not.
+    /// Deadline of the wait for replicas, by `steady_ms`; 0 if there is no such wait.
     pub waits_until_ms: AtomicI64,
 }
 

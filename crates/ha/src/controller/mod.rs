@@ -49,7 +49,7 @@ pub enum ControllerInput {
 pub enum ControllerRequest {
     /// A planned failover, as by `FAILOVER`.
     Failover {
-        /// Of this shard.
+        /// The shard that fails over.
         shard: ShardId,
         /// The successor; `None` for the first replica that catches up.
         to: Option<NodeId>,
@@ -102,7 +102,7 @@ struct LastHeartbeat {
 /// State that a controller has only while its node is the Raft leader.
 #[derive(Debug)]
 struct LeaderState {
-    /// Nothing is decided on silence before this: a former leader's leases may be live.
+    /// Before this time no silent node is failed over, because a former leader's leases may still be valid.
     quiet_until: Time,
     quorum_sent: Time,
 }

@@ -12,7 +12,7 @@ const NEAR_BYTES: u64 = 32 << 20;
 /// The offset that the shard's other nodes need, and the in-sync set, as last reported to replication.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BacklogNeeds {
-    /// They may ask for what comes from here on.
+    /// The lowest offset that another node may still ask for.
     needed: Option<u64>,
     in_sync: Vec<Process>,
 }

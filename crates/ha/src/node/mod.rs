@@ -263,16 +263,17 @@ pub struct HaNode {
     done: u64,
     /// The number of the last order to throw the data away.
     discard: u64,
-    /// There are to be no data after that order, instead of those of others.
+    /// True if that order leaves the node empty, instead of copying the data of another.
     empties: bool,
     leading: Option<PrimaryEpoch>,
     told: ServingState,
-    /// Nothing: replication was told nothing by this node yet.
+    /// The backlog needs last passed to replication; `None` before the first time.
     others: Option<BacklogNeeds>,
     drain: Option<WriteDrain>,
     plan: Option<PlannedFailover>,
     quorum_recovery: Option<QuorumRecovery>,
-    /// Since when no leader of the group was heard, and whether that is so long that its voters may be gone for good: then
+    /// Time since which no leader of the group was heard, and whether that is so long that its voters may be gone for
+    /// good: then
     /// all nodes hear all others, however many they are.
     leaderless_since: Option<Time>,
     is_headless: bool,

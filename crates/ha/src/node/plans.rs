@@ -64,7 +64,7 @@ impl FailoverCheck<'_> {
     /// Checks that a failover is possible, to the node `to` if given.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// Returns why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), &'static str> {
         let topology = self.topology;
         // Who holds no copy yet speaks of the only shard, if there is one.
@@ -108,7 +108,7 @@ impl HaNode {
     /// Carries out or starts an operator's request.
     ///
     /// # Errors
-    /// Why it does not.
+    /// Returns why it does not.
     pub fn request(
         &mut self,
         now: Time,

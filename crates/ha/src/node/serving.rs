@@ -27,7 +27,7 @@ pub(super) struct ServingState {
     wanted: Option<WriteAdmission>,
     writes: Option<WriteAdmission>,
     released: Option<u64>,
-    /// Until when they serve; nothing: they do not.
+    /// Time until which the data threads serve; `None` if they do not.
     until: Option<Time>,
     holds: Option<bool>,
     watches: Option<bool>,

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// Time between two signs of life to the primary.
+/// Time between two keepalives to the primary.
 const KEEPALIVE_PERIOD: Duration = Duration::from_secs(1);
 /// Bytes between two looks at whether others keep up with a snapshot that goes into the log.
 const PACE_BYTES: usize = 1 << 20;
@@ -241,7 +241,7 @@ fn await_header(state: &PrimaryLinkState, wire: &mut PrimarySocket) -> Result<Pa
     }
 }
 
-/// Has this server begin with nothing, as one that was never part of a deployment. Nobody is led or followed.
+/// Empties this server, as if it had never been part of a deployment. Nobody is led or followed.
 pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
     let replication = &shared.replication;
     redoubt_files::aof::rewrite::disable(shared);
@@ -383,7 +383,7 @@ struct SyncPayloadReader<'a> {
     payload: Payload,
     /// Bytes at the front of the input that belong to it.
     free: usize,
-    /// They are the last ones.
+    /// True if those bytes are the last of the payload.
     ended: bool,
     last_keepalive: Instant,
 }

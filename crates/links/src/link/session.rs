@@ -440,7 +440,7 @@ impl crate::Replication {
     }
 }
 
-/// Says which errors end the stream.
+/// Sets which errors end the stream.
 fn set_fatal_errors(applier: &mut Applier, shared: &Replicated, is_member: bool) {
     // Where clients write too, what they did may be in the primary's way.
     if is_member || shared.situation.any(Situation::OWN_WRITES) {

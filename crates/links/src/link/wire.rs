@@ -73,10 +73,10 @@ pub(super) struct PrimarySocket {
     /// The timeout that the socket has now.
     read_timeout: Duration,
     pub(super) heard: Instant,
-    /// Nothing is read until the disk has caught up.
+    /// True while reading is paused until the disk has caught up.
     pub(super) waits_for_disk: bool,
     pub(super) bytes_read: u64,
-    /// Of them, those that the primary knows to be here.
+    /// The part of these bytes that was reported to the primary.
     pub(super) told_bytes: u64,
     /// Bytes that have come over all links.
     pub(super) traffic: Arc<AtomicU64>,
@@ -141,7 +141,8 @@ impl PrimarySocket {
         self.input.reserve_exact(more);
     }
 
-    /// Says that more of a command or a transaction has come, which cannot be acknowledged before all of it is there. To earlier
+    /// Reports to the primary that more of a command or a transaction has come, which cannot be acknowledged before all of it is
+    /// there. To earlier
     /// versions a blank line means nothing.
     pub(super) fn report_receiving(&mut self) -> io::Result<()> {
         if self.bytes_read - self.told_bytes < TOLD_EVERY_BYTES {

@@ -51,7 +51,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Looks at the folder `folder_name` in `root` (`appenddirname`, `appendfilename`). Changes nothing.
+    /// Opens the folder `folder_name` in `root` (`appenddirname`, `appendfilename`). Changes nothing.
     ///
     /// # Errors
     /// When the manifest cannot be read or understood.
@@ -148,7 +148,7 @@ impl Directory {
     /// Opens one of its files.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn read(&self, entry: &Entry) -> io::Result<Box<dyn Source>> {
         self.folder()?.read(&entry.name)
     }
@@ -156,7 +156,7 @@ impl Directory {
     /// Returns the size of one file, in bytes.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn len(&self, entry: &Entry) -> io::Result<u64> {
         self.folder()?.len(&entry.name)
     }
@@ -164,7 +164,7 @@ impl Directory {
     /// Returns the total size of the base and incremental files, in bytes.
     ///
     /// # Errors
-    /// The system's; `NotFound` when the manifest names a file that is missing.
+    /// The error of the file system; `NotFound` when the manifest names a file that is missing.
     pub fn total_len(&self) -> io::Result<u64> {
         self.manifest.files().map(|entry| self.len(entry)).sum()
     }
@@ -172,7 +172,7 @@ impl Directory {
     /// Cuts a file whose end is damaged.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn truncate(&self, entry: &Entry, len: u64) -> io::Result<()> {
         let folder = self.folder()?;
         folder.truncate(&entry.name, len)?;
@@ -183,7 +183,7 @@ impl Directory {
     /// to load. A single file from before Redis 7 counts, upgraded or not.
     ///
     /// # Errors
-    /// The system's; `NotFound` when the manifest names a file that is missing.
+    /// The error of the file system; `NotFound` when the manifest names a file that is missing.
     pub fn state(&self) -> io::Result<Option<(Mark, Option<SystemTime>)>> {
         let Some(last) = self.manifest.files().last() else {
             if !self.root.exists(&self.file_name)? || self.root.subfolder(&self.file_name).is_ok() {
@@ -226,7 +226,7 @@ impl Directory {
     /// The folder, made if it is missing.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn make_folder(&mut self) -> io::Result<Arc<dyn Folder>> {
         if let Some(folder) = &self.folder
             && self.root.exists(&self.folder_name)?
@@ -242,7 +242,7 @@ impl Directory {
     /// Opens the last incremental file, beginning the first one if there is none. Also its length and whether it is new.
     ///
     /// # Errors
-    /// The system's; nothing is changed then that matters.
+    /// The error of the file system; nothing is changed then that matters.
     pub fn open_last(&mut self) -> io::Result<(Box<dyn File>, u64, bool)> {
         if let Some(last) = self.manifest.incremental.last() {
             let folder = self.folder()?;
@@ -256,8 +256,8 @@ impl Directory {
     /// must be synced by then.
     ///
     /// # Errors
-    /// The system's; the file before is then still the last one. `settle` must succeed before what is written to the new
-    /// one counts as safe.
+    /// The error of the file system; the file before is then still the last one. `settle` must succeed before what is
+    /// written to the new one counts as safe.
     pub fn begin_incremental(&mut self) -> io::Result<Box<dyn File>> {
         let folder = self.make_folder()?;
         let seq = self.next_incremental_seq()?;
@@ -277,7 +277,7 @@ impl Directory {
     /// Begins an incremental file that no manifest names until a base file fits it: `finish_rewrite` then takes it in.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn begin_apart(&mut self) -> io::Result<Box<dyn File>> {
         let name = self.apart_name();
         self.make_folder()?.create(&name)
@@ -293,7 +293,7 @@ impl Directory {
     /// incremental files follow it.
     ///
     /// # Errors
-    /// The system's; the files are then as before.
+    /// The error of the file system; the files are then as before.
     pub fn finish_rewrite(&mut self, rdb: bool, apart: bool, kept: usize) -> io::Result<Rewritten> {
         let folder = Arc::clone(self.folder()?);
         let mut manifest = self.manifest.clone();
@@ -330,7 +330,7 @@ impl Directory {
     /// Removes the files of the history. Returns their names.
     ///
     /// # Errors
-    /// The system's; what is left is tried again the next time.
+    /// The error of the file system; what is left is tried again the next time.
     pub fn remove_history(&mut self) -> io::Result<Vec<String>> {
         if self.manifest.history.is_empty() {
             return Ok(Vec::new());
@@ -355,7 +355,7 @@ impl Directory {
     /// name. Returns the names.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn remove_leftovers(&mut self) -> io::Result<Vec<String>> {
         let Some(folder) = self.folder.clone() else { return Ok(Vec::new()) };
         let known = [self.apart_name(), format!("temp-{}", self.manifest_name())];
@@ -375,7 +375,7 @@ impl Directory {
     /// Removes the abandoned file of `begin_apart`.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn remove_apart(&self) -> io::Result<()> {
         match self.folder()?.remove(&self.apart_name()) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -398,7 +398,7 @@ impl Directory {
     /// Returns once the manifest in force will outlive a crash.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     pub fn settle(&mut self) -> io::Result<()> {
         if self.unsettled {
             self.folder()?.sync()?;

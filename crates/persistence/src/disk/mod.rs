@@ -23,7 +23,7 @@ pub trait File: Write + Send {
     /// Cuts it to its first `len` bytes; what is written next follows those.
     ///
     /// # Errors
-    /// The system's.
+    /// The error of the file system.
     fn truncate(&mut self, len: u64) -> Result<()>;
 
     /// A second handle, for a thread that syncs while this one writes.

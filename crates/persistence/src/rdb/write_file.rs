@@ -203,7 +203,7 @@ impl Writer<Vec<u8>> {
     }
 }
 
-/// Says, between records written in parts, which database the keys that follow are of.
+/// Writes a SELECTDB record between records that are written in parts.
 pub fn write_select(out: &mut Vec<u8>, db: u64) {
     let mut output = RdbOutput::new(Vec::new(), false, false);
     output.byte(mark::SELECT);

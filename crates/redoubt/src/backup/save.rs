@@ -75,7 +75,7 @@ fn replica_of(server: &Source) -> Result<Client, String> {
     Ok(client)
 }
 
-/// Has the server send its data. How many bytes they were.
+/// Requests a snapshot from the server and writes it to `out`. How many bytes they were.
 fn receive(client: &mut Client, out: &mut dyn Write) -> Result<u64, String> {
     let failed = |error: io::Error| error.to_string();
     // Only the snapshot, not what is written meanwhile. Old servers do not know it.

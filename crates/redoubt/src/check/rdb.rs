@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::Read;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Has keys of types that are not known left out.
+/// The option that skips keys of unknown types.
 pub(crate) const SKIP_UNKNOWN: &str = "--skip-unknown";
 
 /// Key counts of an RDB file.

@@ -162,7 +162,7 @@ fn introduce(nodes: &[DemoNode], folder: &Path) {
     );
 }
 
-/// Says when a signal has come. A second one ends the process at once; the nodes end with it.
+/// Returns a flag that is set when a signal arrives. A second one ends the process at once; the nodes end with it.
 fn end_by_signal(signals: Signals) -> Result<Arc<AtomicBool>, String> {
     let ended = Arc::new(AtomicBool::new(false));
     let tell = Arc::clone(&ended);

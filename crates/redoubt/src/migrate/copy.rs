@@ -297,7 +297,8 @@ pub(super) fn run(
     outcome
 }
 
-/// Has changes noted from now on. False if the server does not tell of them. Also the setting that was changed for that, as it was.
+/// Starts recording which keys change. False if the server does not tell of them. Also the setting that was changed for that, as it
+/// was.
 fn listen(from: &mut RemoteServer, changes: &Arc<ChangedKeys>) -> Result<(bool, Option<String>), String> {
     let tells = |setting: &str| EVENTS.chars().all(|class| setting.contains(class));
     // Nothing is told where CONFIG is forbidden.

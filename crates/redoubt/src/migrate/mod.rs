@@ -33,7 +33,7 @@ enum Cutover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MigrateOptions {
     from: Source,
-    /// Nothing: `from` is only looked at.
+    /// The new server; `None` if `from` is only checked.
     to: Option<Source>,
     cutover: Cutover,
     /// Data that the new server has may go.
@@ -94,7 +94,7 @@ pub(crate) fn parse(args: &[String]) -> Result<MigrateOptions, String> {
     })
 }
 
-/// Looks, and moves if that is asked for. The error says what failed, and how to go on.
+/// Checks the old server, and migrates its data if a new one is named. The error says what failed, and how to go on.
 pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
     encryption::use_files(&options.files);
     let from = match options.from.sentinel {

@@ -6,7 +6,7 @@ use redoubt_server::config::host_and_port;
 use redoubt_server::remote::{Client, slot_of, text};
 use std::collections::BTreeMap;
 
-/// So often a key is sent to where it is said to belong.
+/// Most redirections that are followed for one key.
 pub(super) const TRIES_MAX: u32 = 20;
 
 /// All primaries that have slots, or the server itself.

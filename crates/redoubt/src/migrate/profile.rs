@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const KEYS_MAX: usize = 20_000;
 const KEYS_PER_CALL: usize = 500;
 const KEYS_WITHIN: Duration = Duration::from_secs(5);
-/// Of how many of these the value is read, and how large it may be, bytes.
+/// Number of these keys whose value is read, and the largest such value in bytes.
 const VALUES_PER_CALL: usize = 100;
 const VALUE_BYTES_MAX: i64 = 8192;
 
@@ -78,7 +78,7 @@ pub(super) fn defaults() -> BTreeMap<String, String> {
     Config::new().get(&CARRIED).into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// Looks at a server. The error is for the operator.
+/// Inspects a server. The error is for the operator.
 pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
     let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
     let remote = remote(from).map_err(failed)?;
@@ -166,7 +166,7 @@ fn sample_values(
     Ok(())
 }
 
-/// Looks at the types of some keys of the first database.
+/// Samples the types of keys in the first database.
 fn sample_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     let end = Instant::now() + KEYS_WITHIN;

@@ -15,7 +15,8 @@ fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<
     remote(source)?.call_sentinel(host, port, question, PATIENCE)
 }
 
-/// Has all Sentinels forget the server that they know by this address. One that cannot be reached can do nothing alone: it needs the votes
+/// Makes all Sentinels forget the server that they know by this address. One that cannot be reached can do nothing alone: it needs the
+/// votes
 /// of most.
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };

@@ -96,7 +96,7 @@ impl RemoteServer {
         }
     }
 
-    /// Has it encrypt the connection to its primary, or not. Returns the setting before if it was another.
+    /// Turns TLS on or off for the server's connection to its primary. Returns the setting before if it was another.
     pub(super) fn encrypt_replication(&mut self, on: bool) -> Result<Option<String>, String> {
         let (before, wanted) = (self.setting(ENCRYPTS)?, if on { "yes" } else { "no" });
         // Versions before 6 have no TLS.
@@ -157,7 +157,7 @@ impl RemoteServer {
         Ok(major(&self.info("server")?))
     }
 
-    /// Has it write its settings into its file, so that a restart does not bring back its role of before. False: it has none, or may not.
+    /// Runs CONFIG REWRITE, so that a restart does not bring back the server's former role. False: it has none, or may not.
     pub(super) fn keep_settings(&mut self) -> Result<bool, String> {
         Ok(self.is_deployment()? || !matches!(self.call(&["CONFIG", "REWRITE"])?, OwnedFrame::Error(_)))
     }

@@ -33,7 +33,7 @@ fn is_fence(setting: &str) -> bool {
     setting.parse::<u32>().is_ok_and(|count| count >= FENCES)
 }
 
-/// Has the old server take writes again. `before`: the setting, if it is known.
+/// Makes the old server accept writes again. `before`: the setting, if it is known.
 fn lift_fence(from: &mut RemoteServer, before: Option<&str>) -> Result<(), String> {
     let usual = if from.is_deployment()? { "auto" } else { "0" };
     from.order(&["CONFIG", "SET", MIN_REPLICAS, before.unwrap_or(usual)])
@@ -88,7 +88,7 @@ pub(super) struct ServerMigration {
 }
 
 impl ServerMigration {
-    /// Looks at the new server. Data that it has would be lost.
+    /// Begins with a check of the new server, whose data would be lost.
     pub(super) fn begin(
         from: RemoteServer,
         mut to: RemoteServer,
@@ -155,7 +155,7 @@ impl ServerMigration {
         if follows_another { Ok(()) } else { self.to.order(&["REPLICAOF", "NO", "ONE"]) }
     }
 
-    /// Has the new server follow the old one.
+    /// Makes the new server a replica of the old one.
     fn follow(&mut self) -> Result<(), String> {
         if self.is_deployment {
             return self.to.order(&["CONFIG", "SET", "ha-follow", &self.from.address.to_string()]);
@@ -244,7 +244,7 @@ impl ServerMigration {
         }
     }
 
-    /// Waits for the word to switch. False: not now.
+    /// Waits for the operator to confirm the cutover. Returns false if it is not to happen now.
     pub(super) fn await_cutover(cutover: Cutover) -> bool {
         match cutover {
             Cutover::Auto => return true,
@@ -256,7 +256,8 @@ impl ServerMigration {
         io::stdin().read_line(&mut line).is_ok_and(|bytes| bytes > 0)
     }
 
-    /// Has the old server refuse writes until `lift_fence`, whatever becomes of this program. Returns the setting before, if it is known.
+    /// Makes the old server refuse writes until `lift_fence`, whatever becomes of this program. Returns the setting before, if it is
+    /// known.
     fn fence(&mut self) -> Result<Option<String>, String> {
         let before = Some(self.from.setting(MIN_REPLICAS)?).filter(|before| !is_fence(before));
         if self.from.setting(MAX_LAG)? == "0" {
@@ -311,7 +312,7 @@ impl ServerMigration {
         self.demote(before.as_deref())
     }
 
-    /// Has the old server follow the new one, which has taken over.
+    /// Makes the old server a replica of the new one, which has taken over.
     pub(super) fn demote(&mut self, before: Option<&str>) -> Result<(), String> {
         if !self.from.is_deployment()? {
             self.from.pin()?;

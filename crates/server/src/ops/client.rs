@@ -219,7 +219,7 @@ fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Has every connection look again whether it may go on.
+/// Wakes every connection to check whether it is still paused.
 fn wake_paused(call: &ServerCall<'_, '_>) {
     let shared = call.shared;
     shared.clients.iter().for_each(|client| client.mailbox.wake());

@@ -16,13 +16,13 @@ use std::path::Path;
 pub struct Listeners {
     /// Listeners for clients without TLS.
     pub tcp: Vec<std::net::TcpListener>,
-    /// Those of the Sentinel API.
+    /// Sockets of the Sentinel API.
     pub sentinel: Vec<std::net::TcpListener>,
-    /// Those for TLS.
+    /// Sockets for TLS.
     pub tls: Vec<std::net::TcpListener>,
     /// Listener on `unixsocket`, if that is set.
     pub unix: Option<std::os::unix::net::UnixListener>,
-    /// Those of the HTTP port.
+    /// Sockets of the HTTP port.
     pub http: Vec<std::net::TcpListener>,
 }
 

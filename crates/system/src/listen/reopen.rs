@@ -13,9 +13,9 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Addresses to listen on, names looked up.
 pub struct ListenAddresses {
     clients: Vec<BindAddress>,
-    /// Those of the Sentinel API.
+    /// Addresses of the Sentinel API.
     sentinel: Vec<BindAddress>,
-    /// Those for TLS.
+    /// Addresses for TLS.
     tls: Vec<BindAddress>,
     backlog: i32,
 }
@@ -102,7 +102,7 @@ impl RebindRequest {
         self.addresses.lock().take()
     }
 
-    /// Says how it went. On an error the old addresses are listened on again.
+    /// Reports the outcome. On an error the old addresses are listened on again.
     pub fn end(self, outcome: io::Result<()>) {
         // Whoever asked waits for what has begun, unless its thread is gone.
         let _ = self.done.send(outcome);
@@ -126,11 +126,12 @@ fn late(who: &str, patience: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 
-/// Has the control thread listen on the addresses of `values`. It may take `patience` to find the addresses of names, and
+/// Makes the control thread listen on the addresses of `values`. It may take `patience` to find the addresses of names,
+/// and
 /// again until it begins.
 ///
 /// # Errors
-/// Why it does not; then it never will.
+/// Returns why it does not; then it never will.
 pub fn listen_again(
     control: &UnboundedSender<RebindRequest>,
     values: &Values,

@@ -84,7 +84,7 @@ impl Tls {
     /// Takes over the settings, and reads the files that they name.
     ///
     /// # Errors
-    /// Why they cannot be used; then everything is as it was.
+    /// Returns why they cannot be used; then everything is as it was.
     pub fn configure(&self, values: &TlsValues) -> Result<(), String> {
         let mut source = self.source.lock();
         let times = times(values);
@@ -114,7 +114,7 @@ impl Tls {
         Ok(())
     }
 
-    /// Looks whether the files have changed. Connections that are there stay as they are.
+    /// Reloads the certificate files if they have changed. Open connections are not affected.
     pub fn follow_files(&self, values: &TlsValues) {
         if !values.has_certificate() {
             return;

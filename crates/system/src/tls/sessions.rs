@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 /// Cache of recent TLS sessions, for resumption.
 #[derive(Debug)]
 pub(super) struct TlsSessionCache {
-    /// So many are kept at most.
+    /// Largest number of sessions that are kept.
     most: usize,
     lives_ms: i64,
     kept: Mutex<CachedSessions>,

@@ -100,7 +100,7 @@ impl TlsSocket {
     }
 }
 
-/// Says why somebody was not let in. Probes that connect and hang up are no news.
+/// Logs why a TLS handshake failed, except for probes that connect and hang up.
 fn log_refused(peer: Option<SocketAddr>, error: &io::Error) {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) {

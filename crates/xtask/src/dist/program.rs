@@ -8,10 +8,10 @@ use std::process::Command;
 /// A processor, by the names that the packages' systems have for it.
 #[derive(Debug)]
 pub(super) struct Architecture {
-    /// Of Linux, Rust and Python.
+    /// The name that Linux, Rust and Python use.
     pub(super) name: &'static str,
     pub(super) node: &'static str,
-    /// Of readelf.
+    /// The name that readelf uses.
     elf: &'static str,
 }
 

@@ -121,7 +121,7 @@ fn polygon(words: &mut Cursor<'_>) -> Result<Polygon, CommandError> {
     Ok(Polygon::new(corners.map(|pair| point(pair[0], pair[1])).collect::<Result<_, _>>()?))
 }
 
-/// Place of a member; nothing is asked of it when the key is missing.
+/// Returns the position of a member; `None` if the key is missing.
 fn position_of(set: Option<&SortedSet>, member: &[u8]) -> Result<Option<Point>, CommandError> {
     let Some(set) = set else { return Ok(None) };
     match set.score(member) {

@@ -38,7 +38,8 @@ pub(super) fn fields_or<'a>(
     part_expiry::listed(args, at, command, listed)
 }
 
-/// Lets the fields expire at `at`, those whose expiry `allows` it; removes them when that is past. Calls `answer` with
+/// Sets the expiry `at` on the fields whose present expiry `allows` it; removes them when that is past. Calls `answer`
+/// with
 /// a code for each field.
 ///
 /// As in Redis a field that is due but still there counts as there, and gets its time extended.
@@ -116,7 +117,7 @@ pub(super) fn persist(
     Ok(changed.len())
 }
 
-/// Tells that fields were removed, and removes the key if they were the last.
+/// Publishes and logs the removal of fields, and removes the key if they were the last.
 pub(super) fn removed(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], empty: bool) {
     ctx.txn.changed_times(key, Class::Hash, "hdel", fields.len());
     if ctx.txn.effects.is_enabled() {

@@ -10,7 +10,7 @@ use redoubt_store::json::{Kind, Node, View};
 
 /// Errors of a read command whose path matches no usable value.
 pub(super) struct PathErrors<'e> {
-    /// Of a missing key.
+    /// The error for a missing key.
     pub(super) no_key: CommandError,
     /// A missing key is null for a path of the old kind.
     pub(super) or_null: bool,

@@ -122,7 +122,7 @@ fn add(
     Ok(true)
 }
 
-/// Tells the log of a call that leads to one value.
+/// Logs a call whose path leads to one value.
 fn log(ctx: &mut Context<'_>, call: &PathUpdate<'_, '_>) {
     ctx.txn.effect(call.words.expect("calls that put values have words for the log"));
 }

@@ -120,7 +120,7 @@ fn pop_many(
     count
 }
 
-/// Tells that `count` elements were removed under `event`; a list left empty goes, key and all.
+/// Records the removal of `count` elements as `event`, and deletes the key if the list is empty.
 fn removed(ctx: &mut Context<'_>, key: &Key<'_>, event: &'static str, count: usize) {
     ctx.txn.changed_times(key, Class::List, event, count);
     if ctx.txn.remove_if_empty(key) {

@@ -15,7 +15,7 @@ struct LmovemArgs {
     count: usize,
     /// All of them or none.
     exactly: bool,
-    /// They keep their order: one by one, they would be turned round at the same end.
+    /// True if the elements keep their order. Moved one by one to the same end, they would be reversed.
     in_bulk: bool,
 }
 

@@ -403,7 +403,7 @@ fn meaningless(id: &[u8]) -> CommandError {
     ))
 }
 
-/// Tells and logs that a call made its consumer.
+/// Publishes and logs that a call has created its consumer.
 pub(super) fn created_consumer(ctx: &mut Context<'_>, key: &Key<'_>, group: &[u8], consumer: &[u8]) {
     noted(ctx, key, "xgroup-createconsumer");
     ctx.txn.effect(&[b"XGROUP", b"CREATECONSUMER", key.bytes, group, consumer]);

@@ -85,7 +85,7 @@ pub(super) fn next_idle_ms(stream: &mut Stream, group: &[u8], idle_min_ms: i64) 
 struct XnackArgs {
     /// New delivery count (RETRYCOUNT); `None`: the mode decides.
     deliveries: Option<u64>,
-    /// They count as delivered once less.
+    /// True if the delivery count of the entries goes down by one.
     silent: bool,
     ids: Vec<StreamId>,
     force: bool,

@@ -91,7 +91,7 @@ impl<'m> SlotChanges<'m> {
         Ok(())
     }
 
-    /// Adds the command that stands there, unless it is about other keys.
+    /// Adds the command at these bytes of the input, unless it is about other keys.
     fn add_if_copied(
         &mut self,
         bytes: std::ops::Range<usize>,

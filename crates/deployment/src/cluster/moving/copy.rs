@@ -58,7 +58,7 @@ impl<'m> SlotCopy<'m> {
     /// Sends what has changed, and the next keys. Afterwards everything that was sent is as it was at one moment in between.
     ///
     /// # Errors
-    /// Why it cannot go on.
+    /// Returns why it cannot go on.
     pub(super) fn step(&mut self, link: &mut MigrationLink) -> Result<(), String> {
         while self.changes.lag() > TAIL_BYTES {
             self.check()?;

@@ -51,7 +51,7 @@ impl CopyCoverage {
         (self.next.0 < self.databases).then_some(self.next)
     }
 
-    /// The walk has come to this place in its slot, 0 at the slot's end.
+    /// Records the scan cursor that the copy has reached in its slot; 0 at the slot's end.
     pub(super) fn advance(&mut self, cursor: u64) {
         let (db, slot, _) = self.next;
         self.next = match cursor {

@@ -186,7 +186,7 @@ impl GroupMigration<'_> {
         }
     }
 
-    /// Tells the other side that it is certain who has the slots.
+    /// Tells the target that the owner of the slots is decided.
     fn end(&self, link: &mut MigrationLink, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
         self.call(link, NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())

@@ -74,7 +74,7 @@ impl Migrations {
     /// Moves slots, and returns when they have moved.
     ///
     /// # Errors
-    /// Why they have not, or not all of them.
+    /// Returns why they have not, or not all of them.
     pub(super) fn run(&self, shared: &Arc<Shared>, plan: MigrationPlan) -> Result<(), String> {
         let Some(ha) = &shared.ha else { return Ok(()) };
         let one = self.remember(MigrationTask::new(
@@ -86,7 +86,7 @@ impl Migrations {
         run(shared, &one, false)
     }
 
-    /// Has slots come from another primary to this one, on another thread. Returns the name of the move.
+    /// Imports slots from another primary, on another thread. Returns the name of the move.
     ///
     /// # Errors
     /// When there is no thread for it.
@@ -205,7 +205,7 @@ fn run(shared: &Arc<Shared>, one: &MigrationTask, is_gentle: bool) -> Result<(),
     outcome
 }
 
-/// The shards of two primaries, as they are now.
+/// Returns the present shards of the source and the target.
 fn route_of(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
     let led = |node: NodeId| {
         let found = view.topology.shard_of(node).filter(|(_, shard)| shard.primary.node == node);

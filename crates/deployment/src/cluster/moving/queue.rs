@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 /// A tool may be ahead of the moves by what is expected to take so long.
 const AHEAD: Duration = Duration::from_millis(500);
-/// So many slots move together, ...
+/// Largest number of slots that migrate together.
 const GROUP: usize = 64;
-/// ... or fewer, if no other comes for so long.
+/// Time after which a smaller group starts if no further slot is queued.
 const GATHER: Duration = Duration::from_millis(20);
 /// A tool that asks for nothing for so long has ended: the first slot of the next one is waited for again.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -120,10 +120,10 @@ impl SlotMoveQueue {
         self.announced.lock().get(&slot).copied()
     }
 
-    /// Has a slot move to this primary. Returns what the tool has to wait for, if anything.
+    /// Queues the migration of a slot to the primary `to`. Returns what the tool has to wait for, if anything.
     ///
     /// # Errors
-    /// Why earlier slots have not moved.
+    /// Returns why earlier slots have not moved.
     pub fn add(&self, shared: &Arc<Shared>, slot: u16, to: NodeId) -> Result<Option<SlotOwnership>, String> {
         let Some(ha) = &shared.ha else { return Ok(None) };
         let view = ha.view();
@@ -155,7 +155,7 @@ impl SlotMoveQueue {
     /// Returns when the slot has moved, or the tool may go on before.
     ///
     /// # Errors
-    /// Why slots have not moved.
+    /// Returns why slots have not moved.
     pub fn wait_for(&self, whose: SlotOwnership, slot: u16) -> Result<(), String> {
         let lane = self.lane(whose);
         let mut state = lane.state.lock();

@@ -17,7 +17,8 @@ type PlannedReplicaMove = (NodeId, ShardId, Instant);
 #[derive(Default)]
 pub(crate) struct ReplicaMigration(Mutex<Option<PlannedReplicaMove>>);
 
-/// Looks for a copy that would do more good elsewhere. It moves when that has been so for `cluster-node-timeout`: nodes that only restart are
+/// Replica migration: looks for a spare replica that another shard needs more. It moves when that has been so for
+/// `cluster-node-timeout`: nodes that only restart are
 /// waited for.
 pub fn use_spares(shared: &Shared) {
     let Some(ha) = &shared.ha else { return };

@@ -1,4 +1,4 @@
-//! The other side of a move of slots: REPLCONF from the primary that has them.
+//! The target's side of a slot migration: the REPLCONF commands that the source primary sends.
 
 use super::{ServerCall, slot};
 use redoubt_commands::CommandError;

@@ -68,7 +68,7 @@ fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> Op
     hand_over(call, slot, to)
 }
 
-/// Has a slot move. The tool waits for it if it is the first.
+/// Starts the migration of a slot. The tool waits for it if it is the first.
 pub(in crate::ops) fn hand_over(call: &mut ServerCall<'_, '_>, slot: u16, to: NodeId) -> OpResult {
     let failed = |why| CommandError::owned(format!("ERR {why}"));
     let shared = Arc::clone(call.shared);

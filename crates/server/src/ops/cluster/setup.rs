@@ -320,7 +320,8 @@ fn carry_out(shared: &Shared, ha: &Ha, work: ClusterAction) -> Result<(), String
     }
 }
 
-/// Has the others forget this node. That may get lost on its way to the leader, and they may have been told already.
+/// Asks the other nodes to forget this node. That may get lost on its way to the leader, and they may have been told
+/// already.
 fn be_forgotten(ha: &Ha, node: NodeId, is_gone: impl Fn(&View) -> bool) -> Result<(), String> {
     let end = Instant::now() + JOINS_WITHIN;
     loop {
