@@ -128,6 +128,88 @@ pub(crate) fn listed<'a>(
     Ok(parts)
 }
 
+/// Logs `head WORD count part [part ...]`.
+pub(crate) fn log_listed(ctx: &mut Context<'_>, head: &[&[u8]], word: &[u8], parts: &[&[u8]]) {
+    if ctx.txn.effects.is_enabled() {
+        let mut digits = itoa::Buffer::new();
+        let count = digits.format(parts.len()).as_bytes();
+        ctx.txn.effect(&[head, &[word, count], parts].concat());
+    }
+}
+
+/// The reply of HTTL, STTL and their kin for one part, whose `expiry` is `None` if it does not exist. `show` converts a
+/// Unix time in ms.
+#[inline]
+pub(crate) fn ttl_reply(expiry: Option<Option<i64>>, now_ms: i64, show: impl Fn(i64) -> i64) -> i64 {
+    match expiry {
+        None => code::MISSING,
+        Some(None) => code::WITHOUT,
+        // An expired part may still be there, as on a replica.
+        Some(Some(at)) if at <= now_ms => code::MISSING,
+        Some(Some(at)) => show(at),
+    }
+}
+
+/// The words in which HSETEX and SADDEX differ.
+pub(crate) struct SetexSyntax {
+    pub(crate) command: &'static str,
+    /// The keyword that ends the options: FIELDS or MEMBERS.
+    pub(crate) list: &'static str,
+    /// The option that demands new parts: FNX or MNX.
+    pub(crate) only_new: &'static str,
+    /// The option that demands existing parts: FXX or MXX.
+    pub(crate) only_existing: &'static str,
+    /// The error for more than one of these two.
+    pub(crate) two_conditions: CommandError,
+}
+
+/// Options of HSETEX and SADDEX.
+#[derive(Default)]
+pub(crate) struct SetexOptions {
+    /// True if all parts must exist, false if all must be new.
+    pub(crate) must_exist: Option<bool>,
+    /// KEEPTTL.
+    pub(crate) keep: bool,
+    /// The new expiry, Unix ms.
+    pub(crate) at: Option<i64>,
+}
+
+impl SetexOptions {
+    /// Reads the options. Also returns the position of the list's keyword, or the end of the call if that is missing.
+    pub(crate) fn parse(
+        ctx: &Context<'_>,
+        args: &Args<'_>,
+        syntax: SetexSyntax,
+    ) -> Result<(SetexOptions, usize), CommandError> {
+        let (mut options, mut at) = (SetexOptions::default(), 2);
+        while at < args.len() && !args.is(at, syntax.list) {
+            let unit = FieldTtlUnit::named(args.get(at));
+            if args.is(at, syntax.only_new) || args.is(at, syntax.only_existing) {
+                if options.must_exist.replace(args.is(at, syntax.only_existing)).is_some() {
+                    return Err(syntax.two_conditions);
+                }
+            } else if unit.is_some() || args.is(at, "KEEPTTL") {
+                if options.keep || options.at.is_some() {
+                    return Err(CommandError::TWO_EXPIRIES);
+                }
+                options.keep = unit.is_none();
+                if let Some(unit) = unit {
+                    at += 1;
+                    if at >= args.len() {
+                        return Err(CommandError::WrongArity(Cow::Borrowed(syntax.command)));
+                    }
+                    options.at = Some(unit.read(ctx, args, at, syntax.command)?);
+                }
+            } else {
+                let word = String::from_utf8_lossy(args.get(at));
+                return Err(CommandError::owned(format!("ERR unknown argument: {word}")));
+            }
+            at += 1;
+        }
+        Ok((options, at))
+    }
+}
+
 /// Integer replies of HEXPIRE, SEXPIRE and their kin for each field or member.
 pub(crate) mod code {
     /// No such part.

@@ -1,14 +1,16 @@
 //! Members of sets that expire: SADDEX, SEXPIRE and its kin, STTL and its kin, SPERSIST.
 //! <https://redis.io/docs/latest/commands/sexpire/>
 
-use super::part_expiry::{FieldListSyntax, FieldTtlCondition, FieldTtlUnit, code, listed, to_seconds};
+use super::part_expiry::{
+    FieldListSyntax, FieldTtlCondition, FieldTtlUnit, SetexOptions, SetexSyntax, code, listed, log_listed,
+    to_seconds, ttl_reply,
+};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key};
 use smallvec::SmallVec;
-use std::borrow::Cow;
 
 type MemberList<'a> = SmallVec<[&'a [u8]; 8]>;
 
@@ -100,7 +102,7 @@ fn expires(ctx: &mut Context<'_>, key: &Key<'_>, at: i64, names: &[&[u8]]) {
     ctx.txn.fields_expire(key);
     ctx.txn.changed_times(key, Class::Set, "sexpire", names.len());
     let mut digits = itoa::Buffer::new();
-    log(ctx, &[b"SPEXPIREAT", key.bytes, digits.format(at).as_bytes()], names);
+    log_listed(ctx, &[b"SPEXPIREAT", key.bytes, digits.format(at).as_bytes()], b"MEMBERS", names);
 }
 
 /// Publishes and logs the removal of members, and removes the key if they were the last.
@@ -111,15 +113,6 @@ fn removed(ctx: &mut Context<'_>, key: &Key<'_>, names: &[&[u8]]) {
     }
     if ctx.txn.remove_if_empty(key) {
         ctx.txn.changed_too(key, Class::Generic, "del");
-    }
-}
-
-/// Logs `head MEMBERS count name...`.
-fn log(ctx: &mut Context<'_>, head: &[&[u8]], names: &[&[u8]]) {
-    if ctx.txn.effects.is_enabled() {
-        let mut digits = itoa::Buffer::new();
-        let count = digits.format(names.len()).as_bytes();
-        ctx.txn.effect(&[head, &[b"MEMBERS", count], names].concat());
     }
 }
 
@@ -157,13 +150,7 @@ fn answer(
     let names = members(args, 2, command)?;
     reply.array(names.len());
     for name in names {
-        reply.int(match set.and_then(|set| set.expiry_of(name)) {
-            None => code::MISSING,
-            Some(None) => code::WITHOUT,
-            // On a replica it is still there.
-            Some(Some(at)) if at <= now_ms => code::MISSING,
-            Some(Some(at)) => show(at),
-        });
+        reply.int(ttl_reply(set.and_then(|set| set.expiry_of(name)), now_ms, &show));
     }
     Ok(())
 }
@@ -192,97 +179,69 @@ pub fn spersist(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     }
     if !changed.is_empty() {
         ctx.txn.changed(&key, Class::Set, "spersist");
-        log(ctx, &[b"SPERSIST", key.bytes], &changed);
+        log_listed(ctx, &[b"SPERSIST", key.bytes], b"MEMBERS", &changed);
     }
     Ok(())
 }
 
-/// Options of SADDEX.
-#[derive(Default)]
-struct SaddexOptions {
-    /// All members must be new, or all must be there.
-    there: Option<bool>,
-    keep: bool,
-    at: Option<i64>,
-}
+const SADDEX: SetexSyntax = SetexSyntax {
+    command: "saddex",
+    list: "MEMBERS",
+    only_new: "MNX",
+    only_existing: "MXX",
+    two_conditions: CommandError::text("ERR Only one of MXX or MNX arguments can be specified"),
+};
 
-impl SaddexOptions {
-    /// Reads the options; also the position of MEMBERS.
-    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(SaddexOptions, usize), CommandError> {
-        let (mut options, mut at) = (SaddexOptions::default(), 2);
-        while at < args.len() && !args.is(at, "MEMBERS") {
-            let unit = FieldTtlUnit::named(args.get(at));
-            if args.is(at, "MNX") || args.is(at, "MXX") {
-                if options.there.replace(args.is(at, "MXX")).is_some() {
-                    return Err(CommandError::text("ERR Only one of MXX or MNX arguments can be specified"));
-                }
-            } else if unit.is_some() || args.is(at, "KEEPTTL") {
-                if options.keep || options.at.is_some() {
-                    return Err(CommandError::TWO_EXPIRIES);
-                }
-                options.keep = unit.is_none();
-                if let Some(unit) = unit {
-                    at += 1;
-                    if at >= args.len() {
-                        return Err(CommandError::WrongArity(Cow::Borrowed("saddex")));
-                    }
-                    options.at = Some(unit.read(ctx, args, at, "saddex")?);
-                }
-            } else {
-                let word = String::from_utf8_lossy(args.get(at));
-                return Err(CommandError::owned(format!("ERR unknown argument: {word}")));
-            }
-            at += 1;
+/// Adds the members. Returns whether that has changed anything.
+fn add_members(
+    options: &SetexOptions,
+    ctx: &mut Context<'_>,
+    key: &Key<'_>,
+    names: &[&[u8]],
+) -> Result<bool, CommandError> {
+    let limits = &ctx.settings.encoding;
+    let set = ctx.set_or_create(key)?;
+    set.prepare(names[0], names.len(), limits);
+    let (mut added, mut freed) = (MemberList::new(), MemberList::new());
+    for name in names {
+        if set.insert(name, limits) {
+            added.push(name);
+        } else if options.at.is_none() && !options.keep && set.expiry_of(name).flatten().is_some() {
+            set.set_expiry(name, None);
+            freed.push(name);
         }
-        Ok((options, at))
+        if options.at.is_some() {
+            set.set_expiry(name, options.at);
+        }
     }
-
-    /// Adds the members. Returns whether that has changed anything.
-    fn run(&self, ctx: &mut Context<'_>, key: &Key<'_>, names: &[&[u8]]) -> Result<bool, CommandError> {
-        let limits = &ctx.settings.encoding;
-        let set = ctx.set_or_create(key)?;
-        set.prepare(names[0], names.len(), limits);
-        let (mut added, mut freed) = (MemberList::new(), MemberList::new());
-        for name in names {
-            if set.insert(name, limits) {
-                added.push(name);
-            } else if self.at.is_none() && !self.keep && set.expiry_of(name).flatten().is_some() {
-                set.set_expiry(name, None);
-                freed.push(name);
-            }
-            if self.at.is_some() {
-                set.set_expiry(name, self.at);
-            }
+    if !added.is_empty() {
+        ctx.txn.changed_times(key, Class::Set, "sadd", added.len());
+        if ctx.txn.effects.is_enabled() {
+            ctx.txn.effect(&[&[b"SADD", key.bytes], &added[..]].concat());
         }
-        if !added.is_empty() {
-            ctx.txn.changed_times(key, Class::Set, "sadd", added.len());
-            if ctx.txn.effects.is_enabled() {
-                ctx.txn.effect(&[&[b"SADD", key.bytes], &added[..]].concat());
-            }
-        }
-        if !freed.is_empty() {
-            ctx.txn.changed(key, Class::Set, "spersist");
-            log(ctx, &[b"SPERSIST", key.bytes], &freed);
-        }
-        if let Some(at) = self.at {
-            expires(ctx, key, at, names);
-        }
-        Ok(self.at.is_some() || !added.is_empty() || !freed.is_empty())
     }
+    if !freed.is_empty() {
+        ctx.txn.changed(key, Class::Set, "spersist");
+        log_listed(ctx, &[b"SPERSIST", key.bytes], b"MEMBERS", &freed);
+    }
+    if let Some(at) = options.at {
+        expires(ctx, key, at, names);
+    }
+    Ok(options.at.is_some() || !added.is_empty() || !freed.is_empty())
 }
 
 /// SADDEX key [MNX | MXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// MEMBERS count member [member ...]
 pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (options, first) = SaddexOptions::parse(ctx, args)?;
+    let (options, first) = SetexOptions::parse(ctx, args, SADDEX)?;
     let names = members(args, first, "saddex")?;
     let key = ctx.key(args.get(1));
     let set = ctx.set_mut(&key)?;
     let has = |name: &&[u8]| set.as_deref().is_some_and(|set| set.contains(name));
-    let allowed = options.there.is_none_or(|there| names.iter().all(|name| has(name) == there));
+    let allowed = options.must_exist.is_none_or(|exists| names.iter().all(|name| has(name) == exists));
     let past = options.at.is_some_and(|at| at <= ctx.judged_ms());
-    let changed =
-        allowed && if past { remove_at_once(ctx, &key, names)? } else { options.run(ctx, &key, names)? };
+    let changed = allowed
+        && if past { remove_at_once(ctx, &key, names)? } else { add_members(&options, ctx, &key, names)? };
     reply.int(i64::from(changed));
     Ok(())
 }

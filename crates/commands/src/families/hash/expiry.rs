@@ -1,10 +1,10 @@
 //! HEXPIRE and its kin, HTTL and its kin, HPERSIST: expiry of single fields.
 
-use super::lifetime::{self, FieldTtlUnit, code};
+use super::lifetime::{self, FieldTtlUnit};
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
-use crate::families::part_expiry::{FieldTtlCondition, to_seconds};
+use crate::families::part_expiry::{FieldTtlCondition, to_seconds, ttl_reply};
 use redoubt_resp::Reply;
 
 /// HEXPIRE key seconds [NX | XX | GT | LT] FIELDS count field [field ...]
@@ -97,12 +97,7 @@ fn answer_expiries(
     let fields = lifetime::fields(args, 2, command)?;
     reply.array(fields.len());
     for field in fields {
-        reply.int(match hash.and_then(|hash| hash.expiry_of(field)) {
-            None => code::MISSING,
-            Some(None) => code::WITHOUT,
-            Some(Some(at)) if at <= now_ms => code::MISSING,
-            Some(Some(at)) => show(at),
-        });
+        reply.int(ttl_reply(hash.and_then(|hash| hash.expiry_of(field)), now_ms, &show));
     }
     Ok(())
 }

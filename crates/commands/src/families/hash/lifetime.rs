@@ -3,7 +3,7 @@
 use crate::args::Args;
 use crate::context::Context;
 use crate::error::CommandError;
-use crate::families::part_expiry::{self, FieldListSyntax};
+use crate::families::part_expiry::{self, FieldListSyntax, log_listed};
 pub(super) use crate::families::part_expiry::{FieldTtlUnit, code};
 use redoubt_store::{Class, Key};
 use smallvec::SmallVec;
@@ -112,7 +112,7 @@ pub(super) fn persist(
     }
     if !changed.is_empty() {
         ctx.txn.changed(key, Class::Hash, "hpersist");
-        fields_effect(ctx, &[b"HPERSIST", key.bytes], &changed);
+        log_listed(ctx, &[b"HPERSIST", key.bytes], b"FIELDS", &changed);
     }
     Ok(changed.len())
 }
@@ -133,14 +133,5 @@ pub(super) fn removed(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], em
 /// Logs that the fields expire at `at`.
 pub(super) fn log_expiry(ctx: &mut Context<'_>, key: &Key<'_>, at: i64, fields: &[&[u8]]) {
     let mut digits = itoa::Buffer::new();
-    fields_effect(ctx, &[b"HPEXPIREAT", key.bytes, digits.format(at).as_bytes()], fields);
-}
-
-/// Logs `head FIELDS count tail...`; the tail is as many fields as the count.
-fn fields_effect(ctx: &mut Context<'_>, head: &[&[u8]], fields: &[&[u8]]) {
-    if ctx.txn.effects.is_enabled() {
-        let mut digits = itoa::Buffer::new();
-        let count = digits.format(fields.len()).as_bytes();
-        ctx.txn.effect(&[head, &[b"FIELDS", count], fields].concat());
-    }
+    log_listed(ctx, &[b"HPEXPIREAT", key.bytes, digits.format(at).as_bytes()], b"FIELDS", fields);
 }

@@ -6,6 +6,7 @@ use crate::args::Args;
 use crate::context::Context;
 use crate::error::{CommandError, HandlerResult};
 use crate::families::members::bulk;
+use crate::families::part_expiry::{SetexOptions, SetexSyntax};
 use redoubt_resp::Reply;
 use redoubt_store::{Class, EncodingLimits, Hash, Key, ValueRef};
 use smallvec::SmallVec;
@@ -105,105 +106,74 @@ pub(crate) fn hgetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     }
 }
 
-/// Options of HSETEX.
-#[derive(Default)]
-struct HsetexOptions {
-    only_new: bool,
-    only_existing: bool,
-    keep: bool,
-    at: Option<i64>,
+const HSETEX: SetexSyntax = SetexSyntax {
+    command: "hsetex",
+    list: "FIELDS",
+    only_new: "FNX",
+    only_existing: "FXX",
+    two_conditions: CommandError::text("ERR Only one of FXX or FNX arguments can be specified"),
+};
+
+/// Returns true if the existing fields satisfy the FNX or FXX condition.
+fn condition_holds(
+    options: &SetexOptions,
+    ctx: &mut Context<'_>,
+    key: &Key<'_>,
+    fields: &[&[u8]],
+) -> Result<bool, CommandError> {
+    let Some(must_exist) = options.must_exist else { return Ok(true) };
+    expire_due(ctx, key, fields)?;
+    let now_ms = ctx.judged_ms();
+    let hash = ctx.hash_mut(key)?;
+    let there = |field: &&[u8]| hash.as_deref().is_some_and(|hash| hash.contains(field, now_ms));
+    Ok(fields.iter().all(|field| there(field) == must_exist))
 }
 
-impl HsetexOptions {
-    /// Reads the options; also the position of FIELDS.
-    fn parse(ctx: &Context<'_>, args: &Args<'_>) -> Result<(HsetexOptions, usize), CommandError> {
-        let mut options = HsetexOptions::default();
-        let mut at = 2;
-        while at < args.len() {
-            if args.is(at, "FIELDS") {
-                return Ok((options, at));
-            }
-            let unit = FieldTtlUnit::named(args.get(at));
-            if args.is(at, "FNX") || args.is(at, "FXX") {
-                if options.only_new || options.only_existing {
-                    return Err(CommandError::text("ERR Only one of FXX or FNX arguments can be specified"));
-                }
-                options.only_new = args.is(at, "FNX");
-                options.only_existing = !options.only_new;
-            } else if unit.is_some() || args.is(at, "KEEPTTL") {
-                if options.keep || options.at.is_some() {
-                    return Err(CommandError::TWO_EXPIRIES);
-                }
-                options.keep = unit.is_none();
-                if let Some(unit) = unit {
-                    at += 1;
-                    if at >= args.len() {
-                        return Err(CommandError::WrongArity(Cow::Borrowed("hsetex")));
-                    }
-                    options.at = Some(unit.read(ctx, args, at, "hsetex")?);
-                }
-            } else {
-                let word = String::from_utf8_lossy(args.get(at));
-                return Err(CommandError::owned(format!("ERR unknown argument: {word}")));
-            }
-            at += 1;
-        }
-        Err(CommandError::WrongArity(Cow::Borrowed("hsetex")))
+/// Sets the pairs and their expiry.
+fn set_pairs(options: &SetexOptions, hash: &mut Hash, pairs: &[&[u8]], limits: &EncodingLimits) {
+    if options.at.is_some() {
+        hash.make_timed();
     }
+    if !options.keep {
+        insert_pairs(hash, pairs, limits);
+    } else {
+        hash.reserve(pairs.len() / 2, limits);
+        for pair in pairs.chunks_exact(2) {
+            hash.insert_keeping(pair[0], pair[1], limits);
+        }
+    }
+    if options.at.is_some() {
+        for field in pairs.iter().step_by(2) {
+            hash.set_expiry(field, options.at);
+        }
+    }
+}
 
-    /// Returns true if the existing fields satisfy the FNX or FXX condition.
-    fn allows(&self, ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]]) -> Result<bool, CommandError> {
-        if !self.only_new && !self.only_existing {
-            return Ok(true);
-        }
-        expire_due(ctx, key, fields)?;
-        let now_ms = ctx.judged_ms();
-        let hash = ctx.hash_mut(key)?;
-        let there = |field: &&[u8]| hash.as_deref().is_some_and(|hash| hash.contains(field, now_ms));
-        Ok(fields.iter().all(|field| there(field) == self.only_existing))
+/// Logs what was done in the words of redis 7.4, which lacks HSETEX. HSET takes the expiry off.
+fn log_hsetex(
+    options: &SetexOptions,
+    ctx: &mut Context<'_>,
+    key: &Key<'_>,
+    pairs: &[&[u8]],
+) -> HandlerResult {
+    if !ctx.txn.effects.is_enabled() {
+        return Ok(());
     }
-
-    /// Sets the pairs and their expiry.
-    fn apply(&self, hash: &mut Hash, pairs: &[&[u8]], limits: &EncodingLimits) {
-        if self.at.is_some() {
-            hash.make_timed();
+    ctx.txn.effect(&[&[b"HSET", key.bytes], pairs].concat());
+    let fields = pairs.iter().step_by(2).copied();
+    let mut expiries: Vec<(i64, &[u8])> = match (options.at, ctx.hash_mut(key)?) {
+        (Some(at), _) => fields.map(|field| (at, field)).collect(),
+        (None, Some(hash)) if options.keep => {
+            fields.filter_map(|field| Some((hash.expiry_of(field)??, field))).collect()
         }
-        if !self.keep {
-            insert_pairs(hash, pairs, limits);
-        } else {
-            hash.reserve(pairs.len() / 2, limits);
-            for pair in pairs.chunks_exact(2) {
-                hash.insert_keeping(pair[0], pair[1], limits);
-            }
-        }
-        if self.at.is_some() {
-            for field in pairs.iter().step_by(2) {
-                hash.set_expiry(field, self.at);
-            }
-        }
+        _ => Vec::new(),
+    };
+    expiries.sort_unstable();
+    for of_one_time in expiries.chunk_by(|a, b| a.0 == b.0) {
+        let fields: SmallVec<[&[u8]; 8]> = of_one_time.iter().map(|(_, field)| *field).collect();
+        lifetime::log_expiry(ctx, key, of_one_time[0].0, &fields);
     }
-
-    /// Logs what was done in the words of redis 7.4, which lacks HSETEX. HSET takes the expiry off.
-    fn log(&self, ctx: &mut Context<'_>, key: &Key<'_>, pairs: &[&[u8]]) -> HandlerResult {
-        if !ctx.txn.effects.is_enabled() {
-            return Ok(());
-        }
-        ctx.txn.effect(&[&[b"HSET", key.bytes], pairs].concat());
-        let fields = pairs.iter().step_by(2).copied();
-        let mut expiries: Vec<(i64, &[u8])> = match (self.at, ctx.hash_mut(key)?) {
-            (Some(at), _) => fields.map(|field| (at, field)).collect(),
-            (None, Some(hash)) if self.keep => {
-                fields.filter_map(|field| Some((hash.expiry_of(field)??, field))).collect()
-            }
-            _ => Vec::new(),
-        };
-        expiries.sort_unstable();
-        for of_one_time in expiries.chunk_by(|a, b| a.0 == b.0) {
-            let fields: SmallVec<[&[u8]; 8]> = of_one_time.iter().map(|(_, field)| *field).collect();
-            lifetime::log_expiry(ctx, key, of_one_time[0].0, &fields);
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// The pairs of `FIELDS count field value [field value ...]`, which begins at `at` and ends the call.
@@ -221,14 +191,14 @@ fn pairs<'a>(args: &Args<'a>, at: usize) -> Result<&'a [&'a [u8]], CommandError>
 /// HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]
 /// FIELDS count field value [field value ...]
 pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
-    let (options, first) = HsetexOptions::parse(ctx, args)?;
+    let (options, first) = SetexOptions::parse(ctx, args, HSETEX)?;
     let pairs = pairs(args, first)?;
     let key = ctx.key(args.get(1));
     if !matches!(ctx.txn.peek(&key), None | Some(ValueRef::Hash(_))) {
         return Err(CommandError::WrongType);
     }
     let fields: SmallVec<[&[u8]; 8]> = pairs.iter().step_by(2).copied().collect();
-    let allowed = options.allows(ctx, &key, &fields)?;
+    let allowed = condition_holds(&options, ctx, &key, &fields)?;
     reply.int(i64::from(allowed));
     if !allowed {
         return Ok(());
@@ -236,7 +206,7 @@ pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     let past = options.at.is_some_and(|at| at <= ctx.judged_ms());
     let limits = &ctx.settings.encoding;
     let empty = change(ctx, &key, |hash: &mut Hash| {
-        options.apply(hash, pairs, limits);
+        set_pairs(&options, hash, pairs, limits);
         if past {
             for field in &fields {
                 hash.remove(field);
@@ -254,5 +224,5 @@ pub(crate) fn hsetex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
         ctx.txn.fields_expire(&key);
         ctx.txn.changed_too(&key, Class::Hash, "hexpire");
     }
-    options.log(ctx, &key, pairs)
+    log_hsetex(&options, ctx, &key, pairs)
 }
