@@ -1,6 +1,7 @@
 //! Changes of users. In a deployment all nodes agree on them; what it has agreed on of a user counts more than the files of its nodes.
 
 use super::Shared;
+use crate::ha::await_applied;
 use parking_lot::Mutex;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_commands::CommandError;
@@ -57,14 +58,7 @@ pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String>
         last = ha.agreed_blocking(entry)?;
     }
     // Whoever asks this node next is to find it done.
-    let end = Instant::now() + TAKE_OVER;
-    while ha.applied() < last {
-        if Instant::now() > end {
-            return Err("agreed on, but not taken over by this node yet".into());
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
+    await_applied(|| ha.applied() >= last, Instant::now() + TAKE_OVER)
 }
 
 /// The ACL users replicated through Raft, as this node knows them.

@@ -30,12 +30,6 @@ pub fn reached(offsets: impl IntoIterator<Item = u64>, offset: u64) -> usize {
     offsets.into_iter().filter(|reached| *reached >= offset).count()
 }
 
-/// True if there is at least one offset and all have reached `offset`.
-pub fn all_reached(offsets: impl IntoIterator<Item = u64>, offset: u64) -> bool {
-    let mut offsets = offsets.into_iter().peekable();
-    offsets.peek().is_some() && offsets.all(|reached| reached >= offset)
-}
-
 /// Number of replicas heard within `max_lag` seconds, which count for `min-replicas-to-write`.
 pub fn good_replicas(replicas: impl IntoIterator<Item = ReplicaAck>, max_lag: u64, now_ms: u64) -> usize {
     replicas.into_iter().filter(|standing| standing.lag_seconds(now_ms) <= max_lag).count()
@@ -58,9 +52,6 @@ mod tests {
     fn waiting_counts_whoever_is_there() {
         assert_eq!(reached([5, 10, 11], 10), 2);
         assert_eq!(reached([], 0), 0);
-        assert!(all_reached([3, 4], 3));
-        assert!(!all_reached([3, 2], 3));
-        assert!(!all_reached([], 0));
     }
 
     #[test]

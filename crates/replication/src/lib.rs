@@ -15,7 +15,7 @@ mod pace;
 mod peer;
 mod ring;
 
-pub use acks::{ReplicaAck, all_reached, good_replicas, reached};
+pub use acks::{ReplicaAck, good_replicas, reached};
 pub use bulk::{Header, Payload, PayloadScan, header};
 pub use handshake::{AUTH, Handshake, ReplicaIdentity, ResumePoint, SyncError, SyncOutcome};
 pub use history::{PsyncDecision, ReplId, ReplIdHistory};

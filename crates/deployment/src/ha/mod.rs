@@ -319,14 +319,7 @@ impl Ha {
     /// # Errors
     /// When it does not in time.
     pub fn await_view(&self, done: impl Fn(&View) -> bool, limit: Duration) -> Result<(), String> {
-        let end = Instant::now() + limit;
-        while !done(&self.view()) {
-            if Instant::now() > end {
-                return Err("agreed on, but not taken over by this node yet".into());
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        Ok(())
+        await_applied(|| done(&self.view()), Instant::now() + limit)
     }
 
     /// Waits until a node that may have been stopped a moment ago is silent for so long that it counts as gone.
@@ -477,4 +470,15 @@ impl Ha {
             hold.release(offset);
         }
     }
+}
+
+/// Blocks until this node has applied something that is committed, as `is_applied` tells, or fails at `end`.
+pub(crate) fn await_applied(is_applied: impl Fn() -> bool, end: Instant) -> Result<(), String> {
+    while !is_applied() {
+        if Instant::now() > end {
+            return Err("agreed on, but not taken over by this node yet".into());
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(())
 }

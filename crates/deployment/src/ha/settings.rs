@@ -1,7 +1,7 @@
 //! Settings that all nodes of a deployment have in common: agreed on through Raft, then taken over by each.
 
-use super::Request;
 use super::peers::HaRaftGroup;
+use super::{Request, await_applied};
 use crate::Shared;
 use crate::settings::change;
 use redoubt_config::Config;
@@ -42,12 +42,8 @@ pub fn agree(shared: &Arc<Shared>, settings: Vec<(String, String)>) -> Result<()
         ha.request_blocking(|done| Request::Set { name, value, done })?;
     }
     let end = Instant::now() + TAKE_OVER;
-    while !settings.iter().all(|(name, value)| holds(&shared.config.read(), name, value)) {
-        if Instant::now() > end {
-            return Err("agreed on, but not taken over by this node yet".into());
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let is_applied = || settings.iter().all(|(name, value)| holds(&shared.config.read(), name, value));
+    await_applied(is_applied, end)?;
     if let Some(source) = source {
         await_primary(shared, || shared.follows() != source.is_empty());
         // The primary says so in the log once the other nodes have everything.
