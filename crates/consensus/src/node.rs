@@ -124,7 +124,7 @@ impl Node {
                 promise: Arc::clone(&promise),
                 control,
                 propose_limit: times(&timing).propose,
-                patience: millis(timing.heartbeat) / 4,
+                answer_timeout: millis(timing.heartbeat) / 4,
                 early: Arc::new(Semaphore::new(EARLY_ANSWERS_MAX)),
             };
             let service: Arc<dyn RpcHandler> = Arc::new(answers);

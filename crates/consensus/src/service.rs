@@ -27,7 +27,7 @@ pub(super) struct RaftService {
     pub(super) control: Sender<(Peer, Vec<u8>)>,
     pub(super) propose_limit: Duration,
     /// Time for which a heartbeat waits for openraft's answer.
-    pub(super) patience: Duration,
+    pub(super) answer_timeout: Duration,
     /// For heartbeats that openraft has yet to answer. Without one the leader is not answered before: a disk that hangs for long
     /// costs it its quorum after all.
     pub(super) early: Arc<Semaphore>,
@@ -113,7 +113,7 @@ impl RaftService {
             drop(permit);
             answer
         });
-        match tokio::time::timeout(self.patience, &mut answer).await {
+        match tokio::time::timeout(self.answer_timeout, &mut answer).await {
             Ok(answered) => answered.map_err(text)?,
             Err(_) if self.accepts(vote) => Ok(AppendEntriesResponse::Success),
             Err(_) => answer.await.map_err(text)?,

@@ -114,9 +114,9 @@ impl ReplicationTimers {
             return;
         }
         let most = values.replication.repl_diskless_sync_max_replicas;
-        let patience = values.replication.repl_diskless_sync_delay.unwrap_or_default().min(GATHER);
+        let timeout = values.replication.repl_diskless_sync_delay.unwrap_or_default().min(GATHER);
         let since = *self.gathering.get_or_insert_with(Instant::now);
-        if since.elapsed() >= patience || (most != 0 && count >= most) {
+        if since.elapsed() >= timeout || (most != 0 && count >= most) {
             full::start(shared);
         }
     }

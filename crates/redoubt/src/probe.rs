@@ -16,7 +16,7 @@ pub(crate) enum ProbeKind {
 /// Kind, target, credentials and timeout of a probe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ProbeOptions {
-    question: ProbeKind,
+    kind: ProbeKind,
     host: String,
     port: u16,
     user: Option<String>,
@@ -27,7 +27,7 @@ pub(crate) struct ProbeOptions {
 
 /// Understands what follows the name, with the letters of redis-cli.
 pub(crate) fn parse(
-    question: ProbeKind,
+    kind: ProbeKind,
     args: &[String],
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<ProbeOptions, String> {
@@ -37,7 +37,7 @@ pub(crate) fn parse(
     // Inside a container it is that of the server.
     let password =
         password.map_or_else(|| crate::password::read(&variable), |password| Ok(Some(password)))?;
-    let mut probe = ProbeOptions { question, host, port: 6379, user: None, password, tls: None, limit };
+    let mut probe = ProbeOptions { kind, host, port: 6379, user: None, password, tls: None, limit };
     let (mut files, mut encrypts) = (TlsArgs::default(), false);
     let mut words = args.iter();
     while let Some(option) = words.next() {
@@ -83,7 +83,7 @@ pub(crate) fn run(probe: &ProbeOptions) -> Result<String, String> {
     if let Some(password) = &probe.password {
         client.log_in(probe.user.as_deref(), password).map_err(failed)?;
     }
-    if probe.question == ProbeKind::Ping {
+    if probe.kind == ProbeKind::Ping {
         let answer = text(&client.call(&["PING"]).map_err(failed)?);
         let is_there =
             ["PONG", "LOADING", "MASTERDOWN", "MISCONF"].iter().any(|word| answer.starts_with(word));

@@ -32,7 +32,7 @@ pub fn reached(offsets: impl IntoIterator<Item = u64>, offset: u64) -> usize {
 
 /// Number of replicas heard within `max_lag` seconds, which count for `min-replicas-to-write`.
 pub fn good_replicas(replicas: impl IntoIterator<Item = ReplicaAck>, max_lag: u64, now_ms: u64) -> usize {
-    replicas.into_iter().filter(|standing| standing.lag_seconds(now_ms) <= max_lag).count()
+    replicas.into_iter().filter(|ack| ack.lag_seconds(now_ms) <= max_lag).count()
 }
 
 #[cfg(test)]
@@ -41,11 +41,11 @@ mod tests {
 
     #[test]
     fn acknowledgements_rise() {
-        let mut standing = ReplicaAck::default();
-        standing.acknowledge(10, None, 1000);
-        standing.acknowledge(5, Some(3), 2500);
-        assert_eq!(standing, ReplicaAck { offset: 10, on_disk: 3, heard_ms: 2500 });
-        assert_eq!((standing.lag_seconds(3499), standing.lag_seconds(3500)), (0, 1));
+        let mut ack = ReplicaAck::default();
+        ack.acknowledge(10, None, 1000);
+        ack.acknowledge(5, Some(3), 2500);
+        assert_eq!(ack, ReplicaAck { offset: 10, on_disk: 3, heard_ms: 2500 });
+        assert_eq!((ack.lag_seconds(3499), ack.lag_seconds(3500)), (0, 1));
     }
 
     #[test]

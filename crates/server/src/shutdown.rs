@@ -137,7 +137,7 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
     // Writes that are under way belong to it.
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::with_seed(0));
     txn.acquire(shared.keyspace.all_partitions());
-    let (end, patience) = (shared.log.end(), shared.values().shutdown_timeout);
+    let (end, timeout) = (shared.log.end(), shared.values().shutdown_timeout);
     drop(txn);
     let is_lagging = || !replication.lagging(end).0.is_empty();
     if how.now || shared.ha.is_some() || !is_lagging() {
@@ -145,10 +145,10 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
     }
     tracing::info!("Waiting for replicas before shutting down.");
     let began = Instant::now();
-    state.waits_until_ms.store(steady_ms() + patience.as_millis() as i64, Relaxed);
+    state.waits_until_ms.store(steady_ms() + timeout.as_millis() as i64, Relaxed);
     let mut asked: Option<Instant> = None;
     let is_called_off = || state.is_aborted() || state.hurried.load(Relaxed);
-    while is_lagging() && began.elapsed() < patience && !is_called_off() {
+    while is_lagging() && began.elapsed() < timeout && !is_called_off() {
         if asked.is_none_or(|at| at.elapsed() >= ASK_EVERY) {
             replication.ask_acks(shared);
             asked = Some(Instant::now());
@@ -167,7 +167,7 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
 /// Waits until another node of the deployment has all data, if some are about to copy them: for as long as they get on, and for
 /// `shutdown-timeout` otherwise. Clients are served meanwhile. Says whether it was not given up.
 fn await_copies(shared: &Shared, how: Shutdown) -> bool {
-    let (state, patience) = (&shared.snapshots.ending, shared.values().shutdown_timeout);
+    let (state, timeout) = (&shared.snapshots.ending, shared.values().shutdown_timeout);
     let is_last = || shared.ha.as_ref().is_some_and(|ha| ha.view().holds_last_copy());
     let is_called_off = || how.now || state.is_aborted() || state.hurried.load(Relaxed);
     if is_called_off() || !is_last() {
@@ -179,7 +179,7 @@ fn await_copies(shared: &Shared, how: Shutdown) -> bool {
         if shared.replication.is_copied() {
             moved = Instant::now();
         }
-        if moved.elapsed() >= patience {
+        if moved.elapsed() >= timeout {
             tracing::warn!("This node stops, and no other has all data");
             return false;
         }

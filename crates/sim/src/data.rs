@@ -446,8 +446,8 @@ impl DataPlane {
         match self.role {
             DataRole::Rest => {}
             DataRole::Follow { primary, epoch } => {
-                let patience = if self.loaded { STREAM_TIMEOUT } else { SNAPSHOT_TIMEOUT };
-                let is_due = now.since(self.heard) > patience || self.heard == Time(0);
+                let timeout = if self.loaded { STREAM_TIMEOUT } else { SNAPSHOT_TIMEOUT };
+                let is_due = now.since(self.heard) > timeout || self.heard == Time(0);
                 if is_due && !self.silent {
                     self.end_session();
                     self.heard = now;

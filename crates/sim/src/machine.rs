@@ -98,7 +98,7 @@ impl SimMachine {
         self.disk.sessions += 1 << 20;
         let held = (std::mem::take(&mut self.disk.data), self.disk.shard);
         let data = DataPlane::new(me, held, fsync, rules, self.disk.sessions);
-        let beginning = NodeSetup {
+        let setup = NodeSetup {
             me,
             announcement,
             timing,
@@ -113,7 +113,7 @@ impl SimMachine {
         let addresses = (0..self.setup.machines).map(|machine| self.setup.address(machine)).collect();
         self.running = Some(RunningNode {
             machine: self.index,
-            node: HaNode::new(local, beginning),
+            node: HaNode::new(local, setup),
             inputs: [NodeInput::Addresses(addresses)].into(),
             raft,
             data,

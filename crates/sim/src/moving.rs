@@ -11,7 +11,7 @@ use redoubt_ha::{NodeId, SafetyRule, ShardId, TimeSpan};
 use std::sync::Arc;
 
 /// The source's timeout for an answer, after which the connection counts as broken.
-const PATIENCE: TimeSpan = TimeSpan::millis(400);
+const TIMEOUT: TimeSpan = TimeSpan::millis(400);
 
 /// Between two proposals of a move: what was proposed first has arrived by then, or never will.
 const AGAIN: TimeSpan = TimeSpan::millis(1_500);
@@ -187,7 +187,7 @@ impl ActiveProcess<'_> {
         let (target, token, key) = (leaving.target, leaving.token, leaving.key);
         let waits_for = self.local.since(leaving.asked);
         if leaving.stage != KeyMoveStage::Agreeing {
-            if waits_for > PATIENCE || !self.serves() {
+            if waits_for > TIMEOUT || !self.serves() {
                 self.give_up("no answer, or not the primary any more");
             }
             return;
@@ -213,7 +213,7 @@ impl ActiveProcess<'_> {
         let is_open = |fill: &KeyImport| keeps_open && fill.plan.verdict(topology) == MoveOutcome::Open;
         fills.retain(|fill| !is_known(fill) || is_open(fill));
         for fill in fills {
-            if fill.left.is_none() && now.since(fill.heard) > PATIENCE.times(2) {
+            if fill.left.is_none() && now.since(fill.heard) > TIMEOUT.times(2) {
                 fill.left = Some(now);
             }
             self.step.settles |=

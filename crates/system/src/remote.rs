@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for each Sentinel.
-const SENTINEL_PATIENCE: Duration = Duration::from_secs(2);
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest reply that is read, bytes.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
@@ -27,9 +27,9 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects, to whichever address of the name answers. `patience` is for that, and for each reply.
-    pub fn connect(host: &str, port: u16, patience: Duration) -> io::Result<Client> {
-        Client::connect_over(None, host, port, patience)
+    /// Connects, to whichever address of the name answers. `timeout` is for that, and for each reply.
+    pub fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Client> {
+        Client::connect_over(None, host, port, timeout)
     }
 
     /// Connects with TLS.
@@ -40,10 +40,10 @@ impl Client {
         with: &Encryption,
         host: &str,
         port: u16,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Client> {
         let config = with.load().map_err(io::Error::other)?;
-        Client::connect_over(Some(config), host, port, patience)
+        Client::connect_over(Some(config), host, port, timeout)
     }
 
     /// Like `connect`, with TLS if a configuration is given.
@@ -51,14 +51,14 @@ impl Client {
         tls: Option<Arc<ClientConfig>>,
         host: &str,
         port: u16,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Client> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for address in (host, port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, patience) {
+            match TcpStream::connect_timeout(&address, timeout) {
                 Ok(stream) => {
-                    stream.set_read_timeout(Some(patience))?;
-                    stream.set_write_timeout(Some(patience))?;
+                    stream.set_read_timeout(Some(timeout))?;
+                    stream.set_write_timeout(Some(timeout))?;
                     stream.set_nodelay(true)?;
                     return Ok(Client { stream: PeerSocket::new(stream, tls)?, input: Vec::new() });
                 }
@@ -184,14 +184,14 @@ impl Remote {
     ///
     /// # Errors
     /// When no Sentinel says where it is.
-    pub fn find(&self, patience: Duration) -> io::Result<(String, u16)> {
+    pub fn find(&self, timeout: Duration) -> io::Result<(String, u16)> {
         let source = &self.source;
         let Some(name) = &source.sentinel else {
             return Ok(source.hosts.first().cloned().unwrap_or_default());
         };
         let mut reasons = Vec::new();
         for (host, port) in &source.hosts {
-            match self.ask_sentinel(host, *port, name, patience.min(SENTINEL_PATIENCE)) {
+            match self.ask_sentinel(host, *port, name, timeout.min(SENTINEL_TIMEOUT)) {
                 Ok(Some(place)) => return Ok(place),
                 Ok(None) => reasons.push(format!("{host}:{port} does not know it")),
                 Err(error) => reasons.push(format!("{host}:{port}: {error}")),
@@ -204,8 +204,8 @@ impl Remote {
     ///
     /// # Errors
     /// Also when the password is refused.
-    pub fn connect(&self, host: &str, port: u16, patience: Duration) -> io::Result<Client> {
-        let mut client = Client::connect_over(self.tls.clone(), host, port, patience)?;
+    pub fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Client> {
+        let mut client = Client::connect_over(self.tls.clone(), host, port, timeout)?;
         if let Some(password) = &self.source.password {
             client.log_in(self.source.user.as_deref(), password)?;
         }
@@ -217,9 +217,9 @@ impl Remote {
         host: &str,
         port: u16,
         name: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Option<(String, u16)>> {
-        match self.call_sentinel(host, port, &["GET-MASTER-ADDR-BY-NAME", name], patience)? {
+        match self.call_sentinel(host, port, &["GET-MASTER-ADDR-BY-NAME", name], timeout)? {
             OwnedFrame::Array(words) => {
                 let [host, port] = &words[..] else { return Ok(None) };
                 Ok(text(port).parse().ok().map(|port| (text(host), port)))
@@ -238,10 +238,10 @@ impl Remote {
         host: &str,
         port: u16,
         question: &[&str],
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<OwnedFrame> {
         let tls = if self.source.tls { self.tls.clone() } else { None };
-        let mut client = Client::connect_over(tls, host, port, patience.min(SENTINEL_PATIENCE))?;
+        let mut client = Client::connect_over(tls, host, port, timeout.min(SENTINEL_TIMEOUT))?;
         let question: Vec<&str> = ["SENTINEL"].iter().chain(question).copied().collect();
         let answer = client.call(&question)?;
         match (&answer, &self.source.password) {
@@ -258,8 +258,8 @@ impl Remote {
 ///
 /// # Errors
 /// When no Sentinel says where it is.
-pub fn find(source: &Source, patience: Duration) -> io::Result<(String, u16)> {
-    Remote::new(source, &Encryption::default())?.find(patience)
+pub fn find(source: &Source, timeout: Duration) -> io::Result<(String, u16)> {
+    Remote::new(source, &Encryption::default())?.find(timeout)
 }
 
 /// [`Remote::call_sentinel`] with the authorities that the system trusts.
@@ -271,9 +271,9 @@ pub fn call_sentinel(
     port: u16,
     source: &Source,
     question: &[&str],
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<OwnedFrame> {
-    Remote::new(source, &Encryption::default())?.call_sentinel(host, port, question, patience)
+    Remote::new(source, &Encryption::default())?.call_sentinel(host, port, question, timeout)
 }
 
 /// The text of a reply; empty if it is none.

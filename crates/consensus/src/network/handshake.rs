@@ -128,7 +128,7 @@ pub(super) struct Authenticator {
     pub(super) me: Introduction,
     /// Secrets accepted from callers. The first is used for outgoing connections.
     pub(super) secrets: Vec<Secret>,
-    pub(super) patience: ReadTimeouts,
+    pub(super) timeouts: ReadTimeouts,
 }
 
 /// Returns an unpredictable nonce.
@@ -149,7 +149,7 @@ async fn send<S: AsyncWrite + Unpin>(
 
 impl Authenticator {
     async fn next<S: AsyncRead + Unpin>(&self, stream: &mut S) -> Result<HandshakeStep, HandshakeError> {
-        match wire::read(stream, RecordKind::Handshake, self.patience).await? {
+        match wire::read(stream, RecordKind::Handshake, self.timeouts).await? {
             HandshakeStep::Refused(refusal) => Err(HandshakeError::Refused(refusal)),
             step => Ok(step),
         }

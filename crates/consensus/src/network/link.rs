@@ -93,14 +93,14 @@ impl Drop for RpcGuard<'_> {
 }
 
 impl RaftLink {
-    pub(super) fn start(net: &Arc<RaftTransport>, target: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
+    pub(super) fn start(net: &Arc<RaftTransport>, target: LinkTarget, class: TrafficClass) -> Arc<RaftLink> {
         let (tell, state) = watch::channel(RaftLinkState::Down(0, "not tried yet".into()));
         let demand = Arc::new(Notify::new());
         let silence = net.times.silence;
         let link =
             RaftLink { state, demand, ids: AtomicU64::new(0), used: Mutex::new(Instant::now()), silence };
         let link = Arc::new(link);
-        let task = keep(Arc::downgrade(net), target, lane, Arc::clone(&link.demand), tell);
+        let task = keep(Arc::downgrade(net), target, class, Arc::clone(&link.demand), tell);
         let mut stop = net.stop.subscribe();
         tokio::spawn(async move {
             tokio::select! {
@@ -185,7 +185,7 @@ impl RaftLink {
 async fn keep(
     net: Weak<RaftTransport>,
     target: LinkTarget,
-    lane: TrafficClass,
+    class: TrafficClass,
     demand: Arc<Notify>,
     state: watch::Sender<RaftLinkState>,
 ) {
@@ -200,7 +200,7 @@ async fn keep(
         match timeout(net.times.connect, connect(&net, &target)).await {
             Ok(Ok((stream, peer))) => {
                 let why = tokio::select! {
-                    why = run(&net, stream, peer, lane, &state) => why,
+                    why = run(&net, stream, peer, class, &state) => why,
                     () = state.closed() => return,
                 };
                 state.send_replace(RaftLinkState::Down(tries, why.to_string()));
@@ -242,8 +242,8 @@ async fn connect(
     };
     let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
     let address = address.ok_or_else(|| WireError::from(unknown()))?;
-    let patience = ReadTimeouts { silence: net.times.connect, frame: net.times.connect };
-    let mut party = net.party(patience).map_err(WireError::from)?;
+    let timeouts = ReadTimeouts { silence: net.times.connect, frame: net.times.connect };
+    let mut party = net.party(timeouts).map_err(WireError::from)?;
     let (stream, other) = loop {
         let stream = TcpStream::connect(&address).await.map_err(WireError::from)?;
         stream.set_nodelay(true).map_err(WireError::from)?;
@@ -271,7 +271,7 @@ async fn run(
     net: &RaftTransport,
     stream: Box<dyn Stream>,
     peer: Peer,
-    lane: TrafficClass,
+    class: TrafficClass,
     state: &watch::Sender<RaftLinkState>,
 ) -> WireError {
     let (reader, writer) = tokio::io::split(stream);
@@ -282,7 +282,7 @@ async fn run(
         heard: Arc::new(Mutex::new(Instant::now())),
         close: Arc::new(Notify::new()),
     };
-    tracing::debug!("Connected to Raft peer {:016x} at {} ({lane:?})", peer.node, peer.address);
+    tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));
     let why = tokio::select! {
         why = receive(net, reader, &live) => why,
@@ -297,9 +297,9 @@ async fn run(
 
 async fn receive(net: &RaftTransport, reader: ReadHalf<Box<dyn Stream>>, live: &OpenLink) -> WireError {
     let mut reader = BufReader::new(reader);
-    let patience = ReadTimeouts { silence: net.times.idle, frame: net.times.frame };
+    let timeouts = ReadTimeouts { silence: net.times.idle, frame: net.times.frame };
     loop {
-        let frame = wire::read(&mut reader, RecordKind::Frame, patience).await;
+        let frame = wire::read(&mut reader, RecordKind::Frame, timeouts).await;
         net.connections.count_read(true);
         match frame {
             Ok(Frame::Response { id, response }) => {

@@ -96,8 +96,8 @@ impl RaftTransport {
 
     async fn admit(&self, stream: TcpStream, address: SocketAddr) -> Option<(Box<dyn Stream>, Peer)> {
         let limit = self.times.handshake;
-        let patience = ReadTimeouts { silence: limit, frame: limit };
-        let Some(party) = self.party_for(address.ip(), patience).transpose() else {
+        let timeouts = ReadTimeouts { silence: limit, frame: limit };
+        let Some(party) = self.party_for(address.ip(), timeouts).transpose() else {
             self.complain(&address.ip(), &PROTECTED);
             return None;
         };
@@ -151,11 +151,11 @@ impl RaftTransport {
         service: &Arc<dyn RpcHandler>,
         out: Outbox,
     ) -> WireError {
-        let patience = ReadTimeouts { silence: self.times.idle, frame: self.times.frame };
+        let timeouts = ReadTimeouts { silence: self.times.idle, frame: self.times.frame };
         let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut answers = JoinSet::new();
         loop {
-            let frame = wire::read(&mut reader, RecordKind::Frame, patience).await;
+            let frame = wire::read(&mut reader, RecordKind::Frame, timeouts).await;
             self.connections.count_read(false);
             match frame {
                 Ok(Frame::Request { id, request }) => {

@@ -201,17 +201,17 @@ impl RaftTransport {
         self.addresses.lock().get(&node).map(|known| known.address.clone())
     }
 
-    fn party(&self, patience: ReadTimeouts) -> io::Result<Authenticator> {
+    fn party(&self, timeouts: ReadTimeouts) -> io::Result<Authenticator> {
         let Peer { node, incarnation, address, cluster } = self.me();
         let nonce = handshake::nonce()?;
         let me = Introduction { protocol: PROTOCOL, cluster, node, incarnation, address, nonce };
         let secrets = self.secrets.lock().iter().cloned().chain(self.agreed.lock().clone()).collect();
-        Ok(Authenticator { me, secrets, patience })
+        Ok(Authenticator { me, secrets, timeouts })
     }
 
     /// Returns the authenticator for a caller from `ip`; `None` if that address is not allowed.
-    fn party_for(&self, ip: IpAddr, patience: ReadTimeouts) -> io::Result<Option<Authenticator>> {
-        let party = self.party(patience)?;
+    fn party_for(&self, ip: IpAddr, timeouts: ReadTimeouts) -> io::Result<Option<Authenticator>> {
+        let party = self.party(timeouts)?;
         if !self.is_protected(ip) {
             return Ok(Some(party));
         }
@@ -221,14 +221,14 @@ impl RaftTransport {
     }
 
     /// Returns the link to this target, creating it if needed.
-    fn link(self: &Arc<RaftTransport>, target: LinkTarget, lane: TrafficClass) -> Arc<RaftLink> {
+    fn link(self: &Arc<RaftTransport>, target: LinkTarget, class: TrafficClass) -> Arc<RaftLink> {
         let mut links = self.links.lock();
-        if let Some(link) = links.get(&(target.clone(), lane)) {
+        if let Some(link) = links.get(&(target.clone(), class)) {
             return Arc::clone(link);
         }
         links.retain(|_, link| link.unused_for() < UNUSED);
-        let link = RaftLink::start(self, target.clone(), lane);
-        links.insert((target, lane), Arc::clone(&link));
+        let link = RaftLink::start(self, target.clone(), class);
+        links.insert((target, class), Arc::clone(&link));
         link
     }
 
@@ -239,12 +239,12 @@ impl RaftTransport {
         request: RaftRequest,
         limit: Duration,
     ) -> Result<RaftResponse, RaftCallError> {
-        let lane = if matches!(request, RaftRequest::Snapshot { .. }) {
+        let class = if matches!(request, RaftRequest::Snapshot { .. }) {
             TrafficClass::Bulk
         } else {
             TrafficClass::Main
         };
-        self.link(LinkTarget::Node(node), lane).call(request, limit).await
+        self.link(LinkTarget::Node(node), class).call(request, limit).await
     }
 
     /// Sends a message to a node; it may get lost.

@@ -90,15 +90,15 @@ pub(super) struct ReadTimeouts {
 pub(super) async fn read<R, T>(
     reader: &mut R,
     kind: RecordKind,
-    patience: ReadTimeouts,
+    timeouts: ReadTimeouts,
 ) -> Result<T, WireError>
 where
     R: AsyncRead + Unpin,
     T: serde::de::DeserializeOwned,
 {
     let mut header = [0; HEADER];
-    let first = tokio::time::timeout(patience.silence, reader.read(&mut header[..1])).await;
-    if first.map_err(|_| WireError::Silent(patience.silence))?? == 0 {
+    let first = tokio::time::timeout(timeouts.silence, reader.read(&mut header[..1])).await;
+    if first.map_err(|_| WireError::Silent(timeouts.silence))?? == 0 {
         return Err(WireError::Closed);
     }
     let rest = async {
@@ -110,6 +110,6 @@ where
         Ok::<Vec<u8>, WireError>(bytes)
     };
     let bytes =
-        tokio::time::timeout(patience.frame, rest).await.map_err(|_| WireError::Slow(patience.frame))??;
+        tokio::time::timeout(timeouts.frame, rest).await.map_err(|_| WireError::Slow(timeouts.frame))??;
     Ok(codec::decode(kind, &bytes)?)
 }

@@ -79,12 +79,12 @@ pub(super) struct DiskWriter {
 }
 
 impl DiskWriter {
-    pub(super) fn start(database: Database, room: Arc<DiskSpace>) -> io::Result<(DiskWriter, DiskThread)> {
+    pub(super) fn start(database: Database, space: Arc<DiskSpace>) -> io::Result<(DiskWriter, DiskThread)> {
         let (jobs, queue) = channel();
-        room.wait(true);
+        space.wait(true);
         let thread =
             std::thread::Builder::new().name("raft-disk".into()).spawn(move || run(&database, &queue))?;
-        let end = DiskThread { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), room };
+        let end = DiskThread { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), space };
         Ok((DiskWriter { jobs }, end))
     }
 
@@ -112,18 +112,18 @@ fn ended() -> io::Error {
 pub(crate) struct DiskThread {
     pub(super) jobs: Sender<DiskJob>,
     pub(super) thread: Mutex<Option<JoinHandle<()>>>,
-    room: Arc<DiskSpace>,
+    space: Arc<DiskSpace>,
 }
 
 impl DiskThread {
     /// True while writes wait for disk space.
     pub(crate) fn lacks_space(&self) -> bool {
-        self.room.is_lacking()
+        self.space.is_lacking()
     }
 
     /// Makes writes fail from now on instead of waiting for disk space.
     pub(crate) fn give_up(&self) {
-        self.room.wait(false);
+        self.space.wait(false);
     }
 
     /// Returns when everything queued is written and the file is closed.

@@ -69,12 +69,12 @@ pub(super) struct RetryingBackend<B> {
     inner: B,
     /// The file in which space is preallocated, if the backend has one.
     file: Option<Mutex<File>>,
-    room: Arc<DiskSpace>,
+    space: Arc<DiskSpace>,
 }
 
 impl RetryingBackend<FileBackend> {
     /// Opens an existing file.
-    pub(super) fn open(path: &Path, room: &Arc<DiskSpace>) -> io::Result<RetryingBackend<FileBackend>> {
+    pub(super) fn open(path: &Path, space: &Arc<DiskSpace>) -> io::Result<RetryingBackend<FileBackend>> {
         let file = File::options().read(true).write(true).open(path)?;
         let len = file.metadata()?.len();
         if len == 0 {
@@ -82,7 +82,7 @@ impl RetryingBackend<FileBackend> {
         }
         let second = file.try_clone()?;
         let inner = FileBackend::new(file).map_err(io_error)?;
-        let patient = RetryingBackend { inner, file: Some(Mutex::new(second)), room: Arc::clone(room) };
+        let patient = RetryingBackend { inner, file: Some(Mutex::new(second)), space: Arc::clone(space) };
         if let Err(error) = patient.reserve(len) {
             tracing::warn!(
                 "No space could be reserved for {}: {error}. Without it a full disk takes this node its vote",
@@ -96,8 +96,8 @@ impl RetryingBackend<FileBackend> {
 #[cfg(test)]
 impl<B: StorageBackend> RetryingBackend<B> {
     /// Wraps a backend that is not a file.
-    pub(super) fn on(inner: B, room: &Arc<DiskSpace>) -> RetryingBackend<B> {
-        RetryingBackend { inner, file: None, room: Arc::clone(room) }
+    pub(super) fn on(inner: B, space: &Arc<DiskSpace>) -> RetryingBackend<B> {
+        RetryingBackend { inner, file: None, space: Arc::clone(space) }
     }
 }
 
@@ -139,7 +139,7 @@ impl<B: StorageBackend> StorageBackend for RetryingBackend<B> {
             let _ = self.reserve(len);
             return Ok(());
         }
-        self.room.write(|| self.reserve(len).and_then(|()| self.inner.set_len(len)))
+        self.space.write(|| self.reserve(len).and_then(|()| self.inner.set_len(len)))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -147,7 +147,7 @@ impl<B: StorageBackend> StorageBackend for RetryingBackend<B> {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.room.write(|| self.inner.write(offset, data))
+        self.space.write(|| self.inner.write(offset, data))
     }
 
     fn close(&self) -> io::Result<()> {

@@ -97,10 +97,10 @@ impl<F: Facts> RaftStore<F> {
         }
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES);
-        let room = Arc::default();
-        let file = RetryingBackend::open(&path, &room).map_err(named)?;
+        let space = Arc::default();
+        let file = RetryingBackend::open(&path, &space).map_err(named)?;
         let database = builder.create_with_backend(file).map_err(io_error).map_err(named)?;
-        open_on(database, room).map_err(named)
+        open_on(database, space).map_err(named)
     }
 
     /// A new node's storage on any disk.
@@ -225,20 +225,20 @@ fn put(database: &Database, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]
 }
 
 /// Opens a node's storage on a database that has an identity.
-pub(crate) fn open_on<F: Facts>(database: Database, room: Arc<DiskSpace>) -> io::Result<RaftStore<F>> {
+pub(crate) fn open_on<F: Facts>(database: Database, space: Arc<DiskSpace>) -> io::Result<RaftStore<F>> {
     let (facts, applied) = PublishedState::new();
-    Ok(RaftStore { parts: open_with(Box::new(facts), database, room)?, applied })
+    Ok(RaftStore { parts: open_with(Box::new(facts), database, space)?, applied })
 }
 
 fn open_with(
     facts: Box<dyn ErasedState>,
     database: Database,
-    room: Arc<DiskSpace>,
+    space: Arc<DiskSpace>,
 ) -> io::Result<StorageParts> {
     let (state, snapshot, mut identity) = load(&database)?;
     identity.incarnation = next_life(identity.incarnation);
     put_identity(&database, &identity)?;
-    let (disk, end) = DiskWriter::start(database, room)?;
+    let (disk, end) = DiskWriter::start(database, space)?;
     let machine = StateMachine::new(facts, snapshot, disk.clone())?;
     let log = LogStore::new(state, disk.clone());
     let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(identity.clone()), disk });

@@ -219,13 +219,13 @@ async fn a_failing_disk_is_an_error_for_good() {
 /// Writes wait for a full disk without loss, but a stopping node does not wait.
 #[tokio::test]
 async fn a_full_disk_is_waited_for() {
-    let ((full, fails), room) = (FailingDisk::new(ENOSPC), Arc::<file::DiskSpace>::default());
-    let full = file::RetryingBackend::on(full, &room);
+    let ((full, fails), space) = (FailingDisk::new(ENOSPC), Arc::<file::DiskSpace>::default());
+    let full = file::RetryingBackend::on(full, &space);
     let database = Database::builder().create_with_backend(full).unwrap();
     open::put_identity(&database, &NodeIdentity { node: 5, ..NodeIdentity::default() }).unwrap();
-    let mut store: RaftStore<Sum> = open_on(database, Arc::clone(&room)).unwrap();
+    let mut store: RaftStore<Sum> = open_on(database, Arc::clone(&space)).unwrap();
     store.parts.log.blocking_append([entry(1, 0)]).await.unwrap();
-    assert!(!room.is_lacking());
+    assert!(!space.is_lacking());
     fails.store(true, Relaxed);
     let mut log = store.parts.log.clone();
     let waiting = tokio::spawn(async move { log.save_vote(&Vote::new(9, 7)).await });

@@ -24,7 +24,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 /// Bytes that may wait for a node. It gets nothing more until there are fewer.
 const UNSENT_MAX: usize = 32 * 1024 * 1024;
 /// Timeout for connecting to a node.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queue to the thread that broadcasts PUBLISH messages. The thread starts with the first message.
 #[derive(Default)]
@@ -114,7 +114,7 @@ async fn deliver(
 ) {
     while let Some(first) = messages.recv().await {
         unsent.set(unsent.get() - first.len());
-        let connected = tokio::time::timeout(PATIENCE, connect(&shared, &address)).await;
+        let connected = tokio::time::timeout(TIMEOUT, connect(&shared, &address)).await;
         let outcome = match connected {
             Ok(Ok(stream)) => pass_on(stream, first, &mut messages, &unsent).await,
             Ok(Err(error)) => Err(error),

@@ -33,7 +33,7 @@ pub(super) struct RelayInputs<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RelayTimeouts {
     /// Timeout for requests that wait for a primary.
-    pub(super) patience: Duration,
+    pub(super) max_wait: Duration,
     /// Time that a former primary may take to answer requests it has received.
     pub(super) grace: Duration,
     /// Timeout for connecting.
@@ -66,7 +66,7 @@ impl RelayTimers {
             self.backoff_until.filter(is_undecided),
             self.looks_again.then(|| now + LOOK_AGAIN),
             ends(self.misrouted_since, limits.grace).filter(is_undecided),
-            ends(self.waits_since, limits.patience),
+            ends(self.waits_since, limits.max_wait),
             ends(self.connects_since, limits.connect),
         ]
         .into_iter()
@@ -94,42 +94,42 @@ pub enum RelayAction {
 pub(super) const LATE: &str = "CLUSTERDOWN no primary could be reached in time";
 
 /// Chooses what the relay does next.
-pub(super) fn next_action(facts: &RelayInputs<'_>) -> RelayAction {
-    match facts.upstream {
-        Some(upstream) => with_upstream(facts, upstream),
-        None => without(facts),
+pub(super) fn next_action(inputs: &RelayInputs<'_>) -> RelayAction {
+    match inputs.upstream {
+        Some(upstream) => with_upstream(inputs, upstream),
+        None => without(inputs),
     }
 }
 
-fn with_upstream(facts: &RelayInputs<'_>, upstream: &Endpoint) -> RelayAction {
-    let leads = matches!(facts.route, Route::To(primary) if primary == upstream);
+fn with_upstream(inputs: &RelayInputs<'_>, upstream: &Endpoint) -> RelayAction {
+    let leads = matches!(inputs.route, Route::To(primary) if primary == upstream);
     if leads {
-        let late = !facts.is_ready && facts.waited >= facts.limits.connect;
+        let late = !inputs.is_ready && inputs.waited >= inputs.limits.connect;
         return if late { RelayAction::Disconnect } else { RelayAction::Keep };
     }
-    let limit = match facts.route {
+    let limit = match inputs.route {
         // It may well lead again.
-        Route::Wait if facts.in_flight || !facts.unanswered => facts.limits.patience,
+        Route::Wait if inputs.in_flight || !inputs.unanswered => inputs.limits.max_wait,
         Route::Wait => {
-            return if facts.waited >= facts.limits.patience {
+            return if inputs.waited >= inputs.limits.max_wait {
                 RelayAction::Disconnect
             } else {
                 RelayAction::Keep
             };
         }
-        _ if facts.in_flight => facts.limits.grace,
+        _ if inputs.in_flight => inputs.limits.grace,
         _ => return RelayAction::Disconnect,
     };
-    if facts.in_flight && facts.strayed >= limit { RelayAction::Disconnect } else { RelayAction::Keep }
+    if inputs.in_flight && inputs.strayed >= limit { RelayAction::Disconnect } else { RelayAction::Keep }
 }
 
-fn without(facts: &RelayInputs<'_>) -> RelayAction {
-    match facts.route {
+fn without(inputs: &RelayInputs<'_>) -> RelayAction {
+    match inputs.route {
         Route::Local => RelayAction::ExecuteLocally,
-        _ if !facts.unanswered => RelayAction::Keep,
+        _ if !inputs.unanswered => RelayAction::Keep,
         Route::Down(why) => RelayAction::Fail(why),
-        _ if facts.waited >= facts.limits.patience => RelayAction::Fail(LATE),
-        Route::To(primary) if !facts.rests => RelayAction::Connect(primary.clone()),
+        _ if inputs.waited >= inputs.limits.max_wait => RelayAction::Fail(LATE),
+        Route::To(primary) if !inputs.rests => RelayAction::Connect(primary.clone()),
         Route::To(_) | Route::Wait => RelayAction::Keep,
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     use redoubt_ha::NodeId;
 
     const LIMITS: RelayTimeouts = RelayTimeouts {
-        patience: Duration::from_millis(4000),
+        max_wait: Duration::from_millis(4000),
         grace: Duration::from_millis(250),
         connect: Duration::from_millis(500),
     };
@@ -149,7 +149,7 @@ mod tests {
         Endpoint { node: NodeId(number), host: "127.0.0.1".into(), port: 7000 + number as u16 }
     }
 
-    fn facts<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> RelayInputs<'a> {
+    fn inputs<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> RelayInputs<'a> {
         RelayInputs {
             route,
             upstream,
@@ -166,14 +166,14 @@ mod tests {
     #[test]
     fn without_a_connection() {
         let to = Route::To(node(1));
-        assert_eq!(next_action(&facts(&to, None)), RelayAction::Connect(node(1)));
-        assert_eq!(next_action(&RelayInputs { rests: true, ..facts(&to, None) }), RelayAction::Keep);
-        assert_eq!(next_action(&RelayInputs { unanswered: false, ..facts(&to, None) }), RelayAction::Keep);
-        assert_eq!(next_action(&facts(&Route::Local, None)), RelayAction::ExecuteLocally);
-        assert_eq!(next_action(&facts(&Route::Down("why"), None)), RelayAction::Fail("why"));
-        assert_eq!(next_action(&facts(&Route::Wait, None)), RelayAction::Keep);
+        assert_eq!(next_action(&inputs(&to, None)), RelayAction::Connect(node(1)));
+        assert_eq!(next_action(&RelayInputs { rests: true, ..inputs(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&RelayInputs { unanswered: false, ..inputs(&to, None) }), RelayAction::Keep);
+        assert_eq!(next_action(&inputs(&Route::Local, None)), RelayAction::ExecuteLocally);
+        assert_eq!(next_action(&inputs(&Route::Down("why"), None)), RelayAction::Fail("why"));
+        assert_eq!(next_action(&inputs(&Route::Wait, None)), RelayAction::Keep);
         for route in [&Route::Wait, &to] {
-            let late = RelayInputs { waited: LIMITS.patience, ..facts(route, None) };
+            let late = RelayInputs { waited: LIMITS.max_wait, ..inputs(route, None) };
             assert_eq!(next_action(&late), RelayAction::Fail(LATE));
         }
     }
@@ -181,8 +181,8 @@ mod tests {
     #[test]
     fn a_connection_to_the_primary_stays_unless_it_is_not_made() {
         let (to, one) = (Route::To(node(1)), node(1));
-        assert_eq!(next_action(&facts(&to, Some(&one))), RelayAction::Keep);
-        let slow = RelayInputs { is_ready: false, waited: LIMITS.connect, ..facts(&to, Some(&one)) };
+        assert_eq!(next_action(&inputs(&to, Some(&one))), RelayAction::Keep);
+        let slow = RelayInputs { is_ready: false, waited: LIMITS.connect, ..inputs(&to, Some(&one)) };
         assert_eq!(next_action(&slow), RelayAction::Disconnect);
     }
 
@@ -190,17 +190,17 @@ mod tests {
     fn a_node_that_leads_no_more_may_answer_for_a_moment() {
         let (to, one) = (Route::To(node(2)), node(1));
         for route in [&to, &Route::Local, &Route::Down("why")] {
-            assert_eq!(next_action(&facts(route, Some(&one))), RelayAction::Disconnect);
-            let flying = |strayed| RelayInputs { in_flight: true, strayed, ..facts(route, Some(&one)) };
+            assert_eq!(next_action(&inputs(route, Some(&one))), RelayAction::Disconnect);
+            let flying = |strayed| RelayInputs { in_flight: true, strayed, ..inputs(route, Some(&one)) };
             assert_eq!(next_action(&flying(Duration::ZERO)), RelayAction::Keep);
             assert_eq!(next_action(&flying(LIMITS.grace)), RelayAction::Disconnect);
         }
-        let wait = |strayed| RelayInputs { in_flight: true, strayed, ..facts(&Route::Wait, Some(&one)) };
+        let wait = |strayed| RelayInputs { in_flight: true, strayed, ..inputs(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&wait(LIMITS.grace)), RelayAction::Keep);
-        assert_eq!(next_action(&wait(LIMITS.patience)), RelayAction::Disconnect);
-        let unsent = RelayInputs { waited: LIMITS.patience, ..facts(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&wait(LIMITS.max_wait)), RelayAction::Disconnect);
+        let unsent = RelayInputs { waited: LIMITS.max_wait, ..inputs(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&unsent), RelayAction::Disconnect);
-        let idle = RelayInputs { unanswered: false, ..facts(&Route::Wait, Some(&one)) };
+        let idle = RelayInputs { unanswered: false, ..inputs(&Route::Wait, Some(&one)) };
         assert_eq!(next_action(&idle), RelayAction::Keep);
     }
 
@@ -216,12 +216,12 @@ mod tests {
             misrouted_since: None,
             connects_since: None,
         };
-        assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
+        assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
         assert_eq!(RelayTimers { backoff_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
         let misrouted = RelayTimers { misrouted_since: Some(soon - LIMITS.grace), ..none };
         assert_eq!(misrouted.first(now, &LIMITS), Some(soon));
         // Once it was decided on, it wakes nobody again and again.
         let decided = RelayTimers { decided_at: now, backoff_until: Some(soon), ..misrouted };
-        assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.patience));
+        assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
     }
 }

@@ -482,28 +482,28 @@ impl Forwarder {
                 };
             }
             UpstreamLink::Shared(handle) => match handle.poll(cx, room, &mut self.replies) {
-                Poll::Ready(happened) => return Poll::Ready(self.note_shared(happened)),
+                Poll::Ready(event) => return Poll::Ready(self.note_shared(event)),
                 Poll::Pending => return self.poll_write(cx),
             },
             UpstreamLink::Up(_) => {}
         }
-        if room && let Poll::Ready(happened) = self.poll_read(cx) {
-            return Poll::Ready(happened);
+        if room && let Poll::Ready(event) = self.poll_read(cx) {
+            return Poll::Ready(event);
         }
         self.poll_write(cx)
     }
 
     /// Handles an event of the shared upstream connection.
-    fn note_shared(&mut self, happened: UpstreamEvent) -> UpstreamEvent {
+    fn note_shared(&mut self, event: UpstreamEvent) -> UpstreamEvent {
         let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream else {
-            return happened;
+            return event;
         };
-        match happened {
+        match event {
             UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(handle.unwritten()),
             UpstreamEvent::Read if self.replies.len() >= SHARED_BYTES_MAX => self.keep_apart(),
             _ => {}
         }
-        happened
+        event
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
@@ -638,7 +638,7 @@ fn open(endpoint: &Endpoint, tls: Option<Arc<ClientConfig>>) -> Connecting {
 fn limits(view: &View) -> RelayTimeouts {
     let time = |span: redoubt_ha::TimeSpan| Duration::from_micros(span.0);
     RelayTimeouts {
-        patience: 2 * time(view.timing.handover),
+        max_wait: 2 * time(view.timing.handover),
         grace: time(view.timing.reachable),
         connect: time(view.timing.node_timeout),
     }

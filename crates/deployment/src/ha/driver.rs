@@ -130,7 +130,7 @@ impl HaDriver {
             PreviousNode { orders: OrderQueue::new(Arc::clone(&data_events)), data_events, asked: 0 }
         });
         let invitation = Invitation::read(&group).await;
-        let beginning = NodeSetup {
+        let setup = NodeSetup {
             me: group.me(),
             announcement,
             timing: values.ha.timing.clone(),
@@ -144,7 +144,7 @@ impl HaDriver {
             rules: SafetyRules::default(),
         };
         HaDriver {
-            node: HaNode::new(redoubt_consensus::now(), beginning),
+            node: HaNode::new(redoubt_consensus::now(), setup),
             shown: LastPublished::default(),
             timing: values.ha.timing.clone(),
             orders,
@@ -266,12 +266,12 @@ impl HaDriver {
         // Whoever gets nothing of the stream any more says nothing either: the end of the log is looked at all the same.
         self.report_data_events().await;
         // A failover could have helped meanwhile.
-        let patience = self.timing.replica_timeout.0 + self.timing.handover.0;
+        let timeout = self.timing.replica_timeout.0 + self.timing.handover.0;
         let now = redoubt_consensus::now();
         if self.shared.replication.is_confirming() || self.node.awaits_work(now) {
             self.gets_on = now;
         } else if now.since(self.gets_on) > self.timing.replica_timeout {
-            self.shared.log.give_up_after((patience / 1000) as i64);
+            self.shared.log.give_up_after((timeout / 1000) as i64);
         }
         let waits_for_disk = TimeSpan(self.shared.aof.hung_for().as_micros() as u64);
         let lacks_space = self.group.lacks_space();

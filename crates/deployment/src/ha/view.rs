@@ -74,15 +74,15 @@ pub struct Failover {
     pub took_ms: Option<u64>,
 }
 
-/// True if every slot has a shard with an in-sync node heard within `patience`. `silent` gives the time since a node
+/// True if every slot has a shard with an in-sync node heard within `timeout`. `silent` gives the time since a node
 /// was heard.
 pub(super) fn is_covered(
     topology: &Topology,
     silent: impl Fn(NodeId) -> TimeSpan,
-    patience: TimeSpan,
+    timeout: TimeSpan,
 ) -> bool {
     let Topology { slots, shards, .. } = topology;
-    let is_gone = |node: &NodeId| silent(*node) > patience;
+    let is_gone = |node: &NodeId| silent(*node) > timeout;
     let is_served = |range: &SlotAssignment| {
         shards.get(&range.shard).is_some_and(|shard| !shard.in_sync.keys().all(is_gone))
     };
@@ -90,9 +90,9 @@ pub(super) fn is_covered(
     assigned == redoubt_store::SLOTS && slots.iter().all(is_served)
 }
 
-/// True if no in-sync node of a shard was heard within `patience`.
-pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> TimeSpan, patience: TimeSpan) -> bool {
-    !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > patience)
+/// True if no in-sync node of a shard was heard within `timeout`.
+pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> TimeSpan, timeout: TimeSpan) -> bool {
+    !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > timeout)
 }
 
 /// Snapshot of the deployment as this node knows it.
@@ -217,9 +217,9 @@ impl View {
         now.since(self.heard.get(&node).map_or(self.began, |heard| heard.at))
     }
 
-    /// True if every slot has a shard with an in-sync node heard within `patience`.
-    pub fn is_covered(&self, now: Time, patience: TimeSpan) -> bool {
-        is_covered(&self.topology, |node| self.silence(node, now), patience)
+    /// True if every slot has a shard with an in-sync node heard within `timeout`.
+    pub fn is_covered(&self, now: Time, timeout: TimeSpan) -> bool {
+        is_covered(&self.topology, |node| self.silence(node, now), timeout)
     }
 
     /// True if a shard is unavailable: it has no nodes, or no in-sync node was heard within the handover timeout.

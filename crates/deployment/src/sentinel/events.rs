@@ -175,41 +175,42 @@ impl EventList {
 
 /// Returns the events of SENTINEL RESET.
 pub(super) fn reset(snapshot: &DeploymentSnapshot) -> Vec<SentinelEvent> {
-    let mut told = EventList::default();
-    told.add(EventKind::ResetMaster, snapshot.master().map(|master| format!("master {master}")));
-    told.0
+    let mut events = EventList::default();
+    events.add(EventKind::ResetMaster, snapshot.master().map(|master| format!("master {master}")));
+    events.0
 }
 
 /// Returns the events between two snapshots, in Sentinel's order.
 pub(super) fn between(before: &DeploymentSnapshot, after: &DeploymentSnapshot) -> Vec<SentinelEvent> {
-    let mut told = EventList::default();
+    let mut events = EventList::default();
     let moved = match (&before.primary, &after.primary) {
         (Some(old), Some(new)) => (&old.host, old.port) != (&new.host, new.port),
         _ => false,
     };
     // What was found of the old primary was found of the deployment as it was.
     let named = if moved { before } else { after };
-    downs(before, after, named, &mut told);
+    downs(before, after, named, &mut events);
     if after.epoch > before.epoch {
-        told.add(EventKind::NewEpoch, Some(after.epoch.to_string()));
+        events.add(EventKind::NewEpoch, Some(after.epoch.to_string()));
     }
     if before.primary.is_none() {
         let quorum = after.usable.1;
-        told.add(EventKind::Monitor, after.master().map(|master| format!("master {master} quorum {quorum}")));
+        events
+            .add(EventKind::Monitor, after.master().map(|master| format!("master {master} quorum {quorum}")));
     }
     if moved {
-        switch(before, after, &mut told);
+        switch(before, after, &mut events);
     }
-    arrivals(before, after, moved, &mut told);
-    lives(before, after, &mut told);
-    told.0
+    arrivals(before, after, moved, &mut events);
+    lives(before, after, &mut events);
+    events.0
 }
 
 fn downs(
     before: &DeploymentSnapshot,
     after: &DeploymentSnapshot,
     named: &DeploymentSnapshot,
-    told: &mut EventList,
+    events: &mut EventList,
 ) {
     for (node, instance) in &after.instances {
         let was_down = before.instances.get(node).is_some_and(|instance| instance.down);
@@ -220,8 +221,8 @@ fn downs(
         };
         // Whoever is seen for the first time is announced before it is found down.
         if before.instances.contains_key(node) {
-            told.add(kind, named.instance(*node, instance));
-            told.add(kind, named.sentinel(&instance.endpoint));
+            events.add(kind, named.instance(*node, instance));
+            events.add(kind, named.sentinel(&instance.endpoint));
         }
     }
     // Only a primary that is cut off finds itself down.
@@ -231,7 +232,7 @@ fn downs(
         && before.primary_down != after.primary_down
     {
         let kind = if after.primary_down { EventKind::Sdown } else { EventKind::NotSdown };
-        told.add(kind, after.master().map(|master| format!("master {master}")));
+        events.add(kind, after.master().map(|master| format!("master {master}")));
     }
     let same = before.primary.as_ref().map(|old| old.node) == after.primary.as_ref().map(|new| new.node);
     if same && before.agreed != after.agreed {
@@ -239,53 +240,53 @@ fn downs(
             true => (EventKind::Odown, format!(" #quorum {}/{}", after.usable.0, after.usable.1)),
             false => (EventKind::NotOdown, String::new()),
         };
-        told.add(kind, after.master().map(|master| format!("master {master}{end}")));
+        events.add(kind, after.master().map(|master| format!("master {master}{end}")));
     }
 }
 
 /// Adds the events for a new primary, or a new address of the same one.
-fn switch(before: &DeploymentSnapshot, after: &DeploymentSnapshot, told: &mut EventList) {
+fn switch(before: &DeploymentSnapshot, after: &DeploymentSnapshot, events: &mut EventList) {
     let (Some(old), Some(new)) = (&before.primary, &after.primary) else { return };
     if old.node != new.node {
-        told.add(EventKind::PromotedSlave, before.slave(new));
-        told.add(EventKind::FailoverEnd, before.master().map(|master| format!("master {master}")));
+        events.add(EventKind::PromotedSlave, before.slave(new));
+        events.add(EventKind::FailoverEnd, before.master().map(|master| format!("master {master}")));
     }
     let text = format!("{} {} {} {} {}", after.name, old.host, old.port, new.host, new.port);
-    told.add(EventKind::SwitchMaster, Some(text));
+    events.add(EventKind::SwitchMaster, Some(text));
 }
 
 /// Adds the events for new replicas and nodes, and after a switch for all replicas.
-fn arrivals(before: &DeploymentSnapshot, after: &DeploymentSnapshot, moved: bool, told: &mut EventList) {
+fn arrivals(before: &DeploymentSnapshot, after: &DeploymentSnapshot, moved: bool, events: &mut EventList) {
     for (node, instance) in &after.instances {
         let old = before.instances.get(node);
         if instance.copies && !after.is_primary(*node) && (moved || old.is_none_or(|old| !old.copies)) {
-            told.add(EventKind::Slave, after.slave(&instance.endpoint));
+            events.add(EventKind::Slave, after.slave(&instance.endpoint));
             if instance.down {
-                told.add(EventKind::Sdown, after.slave(&instance.endpoint));
+                events.add(EventKind::Sdown, after.slave(&instance.endpoint));
             }
         }
         if old.is_none() && !instance.own {
-            told.add(EventKind::Sentinel, after.sentinel(&instance.endpoint));
+            events.add(EventKind::Sentinel, after.sentinel(&instance.endpoint));
             if instance.down {
-                told.add(EventKind::Sdown, after.sentinel(&instance.endpoint));
+                events.add(EventKind::Sdown, after.sentinel(&instance.endpoint));
             }
         }
     }
 }
 
 /// Adds the events for restarts, and for replicas that now follow the new primary.
-fn lives(before: &DeploymentSnapshot, after: &DeploymentSnapshot, told: &mut EventList) {
+fn lives(before: &DeploymentSnapshot, after: &DeploymentSnapshot, events: &mut EventList) {
     for (node, instance) in &after.instances {
         let Some(old) = before.instances.get(node) else { continue };
         if old.incarnation != instance.incarnation {
-            told.add(EventKind::Reboot, after.instance(*node, instance));
+            events.add(EventKind::Reboot, after.instance(*node, instance));
         }
         let replica = instance.copies && !after.is_primary(*node);
         let caught = instance.held == Some(after.epoch) && old.held != instance.held;
         if replica && caught && after.former == Some(*node) {
-            told.add(EventKind::ConvertToSlave, after.slave(&instance.endpoint));
+            events.add(EventKind::ConvertToSlave, after.slave(&instance.endpoint));
         } else if replica && caught && old.held.is_some() {
-            told.add(EventKind::SlaveReconfDone, after.slave(&instance.endpoint));
+            events.add(EventKind::SlaveReconfDone, after.slave(&instance.endpoint));
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) enum SaveTrigger {
 /// Snapshot target that writes the RDB file of SAVE, BGSAVE and similar.
 pub(super) struct FileTarget {
     shared: Arc<Storage>,
-    asker: SaveTrigger,
+    trigger: SaveTrigger,
     folder: Arc<dyn Folder>,
     name: String,
     temporary: String,
@@ -39,11 +39,11 @@ pub(super) struct FileTarget {
 }
 
 impl FileTarget {
-    pub(super) fn new(shared: &Arc<Storage>, asker: SaveTrigger) -> FileTarget {
+    pub(super) fn new(shared: &Arc<Storage>, trigger: SaveTrigger) -> FileTarget {
         let values = shared.values();
         FileTarget {
             shared: Arc::clone(shared),
-            asker,
+            trigger,
             folder: shared.folder(),
             name: values.snapshot.dbfilename.clone(),
             temporary: format!("temp-{}.rdb", std::process::id()),
@@ -107,6 +107,6 @@ impl Target for FileTarget {
             tracing::info!("DB saved on disk: {} bytes in {seconds:.3} s", self.bytes);
         }
         let seconds = self.started.elapsed().as_secs();
-        self.shared.snapshots.saves.ended(&self.shared, self.asker, self.dirty, seconds, &outcome);
+        self.shared.snapshots.saves.ended(&self.shared, self.trigger, self.dirty, seconds, &outcome);
     }
 }

@@ -91,12 +91,12 @@ impl Saves {
     pub(super) fn ended(
         &self,
         shared: &Storage,
-        asker: SaveTrigger,
+        trigger: SaveTrigger,
         dirty: u64,
         seconds: u64,
         outcome: &Result<(), SnapshotError>,
     ) {
-        let background = asker == SaveTrigger::Background;
+        let background = trigger == SaveTrigger::Background;
         if background {
             self.took.store(seconds as i64, Relaxed);
         }
@@ -151,10 +151,10 @@ impl Saves {
     }
 }
 
-fn begin(shared: &Arc<Storage>, asker: SaveTrigger) -> Result<Ticket, Busy> {
+fn begin(shared: &Arc<Storage>, trigger: SaveTrigger) -> Result<Ticket, Busy> {
     let values = shared.values();
     let options = values.snapshot.options();
-    let target = Box::new(FileTarget::new(shared, asker));
+    let target = Box::new(FileTarget::new(shared, trigger));
     let of_cut = Arc::clone(shared);
     // The file only grows, so this is true at the cut too.
     let mark = shared.aof.mark(shared);
@@ -171,7 +171,7 @@ fn begin(shared: &Arc<Storage>, asker: SaveTrigger) -> Result<Ticket, Busy> {
     };
     let ticket = shared.snapshots.start(shared, Format::Rdb(options), aux, vec![target])?;
     let saves = &shared.snapshots.saves;
-    saves.count.fetch_add(u64::from(asker != SaveTrigger::Flush), Relaxed);
+    saves.count.fetch_add(u64::from(trigger != SaveTrigger::Flush), Relaxed);
     saves.tried_ms.store(steady_ms(), Relaxed);
     Ok(ticket)
 }

@@ -48,14 +48,14 @@ impl AgentFixture {
 
     /// All in sync, node 1 leads with a lease.
     fn leading() -> AgentFixture {
-        let mut bench = AgentFixture::new();
+        let mut fixture = AgentFixture::new();
         for node in 2..=3 {
-            let version = bench.topology.shards[&ONLY_SHARD].version;
-            bench.change(ShardChange::Grow { version, member: process(node, 1) });
+            let version = fixture.topology.shards[&ONLY_SHARD].version;
+            fixture.change(ShardChange::Grow { version, member: process(node, 1) });
         }
-        bench.tell();
-        bench.lease();
-        bench
+        fixture.tell();
+        fixture.lease();
+        fixture
     }
 
     fn change(&mut self, change: ShardChange) {
@@ -123,52 +123,52 @@ fn heartbeat(effects: &[AgentEffect]) -> Option<&Heartbeat> {
 
 #[test]
 fn it_acknowledges_only_with_a_lease_and_when_all_in_sync_have_it() {
-    let mut bench = AgentFixture::new();
+    let mut fixture = AgentFixture::new();
     for node in 2..=3 {
-        let version = bench.topology.shards[&ONLY_SHARD].version;
-        bench.change(ShardChange::Grow { version, member: process(node, 1) });
+        let version = fixture.topology.shards[&ONLY_SHARD].version;
+        fixture.change(ShardChange::Grow { version, member: process(node, 1) });
     }
-    let effects = bench.tell();
+    let effects = fixture.tell();
     assert_eq!(effects[0], AgentEffect::Lead { shard: ONLY_SHARD, epoch: Epoch(1) });
     assert!(heartbeat(&effects).is_some_and(|heartbeat| heartbeat.leading.is_some()));
-    bench.holds(10);
-    bench.acked(2, 10);
-    assert!(commits(&bench.acked(3, 8)).is_empty(), "no lease yet");
-    let effects = bench.lease();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    assert!(commits(&fixture.acked(3, 8)).is_empty(), "no lease yet");
+    let effects = fixture.lease();
     assert!(matches!(effects[0], AgentEffect::Serve { until, .. } if until == Time(1_396_000)));
     assert_eq!(commits(&effects), [8]);
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
-    assert_eq!(commits(&bench.acked(3, 10)), [10]);
+    assert_eq!(commits(&fixture.acked(3, 10)), [10]);
 }
 
 #[test]
 fn what_was_executed_waits_for_the_next_lease_and_not_for_ever() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
-    bench.acked(2, 10);
-    bench.acked(3, 10);
-    assert!(!bench.after(390).contains(&AgentEffect::Lapse));
-    assert!(bench.after(10).contains(&AgentEffect::Lapse));
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    fixture.acked(3, 10);
+    assert!(!fixture.after(390).contains(&AgentEffect::Lapse));
+    assert!(fixture.after(10).contains(&AgentEffect::Lapse));
     assert!(
-        !bench.after(900).contains(&AgentEffect::Fence),
+        !fixture.after(900).contains(&AgentEffect::Fence),
         "others may choose another controller meanwhile"
     );
-    let effects = bench.lease();
+    let effects = fixture.lease();
     assert!(effects.iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })));
     assert!(!effects.contains(&AgentEffect::Fence) && !commits(&effects).is_empty(), "{effects:?}");
-    bench.after(500);
-    assert!(bench.after(1000).contains(&AgentEffect::Fence));
-    assert!(!bench.after(1000).contains(&AgentEffect::Fence), "once");
+    fixture.after(500);
+    assert!(fixture.after(1000).contains(&AgentEffect::Fence));
+    assert!(!fixture.after(1000).contains(&AgentEffect::Fence), "once");
     let stranger = Lease {
         to: process(1, 0),
         shard: ONLY_SHARD,
         epoch: Epoch(1),
-        sent: bench.now,
+        sent: fixture.now,
         left: TimeSpan::millis(400),
     };
-    bench.after(500);
+    fixture.after(500);
     assert!(
-        !bench
+        !fixture
             .step(AgentInput::Lease(stranger))
             .iter()
             .any(|effect| matches!(effect, AgentEffect::Serve { .. }))
@@ -178,90 +178,91 @@ fn what_was_executed_waits_for_the_next_lease_and_not_for_ever() {
 /// A machine that was suspended finds that much time has passed.
 #[test]
 fn a_lease_that_ended_long_ago_fences_at_once() {
-    let mut bench = AgentFixture::leading();
-    assert!(bench.after(60_000).contains(&AgentEffect::Fence));
+    let mut fixture = AgentFixture::leading();
+    assert!(fixture.after(60_000).contains(&AgentEffect::Fence));
 }
 
 #[test]
 fn who_is_deposed_while_it_waits_for_a_lease_tells_nothing() {
-    let mut bench = AgentFixture::leading();
-    bench.after(400);
+    let mut fixture = AgentFixture::leading();
+    fixture.after(400);
     let cause = FailoverCause::Silent(TimeSpan::millis(400));
-    bench.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause });
-    assert_eq!(bench.tell()[0], AgentEffect::Fence);
+    fixture.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause });
+    assert_eq!(fixture.tell()[0], AgentEffect::Fence);
 }
 
 #[test]
 fn a_new_process_is_nobody_whatever_the_facts_say_of_the_old_one() {
-    let mut bench = AgentFixture::new();
-    bench.agent = Agent::new(process(1, 2), announcement(), Timing::default(), SafetyRules::default());
-    let effects = bench.tell();
+    let mut fixture = AgentFixture::new();
+    fixture.agent = Agent::new(process(1, 2), announcement(), Timing::default(), SafetyRules::default());
+    let effects = fixture.tell();
     assert!(
         !effects.iter().any(|effect| matches!(effect, AgentEffect::Lead { .. } | AgentEffect::Follow { .. }))
     );
-    assert_eq!(bench.agent.leads(), None);
+    assert_eq!(fixture.agent.leads(), None);
 }
 
 #[test]
 fn acknowledgements_of_another_epoch_or_life_do_not_count() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
-    bench.acked(2, 10);
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
     let old = AgentInput::Acked { from: process(3, 1), epoch: Epoch(0), offset: 10 };
-    assert!(commits(&bench.step(old)).is_empty());
+    assert!(commits(&fixture.step(old)).is_empty());
     let other = AgentInput::Acked { from: process(3, 2), epoch: Epoch(1), offset: 10 };
-    assert!(commits(&bench.step(other)).is_empty());
+    assert!(commits(&fixture.step(other)).is_empty());
 }
 
 #[test]
 fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
-    let mut bench = AgentFixture::new();
-    bench.tell();
-    bench.holds(10);
-    let effects = bench.lease();
+    let mut fixture = AgentFixture::new();
+    fixture.tell();
+    fixture.holds(10);
+    let effects = fixture.lease();
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
     assert!(commits(&effects).is_empty());
-    let later = (0..4).flat_map(|_| [bench.after(300), bench.lease()]).flatten().collect::<Vec<_>>();
+    let later = (0..4).flat_map(|_| [fixture.after(300), fixture.lease()]).flatten().collect::<Vec<_>>();
     assert!(later.contains(&AgentEffect::Writes(WriteAdmission::Refused)), "{later:?}");
     assert!(commits(&later).is_empty());
-    let version = bench.topology.shards[&ONLY_SHARD].version;
-    bench.change(ShardChange::Grow { version, member: process(2, 1) });
-    assert!(bench.tell().contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.change(ShardChange::Grow { version, member: process(2, 1) });
+    assert!(fixture.tell().contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
 }
 
 #[test]
 fn an_offered_follower_is_waited_for_at_once() {
-    let mut bench = AgentFixture::new();
-    let version = bench.topology.shards[&ONLY_SHARD].version;
-    bench.change(ShardChange::Grow { version, member: process(2, 1) });
-    bench.tell();
-    bench.lease();
-    bench.holds(10);
-    bench.acked(2, 10);
-    bench.acked(3, 10);
-    let effects = bench.after(60);
+    let mut fixture = AgentFixture::new();
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.change(ShardChange::Grow { version, member: process(2, 1) });
+    fixture.tell();
+    fixture.lease();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    fixture.acked(3, 10);
+    let effects = fixture.after(60);
     let leading = heartbeat(&effects).unwrap().leading.clone().unwrap();
     assert_eq!(leading.offers, [process(3, 1)]);
-    bench.holds(20);
-    assert!(commits(&bench.acked(2, 20)).is_empty(), "the offer counts");
+    fixture.holds(20);
+    assert!(commits(&fixture.acked(2, 20)).is_empty(), "the offer counts");
     // Another change of the set settles it.
-    let version = bench.topology.shards[&ONLY_SHARD].version;
-    bench.topology.shards.get_mut(&ONLY_SHARD).unwrap().version = version.next();
-    assert_eq!(commits(&bench.tell()), [20]);
+    let version = fixture.topology.shards[&ONLY_SHARD].version;
+    fixture.topology.shards.get_mut(&ONLY_SHARD).unwrap().version = version.next();
+    assert_eq!(commits(&fixture.tell()), [20]);
 }
 
 /// Under constant writes and some delay, the follower never has the last write.
 #[test]
 fn a_follower_that_keeps_up_is_offered_under_constant_writes() {
-    let mut bench = AgentFixture::new();
-    bench.set(MIN_REPLICAS, "0");
-    bench.tell();
-    bench.lease();
-    bench.holds(10);
+    let mut fixture = AgentFixture::new();
+    fixture.set(MIN_REPLICAS, "0");
+    fixture.tell();
+    fixture.lease();
+    fixture.holds(10);
     let (mut offered, mut committed) = (None, 0);
     for write in 2..200 {
-        bench.now = bench.now.plus(TimeSpan::millis(3));
-        let effects = [bench.lease(), bench.holds(write * 10), bench.acked(2, write * 10 - 10)].concat();
+        fixture.now = fixture.now.plus(TimeSpan::millis(3));
+        let effects =
+            [fixture.lease(), fixture.holds(write * 10), fixture.acked(2, write * 10 - 10)].concat();
         committed = commits(&effects).last().copied().unwrap_or(committed);
         assert!(
             committed + 10 >= write * 10,
@@ -279,72 +280,72 @@ fn a_follower_that_keeps_up_is_offered_under_constant_writes() {
 /// The follower keeps up, then dies just as the primary starts waiting for it.
 #[test]
 fn a_follower_that_falls_silent_is_not_waited_for_long() {
-    let mut bench = AgentFixture::new();
-    bench.set(MIN_REPLICAS, "0");
-    bench.tell();
-    bench.lease();
-    bench.holds(10);
-    bench.acked(2, 10);
-    assert_eq!(commits(&bench.holds(20)), [20]);
-    bench.after(50);
-    assert!(commits(&bench.holds(30)).is_empty(), "it is waited for");
-    let effects = [(); 4].map(|()| bench.after(50)).concat();
+    let mut fixture = AgentFixture::new();
+    fixture.set(MIN_REPLICAS, "0");
+    fixture.tell();
+    fixture.lease();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    assert_eq!(commits(&fixture.holds(20)), [20]);
+    fixture.after(50);
+    assert!(commits(&fixture.holds(30)).is_empty(), "it is waited for");
+    let effects = [(); 4].map(|()| fixture.after(50)).concat();
     assert_eq!(commits(&effects), [30]);
     assert!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().offers.is_empty());
 }
 
 #[test]
 fn acks_local_waits_for_nobody_and_commits_nothing_by_that() {
-    let mut bench = AgentFixture::leading();
-    bench.set(ACKS, "local");
-    bench.tell();
-    assert!(bench.agent.acknowledges_at_once());
-    assert!(commits(&bench.holds(30)).is_empty(), "what is read once it is off waits for the set");
-    bench.set(ACKS, "in-sync");
-    bench.tell();
-    assert!(!bench.agent.acknowledges_at_once());
-    bench.acked(2, 30);
-    assert_eq!(commits(&bench.acked(3, 30)), [30]);
+    let mut fixture = AgentFixture::leading();
+    fixture.set(ACKS, "local");
+    fixture.tell();
+    assert!(fixture.agent.acknowledges_at_once());
+    assert!(commits(&fixture.holds(30)).is_empty(), "what is read once it is off waits for the set");
+    fixture.set(ACKS, "in-sync");
+    fixture.tell();
+    assert!(!fixture.agent.acknowledges_at_once());
+    fixture.acked(2, 30);
+    assert_eq!(commits(&fixture.acked(3, 30)), [30]);
 }
 
 #[test]
 fn with_acks_local_a_handover_waits_for_the_successor_only() {
-    let mut bench = AgentFixture::leading();
-    bench.set(ACKS, "local");
-    bench.tell();
-    bench.holds(10);
-    bench.acked(2, 10);
-    assert!(bench.step(AgentInput::HandOver { to: None, leaving: false }).contains(&AgentEffect::Fence));
+    let mut fixture = AgentFixture::leading();
+    fixture.set(ACKS, "local");
+    fixture.tell();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    assert!(fixture.step(AgentInput::HandOver { to: None, leaving: false }).contains(&AgentEffect::Fence));
 }
 
 #[test]
 fn a_handover_holds_drains_surrenders_and_follows() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
-    bench.acked(2, 10);
-    let effects = bench.step(AgentInput::HandOver { to: None, leaving: false });
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    let effects = fixture.step(AgentInput::HandOver { to: None, leaving: false });
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
     assert!(!effects.contains(&AgentEffect::Fence), "3 has not acknowledged the last write");
-    let effects = bench.acked(3, 10);
+    let effects = fixture.acked(3, 10);
     assert!(effects.contains(&AgentEffect::Fence));
     let surrender = heartbeat(&effects).unwrap().leading.as_ref().unwrap().surrender.unwrap();
     assert_eq!(surrender.to, process(2, 1));
-    assert!(!bench.lease().iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })), "no way back");
+    assert!(!fixture.lease().iter().any(|effect| matches!(effect, AgentEffect::Serve { .. })), "no way back");
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
+    fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     let follow = AgentEffect::Follow { shard: ONLY_SHARD, primary: candidate, epoch: Epoch(2) };
-    assert!(bench.tell().contains(&follow));
+    assert!(fixture.tell().contains(&follow));
 }
 
 #[test]
 fn a_handover_that_nobody_answers_is_given_up() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
-    bench.acked(2, 10);
-    bench.acked(3, 10);
-    bench.step(AgentInput::HandOver { to: None, leaving: false });
-    let before = bench.now;
-    let effects = bench.after(2100);
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    fixture.acked(3, 10);
+    fixture.step(AgentInput::HandOver { to: None, leaving: false });
+    let before = fixture.now;
+    let effects = fixture.after(2100);
     assert!(effects.contains(&AgentEffect::Event(HaEvent::HandoverFailed)));
     assert!(heartbeat(&effects).unwrap().leading.as_ref().unwrap().surrender.is_none());
     let stale = Lease {
@@ -355,75 +356,75 @@ fn a_handover_that_nobody_answers_is_given_up() {
         left: TimeSpan::millis(9000),
     };
     assert!(
-        !bench
+        !fixture
             .step(AgentInput::Lease(stale))
             .iter()
             .any(|effect| matches!(effect, AgentEffect::Serve { .. }))
     );
-    let effects = bench.lease();
+    let effects = fixture.lease();
     assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Allowed)));
 }
 
 #[test]
 fn data_is_thrown_away_only_under_a_new_life_that_all_know() {
-    let mut bench = AgentFixture::leading();
+    let mut fixture = AgentFixture::leading();
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
-    bench.tell();
-    let effects = bench.step(AgentInput::ResyncNeeded);
+    fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
+    fixture.tell();
+    let effects = fixture.step(AgentInput::ResyncNeeded);
     assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
     assert!(!effects.contains(&AgentEffect::Discard));
-    assert!(!bench.tell().contains(&AgentEffect::Discard));
+    assert!(!fixture.tell().contains(&AgentEffect::Discard));
     let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
-    bench.topology.apply(&announce, SafetyRules::default()).unwrap();
-    assert!(bench.tell().contains(&AgentEffect::Discard));
-    assert!(!bench.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
+    fixture.topology.apply(&announce, SafetyRules::default()).unwrap();
+    assert!(fixture.tell().contains(&AgentEffect::Discard));
+    assert!(!fixture.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
 }
 
 #[test]
 fn a_replica_that_leaves_is_in_no_set_and_keeps_its_data() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
     let candidate = process(2, 1);
-    bench.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
-    bench.tell();
-    let effects = bench.step(AgentInput::Leaving);
+    fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
+    fixture.tell();
+    let effects = fixture.step(AgentInput::Leaving);
     assert!(effects.contains(&AgentEffect::NewLife(Incarnation(2))));
     assert_eq!(heartbeat(&effects).unwrap().from, process(1, 2));
     let announce = TopologyEntry::Announce { process: process(1, 2), announcement: announcement() };
-    bench.topology.apply(&announce, SafetyRules::default()).unwrap();
-    assert!(!bench.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
-    assert!(!bench.tell().contains(&AgentEffect::Discard));
-    assert!(heartbeat(&bench.after(100)).unwrap().position.is_some());
+    fixture.topology.apply(&announce, SafetyRules::default()).unwrap();
+    assert!(!fixture.topology.shards[&ONLY_SHARD].in_sync.contains_key(&NodeId(1)));
+    assert!(!fixture.tell().contains(&AgentEffect::Discard));
+    assert!(heartbeat(&fixture.after(100)).unwrap().position.is_some());
 }
 
 #[test]
 fn alone_it_commits_what_it_is_told_of_and_no_more() {
-    let mut bench = AgentFixture::new();
-    bench.set("min-replicas-to-write", "0");
-    bench.tell();
-    bench.lease();
-    assert!(bench.agent.is_alone() && !bench.agent.acknowledges_at_once());
-    assert!(bench.holds(10).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 10 }));
+    let mut fixture = AgentFixture::new();
+    fixture.set("min-replicas-to-write", "0");
+    fixture.tell();
+    fixture.lease();
+    assert!(fixture.agent.is_alone() && !fixture.agent.acknowledges_at_once());
+    assert!(fixture.holds(10).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 10 }));
     // Who has that much is offered, and waited for from then on.
-    bench.acked(2, 10);
-    bench.after(100);
-    assert!(!bench.agent.is_alone());
-    assert!(!bench.holds(11).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 11 }));
-    bench.set(ACKS, "local");
-    bench.tell();
-    assert!(bench.agent.acknowledges_at_once());
+    fixture.acked(2, 10);
+    fixture.after(100);
+    assert!(!fixture.agent.is_alone());
+    assert!(!fixture.holds(11).contains(&AgentEffect::Commit { epoch: Epoch(1), offset: 11 }));
+    fixture.set(ACKS, "local");
+    fixture.tell();
+    assert!(fixture.agent.acknowledges_at_once());
 }
 
 #[test]
 fn who_gets_another_shard_throws_its_data_away() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(7);
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(7);
     let promote =
         ShardChange::Promote { candidate: process(2, 1), old_leaves: false, cause: FailoverCause::Planned };
-    bench.change(promote);
-    bench.tell();
-    let me = bench.agent.me();
+    fixture.change(promote);
+    fixture.tell();
+    let me = fixture.agent.me();
     let create = TopologyEntry::CreateShard {
         mandate: Mandate(1),
         shard: ShardId(1),
@@ -436,21 +437,21 @@ fn who_gets_another_shard_throws_its_data_away() {
         create,
         TopologyEntry::Resettle { process: me, shard: ShardId(1) },
     ] {
-        bench.topology.apply(&entry, SafetyRules::default()).unwrap();
+        fixture.topology.apply(&entry, SafetyRules::default()).unwrap();
     }
-    let effects = bench.tell();
+    let effects = fixture.tell();
     let life = effects.iter().position(|effect| *effect == AgentEffect::NewLife(me.incarnation.next()));
     let discard = effects.iter().position(|effect| *effect == AgentEffect::Discard);
     let follow = effects.iter().position(|effect| matches!(effect, AgentEffect::Follow { .. }));
     assert!(life.is_some() && life < discard && discard < follow, "{effects:?}");
-    assert_eq!(heartbeat(&bench.after(1000)).unwrap().position, None);
+    assert_eq!(heartbeat(&fixture.after(1000)).unwrap().position, None);
     // A shard that begins has no data to wait for.
-    let me = bench.agent.me();
-    bench
+    let me = fixture.agent.me();
+    fixture
         .topology
         .apply(&TopologyEntry::Resettle { process: me, shard: ShardId(2) }, SafetyRules::default())
         .unwrap();
-    let effects = bench.tell();
+    let effects = fixture.tell();
     let empty = effects.iter().position(|effect| *effect == AgentEffect::Empty);
     let lead = effects.iter().position(|effect| matches!(effect, AgentEffect::Lead { .. }));
     assert!(empty.is_some() && empty < lead, "{effects:?}");
@@ -458,17 +459,17 @@ fn who_gets_another_shard_throws_its_data_away() {
 
 #[test]
 fn who_receives_a_large_value_does_not_lag() {
-    let mut bench = AgentFixture::leading();
-    bench.holds(10);
-    bench.acked(2, 10);
-    bench.acked(3, 10);
-    bench.holds(1000);
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    fixture.acked(3, 10);
+    fixture.holds(1000);
     let mut behind = Vec::new();
     for _ in 0..4 {
         for (node, epoch) in [(2, 1), (3, 0)] {
-            bench.step(AgentInput::Receives { from: process(node, 1), epoch: Epoch(epoch) });
+            fixture.step(AgentInput::Receives { from: process(node, 1), epoch: Epoch(epoch) });
         }
-        let effects = bench.after(100);
+        let effects = fixture.after(100);
         let leading = heartbeat(&effects).and_then(|heartbeat| heartbeat.leading.as_ref());
         behind = leading.expect("it leads").lagging.clone();
     }

@@ -44,7 +44,7 @@ impl ControllerFixture {
         let now = Time(1_000_000);
         let timing = Timing::default();
         let controller = Controller::new(process(1, 1), (3, 1), timing, SafetyRules::default(), now);
-        let mut bench = ControllerFixture {
+        let mut fixture = ControllerFixture {
             controller,
             topology: Topology::default(),
             now,
@@ -62,17 +62,17 @@ impl ControllerFixture {
             leases: Vec::new(),
             orders: Vec::new(),
         };
-        bench.step(ControllerInput::Voters((1..=3).map(NodeId).collect()));
-        bench.step(ControllerInput::Elected { by_transfer: false });
-        bench.pass(300);
+        fixture.step(ControllerInput::Voters((1..=3).map(NodeId).collect()));
+        fixture.step(ControllerInput::Elected { by_transfer: false });
+        fixture.pass(300);
         for node in 2..=3 {
-            let version = bench.shard().version;
+            let version = fixture.shard().version;
             let change = ShardChange::Grow { version, member: process(node, 1) };
-            let (mandate, epoch) = (bench.topology.mandate, bench.shard().epoch);
-            bench.apply(&TopologyEntry::Change { mandate, shard: ONLY_SHARD, epoch, change });
+            let (mandate, epoch) = (fixture.topology.mandate, fixture.shard().epoch);
+            fixture.apply(&TopologyEntry::Change { mandate, shard: ONLY_SHARD, epoch, change });
         }
-        bench.proposals.clear();
-        bench
+        fixture.proposals.clear();
+        fixture
     }
 
     fn shard(&self) -> &Shard {
@@ -156,28 +156,28 @@ impl ControllerFixture {
 
 #[test]
 fn founders_are_announced_and_the_first_primary_is_named() {
-    let bench = ControllerFixture::new();
-    assert_eq!(bench.topology.members.len(), 3);
-    assert_eq!(bench.shard().primary, process(1, 1));
-    assert_eq!(bench.topology.slots.len(), 1);
-    assert!(bench.leases.iter().all(|lease| lease.to == process(1, 1)));
+    let fixture = ControllerFixture::new();
+    assert_eq!(fixture.topology.members.len(), 3);
+    assert_eq!(fixture.shard().primary, process(1, 1));
+    assert_eq!(fixture.topology.slots.len(), 1);
+    assert!(fixture.leases.iter().all(|lease| lease.to == process(1, 1)));
 }
 
 #[test]
 fn a_silent_primary_is_replaced_after_its_lease_by_the_one_with_most() {
-    let mut bench = ControllerFixture::new();
-    bench.offsets = [0, 10, 10, 12];
-    bench.pass(200);
-    bench.quiet = vec![1];
-    bench.pass(450);
-    assert!(bench.promotions().is_empty());
-    let granted = bench.leases.last().unwrap();
-    assert!(bench.now < granted.sent.plus(granted.left).plus(TimeSpan::millis(100)));
-    bench.pass(100);
-    let (candidate, cause) = bench.promotions()[0];
+    let mut fixture = ControllerFixture::new();
+    fixture.offsets = [0, 10, 10, 12];
+    fixture.pass(200);
+    fixture.quiet = vec![1];
+    fixture.pass(450);
+    assert!(fixture.promotions().is_empty());
+    let granted = fixture.leases.last().unwrap();
+    assert!(fixture.now < granted.sent.plus(granted.left).plus(TimeSpan::millis(100)));
+    fixture.pass(100);
+    let (candidate, cause) = fixture.promotions()[0];
     assert_eq!(candidate, process(3, 1));
     assert!(matches!(cause, FailoverCause::Silent(_)));
-    assert_eq!(bench.shard().epoch, Epoch(2));
+    assert_eq!(fixture.shard().epoch, Epoch(2));
 }
 
 /// Data of a dead primary may be on their way still when its lease is over: a successor without them would leave the others to copy
@@ -185,96 +185,99 @@ fn a_silent_primary_is_replaced_after_its_lease_by_the_one_with_most() {
 #[test]
 fn nobody_is_chosen_while_data_still_arrive() {
     for settles in [true, false] {
-        let mut bench = ControllerFixture::new();
-        bench.pass(200);
-        bench.quiet = vec![1];
-        bench.offsets = [0, 10, 12, 10];
+        let mut fixture = ControllerFixture::new();
+        fixture.pass(200);
+        fixture.quiet = vec![1];
+        fixture.offsets = [0, 10, 12, 10];
         for _ in 0..12 {
-            bench.offsets[3] += 1;
-            bench.pass(50);
+            fixture.offsets[3] += 1;
+            fixture.pass(50);
         }
-        assert!(bench.promotions().is_empty());
+        assert!(fixture.promotions().is_empty());
         for _ in 0..4 {
-            bench.offsets[3] += u64::from(!settles);
-            bench.pass(50);
+            fixture.offsets[3] += u64::from(!settles);
+            fixture.pass(50);
         }
-        assert_eq!(bench.promotions()[0].0, process(3, 1), "it is not waited for long");
+        assert_eq!(fixture.promotions()[0].0, process(3, 1), "it is not waited for long");
     }
 }
 
 #[test]
 fn nodes_that_may_not_lead_hand_their_data_to_one_that_may() {
-    let mut bench = ControllerFixture::new();
-    bench.readers = vec![2, 3];
-    bench.pass(100);
-    bench.quiet = vec![1];
-    bench.pass(3000);
-    assert!(bench.promotions().is_empty(), "there is nobody to hand them to");
-    bench.quiet.clear();
-    (bench.incarnations[1], bench.offsets[1]) = (2, 0);
-    bench.pass(100);
-    assert_eq!(bench.promotions(), [(process(2, 1), FailoverCause::Restarted)]);
+    let mut fixture = ControllerFixture::new();
+    fixture.readers = vec![2, 3];
+    fixture.pass(100);
+    fixture.quiet = vec![1];
+    fixture.pass(3000);
+    assert!(fixture.promotions().is_empty(), "there is nobody to hand them to");
+    fixture.quiet.clear();
+    (fixture.incarnations[1], fixture.offsets[1]) = (2, 0);
+    fixture.pass(100);
+    assert_eq!(fixture.promotions(), [(process(2, 1), FailoverCause::Restarted)]);
     // Of two that are there the one with most leads, whatever it may: else it would have to give its data up.
-    let mut bench = ControllerFixture::new();
-    bench.readers = vec![3];
-    bench.offsets = [0, 10, 10, 12];
-    bench.pass(200);
-    bench.quiet = vec![1];
-    bench.pass(600);
-    assert_eq!(bench.promotions()[0].0, process(3, 1));
+    let mut fixture = ControllerFixture::new();
+    fixture.readers = vec![3];
+    fixture.offsets = [0, 10, 10, 12];
+    fixture.pass(200);
+    fixture.quiet = vec![1];
+    fixture.pass(600);
+    assert_eq!(fixture.promotions()[0].0, process(3, 1));
 }
 
 #[test]
 fn writes_wait_for_a_dead_replica_no_longer_than_for_a_dead_primary() {
-    let mut bench = ControllerFixture::new();
-    bench.quiet = vec![3];
-    bench.pass(450);
-    assert_eq!(bench.shard().in_sync.len(), 3);
-    bench.pass(100);
-    assert_eq!(bench.shard().in_sync.len(), 2);
+    let mut fixture = ControllerFixture::new();
+    fixture.quiet = vec![3];
+    fixture.pass(450);
+    assert_eq!(fixture.shard().in_sync.len(), 3);
+    fixture.pass(100);
+    assert_eq!(fixture.shard().in_sync.len(), 2);
 }
 
 #[test]
 fn a_restarted_primary_is_replaced_at_once_and_a_restarted_set_recovers_the_best() {
-    let mut bench = ControllerFixture::new();
-    bench.incarnations[1] = 2;
-    bench.pass(50);
-    assert_eq!(bench.promotions()[0].1, FailoverCause::Restarted);
-    let mut bench = ControllerFixture::new();
-    bench.quiet = vec![1, 2, 3];
-    bench.pass(600);
-    bench.incarnations = [2; 4];
-    bench.offsets = [0, 5, 9, 7];
-    bench.quiet = vec![3];
-    bench.pass(2000);
-    assert_eq!(bench.shard().epoch, Epoch(1), "3 is in the set and may live");
-    bench.quiet.clear();
-    bench.pass(100);
-    assert_eq!((bench.shard().primary, bench.shard().cause), (process(2, 2), FailoverCause::AllRestarted));
+    let mut fixture = ControllerFixture::new();
+    fixture.incarnations[1] = 2;
+    fixture.pass(50);
+    assert_eq!(fixture.promotions()[0].1, FailoverCause::Restarted);
+    let mut fixture = ControllerFixture::new();
+    fixture.quiet = vec![1, 2, 3];
+    fixture.pass(600);
+    fixture.incarnations = [2; 4];
+    fixture.offsets = [0, 5, 9, 7];
+    fixture.quiet = vec![3];
+    fixture.pass(2000);
+    assert_eq!(fixture.shard().epoch, Epoch(1), "3 is in the set and may live");
+    fixture.quiet.clear();
+    fixture.pass(100);
+    assert_eq!(
+        (fixture.shard().primary, fixture.shard().cause),
+        (process(2, 2), FailoverCause::AllRestarted)
+    );
 }
 
 /// All were stopped one after the other, and the first to go has more on its disk than those who stayed.
 #[test]
 fn after_a_full_stop_the_fullest_copy_is_waited_for() {
     for comes_back in [true, false] {
-        let mut bench = ControllerFixture::new();
-        bench.quiet = vec![3];
-        bench.pass(1500);
-        assert!(!bench.shard().in_sync.contains_key(&NodeId(3)));
-        bench.quiet = vec![1, 2, 3];
-        bench.pass(600);
-        bench.incarnations = [2; 4];
-        bench.offsets = [0, 0, 0, 9];
-        bench.quiet = vec![3];
-        bench.pass(2000);
-        assert_eq!(bench.shard().epoch, Epoch(1), "3 may come back");
+        let mut fixture = ControllerFixture::new();
+        fixture.quiet = vec![3];
+        fixture.pass(1500);
+        assert!(!fixture.shard().in_sync.contains_key(&NodeId(3)));
+        fixture.quiet = vec![1, 2, 3];
+        fixture.pass(600);
+        fixture.incarnations = [2; 4];
+        fixture.offsets = [0, 0, 0, 9];
+        fixture.quiet = vec![3];
+        fixture.pass(2000);
+        assert_eq!(fixture.shard().epoch, Epoch(1), "3 may come back");
         if comes_back {
-            bench.quiet.clear();
-            bench.pass(100);
-            assert_eq!(bench.shard().primary, process(3, 2));
+            fixture.quiet.clear();
+            fixture.pass(100);
+            assert_eq!(fixture.shard().primary, process(3, 2));
         } else {
-            bench.pass(8000);
-            assert_eq!(bench.shard().cause, FailoverCause::AllRestarted, "but not for ever");
+            fixture.pass(8000);
+            assert_eq!(fixture.shard().cause, FailoverCause::AllRestarted, "but not for ever");
         }
     }
 }
@@ -282,146 +285,149 @@ fn after_a_full_stop_the_fullest_copy_is_waited_for() {
 /// The only node that may lead has none of the data.
 #[test]
 fn after_a_full_stop_nodes_that_may_not_lead_hand_their_data_on() {
-    let mut bench = ControllerFixture::new();
-    bench.quiet = vec![3];
-    bench.pass(1500);
-    bench.quiet = vec![1, 2, 3];
-    bench.pass(600);
-    (bench.incarnations, bench.offsets) = ([2; 4], [0, 5, 9, 0]);
-    (bench.readers, bench.empty) = (vec![1, 2], vec![3]);
-    bench.quiet.clear();
-    bench.pass(300);
-    assert_eq!((bench.shard().primary, bench.shard().cause), (process(2, 2), FailoverCause::AllRestarted));
+    let mut fixture = ControllerFixture::new();
+    fixture.quiet = vec![3];
+    fixture.pass(1500);
+    fixture.quiet = vec![1, 2, 3];
+    fixture.pass(600);
+    (fixture.incarnations, fixture.offsets) = ([2; 4], [0, 5, 9, 0]);
+    (fixture.readers, fixture.empty) = (vec![1, 2], vec![3]);
+    fixture.quiet.clear();
+    fixture.pass(300);
+    assert_eq!(
+        (fixture.shard().primary, fixture.shard().cause),
+        (process(2, 2), FailoverCause::AllRestarted)
+    );
 }
 
 #[test]
 fn no_lease_without_a_quorum_and_none_for_an_old_epoch() {
-    let mut bench = ControllerFixture::new();
-    bench.leases.clear();
-    bench.now = bench.now.plus(TimeSpan::millis(449));
-    let heartbeat = bench.heartbeat(1);
-    bench.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
-    assert_eq!(bench.leases.len(), 1);
-    assert!(bench.leases[0].left <= TimeSpan::millis(1));
-    bench.now = bench.now.plus(TimeSpan::millis(1));
-    let mut heartbeat = bench.heartbeat(1);
-    bench.step(ControllerInput::Heartbeat(Box::new(heartbeat.clone())));
-    assert_eq!(bench.leases.len(), 1);
-    bench.step(ControllerInput::Quorum { sent: bench.now });
+    let mut fixture = ControllerFixture::new();
+    fixture.leases.clear();
+    fixture.now = fixture.now.plus(TimeSpan::millis(449));
+    let heartbeat = fixture.heartbeat(1);
+    fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
+    assert_eq!(fixture.leases.len(), 1);
+    assert!(fixture.leases[0].left <= TimeSpan::millis(1));
+    fixture.now = fixture.now.plus(TimeSpan::millis(1));
+    let mut heartbeat = fixture.heartbeat(1);
+    fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat.clone())));
+    assert_eq!(fixture.leases.len(), 1);
+    fixture.step(ControllerInput::Quorum { sent: fixture.now });
     heartbeat.seq += 1;
     heartbeat.leading.as_mut().unwrap().epoch = Epoch(0);
-    bench.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
-    assert_eq!(bench.leases.len(), 1);
+    fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
+    assert_eq!(fixture.leases.len(), 1);
 }
 
 #[test]
 fn a_hung_data_plane_is_failed_over_and_a_slow_script_is_not() {
-    let mut bench = ControllerFixture::new();
-    bench.stalled = Some(1);
-    bench.pass(1000);
-    assert!(matches!(bench.promotions()[0].1, FailoverCause::Stalled(_)));
-    let mut bench = ControllerFixture::new();
-    bench.controller.timing.stall_timeout = TimeSpan::millis(90_000);
-    bench.stalled = Some(1);
-    bench.pass(3000);
-    assert!(bench.promotions().is_empty());
+    let mut fixture = ControllerFixture::new();
+    fixture.stalled = Some(1);
+    fixture.pass(1000);
+    assert!(matches!(fixture.promotions()[0].1, FailoverCause::Stalled(_)));
+    let mut fixture = ControllerFixture::new();
+    fixture.controller.timing.stall_timeout = TimeSpan::millis(90_000);
+    fixture.stalled = Some(1);
+    fixture.pass(3000);
+    assert!(fixture.promotions().is_empty());
 }
 
 #[test]
 fn a_surrender_is_answered_at_once_with_the_named_successor() {
-    let mut bench = ControllerFixture::new();
-    bench.surrender = Some(PromotionRequest { to: process(3, 1), leaving: true });
-    bench.pass(50);
-    assert_eq!(bench.promotions()[0], (process(3, 1), FailoverCause::Planned));
-    assert!(!bench.shard().in_sync.contains_key(&NodeId(1)));
+    let mut fixture = ControllerFixture::new();
+    fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: true });
+    fixture.pass(50);
+    assert_eq!(fixture.promotions()[0], (process(3, 1), FailoverCause::Planned));
+    assert!(!fixture.shard().in_sync.contains_key(&NodeId(1)));
 }
 
 #[test]
 fn a_leader_made_by_transfer_waits_one_lease() {
-    let mut bench = ControllerFixture::new();
-    bench.quiet = vec![1];
-    bench.pass(400);
-    bench.step(ControllerInput::Deposed);
-    bench.controller.granted.clear();
-    bench.step(ControllerInput::Elected { by_transfer: true });
-    bench.pass(400);
-    assert!(bench.promotions().is_empty());
-    bench.pass(100);
-    assert_eq!(bench.promotions().len(), 1);
+    let mut fixture = ControllerFixture::new();
+    fixture.quiet = vec![1];
+    fixture.pass(400);
+    fixture.step(ControllerInput::Deposed);
+    fixture.controller.granted.clear();
+    fixture.step(ControllerInput::Elected { by_transfer: true });
+    fixture.pass(400);
+    assert!(fixture.promotions().is_empty());
+    fixture.pass(100);
+    assert_eq!(fixture.promotions().len(), 1);
 }
 
 #[test]
 fn lagging_and_silent_members_leave_down_to_the_minimum() {
-    let mut bench = ControllerFixture::new();
-    bench.lagging = vec![(process(2, 1), TimeSpan::millis(1100))];
-    bench.pass(50);
-    assert_eq!(bench.shard().in_sync.keys().map(|node| node.0).collect::<Vec<_>>(), [1, 3]);
-    bench.quiet = vec![3];
-    bench.pass(2000);
-    assert_eq!(bench.shard().in_sync.len(), 2);
-    assert_eq!(bench.shard().version, SetVersion(4));
+    let mut fixture = ControllerFixture::new();
+    fixture.lagging = vec![(process(2, 1), TimeSpan::millis(1100))];
+    fixture.pass(50);
+    assert_eq!(fixture.shard().in_sync.keys().map(|node| node.0).collect::<Vec<_>>(), [1, 3]);
+    fixture.quiet = vec![3];
+    fixture.pass(2000);
+    assert_eq!(fixture.shard().in_sync.len(), 2);
+    assert_eq!(fixture.shard().version, SetVersion(4));
 }
 
 #[test]
 fn its_own_pause_is_nobodys_silence() {
-    let mut bench = ControllerFixture::new();
-    bench.now = bench.now.plus(TimeSpan::millis(20_000));
-    bench.step(ControllerInput::Quorum { sent: bench.now });
-    bench.step(ControllerInput::Tick);
-    assert!(bench.promotions().is_empty());
+    let mut fixture = ControllerFixture::new();
+    fixture.now = fixture.now.plus(TimeSpan::millis(20_000));
+    fixture.step(ControllerInput::Quorum { sent: fixture.now });
+    fixture.step(ControllerInput::Tick);
+    assert!(fixture.promotions().is_empty());
 }
 
 #[test]
 fn a_node_whose_address_is_taken_is_forgotten() {
-    let mut bench = ControllerFixture::new();
-    bench.quiet = vec![3];
+    let mut fixture = ControllerFixture::new();
+    fixture.quiet = vec![3];
     let mut replaced = false;
     for _ in 0..40 {
-        bench.pass(50);
-        bench.seq += 1;
-        let mut heartbeat = bench.heartbeat(2);
+        fixture.pass(50);
+        fixture.seq += 1;
+        let mut heartbeat = fixture.heartbeat(2);
         heartbeat.from = process(4, 1);
         heartbeat.announcement = announcement(3);
-        bench.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
-        replaced |= bench.topology.forgotten.contains(&NodeId(3));
+        fixture.step(ControllerInput::Heartbeat(Box::new(heartbeat)));
+        replaced |= fixture.topology.forgotten.contains(&NodeId(3));
     }
     assert!(replaced);
-    assert!(bench.shard().replicas.contains(&NodeId(4)));
+    assert!(fixture.shard().replicas.contains(&NodeId(4)));
 }
 
 #[test]
 fn a_primary_whose_disk_is_full_is_asked_to_hand_over_to_one_that_can_write() {
-    let mut bench = ControllerFixture::new();
-    bench.unwritable = vec![2];
-    bench.offsets = [0, 10, 12, 10];
-    bench.pass(50);
-    bench.unwritable = vec![1, 2];
-    bench.pass(100);
+    let mut fixture = ControllerFixture::new();
+    fixture.unwritable = vec![2];
+    fixture.offsets = [0, 10, 12, 10];
+    fixture.pass(50);
+    fixture.unwritable = vec![1, 2];
+    fixture.pass(100);
     let order = HandoverRequest { primary: process(1, 1), epoch: Epoch(1), to: Some(NodeId(3)) };
-    assert_eq!(bench.orders, [order], "once, and not to the one that has more and cannot write either");
-    bench.surrender = Some(PromotionRequest { to: process(3, 1), leaving: false });
-    bench.pass(50);
-    assert_eq!(bench.promotions()[0], (process(3, 1), FailoverCause::Unwritable));
-    assert!(bench.shard().in_sync.contains_key(&NodeId(1)), "it has everything, and may come back");
-    let mut bench = ControllerFixture::new();
-    bench.unwritable = vec![2, 3];
-    bench.pass(50);
-    bench.unwritable = vec![1, 2, 3];
-    bench.pass(3000);
-    assert!(bench.orders.is_empty() && bench.promotions().is_empty(), "nobody could do better");
+    assert_eq!(fixture.orders, [order], "once, and not to the one that has more and cannot write either");
+    fixture.surrender = Some(PromotionRequest { to: process(3, 1), leaving: false });
+    fixture.pass(50);
+    assert_eq!(fixture.promotions()[0], (process(3, 1), FailoverCause::Unwritable));
+    assert!(fixture.shard().in_sync.contains_key(&NodeId(1)), "it has everything, and may come back");
+    let mut fixture = ControllerFixture::new();
+    fixture.unwritable = vec![2, 3];
+    fixture.pass(50);
+    fixture.unwritable = vec![1, 2, 3];
+    fixture.pass(3000);
+    assert!(fixture.orders.is_empty() && fixture.promotions().is_empty(), "nobody could do better");
 }
 
 #[test]
 fn writes_do_not_wait_long_for_a_member_whose_disk_is_full() {
-    let mut bench = ControllerFixture::new();
-    bench.lagging = vec![(process(2, 1), TimeSpan::millis(150))];
-    bench.pass(50);
-    assert_eq!(bench.shard().in_sync.len(), 3);
-    bench.unwritable = vec![2];
-    bench.pass(50);
-    assert!(!bench.shard().in_sync.contains_key(&NodeId(2)));
-    bench.unwritable = vec![3];
-    bench.lagging = vec![(process(3, 1), TimeSpan::millis(150))];
-    bench.pass(50);
-    assert_eq!(bench.shard().in_sync.len(), 2, "without it there are too few copies");
+    let mut fixture = ControllerFixture::new();
+    fixture.lagging = vec![(process(2, 1), TimeSpan::millis(150))];
+    fixture.pass(50);
+    assert_eq!(fixture.shard().in_sync.len(), 3);
+    fixture.unwritable = vec![2];
+    fixture.pass(50);
+    assert!(!fixture.shard().in_sync.contains_key(&NodeId(2)));
+    fixture.unwritable = vec![3];
+    fixture.lagging = vec![(process(3, 1), TimeSpan::millis(150))];
+    fixture.pass(50);
+    assert_eq!(fixture.shard().in_sync.len(), 2, "without it there are too few copies");
 }

@@ -104,21 +104,21 @@ impl Discovery {
 impl HaNode {
     /// Sends hellos while discovery is needed.
     pub(super) fn meet(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let has_begun = self.meeting.is_alone() && self.around.initialised;
+        let has_begun = self.discovery.is_alone() && self.status.initialised;
         if has_begun {
-            self.meeting.bootstrap = None;
+            self.discovery.bootstrap = None;
         }
-        self.meeting.ticks += 1;
+        self.discovery.ticks += 1;
         // Who has begun a deployment says so at once: the others wait for it.
-        let round = if self.meeting.is_alone() { ROUND_ALONE } else { ROUND };
-        if !self.meeting.ticks.is_multiple_of(round) && !has_begun {
+        let round = if self.discovery.is_alone() { ROUND_ALONE } else { ROUND };
+        if !self.discovery.ticks.is_multiple_of(round) && !has_begun {
             return;
         }
-        if self.meeting.is_alone() {
+        if self.discovery.is_alone() {
             self.bootstrap(now, effects);
         } else if has_begun || self.is_lonely() || self.misses_members(now) {
             // Nodes may be where nobody looks for them: by the names, and the addresses that people give, they find each other again.
-            self.send_hello(self.meeting.others(), effects);
+            self.send_hello(self.discovery.others(), effects);
             self.ask_to_join(effects);
         }
     }
@@ -133,27 +133,28 @@ impl HaNode {
     }
 
     fn bootstrap(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        self.meeting.silence(now, self.timing.node_timeout.times(2));
-        let Some(bootstrap) = &mut self.meeting.bootstrap else { return };
+        self.discovery.silence(now, self.timing.node_timeout.times(2));
+        let Some(bootstrap) = &mut self.discovery.bootstrap else { return };
         let decision = bootstrap.decide();
-        if self.meeting.told.as_ref() != Some(&decision) {
-            self.meeting.told = Some(decision.clone());
+        if self.discovery.told.as_ref() != Some(&decision) {
+            self.discovery.told = Some(decision.clone());
             effects.push(NodeEffect::Meeting(decision.clone()));
         }
         match decision {
             BootstrapDecision::Wait(_) => {}
             BootstrapDecision::Initialise(voters) => {
-                effects.extend(self.meeting.addresses_of(self.me().node, voters).map(NodeEffect::Initialise));
+                effects
+                    .extend(self.discovery.addresses_of(self.me().node, voters).map(NodeEffect::Initialise));
             }
             BootstrapDecision::Join(_) => self.ask_to_join(effects),
         }
-        self.send_hello(self.meeting.others(), effects);
+        self.send_hello(self.discovery.others(), effects);
     }
 
     fn send_hello(&mut self, to: Vec<String>, effects: &mut Vec<NodeEffect>) {
         let me = self.me();
-        let seq = self.meeting.next_seq(me);
-        effects.push(match &self.meeting.bootstrap {
+        let seq = self.discovery.next_seq(me);
+        effects.push(match &self.discovery.bootstrap {
             Some(bootstrap) => NodeEffect::Hello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
             None => {
                 let hello = Hello { node: me.node, seq, initialised: true, attempt: None, promised: None };
@@ -173,17 +174,18 @@ impl HaNode {
         if hello.node != from.node {
             return;
         }
-        self.meeting.heard(now, from, hello);
-        if !self.meeting.is_alone() && !hello.initialised {
+        self.discovery.heard(now, from, hello);
+        if !self.discovery.is_alone() && !hello.initialised {
             self.send_hello(vec![from.address.clone()], effects);
         }
     }
 
     /// Sends join requests, also to members, which tell the leader this node's current address.
     fn ask_to_join(&self, effects: &mut Vec<NodeEffect>) {
-        let join = || ControlMessage::Join(self.me(), self.meeting.own.clone());
+        let join = || ControlMessage::Join(self.me(), self.discovery.own.clone());
         effects.extend(self.tell_members(join()));
-        effects.extend(self.meeting.others().into_iter().map(|address| NodeEffect::TellAt(address, join())));
+        effects
+            .extend(self.discovery.others().into_iter().map(|address| NodeEffect::TellAt(address, join())));
     }
 
     fn tell_members(&self, message: ControlMessage) -> Option<NodeEffect> {
@@ -200,11 +202,11 @@ impl HaNode {
         address: String,
         effects: &mut Vec<NodeEffect>,
     ) {
-        if process.node == self.me().node || self.meeting.is_alone() {
+        if process.node == self.me().node || self.discovery.is_alone() {
             return;
         }
         if self.topology.forgotten.contains(&process.node) {
-            let message = self.around.cluster.map(|cluster| ControlMessage::Forgotten(process.node, cluster));
+            let message = self.status.cluster.map(|cluster| ControlMessage::Forgotten(process.node, cluster));
             effects.extend(message.map(|message| NodeEffect::TellAt(address, message)));
             return;
         }

@@ -23,9 +23,9 @@ impl HaNode {
         let is_healthy =
             |node: &NodeId| self.heard.get(node).is_some_and(|heard| now.since(heard.at) <= limit);
         let mut shards = self.topology.shards.values();
-        let is_settled = self.around.leader_heard.is_some_and(|heard| heard <= limit)
-            && self.around.writable
-            && self.around.stalled_for == TimeSpan(0)
+        let is_settled = self.status.leader_heard.is_some_and(|heard| heard <= limit)
+            && self.status.writable
+            && self.status.stalled_for == TimeSpan(0)
             && (self.is_serving() || self.agent.follows().is_some())
             && self.topology.members.keys().all(is_healthy)
             && shards.all(|shard| self.topology.current_in_sync(shard).count() == shard.replicas.len());

@@ -249,9 +249,9 @@ pub struct HaNode {
     timing: Timing,
     topology: Arc<Topology>,
     standing: Standing,
-    around: LocalStatus,
+    status: LocalStatus,
     heard: BTreeMap<NodeId, Heard>,
-    meeting: Discovery,
+    discovery: Discovery,
     changes: GroupChanges,
     position: Option<ShardPosition>,
     /// The position that the data threads last reported, and its shard if known.
@@ -293,7 +293,7 @@ pub struct HaNode {
 impl HaNode {
     /// A node that has just started.
     #[must_use]
-    pub fn new(now: Time, beginning: NodeSetup) -> HaNode {
+    pub fn new(now: Time, setup: NodeSetup) -> HaNode {
         let NodeSetup {
             me,
             announcement,
@@ -305,10 +305,10 @@ impl HaNode {
             initialised,
             asked,
             rules,
-        } = beginning;
+        } = setup;
         let founders = if joins { usize::MAX } else { expect };
         HaNode {
-            meeting: Discovery::new(
+            discovery: Discovery::new(
                 me.node,
                 announcement.peers.clone(),
                 founders,
@@ -323,7 +323,7 @@ impl HaNode {
             timing,
             topology: Arc::default(),
             standing: Standing::default(),
-            around: LocalStatus::default(),
+            status: LocalStatus::default(),
             heard: BTreeMap::new(),
             changes: GroupChanges::default(),
             position: None,
@@ -402,7 +402,7 @@ impl HaNode {
     /// True if this node belongs to no deployment, as far as it knows.
     #[must_use]
     pub fn is_alone(&self) -> bool {
-        self.meeting.is_alone()
+        self.discovery.is_alone()
     }
 
     /// True if no leader with a majority was heard for so long that nothing can be agreed on: this node may have been removed, or be where
@@ -411,7 +411,7 @@ impl HaNode {
     pub fn is_lonely(&self) -> bool {
         let limit = self.timing.lease.times(2);
         let listened = self.ticked.since(self.awake_since);
-        self.around.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
+        self.status.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
             || self.leader_lacks_majority(limit)
     }
 
@@ -422,12 +422,12 @@ impl HaNode {
         }
         self.agent.defer_heartbeats(self.is_idle() && !matches!(input, NodeInput::Tick(_)));
         match input {
-            NodeInput::Tick(around) => self.tick(now, around, effects),
+            NodeInput::Tick(status) => self.tick(now, status, effects),
             NodeInput::Applied(topology) => self.on_applied(topology, effects),
             NodeInput::Standing(standing) => self.on_standing(standing),
             NodeInput::Message(from, message) => self.on_message(now, &from, message, effects),
             NodeInput::News(report) => self.on_data_report(report, effects),
-            NodeInput::Addresses(addresses) => self.meeting.addresses = addresses,
+            NodeInput::Addresses(addresses) => self.discovery.addresses = addresses,
         }
         self.settle(now, effects);
     }
@@ -443,8 +443,8 @@ impl HaNode {
         self.instruct_data_threads(effects);
     }
 
-    fn tick(&mut self, now: Time, around: LocalStatus, effects: &mut Vec<NodeEffect>) {
-        self.around = around;
+    fn tick(&mut self, now: Time, status: LocalStatus, effects: &mut Vec<NodeEffect>) {
+        self.status = status;
         if now.since(self.ticked) > self.timing.lease {
             self.awake_since = now;
         }
@@ -456,8 +456,8 @@ impl HaNode {
         self.is_headless = self.leaderless_since.is_some_and(|since| now.since(since) > self.timing.replace);
         self.transfer_leadership_if_unfit(now, effects);
         // Of what a node announces, what may change while it runs.
-        self.agent.announce(self.around.priority, &self.around.clients);
-        let (stalled_for, writable) = (self.around.stalled_for, self.around.writable);
+        self.agent.announce(self.status.priority, &self.status.clients);
+        let (stalled_for, writable) = (self.status.stalled_for, self.status.writable);
         self.agent_input(agent::AgentInput::Health { stalled_for, writable });
         self.controller_input(controller::ControllerInput::Tick);
         self.change_membership(now, effects);
@@ -472,7 +472,7 @@ impl HaNode {
     /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall.
     fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
-        if self.around.lacks_space && is_due {
+        if self.status.lacks_space && is_due {
             self.transferred_at = Some(now);
             effects.extend(self.standing.heir(self.me().node).map(NodeEffect::Transfer));
         }
@@ -481,7 +481,7 @@ impl HaNode {
     /// On the leader, starts the next step of a membership change once the previous one has ended.
     fn change_membership(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let may = self.standing.leads && (self.standing.settled || self.standing.half_changed);
-        if !may || self.around.regrouping {
+        if !may || self.status.regrouping {
             return;
         }
         let since = Time(now.0.saturating_sub(self.timing.reachable.0));
@@ -625,7 +625,7 @@ impl HaNode {
         message: ControlMessage,
         effects: &mut Vec<NodeEffect>,
     ) {
-        let is_ours = from.cluster.is_some() && from.cluster == self.around.cluster;
+        let is_ours = from.cluster.is_some() && from.cluster == self.status.cluster;
         if from.node == self.me().node || (!is_ours && !message.is_for_strangers()) {
             return;
         }
@@ -641,7 +641,7 @@ impl HaNode {
             ControlMessage::Join(process, address) => self.on_join(from.node, process, address, effects),
             ControlMessage::Forget(node) => self.forget(node, effects),
             ControlMessage::Forgotten(node, cluster) => {
-                let is_us = node == self.me().node && Some(cluster) == self.around.cluster;
+                let is_us = node == self.me().node && Some(cluster) == self.status.cluster;
                 if is_us && self.is_lonely() {
                     effects.push(NodeEffect::StartOver);
                 }

@@ -29,12 +29,12 @@ struct NodeFixture {
     node: HaNode,
     topology: Topology,
     now: Time,
-    around: LocalStatus,
+    status: LocalStatus,
 }
 
 impl NodeFixture {
     fn new(initialised: bool) -> NodeFixture {
-        let beginning = NodeSetup {
+        let setup = NodeSetup {
             me: process(1, 1),
             announcement: announcement(1),
             timing: Timing::default(),
@@ -47,7 +47,7 @@ impl NodeFixture {
             rules: SafetyRules::default(),
         };
         let now = Time(1_000_000);
-        let around = LocalStatus {
+        let status = LocalStatus {
             writable: true,
             priority: 100,
             initialised,
@@ -55,16 +55,16 @@ impl NodeFixture {
             leader_heard: initialised.then_some(TimeSpan(0)),
             ..LocalStatus::default()
         };
-        let mut bench =
-            NodeFixture { node: HaNode::new(now, beginning), topology: Topology::default(), now, around };
-        bench.tell(NodeInput::Addresses((1..=3).map(|node| format!("p{node}:1")).collect()));
-        bench
+        let mut fixture =
+            NodeFixture { node: HaNode::new(now, setup), topology: Topology::default(), now, status };
+        fixture.tell(NodeInput::Addresses((1..=3).map(|node| format!("p{node}:1")).collect()));
+        fixture
     }
 
     /// All in sync. The data plane has not done anything yet.
     fn leading() -> NodeFixture {
-        let mut bench = NodeFixture::new(true);
-        bench.tick(0);
+        let mut fixture = NodeFixture::new(true);
+        fixture.tick(0);
         let mut entries =
             vec![TopologyEntry::Mandate { holder: MandateHolder { process: process(2, 1), tenure: 1 } }];
         let announce =
@@ -78,23 +78,23 @@ impl NodeFixture {
             slots: Vec::new(),
         });
         for entry in &entries {
-            bench.topology.apply(entry, SafetyRules::default()).unwrap();
+            fixture.topology.apply(entry, SafetyRules::default()).unwrap();
         }
         for node in 2..=3 {
-            let version = bench.topology.shards[&ONLY_SHARD].version;
-            bench.change(ShardChange::Grow { version, member: process(node, 1) });
+            let version = fixture.topology.shards[&ONLY_SHARD].version;
+            fixture.change(ShardChange::Grow { version, member: process(node, 1) });
         }
-        bench
+        fixture
     }
 
     /// Like `leading`, with a lease and a ready data plane.
     fn serving() -> NodeFixture {
-        let mut bench = NodeFixture::leading();
-        let number = order(&bench.apply());
-        bench.lease();
-        bench.news(number, 0, 10, &[(2, 10), (3, 10)]);
-        assert!(bench.node.is_serving());
-        bench
+        let mut fixture = NodeFixture::leading();
+        let number = order(&fixture.apply());
+        fixture.lease();
+        fixture.news(number, 0, 10, &[(2, 10), (3, 10)]);
+        assert!(fixture.node.is_serving());
+        fixture
     }
 
     fn change(&mut self, change: ShardChange) {
@@ -111,7 +111,7 @@ impl NodeFixture {
 
     fn tick(&mut self, millis: u64) -> Vec<NodeEffect> {
         self.now = self.now.plus(TimeSpan::millis(millis));
-        self.tell(NodeInput::Tick(self.around.clone()))
+        self.tell(NodeInput::Tick(self.status.clone()))
     }
 
     fn apply(&mut self) -> Vec<NodeEffect> {
@@ -159,19 +159,19 @@ fn index_of(effects: &[NodeEffect], is_it: impl Fn(&NodeEffect) -> bool) -> usiz
 
 #[test]
 fn it_serves_once_the_data_plane_leads() {
-    let mut bench = NodeFixture::leading();
-    let effects = bench.apply();
+    let mut fixture = NodeFixture::leading();
+    let effects = fixture.apply();
     let number = order(&effects);
     assert!(number > 7, "numbers go on where the last node of the process stopped");
     assert!(effects.contains(&NodeEffect::Hold(true)));
     assert_eq!(
-        bench.lease(),
+        fixture.lease(),
         [NodeEffect::Writes(WriteAdmission::Allowed)],
         "not before the data plane is there"
     );
-    let effects = bench.news(number, 0, 10, &[(2, 10), (3, 8)]);
+    let effects = fixture.news(number, 0, 10, &[(2, 10), (3, 8)]);
     index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
-    assert!(bench.news(number, 0, 10, &[(3, 10)]).contains(&NodeEffect::Release(10)));
+    assert!(fixture.news(number, 0, 10, &[(3, 10)]).contains(&NodeEffect::Release(10)));
 }
 
 #[test]
@@ -182,23 +182,23 @@ fn what_a_former_node_of_the_process_held_is_let_go() {
 
 #[test]
 fn nothing_is_released_once_the_lease_is_over() {
-    let mut bench = NodeFixture::serving();
-    bench.now = bench.now.plus(TimeSpan::millis(400));
-    let effects = bench.news(0, 0, 20, &[(2, 20), (3, 20)]);
+    let mut fixture = NodeFixture::serving();
+    fixture.now = fixture.now.plus(TimeSpan::millis(400));
+    let effects = fixture.news(0, 0, 20, &[(2, 20), (3, 20)]);
     assert!(effects.contains(&NodeEffect::Lapse), "noticed with whatever comes first: {effects:?}");
     assert!(!effects.iter().any(|effect| matches!(effect, NodeEffect::Release(_))));
-    let effects = bench.lease();
+    let effects = fixture.lease();
     let release = index_of(&effects, |effect| *effect == NodeEffect::Release(20));
     assert!(release < index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_))), "{effects:?}");
 }
 
 #[test]
 fn a_successor_is_heard_of_before_the_lease_ends() {
-    let mut bench = NodeFixture::serving();
-    bench.news(0, 0, 20, &[]);
+    let mut fixture = NodeFixture::serving();
+    fixture.news(0, 0, 20, &[]);
     let cause = FailoverCause::Blocked(TimeSpan::millis(1));
-    bench.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: true, cause });
-    let effects = bench.apply();
+    fixture.change(ShardChange::Promote { candidate: process(2, 1), old_leaves: true, cause });
+    let effects = fixture.apply();
     let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert!(
         fence < index_of(&effects, |effect| *effect == NodeEffect::Hold(false)),
@@ -209,19 +209,19 @@ fn a_successor_is_heard_of_before_the_lease_ends() {
 
 #[test]
 fn a_handover_begins_when_no_write_is_running() {
-    let mut bench = NodeFixture::serving();
-    let (outcome, effects) = bench.request(OperatorRequest::FailOver { to: None, leaving: false });
+    let mut fixture = NodeFixture::serving();
+    let (outcome, effects) = fixture.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
     let [NodeEffect::Writes(WriteAdmission::ReplyWait), NodeEffect::Drain(number)] = effects[..] else {
         panic!("{effects:?}");
     };
     // A write that was running has ended meanwhile.
-    let effects = bench.news(0, number, 11, &[(2, 10), (3, 10)]);
+    let effects = fixture.news(0, number, 11, &[(2, 10), (3, 10)]);
     assert!(
         !effects.iter().any(|effect| matches!(effect, NodeEffect::Writes(_) | NodeEffect::Fence)),
         "{effects:?}"
     );
-    let effects = bench.news(0, number, 11, &[(2, 11), (3, 11)]);
+    let effects = fixture.news(0, number, 11, &[(2, 11), (3, 11)]);
     let heartbeat = |effect: &NodeEffect| matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)));
     let fence = index_of(&effects, |effect| *effect == NodeEffect::Fence);
     assert!(
@@ -233,30 +233,30 @@ fn a_handover_begins_when_no_write_is_running() {
 
 #[test]
 fn a_drain_that_does_not_end_is_given_up() {
-    let mut bench = NodeFixture::serving();
-    bench.request(OperatorRequest::FailOver { to: None, leaving: false }).0.unwrap();
+    let mut fixture = NodeFixture::serving();
+    fixture.request(OperatorRequest::FailOver { to: None, leaving: false }).0.unwrap();
     for _ in 0..8 {
-        bench.tick(300);
-        bench.lease();
+        fixture.tick(300);
+        fixture.lease();
     }
-    let (outcome, effects) = bench.request(OperatorRequest::FailOver { to: None, leaving: false });
+    let (outcome, effects) = fixture.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
     assert!(effects.iter().any(|effect| matches!(effect, NodeEffect::Drain(_))), "it can be asked for again");
 }
 
 /// A heartbeat of another node, with the offset that it holds.
-fn says(bench: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
+fn says(fixture: &mut NodeFixture, node: u64, incarnation: u64, offset: u64) {
     let heartbeat = Heartbeat {
         from: process(node, incarnation),
-        seq: bench.now.0,
-        sent: bench.now,
+        seq: fixture.now.0,
+        sent: fixture.now,
         announcement: announcement(node),
         position: Some(ShardPosition { epoch: Epoch(1), offset }),
         stalled_for: TimeSpan(0),
         writable: true,
         leading: None,
     };
-    bench.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
+    fixture.tell(NodeInput::Message(sender(node, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
 }
 
 fn kept(effects: &[NodeEffect]) -> Option<Option<u64>> {
@@ -269,119 +269,119 @@ fn kept(effects: &[NodeEffect]) -> Option<Option<u64>> {
 #[test]
 fn a_node_keeps_what_others_may_lack_whoever_leads_next() {
     const MEGABYTE: u64 = 1 << 20;
-    let mut bench = NodeFixture::serving();
-    bench.news(0, 0, 900 * MEGABYTE, &[]);
-    says(&mut bench, 2, 1, 7);
-    says(&mut bench, 3, 1, 800 * MEGABYTE);
-    assert_eq!(kept(&bench.tick(12)), Some(Some(7)), "however much that is: it is in the set");
-    says(&mut bench, 2, 1, 899 * MEGABYTE);
-    assert_eq!(kept(&bench.tick(12)), Some(Some(800 * MEGABYTE)));
-    assert_eq!(kept(&bench.tick(12)), None, "nothing has changed");
+    let mut fixture = NodeFixture::serving();
+    fixture.news(0, 0, 900 * MEGABYTE, &[]);
+    says(&mut fixture, 2, 1, 7);
+    says(&mut fixture, 3, 1, 800 * MEGABYTE);
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(7)), "however much that is: it is in the set");
+    says(&mut fixture, 2, 1, 899 * MEGABYTE);
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(800 * MEGABYTE)));
+    assert_eq!(kept(&fixture.tick(12)), None, "nothing has changed");
     // In another life it is in no set: it may go on if that is cheap, and while it is there.
-    says(&mut bench, 3, 2, 800 * MEGABYTE);
-    assert_eq!(kept(&bench.tick(12)), Some(Some(899 * MEGABYTE)));
-    says(&mut bench, 3, 2, 890 * MEGABYTE);
-    assert_eq!(kept(&bench.tick(12)), Some(Some(890 * MEGABYTE)));
-    assert_eq!(kept(&bench.tick(300)), Some(Some(899 * MEGABYTE)));
+    says(&mut fixture, 3, 2, 800 * MEGABYTE);
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(899 * MEGABYTE)));
+    says(&mut fixture, 3, 2, 890 * MEGABYTE);
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(890 * MEGABYTE)));
+    assert_eq!(kept(&fixture.tick(300)), Some(Some(899 * MEGABYTE)));
 }
 
 #[test]
 fn who_may_not_lead_takes_no_writes_and_hands_over() {
-    let mut bench = NodeFixture::leading();
-    bench.around.priority = 0;
-    bench.tick(12);
-    let number = order(&bench.apply());
-    assert!(bench.lease().contains(&NodeEffect::Writes(WriteAdmission::ReplyWait)));
-    let effects = bench.news(number, 0, 10, &[(2, 10), (3, 10)]);
+    let mut fixture = NodeFixture::leading();
+    fixture.status.priority = 0;
+    fixture.tick(12);
+    let number = order(&fixture.apply());
+    assert!(fixture.lease().contains(&NodeEffect::Writes(WriteAdmission::ReplyWait)));
+    let effects = fixture.news(number, 0, 10, &[(2, 10), (3, 10)]);
     index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
-    index_of(&bench.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
+    index_of(&fixture.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
     // Whose setting was changed since takes writes as ever.
-    bench.around.priority = 100;
+    fixture.status.priority = 100;
     for _ in 0..8 {
-        bench.tick(300);
-        bench.lease();
+        fixture.tick(300);
+        fixture.lease();
     }
-    assert!(!bench.node.agent().stands_in());
+    assert!(!fixture.node.agent().stands_in());
 }
 
 #[test]
 fn what_makes_no_sense_is_refused() {
-    let mut bench = NodeFixture::new(true);
+    let mut fixture = NodeFixture::new(true);
     let any = OperatorRequest::FailOver { to: None, leaving: false };
-    assert_eq!(bench.request(any).0, Err("there is no primary yet"));
-    let mut bench = NodeFixture::serving();
+    assert_eq!(fixture.request(any).0, Err("there is no primary yet"));
+    let mut fixture = NodeFixture::serving();
     let to = |node| OperatorRequest::FailOver { to: Some(NodeId(node)), leaving: false };
-    assert_eq!(bench.request(to(1)).0, Err("this node is the primary already"));
-    assert_eq!(bench.request(to(7)).0, Err("this node is not in sync"));
-    assert_eq!(bench.request(OperatorRequest::Forget(NodeId(7))).0, Err("unknown node"));
+    assert_eq!(fixture.request(to(1)).0, Err("this node is the primary already"));
+    assert_eq!(fixture.request(to(7)).0, Err("this node is not in sync"));
+    assert_eq!(fixture.request(OperatorRequest::Forget(NodeId(7))).0, Err("unknown node"));
 }
 
 #[test]
 fn strangers_are_heard_only_where_they_ask_to_be_let_in() {
-    let mut bench = NodeFixture::serving();
-    bench.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), ..Standing::default() }));
+    let mut fixture = NodeFixture::serving();
+    fixture.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), ..Standing::default() }));
     let forget = || ControlMessage::Forget(NodeId(3));
-    assert_eq!(bench.tell(NodeInput::Message(sender(4, None), forget())), []);
-    assert_eq!(bench.tell(NodeInput::Message(sender(4, Some(8)), forget())), []);
+    assert_eq!(fixture.tell(NodeInput::Message(sender(4, None), forget())), []);
+    assert_eq!(fixture.tell(NodeInput::Message(sender(4, Some(8)), forget())), []);
     let told = |message| vec![NodeEffect::Tell(vec![NodeId(2)], message)];
-    assert_eq!(bench.tell(NodeInput::Message(sender(3, Some(9)), forget())), told(forget()));
+    assert_eq!(fixture.tell(NodeInput::Message(sender(3, Some(9)), forget())), told(forget()));
     let join = || ControlMessage::Join(process(4, 1), "p4:1".into());
     let learn = NodeEffect::Learn(process(4, 1), "p4:1".into());
-    let effects = bench.tell(NodeInput::Message(sender(4, None), join()));
+    let effects = fixture.tell(NodeInput::Message(sender(4, None), join()));
     assert_eq!(effects, [learn.clone(), told(join()).remove(0)]);
-    assert_eq!(bench.tell(NodeInput::Message(sender(3, Some(9)), join())), [learn], "not in a circle");
-    bench.topology.forgotten.insert(NodeId(4));
-    bench.apply();
+    assert_eq!(fixture.tell(NodeInput::Message(sender(3, Some(9)), join())), [learn], "not in a circle");
+    fixture.topology.forgotten.insert(NodeId(4));
+    fixture.apply();
     let forgotten = NodeEffect::TellAt("p4:1".into(), ControlMessage::Forgotten(NodeId(4), 9));
-    assert_eq!(bench.tell(NodeInput::Message(sender(4, None), join())), [forgotten]);
+    assert_eq!(fixture.tell(NodeInput::Message(sender(4, None), join())), [forgotten]);
 }
 
 /// The other two voters are gone, and the operator declares them permanently lost.
 #[test]
 fn who_is_left_goes_on_under_another_name() {
-    let mut bench = NodeFixture::serving();
-    assert_eq!(bench.request(OperatorRequest::Refound(5)).0, Err("a majority of the nodes can be reached"));
-    bench.around.leader_heard = None;
-    let heard = |bench: &mut NodeFixture, seq| {
+    let mut fixture = NodeFixture::serving();
+    assert_eq!(fixture.request(OperatorRequest::Refound(5)).0, Err("a majority of the nodes can be reached"));
+    fixture.status.leader_heard = None;
+    let heard = |fixture: &mut NodeFixture, seq| {
         let heartbeat = Heartbeat {
             from: process(3, 1),
             seq,
-            sent: bench.now,
+            sent: fixture.now,
             announcement: announcement(3),
             position: None,
             stalled_for: TimeSpan(0),
             writable: true,
             leading: None,
         };
-        bench.tell(NodeInput::Message(sender(3, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
+        fixture.tell(NodeInput::Message(sender(3, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
     };
-    bench.tick(1000);
-    heard(&mut bench, 1);
-    let (outcome, _) = bench.request(OperatorRequest::Refound(5));
+    fixture.tick(1000);
+    heard(&mut fixture, 1);
+    let (outcome, _) = fixture.request(OperatorRequest::Refound(5));
     assert_eq!(outcome, Ok(()));
     let refounded = ControlMessage::Refounded(5, announcement(1).peers);
-    let effects = bench.tick(20);
+    let effects = fixture.tick(20);
     assert!(effects.contains(&NodeEffect::Tell(vec![NodeId(3)], refounded.clone())), "{effects:?}");
     // It has gone ahead.
-    let effects = bench.tick(600);
+    let effects = fixture.tick(600);
     let left = [(NodeId(1), Incarnation(1)), (NodeId(3), Incarnation(1))].into();
     assert!(effects.contains(&NodeEffect::Refound(5, left)), "{effects:?}");
     // What the other one does with it.
-    let effects = bench.tell(NodeInput::Message(sender(3, Some(9)), refounded));
+    let effects = fixture.tell(NodeInput::Message(sender(3, Some(9)), refounded));
     assert_eq!(effects, [NodeEffect::Rejoin(5, announcement(1).peers)]);
 }
 
 #[test]
 fn hellos_are_counted_over_restarts_without_a_clock() {
-    let hellos = |bench: &mut NodeFixture| {
-        let effects: Vec<NodeEffect> = (0..40).flat_map(|_| bench.tick(12)).collect();
+    let hellos = |fixture: &mut NodeFixture| {
+        let effects: Vec<NodeEffect> = (0..40).flat_map(|_| fixture.tick(12)).collect();
         let seq = |effect: &NodeEffect| {
             if let NodeEffect::Hello(_, hello, _) = effect { Some(hello.seq) } else { None }
         };
         effects.iter().filter_map(seq).collect::<Vec<u64>>()
     };
-    let mut bench = NodeFixture::new(false);
-    let first = hellos(&mut bench);
+    let mut fixture = NodeFixture::new(false);
+    let first = hellos(&mut fixture);
     assert!(first.len() > 1 && first.is_sorted());
     let year_2100 = 4_102_444_800_000_000;
     assert!(first[0] > year_2100, "former versions counted microseconds");
@@ -393,7 +393,7 @@ fn hellos_are_counted_over_restarts_without_a_clock() {
 
 #[test]
 fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
-    let mut bench = NodeFixture::new(true);
+    let mut fixture = NodeFixture::new(true);
     let mut entries =
         vec![TopologyEntry::Mandate { holder: MandateHolder { process: process(2, 1), tenure: 1 } }];
     for node in 1..=1000 {
@@ -410,13 +410,13 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
         });
     }
     for entry in &entries {
-        bench.topology.apply(entry, SafetyRules::default()).unwrap();
+        fixture.topology.apply(entry, SafetyRules::default()).unwrap();
     }
     let voters: BTreeSet<NodeId> = [3, 5, 7, 9, 11].map(NodeId).into();
     let learners = (1..=1000).map(NodeId).filter(|node| !voters.contains(node)).collect();
-    bench.tell(NodeInput::Standing(Standing { voters: voters.clone(), learners, ..Standing::default() }));
-    bench.apply();
-    let effects = bench.tick(100);
+    fixture.tell(NodeInput::Standing(Standing { voters: voters.clone(), learners, ..Standing::default() }));
+    fixture.apply();
+    let effects = fixture.tick(100);
     let told: Vec<&Vec<NodeId>> = effects
         .iter()
         .filter_map(|effect| match effect {
@@ -425,12 +425,12 @@ fn what_a_node_says_and_hears_does_not_grow_with_the_cluster() {
         })
         .collect();
     assert_eq!(*told[0], [2, 3, 5, 7, 9, 11].map(NodeId), "its replica, and who votes");
-    let (_, told) = bench.node.listeners();
+    let (_, told) = fixture.node.listeners();
     assert_eq!((told.len(), told[0]), (994, NodeId(2)), "its replica does not hear the others either");
     // Who is there it hears from the controller, in one message.
     let silent = ControlMessage::Silent(vec![NodeId(2), NodeId(500)]);
-    bench.tell(NodeInput::Message(sender(3, Some(9)), silent));
-    let heard = |node| bench.node.heard().contains_key(&NodeId(node));
+    fixture.tell(NodeInput::Message(sender(3, Some(9)), silent));
+    let heard = |node| fixture.node.heard().contains_key(&NodeId(node));
     assert!(heard(499) && heard(1000) && !heard(500) && !heard(2));
 }
 
@@ -462,41 +462,42 @@ impl NodeFixture {
 #[test]
 fn a_write_or_a_silent_member_ends_idleness() {
     let idle = || {
-        let mut bench = NodeFixture::serving();
+        let mut fixture = NodeFixture::serving();
         for _ in 0..5 {
-            index_of(&bench.hear(&[(2, 1), (3, 1)]), |effect| {
+            index_of(&fixture.hear(&[(2, 1), (3, 1)]), |effect| {
                 matches!(effect, NodeEffect::Tell(_, ControlMessage::Heartbeat(_)))
             });
         }
-        assert!(bench.node.is_idle());
-        bench
+        assert!(fixture.node.is_idle());
+        fixture
     };
-    let mut bench = idle();
-    bench.news(0, 0, 11, &[]);
-    assert!(!bench.node.is_idle());
-    let mut bench = idle();
-    (0..2).for_each(|_| drop(bench.hear(&[(2, 1)])));
-    assert!(!bench.node.is_idle());
+    let mut fixture = idle();
+    fixture.news(0, 0, 11, &[]);
+    assert!(!fixture.node.is_idle());
+    let mut fixture = idle();
+    (0..2).for_each(|_| drop(fixture.hear(&[(2, 1)])));
+    assert!(!fixture.node.is_idle());
 }
 
 #[test]
 fn nodes_speak_the_version_of_the_oldest_member() {
-    let mut bench = NodeFixture::serving();
+    let mut fixture = NodeFixture::serving();
     for (nodes, version) in [(&[(2, 1), (3, 0)][..], 0), (&[(2, 1), (3, 2)], 1), (&[(2, 1)], 0)] {
-        (0..3).for_each(|_| drop(bench.hear(nodes)));
-        assert_eq!(bench.node.common_protocol(bench.now), version, "{nodes:?}");
+        (0..3).for_each(|_| drop(fixture.hear(nodes)));
+        assert_eq!(fixture.node.common_protocol(fixture.now), version, "{nodes:?}");
     }
 }
 
 #[test]
 fn the_majority_is_lost_when_neither_the_leader_nor_this_node_hears_it() {
-    let mut bench = NodeFixture::serving();
+    let mut fixture = NodeFixture::serving();
     let voters = (1..=5).map(NodeId).collect();
-    bench.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
-    (0..10).for_each(|_| drop(bench.hear(&[(2, 1)])));
-    assert!(!bench.node.is_lonely(), "the leader may hear the others");
-    bench.tell(NodeInput::Message(sender(2, Some(9)), ControlMessage::Silent((3..=5).map(NodeId).collect())));
-    assert!(bench.node.is_lonely());
-    bench.hear(&[(2, 1), (3, 1)]);
-    assert!(!bench.node.is_lonely());
+    fixture.tell(NodeInput::Standing(Standing { leader: Some(NodeId(2)), voters, ..Standing::default() }));
+    (0..10).for_each(|_| drop(fixture.hear(&[(2, 1)])));
+    assert!(!fixture.node.is_lonely(), "the leader may hear the others");
+    fixture
+        .tell(NodeInput::Message(sender(2, Some(9)), ControlMessage::Silent((3..=5).map(NodeId).collect())));
+    assert!(fixture.node.is_lonely());
+    fixture.hear(&[(2, 1), (3, 1)]);
+    assert!(!fixture.node.is_lonely());
 }

@@ -15,7 +15,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 /// For connecting, and for each reply.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Direction of the transfer: backup or restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,13 +107,13 @@ fn of_shard(path: &str, number: usize) -> String {
 
 /// Connects to the server at this address, and logs in.
 fn connect(server: &Source) -> Result<Client, String> {
-    let found = encryption::remote(server).and_then(|remote| remote.find(PATIENCE));
+    let found = encryption::remote(server).and_then(|remote| remote.find(TIMEOUT));
     let (host, port) = found.map_err(|error| error.to_string())?;
     connect_to(server, &host, port)
 }
 
 fn connect_to(server: &Source, host: &str, port: u16) -> Result<Client, String> {
-    let client = encryption::remote(server).and_then(|remote| remote.connect(host, port, PATIENCE));
+    let client = encryption::remote(server).and_then(|remote| remote.connect(host, port, TIMEOUT));
     client.map_err(|error| format!("{host}:{port}: {error}"))
 }
 

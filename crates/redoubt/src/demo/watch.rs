@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 /// A node that does not answer within this time does not answer.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The status that one node reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl DemoNodeStatus {
 
 /// INFO ha of the node at this port.
 fn facts(port: u16) -> io::Result<BTreeMap<String, String>> {
-    let mut client = Client::connect("127.0.0.1", port, PATIENCE)?;
+    let mut client = Client::connect("127.0.0.1", port, TIMEOUT)?;
     Ok(fields(&client.call(&["INFO", "ha"])?))
 }
 

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Timeout for a reply. Longer than a failover, since the node holds the write until there is a primary.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two writes: the demo is to leave the processor to others.
 const PAUSE: Duration = Duration::from_millis(1);
 /// From here on people would notice that a write took long.
@@ -89,7 +89,7 @@ struct IncrementLoop {
 impl IncrementLoop {
     fn run(mut self, stops: &AtomicBool) {
         for port in self.ports.clone().into_iter().cycle() {
-            let client = Client::connect("127.0.0.1", port, PATIENCE);
+            let client = Client::connect("127.0.0.1", port, TIMEOUT);
             let mut client = client.ok();
             while let Some(open) = &mut client {
                 if stops.load(Relaxed) {

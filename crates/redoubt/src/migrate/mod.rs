@@ -107,9 +107,9 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         }
     };
     let options = &MigrateOptions { from, ..options.clone() };
-    let facts = profile::inspect(&options.from)?;
+    let profile = profile::inspect(&options.from)?;
     if let Some(to) = &options.to
-        && steps::has_moved(&options.from, to, &facts)?
+        && steps::has_moved(&options.from, to, &profile)?
     {
         println!("{} follows {} already: nothing is left to do.", options.from.shown(), to.shown());
         return Ok(());
@@ -118,8 +118,8 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         Some(to) => profile::settings(&mut RemoteServer::new(to))?,
         None => profile::defaults(),
     };
-    let findings = report::findings(&facts, options, &own);
-    println!("{}", report::summary(&options.from.shown(), &facts));
+    let findings = report::findings(&profile, options, &own);
+    println!("{}", report::summary(&options.from.shown(), &profile));
     for finding in &findings {
         println!("{finding}");
     }
@@ -142,7 +142,7 @@ pub(crate) fn run(options: &MigrateOptions) -> Result<(), String> {
         return Err(format!("\n{verdict} With --force the data are moved all the same."));
     }
     let limit: u64 = RemoteServer::new(to).setting("maxmemory")?.parse().unwrap_or(0);
-    let used: u64 = facts.info.get("used_memory").and_then(|used| used.parse().ok()).unwrap_or(0);
+    let used: u64 = profile.info.get("used_memory").and_then(|used| used.parse().ok()).unwrap_or(0);
     if limit != 0 && used > limit && !options.forced {
         return Err(format!(
             "{} may use {limit} bytes of memory (maxmemory), and the old server uses {used}: raise it, or add --force",

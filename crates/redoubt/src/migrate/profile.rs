@@ -29,7 +29,7 @@ pub(super) const CARRIED: [&str; 9] = [
 ];
 
 /// Timeout for a reply.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Keys whose types are looked at, in calls of so many, and for how long at most.
 const KEYS_MAX: usize = 20_000;
 const KEYS_PER_CALL: usize = 500;
@@ -82,41 +82,41 @@ pub(super) fn defaults() -> BTreeMap<String, String> {
 pub(super) fn inspect(from: &Source) -> Result<ServerProfile, String> {
     let failed = |error: io::Error| format!("{} could not be looked at: {error}", from.shown());
     let remote = remote(from).map_err(failed)?;
-    let (host, port) = remote.find(PATIENCE).map_err(failed)?;
-    let mut client = remote.connect(&host, port, PATIENCE).map_err(failed)?;
+    let (host, port) = remote.find(TIMEOUT).map_err(failed)?;
+    let mut client = remote.connect(&host, port, TIMEOUT).map_err(failed)?;
     let info = client.call(&["INFO", "everything"]).map_err(failed)?;
     if let OwnedFrame::Error(error) = &info {
         return Err(format!("{} does not tell about itself: {error}", from.shown()));
     }
-    let mut facts = ServerProfile { info: fields(&info), ..ServerProfile::default() };
-    ask(&mut client, &mut facts).map_err(failed)?;
-    Ok(facts)
+    let mut profile = ServerProfile { info: fields(&info), ..ServerProfile::default() };
+    ask(&mut client, &mut profile).map_err(failed)?;
+    Ok(profile)
 }
 
-fn ask(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
+fn ask(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
     if let OwnedFrame::Array(pairs) = client.call(&["CONFIG", "GET", "*"])? {
         let pairs = pairs.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1])));
-        facts.settings = Some(pairs.collect());
+        profile.settings = Some(pairs.collect());
     }
     if let OwnedFrame::Array(modules) = client.call(&["MODULE", "LIST"])? {
         let name = |module: &OwnedFrame| match module {
             OwnedFrame::Array(fields) => fields.get(1).map(text),
             _ => None,
         };
-        facts.modules = modules.iter().filter_map(name).collect();
+        profile.modules = modules.iter().filter_map(name).collect();
     }
     if let OwnedFrame::Array(users) = client.call(&["ACL", "USERS"])? {
-        facts.users = users.iter().map(text).filter(|user| user != "default").collect();
+        profile.users = users.iter().map(text).filter(|user| user != "default").collect();
     }
     // Each of them listens there to the others.
     if let OwnedFrame::Array(counts) = client.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"])? {
-        facts.sentinels = counts.get(1).and_then(|count| text(count).parse().ok()).unwrap_or(0);
+        profile.sentinels = counts.get(1).and_then(|count| text(count).parse().ok()).unwrap_or(0);
     }
     // A command that was renamed or forbidden has no entry.
     if let OwnedFrame::Array(found) = client.call(&["COMMAND", "INFO", "psync"])? {
-        facts.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
+        profile.feeds_replicas = matches!(found.first(), Some(OwnedFrame::Array(_)));
     }
-    sample_types(client, facts)
+    sample_types(client, profile)
 }
 
 fn count(found: &mut BTreeMap<String, (usize, String)>, kind: String, key: &[u8]) {
@@ -136,7 +136,7 @@ fn sample_values(
     client: &mut Client,
     keys: &[Vec<u8>],
     kinds: &[String],
-    facts: &mut ServerProfile,
+    profile: &mut ServerProfile,
 ) -> io::Result<()> {
     let some = || keys.iter().zip(kinds).take(VALUES_PER_CALL);
     for (key, _) in some() {
@@ -159,7 +159,7 @@ fn sample_values(
             if let Err(Error { kind: ErrorKind::UnknownType(_), .. }) = read
                 && TYPES.contains(&kind.as_str())
             {
-                count(&mut facts.unreadable, kind.clone(), key);
+                count(&mut profile.unreadable, kind.clone(), key);
             }
         }
     }
@@ -167,7 +167,7 @@ fn sample_values(
 }
 
 /// Samples the types of keys in the first database.
-fn sample_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()> {
+fn sample_types(client: &mut Client, profile: &mut ServerProfile) -> io::Result<()> {
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     let end = Instant::now() + KEYS_WITHIN;
     while seen < KEYS_MAX && Instant::now() < end {
@@ -186,10 +186,10 @@ fn sample_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()
         for key in &keys {
             let kind = text(&client.receive()?);
             kinds.push(kind.clone());
-            count(&mut facts.types, kind, key);
+            count(&mut profile.types, kind, key);
         }
-        if has_kinds_of_sets(&facts.info) {
-            sample_values(client, &keys, &kinds, facts)?;
+        if has_kinds_of_sets(&profile.info) {
+            sample_values(client, &keys, &kinds, profile)?;
         }
         seen += keys.len();
         cursor = text(next);
@@ -198,6 +198,6 @@ fn sample_types(client: &mut Client, facts: &mut ServerProfile) -> io::Result<()
         }
     }
     // It expired in between.
-    facts.types.remove("none");
+    profile.types.remove("none");
     Ok(())
 }

@@ -31,12 +31,12 @@ impl Display for MigrationFinding {
 }
 
 /// Summarizes the server's identity and data in a few lines.
-pub(super) fn summary(address: &str, facts: &ServerProfile) -> String {
-    let field = |name: &str| facts.info.get(name).map_or("?", String::as_str);
-    let name = facts.info.get("server_name").map_or("redis", String::as_str);
-    let version = facts.info.get("valkey_version").map_or_else(|| field("redis_version"), String::as_str);
-    let keys = keys(&facts.info);
-    let count = databases(&facts.info).count();
+pub(super) fn summary(address: &str, profile: &ServerProfile) -> String {
+    let field = |name: &str| profile.info.get(name).map_or("?", String::as_str);
+    let name = profile.info.get("server_name").map_or("redis", String::as_str);
+    let version = profile.info.get("valkey_version").map_or_else(|| field("redis_version"), String::as_str);
+    let keys = keys(&profile.info);
+    let count = databases(&profile.info).count();
     format!(
         "{address}: {name} {version}, {}\n{keys} keys in {count} database{}, {} in memory\n{} clients connected, {} commands per second\n",
         field("role"),
@@ -49,18 +49,18 @@ pub(super) fn summary(address: &str, facts: &ServerProfile) -> String {
 
 /// Everything worth knowing, what stands in the way first. `own`: settings of the new server.
 pub(super) fn findings(
-    facts: &ServerProfile,
+    profile: &ServerProfile,
     options: &MigrateOptions,
     own: &BTreeMap<String, String>,
 ) -> Vec<MigrationFinding> {
     let (from, copies) = (&options.from, options.copies);
     let mut findings = Vec::new();
     let mut add = |blocks, text: String| findings.push(MigrationFinding { blocks, text });
-    about_following(facts, from, copies, &mut add);
+    about_following(profile, from, copies, &mut add);
     let is_foreign = |kind: &str| !TYPES.contains(&kind) && !TYPE_NAMES.contains(&kind);
-    let foreign = facts.types.iter().filter(|(kind, _)| is_foreign(kind));
+    let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
     let foreign = foreign.map(|(kind, found)| (format!("type {kind}"), found));
-    let unreadable = facts.unreadable.iter().map(|(kind, found)| (format!("a kind of {kind}"), found));
+    let unreadable = profile.unreadable.iter().map(|(kind, found)| (format!("a kind of {kind}"), found));
     for (kind, (count, key)) in foreign.chain(unreadable) {
         let what = match options.skips_unknown {
             true => "They will be left out.",
@@ -73,18 +73,18 @@ pub(super) fn findings(
             ),
         );
     }
-    let modules: Vec<&str> = facts.modules.iter().map(String::as_str).filter(is_of_somebody).collect();
+    let modules: Vec<&str> = profile.modules.iter().map(String::as_str).filter(is_of_somebody).collect();
     if !modules.is_empty() {
         add(false, format!("Modules are loaded there and will not be here: {}.", modules.join(", ")));
     }
-    let missing = missing_commands(facts);
+    let missing = missing_commands(profile);
     if !missing.is_empty() {
         add(false, format!("Clients have used commands that Redoubt does not have: {}.", missing.join(", ")));
     }
-    if !facts.users.is_empty() {
-        add(false, format!("Users are not copied: {}.", facts.users.join(", ")));
+    if !profile.users.is_empty() {
+        add(false, format!("Users are not copied: {}.", profile.users.join(", ")));
     }
-    match &facts.settings {
+    match &profile.settings {
         None => add(false, "CONFIG is forbidden: settings cannot be compared.".into()),
         Some(settings) => {
             for name in CARRIED {
@@ -105,8 +105,8 @@ pub(super) fn findings(
 }
 
 /// Adds findings that keep the new server from replicating this one, or this one from replicating it later.
-fn about_following(facts: &ServerProfile, from: &Source, copies: bool, add: &mut dyn FnMut(bool, String)) {
-    let field = |name: &str| facts.info.get(name).map_or("", String::as_str);
+fn about_following(profile: &ServerProfile, from: &Source, copies: bool, add: &mut dyn FnMut(bool, String)) {
+    let field = |name: &str| profile.info.get(name).map_or("", String::as_str);
     let is_cluster = field("redis_mode") == "cluster";
     if field("role") == "slave" && !(is_cluster && copies) {
         let (host, port) = (field("master_host"), field("master_port"));
@@ -118,21 +118,21 @@ fn about_following(facts: &ServerProfile, from: &Source, copies: bool, add: &mut
             "This is a node of a cluster, whose primaries have a part of the keys each. --copy reads those of all, one by one.".into(),
         );
     }
-    if facts.sentinels > 0 && from.sentinel.is_none() {
+    if profile.sentinels > 0 && from.sentinel.is_none() {
         add(
             true,
             "Sentinels watch this server, and would put one of its replicas in the place of the new one. Name them, so that they \
              are told: --from sentinel://host:26379/name.".into(),
         );
     }
-    if !can_follow(major(&facts.info), OURS) && !copies {
+    if !can_follow(major(&profile.info), OURS) && !copies {
         add(
             false,
             "This version is too old to follow the new server. After the takeover it keeps its data as they are then, and refuses \
              writes: there is no way back with what is written later.".into(),
         );
     }
-    if !facts.feeds_replicas && !copies {
+    if !profile.feeds_replicas && !copies {
         add(
             true,
             "Replicas cannot be attached: PSYNC is renamed or forbidden, as managed services have it. --copy reads the \
@@ -146,8 +146,8 @@ fn is_of_somebody(name: &&str) -> bool {
 }
 
 /// Commands that were called there with success, and are not here.
-fn missing_commands(facts: &ServerProfile) -> Vec<String> {
-    let called = facts.info.iter().filter_map(|(name, value)| {
+fn missing_commands(profile: &ServerProfile) -> Vec<String> {
+    let called = profile.info.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;
         let figure = |what: &str| {
             let part = value.split(',').find_map(|part| part.strip_prefix(what)?.strip_prefix('='));
@@ -168,8 +168,8 @@ mod tests {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
-    fn findings(facts: &ServerProfile) -> Vec<MigrationFinding> {
-        super::findings(facts, &options("--check"), &defaults())
+    fn findings(profile: &ServerProfile) -> Vec<MigrationFinding> {
+        super::findings(profile, &options("--check"), &defaults())
     }
 
     fn options(more: &str) -> MigrateOptions {
@@ -177,7 +177,7 @@ mod tests {
         crate::migrate::parse(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).unwrap()
     }
 
-    fn facts() -> ServerProfile {
+    fn profile() -> ServerProfile {
         ServerProfile {
             info: map(&[
                 ("redis_version", "7.2.4"),
@@ -196,75 +196,75 @@ mod tests {
 
     #[test]
     fn a_plain_server_has_nothing_in_the_way() {
-        assert_eq!(findings(&facts()), []);
-        let summary = summary("old:6379", &facts());
+        assert_eq!(findings(&profile()), []);
+        let summary = summary("old:6379", &profile());
         assert!(summary.starts_with("old:6379: redis 7.2.4, master\n15 keys in 2 databases, "), "{summary}");
     }
 
     #[test]
     fn each_obstacle_is_found() {
         let found = |change: fn(&mut ServerProfile)| {
-            let mut facts = facts();
-            change(&mut facts);
-            let findings = findings(&facts);
+            let mut profile = profile();
+            change(&mut profile);
+            let findings = findings(&profile);
             assert_eq!(findings.len(), 1, "{findings:?}");
             findings[0].to_string()
         };
         assert!(
-            found(|facts| drop(facts.info.insert("role".into(), "slave".into())))
+            found(|profile| drop(profile.info.insert("role".into(), "slave".into())))
                 .starts_with("[stop] This is a replica")
         );
         assert!(
-            found(|facts| drop(facts.info.insert("redis_mode".into(), "cluster".into())))
+            found(|profile| drop(profile.info.insert("redis_mode".into(), "cluster".into())))
                 .starts_with("[stop]")
         );
-        assert!(found(|facts| facts.sentinels = 3).starts_with("[stop] Sentinels watch"));
-        assert!(found(|facts| facts.feeds_replicas = false).contains("PSYNC"));
+        assert!(found(|profile| profile.sentinels = 3).starts_with("[stop] Sentinels watch"));
+        assert!(found(|profile| profile.feeds_replicas = false).contains("PSYNC"));
         assert!(
-            found(|facts| drop(facts.info.insert("redis_version".into(), "6.2.14".into())))
+            found(|profile| drop(profile.info.insert("redis_version".into(), "6.2.14".into())))
                 .contains("no way back")
         );
-        let graph = found(|facts| drop(facts.types.insert("graphdata".into(), (2, "g:1".into()))));
+        let graph = found(|profile| drop(profile.types.insert("graphdata".into(), (2, "g:1".into()))));
         assert_eq!(
             graph,
             "[stop] 2 of the keys looked at are of type graphdata, which Redoubt does not have, such as 'g:1'. They do not \
              come along: --skip-unknown moves the others."
         );
-        let timed = found(|facts| drop(facts.unreadable.insert("set".into(), (2, "s:1".into()))));
+        let timed = found(|profile| drop(profile.unreadable.insert("set".into(), (2, "s:1".into()))));
         assert!(timed.starts_with("[stop] 2 of the keys looked at are of a kind of set, which"), "{timed}");
-        assert!(found(|facts| facts.modules.push("graph".into())).starts_with("[note] Modules"));
-        assert!(found(|facts| facts.users.push("app".into())).contains("app"));
-        assert!(found(|facts| facts.settings = None).contains("CONFIG"));
-        let used = found(|facts| {
-            drop(facts.info.insert("cmdstat_ft.sugadd".into(), "calls=3,failed_calls=1".into()))
+        assert!(found(|profile| profile.modules.push("graph".into())).starts_with("[note] Modules"));
+        assert!(found(|profile| profile.users.push("app".into())).contains("app"));
+        assert!(found(|profile| profile.settings = None).contains("CONFIG"));
+        let used = found(|profile| {
+            drop(profile.info.insert("cmdstat_ft.sugadd".into(), "calls=3,failed_calls=1".into()))
         });
         assert!(used.ends_with("FT.SUGADD."), "{used}");
-        let policy = found(|facts| {
-            facts.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
+        let policy = found(|profile| {
+            profile.settings = Some([("maxmemory-policy".to_owned(), "allkeys-lfu".to_owned())].into());
         });
         assert!(
             policy.starts_with("[note] maxmemory-policy is 'allkeys-lfu' there, and 'noeviction'"),
             "{policy}"
         );
         let saves =
-            found(|facts| facts.settings = Some([("appendonly".to_owned(), "yes".to_owned())].into()));
+            found(|profile| profile.settings = Some([("appendonly".to_owned(), "yes".to_owned())].into()));
         assert!(saves.contains("appendonly"), "{saves}");
     }
 
     #[test]
     fn what_redis_has_in_modules_and_redoubt_has_too_is_no_finding() {
-        let mut facts = facts();
-        facts.types.insert("MBbloom--".into(), (1, "visitors".into()));
-        facts.modules.push("bf".into());
-        facts.info.insert("cmdstat_bf.add".into(), "calls=3,failed_calls=0".into());
-        assert_eq!(findings(&facts), []);
+        let mut profile = profile();
+        profile.types.insert("MBbloom--".into(), (1, "visitors".into()));
+        profile.modules.push("bf".into());
+        profile.info.insert("cmdstat_bf.add".into(), "calls=3,failed_calls=0".into());
+        assert_eq!(findings(&profile), []);
     }
 
     #[test]
     fn what_is_left_out_stands_in_nobodys_way() {
-        let mut facts = facts();
-        facts.types.insert("TSDB-TYPE".into(), (1, "a".into()));
-        let found = super::findings(&facts, &options("--check --skip-unknown"), &defaults());
+        let mut profile = profile();
+        profile.types.insert("TSDB-TYPE".into(), (1, "a".into()));
+        let found = super::findings(&profile, &options("--check --skip-unknown"), &defaults());
         assert!(
             found[0].to_string().starts_with("[note] 1 of the keys looked at are of type TSDB-TYPE"),
             "{found:?}"
@@ -273,8 +273,8 @@ mod tests {
 
     #[test]
     fn commands_that_only_failed_are_not_missed() {
-        let mut facts = facts();
-        facts.info.insert("cmdstat_no.such".into(), "calls=3,failed_calls=3".into());
-        assert_eq!(findings(&facts), []);
+        let mut profile = profile();
+        profile.info.insert("cmdstat_no.such".into(), "calls=3,failed_calls=3".into());
+        assert_eq!(findings(&profile), []);
     }
 }

@@ -9,15 +9,14 @@ use std::io;
 use std::time::Duration;
 
 /// Timeout for each Sentinel.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<OwnedFrame> {
-    remote(source)?.call_sentinel(host, port, question, PATIENCE)
+    remote(source)?.call_sentinel(host, port, question, TIMEOUT)
 }
 
-/// Makes all Sentinels forget the server that they know by this address. One that cannot be reached can do nothing alone: it needs the
-/// votes
-/// of most.
+/// Makes all Sentinels forget the server that they know by this address. One that cannot be reached can do nothing
+/// alone: it needs the votes of most.
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);

@@ -9,7 +9,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// Timeout for connecting, and for each reply.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time that a server may be unreachable. A failover takes less.
 const ABSENCE: Duration = Duration::from_secs(60);
 /// Time between two tries.
@@ -42,7 +42,7 @@ impl RemoteServer {
     }
 
     fn find(&self) -> io::Result<(String, u16)> {
-        self.pinned.clone().map_or_else(|| remote(&self.address)?.find(PATIENCE), Ok)
+        self.pinned.clone().map_or_else(|| remote(&self.address)?.find(TIMEOUT), Ok)
     }
 
     /// Stays with the server that the address means now, also when its Sentinels know it no more.
@@ -57,17 +57,17 @@ impl RemoteServer {
 
     /// Opens a separate connection.
     pub(super) fn open(&self) -> Result<Client, String> {
-        self.open_with(PATIENCE)
+        self.open_with(TIMEOUT)
     }
 
     /// Like `open`, with this timeout for replies.
-    pub(super) fn open_with(&self, patience: Duration) -> Result<Client, String> {
-        self.connect(patience).map_err(|error| self.failed(&error))
+    pub(super) fn open_with(&self, timeout: Duration) -> Result<Client, String> {
+        self.connect(timeout).map_err(|error| self.failed(&error))
     }
 
-    fn connect(&self, patience: Duration) -> io::Result<Client> {
+    fn connect(&self, timeout: Duration) -> io::Result<Client> {
         let (host, port) = self.find()?;
-        remote(&self.address)?.connect(&host, port, patience)
+        remote(&self.address)?.connect(&host, port, timeout)
     }
 
     /// Runs a command once. What became of it is not known if this fails.
@@ -79,7 +79,7 @@ impl RemoteServer {
     fn try_call(&mut self, words: &[&str]) -> io::Result<OwnedFrame> {
         let mut client = match self.client.take() {
             Some(client) => client,
-            None => self.connect(PATIENCE)?,
+            None => self.connect(TIMEOUT)?,
         };
         let reply = client.call(words)?;
         self.client = Some(client);

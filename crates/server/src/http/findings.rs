@@ -34,12 +34,12 @@ pub(super) struct NodeStatus {
 }
 
 /// The nodes of the deployment, shard by shard; none without one.
-pub(super) fn members(facts: &StatusData) -> Vec<NodeStatus> {
+pub(super) fn members(status: &StatusData) -> Vec<NodeStatus> {
     let numbered = |name: &str| {
         let rest = name.strip_prefix("ha_node").unwrap_or_default();
         rest.starts_with(|digit: char| digit.is_ascii_digit())
     };
-    let nodes = facts.section("Ha").iter().filter(|(name, _)| numbered(name));
+    let nodes = status.section("Ha").iter().filter(|(name, _)| numbered(name));
     let mut nodes: Vec<NodeStatus> = nodes.map(|(_, line)| member(&parts(line))).collect();
     // Each shard with its primary first, and nodes without one at the end.
     nodes.sort_by_cached_key(|it| (it.shard.parse().unwrap_or(u64::MAX), !it.leads, it.address.clone()));
@@ -63,13 +63,13 @@ fn member(fields: &BTreeMap<&str, &str>) -> NodeStatus {
 }
 
 /// Returns the findings, the worst first. There is always one.
-pub(super) fn findings(facts: &StatusData) -> Vec<HealthFinding> {
-    let members = members(facts);
-    let mut found = of_this_node(facts);
-    if facts.get("ha_majority") == "0" {
+pub(super) fn findings(status: &StatusData) -> Vec<HealthFinding> {
+    let members = members(status);
+    let mut found = of_this_node(status);
+    if status.get("ha_majority") == "0" {
         found.push((HealthLevel::Bad, no_majority(&members)));
     } else {
-        found.extend(of_shards(&members, facts));
+        found.extend(of_shards(&members, status));
     }
     if found.is_empty() {
         found.push((HealthLevel::Good, all_is_well(&members)));
@@ -78,8 +78,8 @@ pub(super) fn findings(facts: &StatusData) -> Vec<HealthFinding> {
     found
 }
 
-fn of_this_node(facts: &StatusData) -> Vec<HealthFinding> {
-    let is = |name: &str, value: &str| facts.get(name) == value;
+fn of_this_node(status: &StatusData) -> Vec<HealthFinding> {
+    let is = |name: &str, value: &str| status.get(name) == value;
     let mut found = Vec::new();
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
@@ -90,8 +90,8 @@ fn of_this_node(facts: &StatusData) -> Vec<HealthFinding> {
     if is("rdb_last_bgsave_status", "err") || is("aof_last_write_status", "err") {
         found.push((HealthLevel::Bad, "The disk does not take what is written: see the log.".into()));
     }
-    if !facts.get("ha_refuses").is_empty() {
-        found.push((HealthLevel::Bad, format!("This node holds no copy: {}", facts.get("ha_refuses"))));
+    if !status.get("ha_refuses").is_empty() {
+        found.push((HealthLevel::Bad, format!("This node holds no copy: {}", status.get("ha_refuses"))));
     }
     found
 }
@@ -108,14 +108,14 @@ fn no_majority(members: &[NodeStatus]) -> String {
     }
 }
 
-fn of_shards(members: &[NodeStatus], facts: &StatusData) -> Vec<HealthFinding> {
+fn of_shards(members: &[NodeStatus], status: &StatusData) -> Vec<HealthFinding> {
     let mut shards: BTreeMap<&str, Vec<&NodeStatus>> = BTreeMap::new();
     members.iter().for_each(|member| shards.entry(&member.shard).or_default().push(member));
     let mut found: Vec<HealthFinding> = Vec::new();
     for (shard, copies) in &shards {
         let down: Vec<&NodeStatus> = copies.iter().copied().filter(|member| member.down).collect();
         let slots =
-            copies.iter().find_map(|member| facts.slots.get(&member.address).filter(|it| !it.is_empty()));
+            copies.iter().find_map(|member| status.slots.get(&member.address).filter(|it| !it.is_empty()));
         let lacks =
             slots.map_or_else(String::new, |slots| format!(" Keys in the slots {slots} have no server."));
         if !down.is_empty() {
@@ -143,7 +143,7 @@ fn of_shards(members: &[NodeStatus], facts: &StatusData) -> Vec<HealthFinding> {
             found.push((HealthLevel::Warning, format!("{} {verb} not have all data yet.", addresses(&late))));
         }
     }
-    if let Ok(assigned) = facts.get("cluster_slots_assigned").parse::<usize>()
+    if let Ok(assigned) = status.get("cluster_slots_assigned").parse::<usize>()
         && assigned < redoubt_store::SLOTS
     {
         let missing = redoubt_store::SLOTS - assigned;
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     /// Nodes as INFO tells of them: address, shard, whether it leads, is in sync, and is down.
-    fn facts(majority: &str, nodes: &[(&str, &str, bool, bool, bool)]) -> StatusData {
+    fn status(majority: &str, nodes: &[(&str, &str, bool, bool, bool)]) -> StatusData {
         let mut fields = vec![("ha_majority".to_owned(), majority.to_owned())];
         for (at, (address, shard, leads, in_sync, down)) in nodes.iter().enumerate() {
             let role = if *leads { "primary" } else { "replica" };
@@ -192,8 +192,8 @@ mod tests {
         StatusData { sections: vec![("Ha".into(), fields)], slots, ..StatusData::default() }
     }
 
-    fn worst(facts: &StatusData) -> (HealthLevel, String) {
-        findings(facts).swap_remove(0)
+    fn worst(status: &StatusData) -> (HealthLevel, String) {
+        findings(status).swap_remove(0)
     }
 
     #[test]
@@ -204,21 +204,21 @@ mod tests {
             node.4 = true;
             node
         };
-        let all = worst(&facts("1", &[a, b, c, d]));
+        let all = worst(&status("1", &[a, b, c, d]));
         assert_eq!(all.0, HealthLevel::Good);
         assert!(all.1.contains("4 nodes") && all.1.contains("2 shards"), "{}", all.1);
-        let one = worst(&facts("1", &[a, gone(b), c, d]));
+        let one = worst(&status("1", &[a, gone(b), c, d]));
         assert_eq!(
             one,
             (HealthLevel::Warning, "b does not answer. Its shard goes on with 1 of 2 copies.".into())
         );
-        let lost = worst(&facts("1", &[gone(a), gone(b), c, d]));
+        let lost = worst(&status("1", &[gone(a), gone(b), c, d]));
         let text = "A shard is lost: a, b do not answer. Keys in the slots 0-5460 have no server.";
         assert_eq!(lost, (HealthLevel::Bad, text.into()));
-        let (level, text) = worst(&facts("0", &[a, gone(b), gone(c), gone(d)]));
+        let (level, text) = worst(&status("0", &[a, gone(b), gone(c), gone(d)]));
         assert!(level == HealthLevel::Bad && text.starts_with("No majority: 3 of 4 nodes"), "{text}");
         let late = ("b", "0", false, false, false);
-        assert_eq!(worst(&facts("1", &[a, late])).1, "b does not have all data yet.");
+        assert_eq!(worst(&status("1", &[a, late])).1, "b does not have all data yet.");
         assert_eq!(worst(&StatusData::default()), (HealthLevel::Good, "All is well.".into()));
     }
 }

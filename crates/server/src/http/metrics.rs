@@ -68,34 +68,34 @@ fn number(value: &str) -> Option<f64> {
     }
 }
 
-pub(super) fn write(facts: &StatusData, values: &Values, history: &StatusHistory, took: Duration) -> String {
+pub(super) fn write(status: &StatusData, values: &Values, history: &StatusHistory, took: Duration) -> String {
     let mut metrics = Metrics::default();
     let gauge = MetricType::Gauge;
     for (kind, table) in [(MetricType::Gauge, GAUGES), (MetricType::Counter, COUNTERS)] {
         for (field, name) in table {
-            if let Some(value) = number(facts.get(field)) {
+            if let Some(value) = number(status.get(field)) {
                 metrics.add(kind, name, &[], value);
             }
         }
     }
     for (field, name, factor) in OWN_GAUGES {
-        if let Some(value) = number(facts.get(field)) {
+        if let Some(value) = number(status.get(field)) {
             metrics.add(gauge, name, &[], value * factor);
         }
     }
-    let uptime = number(facts.get("uptime_in_seconds")).unwrap_or_default();
+    let uptime = number(status.get("uptime_in_seconds")).unwrap_or_default();
     for (name, value) in [
         ("redis_up", 1.0),
         ("redis_start_time_seconds", (unix_ms() / 1000) as f64 - uptime),
         ("redis_config_maxclients", values.maxclients as f64),
         ("redis_config_maxmemory", values.maxmemory as f64),
         ("redis_config_io_threads", values.io_threads as f64),
-        ("redis_latest_fork_seconds", number(facts.get("latest_fork_usec")).unwrap_or_default() / 1e6),
-        ("redis_slowlog_length", facts.slow_count as f64),
-        ("redis_slowlog_last_id", facts.slow.first().map_or(0, |call| call.id) as f64),
+        ("redis_latest_fork_seconds", number(status.get("latest_fork_usec")).unwrap_or_default() / 1e6),
+        ("redis_slowlog_length", status.slow_count as f64),
+        ("redis_slowlog_last_id", status.slow.first().map_or(0, |call| call.id) as f64),
         (
             "redis_last_slow_execution_duration_seconds",
-            facts.slow.first().map_or(0, |call| call.micros) as f64 / 1e6,
+            status.slow.first().map_or(0, |call| call.micros) as f64 / 1e6,
         ),
         ("redis_exporter_last_scrape_duration_seconds", took.as_secs_f64()),
     ] {
@@ -106,18 +106,18 @@ pub(super) fn write(facts: &StatusData, values: &Values, history: &StatusHistory
     if let Some(seconds) = history.commit_latency() {
         metrics.add(gauge, "redoubt_ha_commit_latency_seconds", &[], seconds);
     }
-    for (event, at, millis) in &facts.spikes {
+    for (event, at, millis) in &status.spikes {
         let labels = [("event_name", event.as_str())];
         metrics.add(gauge, "redis_latency_spike_last", &labels, *at as f64);
         metrics.add(gauge, "redis_latency_spike_duration_seconds", &labels, *millis as f64 / 1000.0);
     }
-    instance(facts, &mut metrics);
-    databases(facts, values.databases, &mut metrics);
-    commands(facts, &mut metrics);
-    replication(facts, &mut metrics);
-    nodes(facts, &mut metrics);
-    indexes(facts, &mut metrics);
-    for (name, value) in facts.section("Cluster info") {
+    instance(status, &mut metrics);
+    databases(status, values.databases, &mut metrics);
+    commands(status, &mut metrics);
+    replication(status, &mut metrics);
+    nodes(status, &mut metrics);
+    indexes(status, &mut metrics);
+    for (name, value) in status.section("Cluster info") {
         if let Some(value) = number(value).filter(|_| !name.starts_with("cluster_stats_messages")) {
             metrics.add(gauge, &format!("redis_{name}"), &[], value);
         }
@@ -125,7 +125,7 @@ pub(super) fn write(facts: &StatusData, values: &Values, history: &StatusHistory
     metrics.write()
 }
 
-fn instance(facts: &StatusData, metrics: &mut Metrics) {
+fn instance(status: &StatusData, metrics: &mut Metrics) {
     let names = [
         "role",
         "redis_version",
@@ -139,14 +139,14 @@ fn instance(facts: &StatusData, metrics: &mut Metrics) {
         "master_replid",
         "redoubt_version",
     ];
-    let labels = names.map(|name| (name, facts.get(name)));
+    let labels = names.map(|name| (name, status.get(name)));
     metrics.add(MetricType::Gauge, "redis_instance_info", &labels, 1.0);
 }
 
-fn databases(facts: &StatusData, count: usize, metrics: &mut Metrics) {
+fn databases(status: &StatusData, count: usize, metrics: &mut Metrics) {
     for db in 0..count {
         let name = format!("db{db}");
-        let line = facts.section("Keyspace").iter().find(|(known, _)| *known == name);
+        let line = status.section("Keyspace").iter().find(|(known, _)| *known == name);
         let fields = line.map(|(_, value)| parts(value)).unwrap_or_default();
         let value = |field: &str| fields.get(field).copied().and_then(number).unwrap_or_default();
         let labels = [("db", name.as_str())];
@@ -159,8 +159,8 @@ fn databases(facts: &StatusData, count: usize, metrics: &mut Metrics) {
     }
 }
 
-fn indexes(facts: &StatusData, metrics: &mut Metrics) {
-    for fields in facts.section("Search").iter().map(|(_, line)| parts(line)) {
+fn indexes(status: &StatusData, metrics: &mut Metrics) {
+    for fields in status.section("Search").iter().map(|(_, line)| parts(line)) {
         for (kind, metric, field) in [
             (MetricType::Gauge, "redoubt_search_documents", "documents"),
             (MetricType::Gauge, "redoubt_search_memory_bytes", "bytes"),
@@ -173,8 +173,8 @@ fn indexes(facts: &StatusData, metrics: &mut Metrics) {
     }
 }
 
-fn commands(facts: &StatusData, metrics: &mut Metrics) {
-    for (name, value) in facts.section("Commandstats") {
+fn commands(status: &StatusData, metrics: &mut Metrics) {
+    for (name, value) in status.section("Commandstats") {
         let Some(command) = name.strip_prefix("cmdstat_") else { continue };
         let fields = parts(value);
         let value = |field: &str| fields.get(field).copied().and_then(number).unwrap_or_default();
@@ -188,7 +188,7 @@ fn commands(facts: &StatusData, metrics: &mut Metrics) {
             metrics.add(MetricType::Counter, metric, &labels, value);
         }
         let latency = format!("latency_percentiles_usec_{command}");
-        let latencies = facts.section("Latencystats").iter().find(|(known, _)| *known == latency);
+        let latencies = status.section("Latencystats").iter().find(|(known, _)| *known == latency);
         if let Some((_, latencies)) = latencies {
             let metric = "redis_latency_percentiles_usec";
             for (percentile, micros) in parts(latencies) {
@@ -200,7 +200,7 @@ fn commands(facts: &StatusData, metrics: &mut Metrics) {
             metrics.add_part(MetricType::Summary, metric, "_count", &labels, value("calls"));
         }
     }
-    for (name, value) in facts.section("Errorstats") {
+    for (name, value) in status.section("Errorstats") {
         if let Some(error) = name.strip_prefix("errorstat_") {
             let count = parts(value).get("count").copied().and_then(number).unwrap_or_default();
             metrics.add(MetricType::Counter, "redis_errors_total", &[("err", error)], count);
@@ -208,9 +208,9 @@ fn commands(facts: &StatusData, metrics: &mut Metrics) {
     }
 }
 
-fn replication(facts: &StatusData, metrics: &mut Metrics) {
-    let fields = facts.section("Replication");
-    let primary = [("master_host", facts.get("master_host")), ("master_port", facts.get("master_port"))];
+fn replication(status: &StatusData, metrics: &mut Metrics) {
+    let fields = status.section("Replication");
+    let primary = [("master_host", status.get("master_host")), ("master_port", status.get("master_port"))];
     for (name, value) in fields {
         if name.starts_with("slave") && name[5..].starts_with(|digit: char| digit.is_ascii_digit()) {
             let replica = parts(value);
@@ -232,15 +232,15 @@ fn replication(facts: &StatusData, metrics: &mut Metrics) {
             metrics.add(MetricType::Gauge, metric, &primary, value);
         }
     }
-    if facts.get("role") == "slave" {
-        let read_only = [("read_only", facts.get("slave_read_only"))];
+    if status.get("role") == "slave" {
+        let read_only = [("read_only", status.get("slave_read_only"))];
         metrics.add(MetricType::Gauge, "redis_slave_info", &[&primary[..], &read_only].concat(), 1.0);
     }
 }
 
 /// The nodes of the deployment, as this one sees them.
-fn nodes(facts: &StatusData, metrics: &mut Metrics) {
-    for (name, value) in facts.section("Ha") {
+fn nodes(status: &StatusData, metrics: &mut Metrics) {
+    for (name, value) in status.section("Ha") {
         let Some(rest) = name.strip_prefix("ha_node") else { continue };
         if !rest.starts_with(|digit: char| digit.is_ascii_digit()) {
             continue;

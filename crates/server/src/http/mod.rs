@@ -39,7 +39,7 @@ use tokio::sync::Semaphore;
 /// Connections at the same time; more are closed at once.
 const CONNECTIONS_MAX: usize = 128;
 /// Timeout for a client to send its request.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for collecting the server's status, which a script may delay.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -59,7 +59,7 @@ struct HttpState {
 /// Starts the thread, which ends with the server.
 pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
     let shared = Arc::clone(workers.shared());
-    let site = HttpState {
+    let state = HttpState {
         shared,
         workers: workers.clone(),
         started: Instant::now(),
@@ -67,14 +67,14 @@ pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new().name("http".into()).spawn(move || {
-        let site = Arc::new(site);
+        let state = Arc::new(state);
         runtime.block_on(async {
-            let mut stop = site.shared.stop.subscribe();
+            let mut stop = state.shared.stop.subscribe();
             for listener in listeners {
-                tokio::spawn(accept(Arc::clone(&site), listener));
+                tokio::spawn(accept(Arc::clone(&state), listener));
             }
             tokio::select! {
-                () = site.history.watch(&site.shared) => {}
+                () = state.history.watch(&state.shared) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -82,7 +82,7 @@ pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::
     })
 }
 
-async fn accept(site: Arc<HttpState>, listener: TcpListener) {
+async fn accept(state: Arc<HttpState>, listener: TcpListener) {
     let listener = match tokio::net::TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!("The HTTP port cannot be used: {error}"),
@@ -95,13 +95,13 @@ async fn accept(site: Arc<HttpState>, listener: TcpListener) {
             continue;
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
-        let site = Arc::clone(&site);
+        let state = Arc::clone(&state);
         tokio::spawn(async move {
             let _permit = permit;
-            let answer = service_fn(|request| site.answer(request, peer.ip()));
+            let answer = service_fn(|request| state.answer(request, peer.ip()));
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(PATIENCE)
+                .header_read_timeout(TIMEOUT)
                 .serve_connection(TokioIo::new(stream), answer);
             if let Err(error) = connection.await {
                 tracing::debug!("an HTTP connection from {peer} ended: {error}");
@@ -143,11 +143,11 @@ impl HttpState {
     async fn tell(&self, metrics: bool) -> Response<Full<Bytes>> {
         let begun = Instant::now();
         match tokio::time::timeout(ANSWER_WITHIN, StatusData::ask(&self.workers)).await {
-            Ok(Ok(facts)) if metrics => {
-                let text = metrics::write(&facts, &self.shared.values(), &self.history, begun.elapsed());
+            Ok(Ok(status)) if metrics => {
+                let text = metrics::write(&status, &self.shared.values(), &self.history, begun.elapsed());
                 reply(StatusCode::OK, METRICS, text)
             }
-            Ok(Ok(facts)) => reply(StatusCode::OK, PAGE, status::write(&facts, &self.history)),
+            Ok(Ok(status)) => reply(StatusCode::OK, PAGE, status::write(&status, &self.history)),
             Ok(Err(error)) => reply(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{error}\n")),
             Err(_) => {
                 let text = "A command holds the server up: it has not answered in time\n";

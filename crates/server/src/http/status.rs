@@ -76,33 +76,33 @@ impl From<&str> for Cell {
     }
 }
 
-pub(super) fn write(facts: &StatusData, history: &StatusHistory) -> String {
+pub(super) fn write(status: &StatusData, history: &StatusHistory) -> String {
     let mut html = Html(String::with_capacity(16 * 1024));
-    let (role, name) = (role(facts), name(facts));
+    let (role, name) = (role(status), name(status));
     html.raw("<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">");
     html.raw("<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">");
     html.raw(&format!("<meta http-equiv=\"refresh\" content=\"{AGAIN}\"><style>{STYLE}</style>"));
     html.element("title", format_args!("Redoubt {role} {name}"));
     html.raw("</head><body><header>");
     html.element("h1", &name);
-    let uptime: i64 = facts.get("uptime_in_seconds").parse().unwrap_or_default();
-    let version = facts.get("redoubt_version");
+    let uptime: i64 = status.get("uptime_in_seconds").parse().unwrap_or_default();
+    let version = status.get("redoubt_version");
     html.element("p", format_args!("{role}, Redoubt {version}, up for {}", span(uptime)));
     html.raw("</header><main>");
-    verdict(facts, &mut html);
-    tiles(facts, history, &mut html);
+    verdict(status, &mut html);
+    tiles(status, history, &mut html);
     curves(&history.samples(), &mut html);
-    nodes(facts, &mut html);
-    databases(facts, &mut html);
-    failovers(facts, history, &mut html);
-    slow_calls(facts, &mut html);
+    nodes(status, &mut html);
+    databases(status, &mut html);
+    failovers(status, history, &mut html);
+    slow_calls(status, &mut html);
     html.raw("</main></body></html>\n");
     html.0
 }
 
 /// Returns the role of this node in words.
-fn role(facts: &StatusData) -> &'static str {
-    match (facts.get("ha_role"), facts.get("ha_serving"), facts.get("role")) {
+fn role(status: &StatusData) -> &'static str {
+    match (status.get("ha_role"), status.get("ha_serving"), status.get("role")) {
         ("primary", "1", _) | ("", _, "master") => "primary",
         ("replica", ..) | ("", _, "slave") => "replica",
         _ => "serving nobody",
@@ -110,17 +110,17 @@ fn role(facts: &StatusData) -> &'static str {
 }
 
 /// Returns the address of this node, or the name of its machine.
-fn name(facts: &StatusData) -> String {
-    let (members, own) = (members(facts), facts.get("ha_node_id"));
+fn name(status: &StatusData) -> String {
+    let (members, own) = (members(status), status.get("ha_node_id"));
     match members.into_iter().find(|member| member.id == own) {
         Some(member) => member.address,
-        None => format!("{}:{}", facts.host, facts.get("tcp_port")),
+        None => format!("{}:{}", status.host, status.get("tcp_port")),
     }
 }
 
 /// Writes the findings about the deployment, in words and in colour.
-fn verdict(facts: &StatusData, html: &mut Html) {
-    let findings = findings(facts);
+fn verdict(status: &StatusData, html: &mut Html) {
+    let findings = findings(status);
     let class = |level: HealthLevel| match level {
         HealthLevel::Good => "good",
         HealthLevel::Warning => "warning",
@@ -134,17 +134,17 @@ fn verdict(facts: &StatusData, html: &mut Html) {
     html.raw("</section>");
 }
 
-fn tiles(facts: &StatusData, history: &StatusHistory, html: &mut Html) {
-    let number = |name: &str| facts.get(name).parse::<f64>().unwrap_or_default();
+fn tiles(status: &StatusData, history: &StatusHistory, html: &mut Html) {
+    let number = |name: &str| status.get(name).parse::<f64>().unwrap_or_default();
     let (hits, misses) = (number("keyspace_hits"), number("keyspace_misses"));
     let rate =
         if hits + misses > 0.0 { format!("{:.1}%", hits * 100.0 / (hits + misses)) } else { "–".into() };
     let most = number("maxmemory");
     let limit = if most > 0.0 { format!(" of {}", bytes(most)) } else { String::new() };
     let mut all = vec![
-        ("Commands per second", facts.get("instantaneous_ops_per_sec").to_owned()),
+        ("Commands per second", status.get("instantaneous_ops_per_sec").to_owned()),
         ("Memory", format!("{}{limit}", bytes(number("used_memory")))),
-        ("Clients", facts.get("connected_clients").to_owned()),
+        ("Clients", status.get("connected_clients").to_owned()),
         ("Reads that found a key", rate),
     ];
     if let Some(seconds) = history.commit_latency() {
@@ -188,25 +188,25 @@ fn curve(name: &str, values: &[f64], show: impl Fn(f64) -> String, html: &mut Ht
     html.raw("</figure>");
 }
 
-fn nodes(facts: &StatusData, html: &mut Html) {
-    let members = members(facts);
+fn nodes(status: &StatusData, html: &mut Html) {
+    let members = members(status);
     if members.is_empty() {
-        return replicas(facts, html);
+        return replicas(status, html);
     }
     let end = |shard: &str| {
         let primary = members.iter().find(|member| member.leads && member.shard == shard);
         primary.and_then(|primary| primary.offset)
     };
-    let is_cluster = facts.get("cluster_enabled") == "1";
+    let is_cluster = status.get("cluster_enabled") == "1";
     let has_zones = members.iter().any(|member| !member.zone.is_empty());
-    let own = facts.get("ha_node_id");
+    let own = status.get("ha_node_id");
     let rows: Vec<Vec<Cell>> = members
         .iter()
         .map(|member| {
             let this = if member.id == own { " (this node)" } else { "" };
             let mut row = vec![Cell(format!("{}{this}", member.address), "name"), state(member)];
             if is_cluster {
-                row.push(Cell(facts.slots.get(&member.address).cloned().unwrap_or_default(), "wide"));
+                row.push(Cell(status.slots.get(&member.address).cloned().unwrap_or_default(), "wide"));
             }
             let behind = end(&member.shard)
                 .filter(|_| !member.down)
@@ -247,9 +247,9 @@ fn state(member: &NodeStatus) -> Cell {
 }
 
 /// Without a deployment: who follows this server.
-fn replicas(facts: &StatusData, html: &mut Html) {
+fn replicas(status: &StatusData, html: &mut Html) {
     let numbered = |name: &str| name.strip_prefix("slave").is_some_and(|rest| rest.parse::<u32>().is_ok());
-    let rows: Vec<Vec<Cell>> = facts
+    let rows: Vec<Vec<Cell>> = status
         .section("Replication")
         .iter()
         .filter(|(name, _)| numbered(name))
@@ -268,8 +268,8 @@ fn replicas(facts: &StatusData, html: &mut Html) {
     }
 }
 
-fn databases(facts: &StatusData, html: &mut Html) {
-    let rows: Vec<Vec<Cell>> = facts
+fn databases(status: &StatusData, html: &mut Html) {
+    let rows: Vec<Vec<Cell>> = status
         .section("Keyspace")
         .iter()
         .map(|(name, value)| {
@@ -283,8 +283,8 @@ fn databases(facts: &StatusData, html: &mut Html) {
     }
 }
 
-fn failovers(facts: &StatusData, history: &StatusHistory, html: &mut Html) {
-    let members = members(facts);
+fn failovers(status: &StatusData, history: &StatusHistory, html: &mut Html) {
+    let members = members(status);
     let name = |node: NodeId| {
         let id = format!("{:016x}", node.0);
         let known = members.iter().find(|member| member.id == id);
@@ -308,8 +308,8 @@ fn failovers(facts: &StatusData, history: &StatusHistory, html: &mut Html) {
     }
 }
 
-fn slow_calls(facts: &StatusData, html: &mut Html) {
-    let rows: Vec<Vec<Cell>> = facts
+fn slow_calls(status: &StatusData, html: &mut Html) {
+    let rows: Vec<Vec<Cell>> = status
         .slow
         .iter()
         .map(|call| {
@@ -355,8 +355,8 @@ mod tests {
     fn what_users_write_is_text() {
         let words = vec!["SET".to_owned(), "<script>alert('1')</script>".to_owned(), "&".to_owned()];
         let call = SlowCall { micros: 12_345, words, client: "\"x\":1".into(), ..SlowCall::default() };
-        let facts = StatusData { slow: vec![call], ..StatusData::default() };
-        let page = write(&facts, &StatusHistory::default());
+        let status = StatusData { slow: vec![call], ..StatusData::default() };
+        let page = write(&status, &StatusHistory::default());
         assert!(
             page.contains("SET &lt;script&gt;alert(&#39;1&#39;)&lt;/script&gt; &amp;")
                 && !page.contains("<script")

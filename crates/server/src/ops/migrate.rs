@@ -27,7 +27,7 @@ struct MigrateArgs {
     host: String,
     port: u16,
     db: i64,
-    patience: Duration,
+    timeout: Duration,
     copy: bool,
     replace: bool,
     /// User, if one was said, and password.
@@ -44,7 +44,7 @@ impl MigrateArgs {
             host: text(1),
             port,
             db,
-            patience: Duration::from_millis(u64::try_from(timeout).ok().filter(|ms| *ms > 0).unwrap_or(1000)),
+            timeout: Duration::from_millis(u64::try_from(timeout).ok().filter(|ms| *ms > 0).unwrap_or(1000)),
             copy: false,
             replace: false,
             login: None,
@@ -124,7 +124,7 @@ fn whole_slot(shared: &Shared, request: &MigrateArgs) -> Option<(u16, NodeId)> {
 fn send_all(shared: &Shared, db: usize, request: &MigrateArgs) -> Result<(), CommandError> {
     let failed = |error: std::io::Error| CommandError::owned(format!("IOERR error or timeout: {error}"));
     let mut client =
-        Client::connect_over(shared.tls.to_nodes(), &request.host, request.port, request.patience)
+        Client::connect_over(shared.tls.to_nodes(), &request.host, request.port, request.timeout)
             .map_err(failed)?;
     if let Some((user, password)) = &request.login {
         client.log_in(user.as_deref(), password).map_err(|error| answered(&error.to_string()))?;

@@ -28,9 +28,9 @@ impl ReplicatedPair {
     }
 
     fn call(&mut self, db: usize, words: &GuardWords) -> Option<CallTrace> {
-        let ran = self.primary.run(db, words)?;
-        self.follow(&ran.effects);
-        Some(ran)
+        let trace = self.primary.run(db, words)?;
+        self.follow(&trace.effects);
+        Some(trace)
     }
 
     /// Fails with the differences between primary and replica, if any.

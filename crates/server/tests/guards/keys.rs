@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 /// Key specs that let a command change the key.
 const WRITES: KeyFlags = KeyFlags::RW.with(KeyFlags::OW).with(KeyFlags::RM);
 
-fn check(ran: &CallTrace, words: &GuardWords) -> Result<(), String> {
-    if ran.command.spec.flags.has(internal::ALL_PARTITIONS) {
+fn check(trace: &CallTrace, words: &GuardWords) -> Result<(), String> {
+    if trace.command.spec.flags.has(internal::ALL_PARTITIONS) {
         return Ok(());
     }
-    for touch in &ran.touches {
-        let mut declared = ran.declared.iter().filter(|key| words[key.index] == *touch.key);
-        let may_write = understated(ran) || declared.clone().any(|key| key.flags.any(WRITES));
+    for touch in &trace.touches {
+        let mut declared = trace.declared.iter().filter(|key| words[key.index] == *touch.key);
+        let may_write = understated(trace) || declared.clone().any(|key| key.flags.any(WRITES));
         let fits = declared.next().is_some() && (!touch.write || may_write);
         if !fits {
             let what = if touch.write { "writes" } else { "reads" };
@@ -30,14 +30,14 @@ fn check(ran: &CallTrace, words: &GuardWords) -> Result<(), String> {
 }
 
 /// True if the published key specs understate the command: XREADGROUP changes the group in the stream it reads.
-fn understated(ran: &CallTrace) -> bool {
-    ran.command.full_name == "xreadgroup"
+fn understated(trace: &CallTrace) -> bool {
+    trace.command.full_name == "xreadgroup"
 }
 
 /// True if every key that the specs name was touched.
-fn touches_all(ran: &CallTrace, words: &GuardWords) -> bool {
-    !ran.declared.is_empty()
-        && ran.declared.iter().all(|key| ran.touches.iter().any(|touch| *touch.key == *words[key.index]))
+fn touches_all(trace: &CallTrace, words: &GuardWords) -> bool {
+    !trace.declared.is_empty()
+        && trace.declared.iter().all(|key| trace.touches.iter().any(|touch| *touch.key == *words[key.index]))
 }
 
 #[test]
@@ -46,11 +46,11 @@ fn keys_match_access() {
     let run = |bench: &mut GuardKeyspace, db, words: &GuardWords| {
         // A read of a key whose time has passed removes it: that is nothing of the command's own.
         bench.expire();
-        let Some(ran) = bench.run(db, words) else { return Ok(()) };
-        if touches_all(&ran, words) {
-            complete.borrow_mut().insert(ran.command.id);
+        let Some(trace) = bench.run(db, words) else { return Ok(()) };
+        if touches_all(&trace, words) {
+            complete.borrow_mut().insert(trace.command.id);
         }
-        check(&ran, words)
+        check(&trace, words)
     };
     for conversation in scripts::conversations() {
         let mut bench = GuardKeyspace::new(1, 1_700_000_000_000, &scripts::settings(&conversation));

@@ -51,8 +51,8 @@ fn old_servers_know_what_is_logged_in_conversations() {
         old.call(&["FLUSHALL"]);
         let mut bench = GuardKeyspace::new(1, NOW_MS, &scripts::settings(&conversation));
         for (db, words) in scripts::calls(&conversation) {
-            let Some(ran) = bench.run(db, &words) else { continue };
-            if let Err(error) = run(&mut old, &ran.effects) {
+            let Some(trace) = bench.run(db, &words) else { continue };
+            if let Err(error) = run(&mut old, &trace.effects) {
                 panic!("{}: after {}:\n{error}", conversation.path.display(), scripts::shown(&words));
             }
         }
@@ -69,8 +69,8 @@ fn old_servers_know_what_is_logged_in_random_sequences() {
         let mut bench = GuardKeyspace::new(1, NOW_MS, &Settings::default());
         for step in steps {
             let GuardStep::Call(words) = step else { continue };
-            let Some(ran) = bench.run(0, words) else { continue };
-            run(&mut old, &ran.effects)
+            let Some(trace) = bench.run(0, words) else { continue };
+            run(&mut old, &trace.effects)
                 .map_err(|error| format!("after {}: {error}", scripts::shown(words)))?;
         }
         Ok(())

@@ -12,9 +12,9 @@ fn check(bench: &mut GuardKeyspace, db: usize, words: &super::bench::GuardWords)
     let reads = find(&redoubt_commands::Args::new(&names))
         .is_ok_and(|command| !command.spec.is_write() && !admits_writing(command.spec));
     let before = if reads { Some(bench.dump(bench.now_ms)) } else { None };
-    let Some(ran) = bench.run(db, words) else { return Ok(()) };
+    let Some(trace) = bench.run(db, words) else { return Ok(()) };
     let Some(before) = before else { return Ok(()) };
-    let complaints = complaints(&ran);
+    let complaints = complaints(&trace);
     let changed = super::bench::differences(&before, &bench.dump(bench.now_ms));
     if complaints.is_empty() && changed.is_empty() {
         return Ok(());
@@ -22,13 +22,13 @@ fn check(bench: &mut GuardKeyspace, db: usize, words: &super::bench::GuardWords)
     Err(format!("{} {} {}", scripts::shown(words), complaints.join(", "), changed.join("\n")))
 }
 
-fn complaints(ran: &CallTrace) -> Vec<&'static str> {
+fn complaints(trace: &CallTrace) -> Vec<&'static str> {
     let faults = [
-        (!ran.effects.is_empty(), "leaves effects"),
-        (ran.dirty > 0, "counts changes"),
-        (ran.touched, "takes something for change"),
-        (ran.left_overs, "removes something or signals somebody"),
-        (ran.touches.iter().any(|touch| touch.write), "writes a key"),
+        (!trace.effects.is_empty(), "leaves effects"),
+        (trace.dirty > 0, "counts changes"),
+        (trace.touched, "takes something for change"),
+        (trace.left_overs, "removes something or signals somebody"),
+        (trace.touches.iter().any(|touch| touch.write), "writes a key"),
     ];
     faults.into_iter().filter(|(found, _)| *found).map(|(_, what)| what).collect()
 }

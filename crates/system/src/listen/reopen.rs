@@ -110,10 +110,10 @@ impl RebindRequest {
 }
 
 impl PendingRebind {
-    /// Waits for the result. The request is cancelled if the control thread does not start it within `patience`.
-    fn wait(self, patience: Duration) -> io::Result<()> {
-        let outcome = self.outcome.recv_timeout(patience).or_else(|_| match self.addresses.lock().take() {
-            Some(_) => Ok(Err(late("the control thread", patience))),
+    /// Waits for the result. The request is cancelled if the control thread does not start it within `timeout`.
+    fn wait(self, timeout: Duration) -> io::Result<()> {
+        let outcome = self.outcome.recv_timeout(timeout).or_else(|_| match self.addresses.lock().take() {
+            Some(_) => Ok(Err(late("the control thread", timeout))),
             // It has begun, and what is left are a few system calls.
             None => self.outcome.recv(),
         });
@@ -121,12 +121,12 @@ impl PendingRebind {
     }
 }
 
-fn late(who: &str, patience: Duration) -> io::Error {
-    let text = format!("New listening sockets were given up: {who} took more than {patience:?}");
+fn late(who: &str, timeout: Duration) -> io::Error {
+    let text = format!("New listening sockets were given up: {who} took more than {timeout:?}");
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 
-/// Makes the control thread listen on the addresses of `values`. It may take `patience` to find the addresses of names,
+/// Makes the control thread listen on the addresses of `values`. It may take `timeout` to find the addresses of names,
 /// and
 /// again until it begins.
 ///
@@ -135,7 +135,7 @@ fn late(who: &str, patience: Duration) -> io::Error {
 pub fn listen_again(
     control: &UnboundedSender<RebindRequest>,
     values: &Values,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<()> {
     let (found, addresses) = channel();
     let values = values.clone();
@@ -145,10 +145,10 @@ pub fn listen_again(
     };
     std::thread::Builder::new().name("look-up".into()).spawn(look_up)?;
     let addresses =
-        addresses.recv_timeout(patience).map_err(|_| late("looking up a name of 'bind'", patience))??;
+        addresses.recv_timeout(timeout).map_err(|_| late("looking up a name of 'bind'", timeout))??;
     let (request, asked) = RebindRequest::new(addresses);
     control.send(request).map_err(|_| io::Error::other("the server ends"))?;
-    asked.wait(patience)
+    asked.wait(timeout)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ const CONNECTIONS: &str = "50";
 /// Requests of one measurement at `--scale 1`, by requests in flight per connection.
 const REQUESTS: f64 = 300_000.0;
 /// Startup timeout of the nodes and the proxy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Nodes listen for each other on their client port and this.
 const PEER_PORT_OFFSET: u16 = 10_000;
 
@@ -79,7 +79,7 @@ fn deployment(ours: &Contender) -> Result<Vec<BenchServer>> {
             ["--ha-enabled", "yes", "--ha-peers", &peers, "--ha-sentinel-port", "0", "--dir", &dir];
         nodes.push(ours.start_at(port, SERVER_CORE, &settings)?);
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !nodes.iter().all(|node| says(node.port, "ha_in_sync:3")) {
         if Instant::now() > deadline {
             bail!("the nodes do not get in sync");
@@ -138,7 +138,7 @@ impl HaproxyProcess {
         command.args(["-c", SERVER_CORE]).arg(program).arg("-db").arg("-f").arg(&config);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let proxy = HaproxyProcess { child, port, config };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while BenchClient::open(port).and_then(|mut link| link.call(&["PING"])).is_err() {
             if Instant::now() > deadline {
                 bail!("haproxy does not start");

@@ -21,7 +21,7 @@ const FULL_KEYS: f64 = 8_000_000.0;
 /// Duration of the link outage.
 const CUT: Duration = Duration::from_secs(2);
 /// Timeout for a replica to catch up.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// Measures and prints the tables.
@@ -246,7 +246,7 @@ fn cut(contender: &Contender, pace: u64, backlog: &str) -> Result<(&'static str,
         while !there.call(&["INFO", "replication"])?.contains("master_link_status:up")
             || offset(&mut there)? + 100_000 < offset(&mut here)?
         {
-            anyhow::ensure!(started.elapsed() < PATIENCE, "the link does not come back");
+            anyhow::ensure!(started.elapsed() < TIMEOUT, "the link does not come back");
             std::thread::sleep(LOOK_EVERY);
         }
         let seconds = started.elapsed().as_secs_f64();
@@ -292,7 +292,7 @@ fn follow(replica: &BenchServer, port: u16) -> Result<()> {
 /// Waits until the replica has everything.
 fn await_equal(primary: &BenchServer, replica: &BenchServer) -> Result<()> {
     let (mut here, mut there) = (BenchClient::open(primary.port)?, BenchClient::open(replica.port)?);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let up = there.call(&["INFO", "replication"])?.contains("master_link_status:up");
         if up && offset(&mut here)? <= offset(&mut there)? {

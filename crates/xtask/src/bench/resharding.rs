@@ -17,7 +17,7 @@ const SLOTS: u64 = 16384;
 /// Slots from 0 to here move; the first node has as many again.
 const MOVED: u64 = SLOTS / 4;
 /// Timeout for the nodes to agree on a change.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Two nodes that have half of the slots each.
 struct BenchCluster {
@@ -189,7 +189,7 @@ pub(super) fn fresh() -> u128 {
 }
 
 pub(super) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         match attempt() {
             Ok(value) => return Ok(value),

@@ -3,32 +3,32 @@
 use crate::testing::HandlerFixture;
 use redoubt_store::{Expiry, Hash, List, Set, Value};
 
-fn bench(strings: &[(&str, &str)]) -> HandlerFixture {
-    let bench = HandlerFixture::new();
-    bench.with(|txn| {
+fn fixture(strings: &[(&str, &str)]) -> HandlerFixture {
+    let fixture = HandlerFixture::new();
+    fixture.with(|txn| {
         for (name, text) in strings {
             let key = txn.key(name.as_bytes());
             txn.set_string(&key, text.as_bytes(), Expiry::Clear);
         }
     });
-    bench
+    fixture
 }
 
-fn put(bench: &HandlerFixture, name: &str, value: Value) {
-    bench.with(|txn| {
+fn put(fixture: &HandlerFixture, name: &str, value: Value) {
+    fixture.with(|txn| {
         let key = txn.key(name.as_bytes());
         txn.insert(&key, value, None);
     });
 }
 
-fn list(bench: &HandlerFixture, elements: &[&str]) -> Value {
+fn list(fixture: &HandlerFixture, elements: &[&str]) -> Value {
     let mut list = List::new();
-    elements.iter().for_each(|element| list.push_back(element.as_bytes(), &bench.settings.encoding));
+    elements.iter().for_each(|element| list.push_back(element.as_bytes(), &fixture.settings.encoding));
     Value::List(list)
 }
 
-fn text(bench: &HandlerFixture, name: &str) -> Option<String> {
-    bench.with(|txn| {
+fn text(fixture: &HandlerFixture, name: &str) -> Option<String> {
+    fixture.with(|txn| {
         let key = txn.key(name.as_bytes());
         match txn.get(&key) {
             Some(redoubt_store::ValueRef::Str(text)) => Some(String::from_utf8(text.to_vec()).unwrap()),
@@ -43,8 +43,8 @@ fn text(bench: &HandlerFixture, name: &str) -> Option<String> {
 
 #[test]
 fn keys_are_counted_removed_and_renamed() {
-    let bench = bench(&[("a", "1"), ("b", "two"), ("c", "3")]);
-    bench.check(&[
+    let fixture = fixture(&[("a", "1"), ("b", "two"), ("c", "3")]);
+    fixture.check(&[
         ("EXISTS a a nokey b", ":3|"),
         ("TYPE a", "+string|"),
         ("TYPE nokey", "+none|"),
@@ -80,8 +80,8 @@ fn keys_are_counted_removed_and_renamed() {
 
 #[test]
 fn expiry_is_set_under_conditions() {
-    let mut bench = bench(&[("a", "1")]);
-    bench.check(&[
+    let mut fixture = fixture(&[("a", "1")]);
+    fixture.check(&[
         ("TTL a", ":-1|"),
         ("TTL nokey", ":-2|"),
         ("EXPIRE a 10 XX", ":0|"),
@@ -101,21 +101,21 @@ fn expiry_is_set_under_conditions() {
         ("PEXPIREAT a 1700000000400", ":1|"),
         ("TTL a", ":0|"),
     ]);
-    bench.now_ms += 400;
-    bench.check(&[("EXISTS a", ":0|"), ("EXPIRE a 1", ":0|")]);
+    fixture.now_ms += 400;
+    fixture.check(&[("EXISTS a", ":0|"), ("EXPIRE a 1", ":0|")]);
 }
 
 #[test]
 fn an_expiry_in_the_past_removes_the_key() {
-    let bench = bench(&[("a", "1"), ("b", "1")]);
-    bench.check(&[("EXPIRE a -1", ":1|"), ("PEXPIREAT b 0 LT", ":1|"), ("DBSIZE", ":0|")]);
+    let fixture = fixture(&[("a", "1"), ("b", "1")]);
+    fixture.check(&[("EXPIRE a -1", ":1|"), ("PEXPIREAT b 0 LT", ":1|"), ("DBSIZE", ":0|")]);
 }
 
 #[test]
 fn scan_walks_everything_once() {
     let names: Vec<String> = (0..300).map(|n| format!("key:{n}")).collect();
-    let bench = HandlerFixture::new();
-    bench.with(|txn| {
+    let fixture = HandlerFixture::new();
+    fixture.with(|txn| {
         for name in &names {
             let key = txn.key(name.as_bytes());
             txn.set_string(&key, b"x", Expiry::Clear);
@@ -123,7 +123,7 @@ fn scan_walks_everything_once() {
     });
     let (mut cursor, mut seen) = ("0".to_owned(), Vec::new());
     loop {
-        let reply = bench.run(&format!("SCAN {cursor} COUNT 7 MATCH key:*"));
+        let reply = fixture.run(&format!("SCAN {cursor} COUNT 7 MATCH key:*"));
         let mut words =
             reply.split('|').filter(|word| !word.starts_with(['*', '$', '\0']) && !word.is_empty());
         cursor = words.next().unwrap().to_owned();
@@ -135,22 +135,22 @@ fn scan_walks_everything_once() {
     seen.sort();
     seen.dedup();
     assert_eq!(seen.len(), names.len());
-    bench.check(&[
+    fixture.check(&[
         ("SCAN x", "-ERR invalid cursor|"),
         ("SCAN 0 COUNT 0", "-ERR syntax error|"),
         ("SCAN 0 COUNT 100000 TYPE list", "*2|$1|0|*0|"),
     ]);
-    assert!(bench.run("KEYS key:1?").starts_with("*10|"));
+    assert!(fixture.run("KEYS key:1?").starts_with("*10|"));
 }
 
 #[test]
 fn sort_orders_cuts_and_looks_up() {
-    let bench = bench(&[("w_1", "30"), ("w_2", "20"), ("w_10", "10"), ("o_1", "one")]);
-    put(&bench, "l", list(&bench, &["10", "2", "1"]));
+    let fixture = fixture(&[("w_1", "30"), ("w_2", "20"), ("w_10", "10"), ("o_1", "one")]);
+    put(&fixture, "l", list(&fixture, &["10", "2", "1"]));
     let mut hash = Hash::new();
-    hash.insert(b"f", b"first", &bench.settings.encoding);
-    put(&bench, "h_1", Value::Hash(hash));
-    bench.check(&[
+    hash.insert(b"f", b"first", &fixture.settings.encoding);
+    put(&fixture, "h_1", Value::Hash(hash));
+    fixture.check(&[
         ("SORT l", "*3|$1|1|$1|2|$2|10|"),
         ("SORT l DESC LIMIT 0 2", "*2|$2|10|$1|2|"),
         ("SORT l ALPHA", "*3|$1|1|$2|10|$1|2|"),
@@ -165,21 +165,21 @@ fn sort_orders_cuts_and_looks_up() {
         ("SORT w_1", "-WRONGTYPE Operation against a key holding the wrong kind of value|"),
         ("SORT l GET o_* STORE d", ":3|"),
     ]);
-    assert_eq!(text(&bench, "d").as_deref(), Some("one  "));
-    bench.check(&[("SORT nokey STORE d", ":0|"), ("EXISTS d", ":0|"), ("SORT nokey", "*0|")]);
+    assert_eq!(text(&fixture, "d").as_deref(), Some("one  "));
+    fixture.check(&[("SORT nokey STORE d", ":0|"), ("EXISTS d", ":0|"), ("SORT nokey", "*0|")]);
     let mut set = Set::new();
     for member in ["b", "c", "a"] {
-        set.insert(member.as_bytes(), &bench.settings.encoding);
+        set.insert(member.as_bytes(), &fixture.settings.encoding);
     }
-    put(&bench, "s", Value::Set(set));
-    bench.check(&[("SORT s BY nosort STORE d", ":3|")]);
-    assert_eq!(text(&bench, "d").as_deref(), Some("a b c"));
+    put(&fixture, "s", Value::Set(set));
+    fixture.check(&[("SORT s BY nosort STORE d", ":3|")]);
+    assert_eq!(text(&fixture, "d").as_deref(), Some("a b c"));
 }
 
 #[test]
 fn object_tells_what_is_tracked() {
-    let mut bench = bench(&[("a", "1"), ("b", "text")]);
-    bench.check(&[
+    let mut fixture = fixture(&[("a", "1"), ("b", "text")]);
+    fixture.check(&[
         ("OBJECT ENCODING a", "$3|int|"),
         ("OBJECT ENCODING b", "$6|embstr|"),
         ("OBJECT ENCODING nokey", "$-1|"),
@@ -191,8 +191,8 @@ fn object_tells_what_is_tracked() {
         ("OBJECT a", "-ERR unknown subcommand 'a'. Try OBJECT HELP.|"),
         ("OBJECT", "-ERR wrong number of arguments for 'object' command|"),
     ]);
-    assert!(bench.run("OBJECT FREQ a").starts_with("-ERR An LFU maxmemory policy is not selected"));
-    assert!(bench.run("OBJECT HELP").contains("|+ENCODING <key>|"));
-    bench.settings.lfu = true;
-    assert!(bench.run("OBJECT IDLETIME a").starts_with("-ERR An LFU maxmemory policy is selected"));
+    assert!(fixture.run("OBJECT FREQ a").starts_with("-ERR An LFU maxmemory policy is not selected"));
+    assert!(fixture.run("OBJECT HELP").contains("|+ENCODING <key>|"));
+    fixture.settings.lfu = true;
+    assert!(fixture.run("OBJECT IDLETIME a").starts_with("-ERR An LFU maxmemory policy is selected"));
 }

@@ -42,12 +42,12 @@ fn members(reply: &str) -> BTreeSet<String> {
 
 #[test]
 fn a_search_finds_what_a_look_at_every_member_finds() {
-    let bench = HandlerFixture::new();
+    let fixture = HandlerFixture::new();
     let mut rng = fastrand::Rng::with_seed(6);
     let mut points = Vec::new();
     for number in 0..400 {
         let (longitude, latitude) = (rng.f64() * 40.0 - 20.0, rng.f64() * 120.0 - 60.0);
-        bench.run(&format!("GEOADD g {longitude} {latitude} p{number}"));
+        fixture.run(&format!("GEOADD g {longitude} {latitude} p{number}"));
         let stored = Point::of_score(Point { longitude, latitude }.score());
         points.push((format!("p{number}"), stored));
     }
@@ -55,12 +55,13 @@ fn a_search_finds_what_a_look_at_every_member_finds() {
         let centre = Point { longitude: rng.f64() * 40.0 - 20.0, latitude: rng.f64() * 100.0 - 50.0 };
         let radius = rng.f64() * 2000.0;
         let Point { longitude, latitude } = centre;
-        let reply = bench.run(&format!("GEOSEARCH g FROMLONLAT {longitude} {latitude} BYRADIUS {radius} km"));
+        let reply =
+            fixture.run(&format!("GEOSEARCH g FROMLONLAT {longitude} {latitude} BYRADIUS {radius} km"));
         let near = |point: &Point| distance(centre, *point) <= radius * 1000.0;
         let expected: BTreeSet<String> =
             points.iter().filter(|(_, point)| near(point)).map(|(name, _)| name.clone()).collect();
         assert_eq!(members(&reply), expected, "{centre:?} {radius}");
-        let few = bench
+        let few = fixture
             .run(&format!("GEOSEARCH g FROMLONLAT {longitude} {latitude} BYRADIUS {radius} km COUNT 3 ANY"));
         assert_eq!(members(&few).len(), expected.len().min(3));
     }

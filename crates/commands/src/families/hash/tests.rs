@@ -8,10 +8,10 @@ const HASHTABLE: &str = "$9|hashtable|";
 
 #[test]
 fn encodings_change_where_redis_changes_them() {
-    let mut bench = HandlerFixture::new();
-    bench.settings.encoding.hash_listpack_entries = 3;
-    bench.settings.encoding.hash_listpack_value = 5;
-    bench.check(&[
+    let mut fixture = HandlerFixture::new();
+    fixture.settings.encoding.hash_listpack_entries = 3;
+    fixture.settings.encoding.hash_listpack_value = 5;
+    fixture.check(&[
         ("HSET h a 1 b 2 c 3", ":3|"),
         ("HSET h c 4", ":0|"),
         ("OBJECT ENCODING h", LISTPACK),
@@ -37,28 +37,28 @@ fn encodings_change_where_redis_changes_them() {
 
 #[test]
 fn random_fields_of_a_table_differ_when_asked_to() {
-    let bench = HandlerFixture::new();
+    let fixture = HandlerFixture::new();
     for number in 0..1000 {
-        bench.run(&format!("HSET h field{number} {number}"));
+        fixture.run(&format!("HSET h field{number} {number}"));
     }
     for count in [1, 10, 300, 400, 999, 1000, 5000] {
-        let reply = bench.run(&format!("HRANDFIELD h {count}"));
+        let reply = fixture.run(&format!("HRANDFIELD h {count}"));
         let fields: BTreeSet<&str> = reply.split('|').filter(|word| word.starts_with("field")).collect();
         assert_eq!(fields.len(), count.min(1000));
     }
-    assert!(bench.run("HRANDFIELD h -2000").starts_with("*2000|"));
-    assert!(bench.run("HRANDFIELD h 7 WITHVALUES").starts_with("*14|"));
+    assert!(fixture.run("HRANDFIELD h -2000").starts_with("*2000|"));
+    assert!(fixture.run("HRANDFIELD h 7 WITHVALUES").starts_with("*14|"));
 }
 
 #[test]
 fn hscan_visits_all_of_a_table_in_parts() {
-    let bench = HandlerFixture::new();
+    let fixture = HandlerFixture::new();
     for number in 0..1000 {
-        bench.run(&format!("HSET h field{number} {number}"));
+        fixture.run(&format!("HSET h field{number} {number}"));
     }
     let (mut cursor, mut seen, mut calls) = ("0".to_string(), BTreeSet::new(), 0);
     loop {
-        let reply = bench.run(&format!("HSCAN h {cursor} COUNT 50 NOVALUES"));
+        let reply = fixture.run(&format!("HSCAN h {cursor} COUNT 50 NOVALUES"));
         let mut words = reply.split('|').map(str::to_string);
         cursor = words.nth(2).unwrap();
         seen.extend(words.filter(|word| word.starts_with("field")));

@@ -4,11 +4,11 @@ use crate::testing::HandlerFixture;
 
 #[test]
 fn encodings_change_where_redis_changes_them() {
-    let mut bench = HandlerFixture::new();
-    bench.settings.encoding.list_listpack_size = 4;
+    let mut fixture = HandlerFixture::new();
+    fixture.settings.encoding.list_listpack_size = 4;
     let listpack = "$8|listpack|";
     let quicklist = "$9|quicklist|";
-    bench.check(&[
+    fixture.check(&[
         ("RPUSH l a b c d", ":4|"),
         ("OBJECT ENCODING l", listpack),
         ("RPUSH l e", ":5|"),

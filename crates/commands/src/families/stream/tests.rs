@@ -81,16 +81,16 @@ fn a_blocking_form_that_may_not_block_answers_as_if_time_had_passed() {
 }
 
 /// Runs the calls with the log on and returns what they left in it, one command per line.
-fn logged(bench: &HandlerFixture, calls: &[&str]) -> Vec<String> {
-    calls.iter().flat_map(|call| bench.effects(call)).collect()
+fn logged(fixture: &HandlerFixture, calls: &[&str]) -> Vec<String> {
+    calls.iter().flat_map(|call| fixture.effects(call)).collect()
 }
 
 #[test]
 fn the_log_says_what_happened_and_can_be_repeated() {
-    let mut bench = HandlerFixture::new();
-    bench.settings.encoding.stream_node_entries = 2;
+    let mut fixture = HandlerFixture::new();
+    fixture.settings.encoding.stream_node_entries = 2;
     let log = logged(
-        &bench,
+        &fixture,
         &[
             "XADD s * a 1",
             "XADD s 1700000000000-* a 2",
@@ -115,9 +115,9 @@ fn the_log_says_what_happened_and_can_be_repeated() {
         "XGROUP SETID s g 1700000000000-3 ENTRIESREAD 4",
     ];
     assert_eq!(log, expected);
-    bench.now_ms += 5000;
+    fixture.now_ms += 5000;
     let log = logged(
-        &bench,
+        &fixture,
         &[
             "XDEL s 1700000000000-2",
             "XAUTOCLAIM s g d 0 0",

@@ -82,8 +82,8 @@ impl GroupMigration<'_> {
                 break;
             }
             if rounds == ROUNDS_MAX {
-                let patience = Duration::from_micros(self.ha.view().timing.handover.0 / 2);
-                if began.elapsed() > patience {
+                let timeout = Duration::from_micros(self.ha.view().timing.handover.0 / 2);
+                if began.elapsed() > timeout {
                     return Err("clients change the slots faster than the other node takes it".into());
                 }
                 break;

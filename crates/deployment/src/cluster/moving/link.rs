@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Base timeout for a reply from the target. Time to process the unanswered bytes is added.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes that it reads and keeps in a microsecond, at least.
 const PACE: usize = 10;
 /// Bytes between two PINGs: only their answers are counted.
@@ -44,7 +44,7 @@ impl MigrationLink {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for login in tries {
             for address in (to.host.as_str(), to.port).to_socket_addrs()? {
-                let stream = TcpStream::connect_timeout(&address, PATIENCE);
+                let stream = TcpStream::connect_timeout(&address, TIMEOUT);
                 match stream.and_then(|stream| MigrationLink::begin(shared, stream, login.as_ref())) {
                     Ok(link) => return Ok(link),
                     Err(error) => last = error,
@@ -60,8 +60,8 @@ impl MigrationLink {
         login: Option<&NodeCredentials>,
     ) -> io::Result<MigrationLink> {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
         let mut link = MigrationLink { stream, out, db: 0, input, scanner, pings, unpinged: 0 };
@@ -154,7 +154,7 @@ impl MigrationLink {
     fn await_pong(&mut self) -> io::Result<()> {
         let mut buffer = [0; 16 * 1024];
         let unanswered: usize = self.pings.iter().sum();
-        let end = Instant::now() + PATIENCE + Duration::from_micros((unanswered / PACE) as u64);
+        let end = Instant::now() + TIMEOUT + Duration::from_micros((unanswered / PACE) as u64);
         let mut from = 0;
         loop {
             let next = self.scanner.next(&self.input).map_err(|_| io::ErrorKind::InvalidData)?;

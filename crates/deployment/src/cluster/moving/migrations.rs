@@ -41,13 +41,13 @@ impl Migrations {
         &self.queue
     }
 
-    fn remember(&self, one: MigrationTask) -> Arc<MigrationTask> {
-        let (one, mut all) = (Arc::new(one), self.moves.lock());
-        all.push_front(Arc::clone(&one));
+    fn remember(&self, task: MigrationTask) -> Arc<MigrationTask> {
+        let (task, mut all) = (Arc::new(task), self.moves.lock());
+        all.push_front(Arc::clone(&task));
         while all.len() > REMEMBERED && all.back().is_some_and(|oldest| oldest.is_over()) {
             all.pop_back();
         }
-        one
+        task
     }
 
     /// Starts migrating slots on another thread, one plan at a time. With `is_gentle` it pauses half of the time.
@@ -67,7 +67,7 @@ impl Migrations {
         };
         let moves: Vec<Arc<MigrationTask>> = plans.into_iter().map(begin).collect();
         let shared = Arc::clone(shared);
-        let work = move || moves.iter().for_each(|one| drop(run(&shared, one, is_gentle)));
+        let work = move || moves.iter().for_each(|task| drop(run(&shared, task, is_gentle)));
         std::thread::Builder::new().name("slots".into()).spawn(work).map(drop)
     }
 
@@ -77,13 +77,13 @@ impl Migrations {
     /// Returns why they have not, or not all of them.
     pub(super) fn run(&self, shared: &Arc<Shared>, plan: MigrationPlan) -> Result<(), String> {
         let Some(ha) = &shared.ha else { return Ok(()) };
-        let one = self.remember(MigrationTask::new(
+        let task = self.remember(MigrationTask::new(
             new_name(),
             MigrationDirection::Export,
             plan,
             ha.view().me.node,
         ));
-        run(shared, &one, false)
+        run(shared, &task, false)
     }
 
     /// Imports slots from another primary, on another thread. Returns the name of the move.
@@ -93,11 +93,11 @@ impl Migrations {
     pub fn fetch(&self, shared: &Arc<Shared>, slots: Vec<SlotBounds>, source: NodeId) -> io::Result<String> {
         let Some(ha) = &shared.ha else { return Ok(String::new()) };
         let plan = (slots, ha.view().me.node);
-        let one = self.remember(MigrationTask::new(new_name(), MigrationDirection::Import, plan, source));
-        let (shared, name) = (Arc::clone(shared), one.name().to_owned());
+        let task = self.remember(MigrationTask::new(new_name(), MigrationDirection::Import, plan, source));
+        let (shared, name) = (Arc::clone(shared), task.name().to_owned());
         let work = move || {
-            if let Err(why) = ask(&shared, &one) {
-                one.fail(MigrationState::Failed, &why);
+            if let Err(why) = ask(&shared, &task) {
+                task.fail(MigrationState::Failed, &why);
             }
         };
         std::thread::Builder::new().name("slots".into()).spawn(work).map(|_| name)
@@ -113,31 +113,31 @@ impl Migrations {
         plan: MigrationPlan,
         source: NodeId,
     ) -> Result<Arc<MigrationTask>, &'static str> {
-        let known = self.moves.lock().iter().find(|one| one.is_called(name)).cloned();
-        let one = known.unwrap_or_else(|| {
+        let known = self.moves.lock().iter().find(|task| task.is_called(name)).cloned();
+        let task = known.unwrap_or_else(|| {
             self.remember(MigrationTask::new(name.into(), MigrationDirection::Import, plan, source))
         });
-        if one.is_cancelled() {
+        if task.is_cancelled() {
             return Err("the move was cancelled at its target");
         }
-        if !one.has_begun() {
-            one.enter(MigrationState::Moving, String::new());
+        if !task.has_begun() {
+            task.enter(MigrationState::Moving, String::new());
         }
-        Ok(one)
+        Ok(task)
     }
 
     /// Moves that are not over.
     fn running(&self) -> Vec<Arc<MigrationTask>> {
-        self.moves.lock().iter().filter(|one| !one.is_over()).cloned().collect()
+        self.moves.lock().iter().filter(|task| !task.is_over()).cloned().collect()
     }
 
     fn leaving_moves(&self) -> impl Iterator<Item = Arc<MigrationTask>> {
-        self.running().into_iter().filter(|one| one.direction == MigrationDirection::Export)
+        self.running().into_iter().filter(|task| task.direction == MigrationDirection::Export)
     }
 
     /// Returns the number of slots still to be migrated from this node.
     pub(crate) fn leaving(&self) -> u64 {
-        self.leaving_moves().map(|one| one.left()).sum()
+        self.leaving_moves().map(|task| task.left()).sum()
     }
 
     /// True if slots are migrating from this node, or are about to.
@@ -147,12 +147,12 @@ impl Migrations {
 
     /// Ends the move of this name, or all, that are not over. Returns how many.
     pub fn cancel(&self, name: Option<&str>) -> usize {
-        let is_meant = |one: &Arc<MigrationTask>| name.is_none_or(|name| one.is_called(name));
+        let is_meant = |task: &Arc<MigrationTask>| name.is_none_or(|name| task.is_called(name));
         let moves: Vec<Arc<MigrationTask>> = self.running().into_iter().filter(is_meant).collect();
-        for one in &moves {
-            one.cancel();
-            if one.direction == MigrationDirection::Import {
-                self.imports.refuse(one);
+        for task in &moves {
+            task.cancel();
+            if task.direction == MigrationDirection::Import {
+                self.imports.refuse(task);
             }
         }
         moves.len()
@@ -162,65 +162,65 @@ impl Migrations {
     pub fn describe(&self, reply: &mut Reply<'_>) {
         let moves = self.moves.lock();
         reply.array(moves.len());
-        moves.iter().for_each(|one| one.describe(reply));
+        moves.iter().for_each(|task| task.describe(reply));
     }
 
     /// CLUSTER MIGRATION STATUS of the move of this name, or of all.
     pub fn describe_tasks(&self, name: Option<&str>, reply: &mut Reply<'_>) {
         let moves = self.moves.lock();
-        let moves = moves.iter().filter(|one| name.is_none_or(|name| one.is_called(name)));
+        let moves = moves.iter().filter(|task| name.is_none_or(|name| task.is_called(name)));
         reply.array(moves.clone().count());
-        moves.for_each(|one| one.describe_task(reply));
+        moves.for_each(|task| task.describe_task(reply));
     }
 }
 
 /// Asks the primary that has the slots for them.
-fn ask(shared: &Arc<Shared>, one: &MigrationTask) -> Result<(), String> {
+fn ask(shared: &Arc<Shared>, task: &MigrationTask) -> Result<(), String> {
     let Some(ha) = &shared.ha else { return Ok(()) };
-    let endpoint = ha.view().endpoint(one.source).ok_or("the slots' owner has no address")?;
-    let numbers = one.slots.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]);
-    let (numbers, target): (Vec<String>, String) = (numbers.collect(), run_id(one.target));
+    let endpoint = ha.view().endpoint(task.source).ok_or("the slots' owner has no address")?;
+    let numbers = task.slots.iter().flat_map(|(first, last)| [first.to_string(), last.to_string()]);
+    let (numbers, target): (Vec<String>, String) = (numbers.collect(), run_id(task.target));
     let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
     words.extend(numbers.iter().map(String::as_bytes));
-    words.extend([b"NODE", target.as_bytes(), b"NAME", one.name().as_bytes()]);
+    words.extend([b"NODE", target.as_bytes(), b"NAME", task.name().as_bytes()]);
     let asked = MigrationLink::connect(shared, &endpoint).and_then(|mut link| link.call(&words));
     asked.map_err(|error| format!("{}:{}: {error}", endpoint.host, endpoint.port))
 }
 
-fn run(shared: &Arc<Shared>, one: &MigrationTask, is_gentle: bool) -> Result<(), String> {
+fn run(shared: &Arc<Shared>, task: &MigrationTask, is_gentle: bool) -> Result<(), String> {
     let _turn = shared.jobs.turn.lock();
-    one.enter(MigrationState::Moving, String::new());
+    task.enter(MigrationState::Moving, String::new());
     let outcome = match &shared.ha {
-        Some(ha) => move_all(shared, ha, one, is_gentle),
+        Some(ha) => move_all(shared, ha, task, is_gentle),
         None => Ok(()),
     };
     match &outcome {
-        Ok(()) => one.enter(MigrationState::Success, String::new()),
-        Err(_) if one.is_cancelled() => one.enter(MigrationState::Cancelled, String::new()),
+        Ok(()) => task.enter(MigrationState::Success, String::new()),
+        Err(_) if task.is_cancelled() => task.enter(MigrationState::Cancelled, String::new()),
         Err(why) => {
             tracing::warn!("slots did not move: {why}");
-            one.enter(MigrationState::Failed, why.clone());
+            task.enter(MigrationState::Failed, why.clone());
         }
     }
     outcome
 }
 
 /// Returns the present shards of the source and the target.
-fn route_of(view: &View, one: &MigrationTask) -> Result<MigrationRoute, String> {
+fn route_of(view: &View, task: &MigrationTask) -> Result<MigrationRoute, String> {
     let led = |node: NodeId| {
         let found = view.topology.shard_of(node).filter(|(_, shard)| shard.primary.node == node);
         found.map(|(id, shard)| (id, shard.epoch))
     };
-    let from = led(one.source).ok_or("this node is not the primary any more")?;
-    Ok(MigrationRoute { from, to: led(one.target).ok_or("the other node is not the primary any more")? })
+    let from = led(task.source).ok_or("this node is not the primary any more")?;
+    Ok(MigrationRoute { from, to: led(task.target).ok_or("the other node is not the primary any more")? })
 }
 
-fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &MigrationTask, is_gentle: bool) -> Result<(), String> {
+fn move_all(shared: &Arc<Shared>, ha: &Ha, task: &MigrationTask, is_gentle: bool) -> Result<(), String> {
     let view = ha.view();
-    let route = route_of(&view, one)?;
-    let endpoint = view.endpoint(one.target).ok_or("the other node has no address")?;
+    let route = route_of(&view, task)?;
+    let endpoint = view.endpoint(task.target).ok_or("the other node has no address")?;
     let mut link = MigrationLink::connect(shared, &endpoint).map_err(|error| error.to_string())?;
-    for &(first, last) in &one.slots {
+    for &(first, last) in &task.slots {
         let mut slot = first;
         while slot <= last {
             let (began, begin) = (Instant::now(), slot);
@@ -233,15 +233,15 @@ fn move_all(shared: &Arc<Shared>, ha: &Ha, one: &MigrationTask, is_gentle: bool)
             if !(slot..=end).all(|slot| ha.view().topology.owner_of(slot) == Some(route.from.0)) {
                 return Err("some of the slots were taken away meanwhile".into());
             }
-            GroupMigration { shared, ha, task: one, route, slots: (slot, end) }.run(&mut link)?;
+            GroupMigration { shared, ha, task, route, slots: (slot, end) }.run(&mut link)?;
             slot = end + 1;
-            one.has_moved(u64::from(slot - begin));
+            task.has_moved(u64::from(slot - begin));
             if is_gentle {
                 std::thread::sleep(began.elapsed());
             }
         }
     }
-    let (keys, bytes) = one.sent();
+    let (keys, bytes) = task.sent();
     tracing::info!("{keys} keys, {bytes} bytes have moved to {}:{}", endpoint.host, endpoint.port);
     Ok(())
 }

@@ -26,7 +26,7 @@ const GATHER: Duration = Duration::from_millis(20);
 /// A tool that asks for nothing for so long has ended: the first slot of the next one is waited for again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time that another node may take to give its slots away.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A tool tells all nodes of a slot. One that does not have it leaves it to the others for so long.
 const LEAVES_IT: Duration = Duration::from_millis(300);
 /// Time after which a node that has not answered is asked again.
@@ -100,8 +100,8 @@ impl SlotLaneState {
 }
 
 impl SlotMoveQueue {
-    fn lane(&self, whose: SlotOwnership) -> &SlotLane {
-        if whose == SlotOwnership::Own { &self.own } else { &self.others }
+    fn lane(&self, ownership: SlotOwnership) -> &SlotLane {
+        if ownership == SlotOwnership::Own { &self.own } else { &self.others }
     }
 
     /// Notes where a tool is about to move a slot; nothing: nowhere any more.
@@ -129,13 +129,14 @@ impl SlotMoveQueue {
         let view = ha.view();
         let from = view.topology.owner_of(slot);
         let is_own = from.is_some_and(|from| view.topology.shards[&from].primary == view.me);
-        let whose = if is_own { SlotOwnership::Own } else { SlotOwnership::Others };
-        let lane = self.lane(whose);
+        let ownership = if is_own { SlotOwnership::Own } else { SlotOwnership::Others };
+        let lane = self.lane(ownership);
         let mut state = lane.state.lock();
         state.outcome()?;
         if !state.is_running {
             let shared = Arc::clone(shared);
-            let thread = std::thread::Builder::new().name("slots".into()).spawn(move || run(&shared, whose));
+            let thread =
+                std::thread::Builder::new().name("slots".into()).spawn(move || run(&shared, ownership));
             thread.map_err(|error| format!("no thread for it: {error}"))?;
             (state.is_running, state.pace) = (true, AHEAD);
         }
@@ -149,15 +150,15 @@ impl SlotMoveQueue {
             lane.changed.notify_all();
         }
         self.show(shared);
-        Ok((!may_go_on).then_some(whose))
+        Ok((!may_go_on).then_some(ownership))
     }
 
     /// Returns when the slot has moved, or the tool may go on before.
     ///
     /// # Errors
     /// Returns why slots have not moved.
-    pub fn wait_for(&self, whose: SlotOwnership, slot: u16) -> Result<(), String> {
-        let lane = self.lane(whose);
+    pub fn wait_for(&self, ownership: SlotOwnership, slot: u16) -> Result<(), String> {
+        let lane = self.lane(ownership);
         let mut state = lane.state.lock();
         lane.changed.wait_while(&mut state, |state| state.has(slot) && !state.may_go_on());
         state.outcome()
@@ -236,23 +237,23 @@ impl SlotBatch {
     }
 }
 
-fn run(shared: &Arc<Shared>, whose: SlotOwnership) {
+fn run(shared: &Arc<Shared>, ownership: SlotOwnership) {
     let (queue, Some(ha)) = (shared.jobs.queue(), &shared.ha) else { return };
-    while let Some((slots, is_urgent)) = queue.lane(whose).next() {
+    while let Some((slots, is_urgent)) = queue.lane(ownership).next() {
         let began = Instant::now();
         let mut batches: BTreeMap<(Option<ShardId>, NodeId), BTreeSet<u16>> = BTreeMap::new();
         for (slot, route) in slots {
             batches.entry(route).or_default().insert(slot);
         }
         let batches = batches.into_iter().map(|((from, to), slots)| SlotBatch { from, to, slots });
-        let outcome = batches.into_iter().try_for_each(|batch| match whose {
+        let outcome = batches.into_iter().try_for_each(|batch| match ownership {
             SlotOwnership::Own => match batch.left(&ha.view()) {
                 left if left.is_empty() => Ok(()),
                 left => shared.jobs.run(shared, (ranges(left), batch.to)),
             },
             SlotOwnership::Others => take(shared, ha, &batch, is_urgent),
         });
-        queue.lane(whose).end(began.elapsed(), outcome);
+        queue.lane(ownership).end(began.elapsed(), outcome);
         queue.show(shared);
     }
 }
@@ -268,7 +269,7 @@ fn take(shared: &Arc<Shared>, ha: &Ha, batch: &SlotBatch, is_urgent: bool) -> Re
     if !is_urgent && ha.await_view(have_moved, LEAVES_IT).is_ok() {
         return Ok(());
     }
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !have_moved(&ha.view()) {
         ask(shared, ha, batch)?;
         match ha.await_view(have_moved, ASK_AGAIN) {

@@ -103,9 +103,9 @@ fn a_primary_that_moves_house_is_no_failover() {
         let member = topology.members.get_mut(&NodeId(1)).expect("a member");
         member.announcement.clients = "[fe80::1]:7000".into();
     });
-    let told = lines(&snapshot(&view), &snapshot(&moved));
-    assert_eq!(told[0], "+switch-master mymaster 10.0.0.1 6379 fe80::1 7000");
-    assert!(told[1..].iter().all(|line| line.starts_with("+slave slave 10.0.0.")), "{told:?}");
+    let events = lines(&snapshot(&view), &snapshot(&moved));
+    assert_eq!(events[0], "+switch-master mymaster 10.0.0.1 6379 fe80::1 7000");
+    assert!(events[1..].iter().all(|line| line.starts_with("+slave slave 10.0.0.")), "{events:?}");
 }
 
 #[test]
@@ -114,9 +114,9 @@ fn a_primary_that_is_cut_off_says_so_to_its_own() {
     let mut alone = silent(silent(view.clone(), 2), 3);
     alone.is_cut_off = true;
     alone.role = crate::ha::Role::Primary { epoch: Epoch(3), serving: false };
-    let told = lines(&snapshot(&view), &snapshot(&alone));
-    assert_eq!(told.last().map(String::as_str), Some("+sdown master mymaster 10.0.0.1 6379"));
-    assert!(!told.iter().any(|line| line.starts_with("+odown")), "nobody agrees with it: {told:?}");
+    let events = lines(&snapshot(&view), &snapshot(&alone));
+    assert_eq!(events.last().map(String::as_str), Some("+sdown master mymaster 10.0.0.1 6379"));
+    assert!(!events.iter().any(|line| line.starts_with("+odown")), "nobody agrees with it: {events:?}");
     let back = lines(&snapshot(&alone), &snapshot(&view));
     assert!(back.contains(&"-sdown master mymaster 10.0.0.1 6379".to_owned()), "{back:?}");
 }
@@ -124,8 +124,8 @@ fn a_primary_that_is_cut_off_says_so_to_its_own() {
 #[test]
 fn a_reset_announces_anew() {
     let seen = snapshot(&sample(3));
-    let told = reset(&seen);
-    assert_eq!(told[0].text, "master mymaster 10.0.0.1 6379");
+    let events = reset(&seen);
+    assert_eq!(events[0].text, "master mymaster 10.0.0.1 6379");
     let mut forgotten = seen.clone();
     forgotten.forget_instances();
     let kinds: Vec<EventKind> = between(&forgotten, &seen).iter().map(|event| event.kind).collect();

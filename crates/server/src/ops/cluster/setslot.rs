@@ -72,9 +72,11 @@ fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> Op
 pub(in crate::ops) fn hand_over(call: &mut ServerCall<'_, '_>, slot: u16, to: NodeId) -> OpResult {
     let failed = |why| CommandError::owned(format!("ERR {why}"));
     let shared = Arc::clone(call.shared);
-    let Some(whose) = shared.jobs.queue().add(&shared, slot, to).map_err(failed)? else {
+    let Some(ownership) = shared.jobs.queue().add(&shared, slot, to).map_err(failed)? else {
         call.reply().ok();
         return Ok(RunStatus::Done);
     };
-    Ok(call.session.wait_for("cluster", move || shared.jobs.queue().wait_for(whose, slot).map_err(failed)))
+    Ok(call
+        .session
+        .wait_for("cluster", move || shared.jobs.queue().wait_for(ownership, slot).map_err(failed)))
 }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Timeout for a reply from another node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for this node to apply a committed entry.
 const TAKE_OVER: Duration = Duration::from_secs(5);
 /// Time after which a request is repeated.
@@ -367,10 +367,10 @@ struct RemoteClusterInfo {
 impl RemoteClusterInfo {
     fn ask(shared: &Shared, host: &str, port: u16, bus_port: Option<u16>) -> io::Result<RemoteClusterInfo> {
         let other = |why: &str| io::Error::other(why.to_owned());
-        let mut client = Client::connect_over(shared.tls.to_nodes(), host, port, PATIENCE)?;
+        let mut client = Client::connect_over(shared.tls.to_nodes(), host, port, TIMEOUT)?;
         log_in(shared, &mut client)?;
         // Who has just started begins its deployment within a moment.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         let cluster = loop {
             let facts = remote::fields(&client.call(&["INFO", "ha"])?);
             let id = facts.get("ha_cluster_id").filter(|id| !id.is_empty());
@@ -463,7 +463,7 @@ fn invite(shared: &Shared, view: &View, host: &str, port: u16) -> Result<(), Str
     let (own_host, own_port) = host_and_port(&own.announcement.clients).unwrap_or_default();
     let bus_port = host_and_port(&own.announcement.peers).map_or(0, |(_, port)| port);
     let words = ["CLUSTER", "MEET", &own_host, &own_port.to_string(), &bus_port.to_string()];
-    let client = Client::connect_over(shared.tls.to_nodes(), host, port, JOINS_WITHIN + PATIENCE);
+    let client = Client::connect_over(shared.tls.to_nodes(), host, port, JOINS_WITHIN + TIMEOUT);
     let reply = client.and_then(|mut client| {
         log_in(shared, &mut client)?;
         client.call(&words)
