@@ -105,7 +105,7 @@ impl Builder {
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| abandon(&shared, error))?;
         let (handles, mut threads): (Vec<_>, Vec<_>) =
-            started.into_iter().map(|worker| (worker.door, worker.thread)).unzip();
+            started.into_iter().map(|worker| (worker.handle, worker.thread)).unzip();
         let workers = Workers::new(Arc::clone(&shared), handles);
         if !http.is_empty() {
             threads.push(http::start(&workers, http).map_err(|error| abandon(&shared, error))?);

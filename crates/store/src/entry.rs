@@ -405,12 +405,12 @@ impl KeyEntry {
 
     /// Overwrites the expiry in place; false if the entry has no room for one.
     pub(crate) fn overwrite_expire(self, at: i64) -> bool {
-        let place = self.expire_at();
-        if let Some(place) = place {
+        let expiry = self.expire_at();
+        if let Some(expiry) = expiry {
             // SAFETY: as above; the partition's lock makes this thread the only one to touch the entry.
-            unsafe { place.write_unaligned(at) };
+            unsafe { expiry.write_unaligned(at) };
         }
-        place.is_some()
+        expiry.is_some()
     }
 
     /// Access clock, 24 bits.

@@ -29,11 +29,6 @@ impl EvictionPolicy {
         use EvictionPolicy::{VolatileLfu, VolatileLrm, VolatileLru, VolatileRandom, VolatileTtl};
         matches!(self, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl)
     }
-
-    /// Access clocks count frequency.
-    pub fn is_lfu(self) -> bool {
-        matches!(self, EvictionPolicy::AllkeysLfu | EvictionPolicy::VolatileLfu)
-    }
 }
 
 /// A key that may be evicted; the higher the score, the sooner.

@@ -173,7 +173,7 @@ impl Txn<'_> {
             return 0;
         }
         let found = self.find_whole(key);
-        found.map_or(0, |place| self.expire_due_parts(key, place.entry(), count))
+        found.map_or(0, |location| self.expire_due_parts(key, location.entry(), count))
     }
 
     fn expire_due_parts(&mut self, key: &Key<'_>, entry: KeyEntry, count: usize) -> usize {
@@ -273,8 +273,8 @@ impl Txn<'_> {
         // What is another server's expires when that says so.
         for bytes in hidden {
             let key = self.space.key(&bytes);
-            if let Some(place) = self.find_raw(&key) {
-                self.adopt_fields(&key, place.entry());
+            if let Some(location) = self.find_raw(&key) {
+                self.adopt_fields(&key, location.entry());
             }
         }
         removed

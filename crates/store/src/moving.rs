@@ -21,13 +21,13 @@ impl Txn<'_> {
     pub fn walk_slot(
         &self,
         slot: u16,
-        place: u64,
+        cursor: u64,
         elements: usize,
         mut visit: impl FnMut(&Key<'_>, Option<ValueRef<'_>>, Lasting),
     ) -> u64 {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
         let Some(database) = self.database_of(self.db()) else { return 0 };
-        database.tables[usize::from(slot)].scan(place, &mut |entry| {
+        database.tables[usize::from(slot)].scan(cursor, &mut |entry| {
             if self.is_live(entry) {
                 let holder = ViewCell::new();
                 let value = (entry.elements() < elements).then(|| entry.view(&holder));
@@ -54,9 +54,9 @@ mod tests {
             txn.set_string(&txn.key(&name), b"v", Expiry::Clear);
         };
         (0..500).for_each(|number| add(&mut txn, number));
-        let (slot, mut place, mut seen, mut number) = (slot_of(b"a"), 0, HashSet::new(), 500);
+        let (slot, mut cursor, mut seen, mut number) = (slot_of(b"a"), 0, HashSet::new(), 500);
         loop {
-            let next = txn.walk_slot(slot, place, 10, |key, value, _| {
+            let next = txn.walk_slot(slot, cursor, 10, |key, value, _| {
                 assert!(value.is_some());
                 seen.insert(key.bytes.to_vec());
             });
@@ -70,9 +70,9 @@ mod tests {
             // The table grows meanwhile.
             let more = if number < 2000 { 100 } else { 0 };
             (number..number + more).for_each(|number| add(&mut txn, number));
-            (place, number) = (next, number + more);
+            (cursor, number) = (next, number + more);
         }
-        assert!(place > 0);
+        assert!(cursor > 0);
         txn.flush(0);
         txn.insert(&txn.key(b"a"), Value::Raw(vec![b'v'; 2000]), None);
         for (elements, is_shown) in [(10, false), (1000, true)] {

@@ -187,12 +187,6 @@ impl<const BACK: bool> PackedSequence<BACK> {
         EncodedEntry::new(text).with_back_if(BACK)
     }
 
-    /// Bytes an entry of `text` would take.
-    #[inline]
-    pub fn entry_size(text: &[u8]) -> usize {
-        Self::encode(text).len()
-    }
-
     /// Gives back memory that is not used.
     pub fn shrink(&mut self) {
         if self.inner.start > 0 {

@@ -50,7 +50,9 @@ fn an_index_past_the_end_is_none() {
 
 #[test]
 fn thirteen_byte_elements_take_fifteen() {
-    assert_eq!(Packed::entry_size(b"element:12345"), 15);
+    let element = || [PackedValue::Bytes(b"element:12345")].into_iter();
+    assert_eq!(Packed::from_values(element(), 0).byte_len(), 15);
+    assert_eq!(ForwardPacked::from_values(element(), 0).byte_len(), 14);
 }
 
 #[test]

@@ -152,16 +152,16 @@ impl Collection {
 
 /// A small collection that was taken out of its entry to be changed, or another that may become a small one.
 pub(crate) struct OpenedCollection {
-    pub(crate) place: EntryLocation,
+    pub(crate) location: EntryLocation,
     /// Nothing for one that changes where it is.
     pub(crate) taken: Option<Collection>,
 }
 
 impl OpenedCollection {
-    /// Finishes the change. Returns the replacement for the entry at `place`, unless it could be updated in place.
+    /// Finishes the change. Returns the replacement for the entry at `location`, unless it could be updated in place.
     /// `spare` receives the temporary buffer.
     pub(crate) fn close(self, spare: &Cell<Vec<u8>>) -> Option<KeyEntry> {
-        let old = self.place.entry();
+        let old = self.location.entry();
         let replace =
             |payload: InitialPayload<'_>| KeyEntry::new(old.key(), payload, old.expire_ms(), old.stamp());
         let Some(mut taken) = self.taken else {

@@ -271,9 +271,9 @@ impl KeyTable {
     }
 
     /// Takes the entry out; the caller frees it. Gives memory back when the table has become sparse.
-    pub(crate) fn remove(&self, place: EntryLocation, rehash: impl Fn(&[u8]) -> u64) -> KeyEntry {
-        let entry = place.entry();
-        place.bucket().clear(place.way);
+    pub(crate) fn remove(&self, location: EntryLocation, rehash: impl Fn(&[u8]) -> u64) -> KeyEntry {
+        let entry = location.entry();
+        location.bucket().clear(location.way);
         self.len.set(self.len.get() - 1);
         let array = self.array().expect("the entry was in it");
         if self.len() == 0 {

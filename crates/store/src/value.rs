@@ -191,27 +191,27 @@ impl From<Collection> for Value {
 
 /// A stored string, borrowed for modification in place.
 pub struct StrMut<'a> {
-    place: EntryLocation,
+    location: EntryLocation,
     /// Borrows the transaction: while it lives, nothing else can move or free the entry.
     borrow: PhantomData<&'a mut ()>,
 }
 
 #[allow(unsafe_code)]
 impl StrMut<'_> {
-    /// The caller has checked that the entry at `place` is a string.
-    pub(crate) fn new(place: EntryLocation) -> Self {
-        StrMut { place, borrow: PhantomData }
+    /// The caller has checked that the entry at `location` is a string.
+    pub(crate) fn new(location: EntryLocation) -> Self {
+        StrMut { location, borrow: PhantomData }
     }
 
     /// Returns the current string.
     pub fn get(&self) -> Str<'_> {
-        self.place.entry().as_str().expect("only strings are wrapped")
+        self.location.entry().as_str().expect("only strings are wrapped")
     }
 
     /// Sets the string to the integer `value`.
     #[inline]
     pub fn set_int(&mut self, value: i64) {
-        if !self.place.entry().overwrite(&InitialPayload::Int(value)) {
+        if !self.location.entry().overwrite(&InitialPayload::Int(value)) {
             self.replace(InitialPayload::Int(value));
         }
     }
@@ -221,7 +221,7 @@ impl StrMut<'_> {
         match crate::number::parse_i64(bytes) {
             Some(value) => self.set_int(value),
             None if bytes.len() > EMBED_BYTES_MAX => self.replace(InitialPayload::Raw(bytes.to_vec())),
-            None if self.place.entry().overwrite(&InitialPayload::Embedded(bytes)) => {}
+            None if self.location.entry().overwrite(&InitialPayload::Embedded(bytes)) => {}
             None => self.replace(InitialPayload::Embedded(bytes)),
         }
     }
@@ -229,12 +229,12 @@ impl StrMut<'_> {
     /// The text as a buffer that may grow. OBJECT ENCODING says raw from then on.
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
         // SAFETY: `borrow` makes this the only reference into the entry.
-        if unsafe { self.place.entry().raw_mut() }.is_none() {
+        if unsafe { self.location.entry().raw_mut() }.is_none() {
             let text = self.get().to_vec();
             self.replace(InitialPayload::Raw(text));
         }
         // SAFETY: as above.
-        unsafe { self.place.entry().raw_mut() }.expect("made raw above")
+        unsafe { self.location.entry().raw_mut() }.expect("made raw above")
     }
 
     /// Converts the string to a raw buffer with room for `len` bytes. As in Redis, a growing string gets as much spare
@@ -249,9 +249,9 @@ impl StrMut<'_> {
     }
 
     fn replace(&mut self, payload: InitialPayload<'_>) {
-        let old = self.place.entry();
+        let old = self.location.entry();
         let new = KeyEntry::new(old.key(), payload, old.expire_ms(), old.stamp());
-        let old = self.place.replace(new);
+        let old = self.location.replace(new);
         // SAFETY: `old` is out of the table, and no reference into it lives.
         unsafe { old.free() };
     }

@@ -107,9 +107,9 @@ impl Txn<'_> {
         for partition in self.held().iter() {
             // SAFETY: the partition is held; the list is a copy.
             for name in unsafe { self.space.side(partition) }.waited(db) {
-                let place = self.find_raw(&self.space.key(&name));
+                let location = self.find_raw(&self.space.key(&name));
                 // SAFETY: as above; no mutable reference lives.
-                let value = place.and_then(|place| unsafe { place.entry().collection() });
+                let value = location.and_then(|location| unsafe { location.entry().collection() });
                 if matches!(value, Some(Collection::Stream(_))) {
                     self.signalled.push(Signal { db, key: name, lost: true });
                 }
@@ -220,14 +220,14 @@ impl Txn<'_> {
         }
         let Some(database) = self.database_of(self.db) else { return 0 };
         let mut lapsed = std::mem::take(&mut self.lapsed);
-        let (mut slot, mut place) = ((cursor & 0x3fff) as usize, cursor >> 14);
+        let (mut slot, mut bucket_cursor) = ((cursor & 0x3fff) as usize, cursor >> 14);
         let (mut seen, mut buckets) = (0, 0);
         while slot < crate::key::SLOTS {
             self.walk_to(slot, walks);
             let table = &database.tables[slot];
             if table.len() > 0 && !self.space.hidden().has(slot as u16) {
                 buckets += 1;
-                place = table.scan(place, &mut |entry| {
+                bucket_cursor = table.scan(bucket_cursor, &mut |entry| {
                     seen += 1;
                     if self.is_live(entry) {
                         visit(entry);
@@ -236,9 +236,9 @@ impl Txn<'_> {
                     }
                 });
             } else {
-                place = 0;
+                bucket_cursor = 0;
             }
-            if place == 0 {
+            if bucket_cursor == 0 {
                 slot += 1;
             }
             if seen >= count || buckets >= count.saturating_mul(10) {
@@ -246,7 +246,7 @@ impl Txn<'_> {
             }
         }
         self.lapsed = lapsed;
-        if slot >= crate::key::SLOTS { 0 } else { place << 14 | slot as u64 }
+        if slot >= crate::key::SLOTS { 0 } else { bucket_cursor << 14 | slot as u64 }
     }
 
     /// Number of keys of the current database in a slot. Either all partitions are held or none.
@@ -272,15 +272,15 @@ impl Txn<'_> {
     /// Returns up to `most` keys of a slot whose partition is held.
     pub fn held_slot_keys(&self, slot: u16, most: usize) -> Vec<Box<[u8]>> {
         assert!(self.holds(self.space.partition_of(slot)), "the slot's partition is not held");
-        let (mut found, mut place) = (Vec::new(), 0);
+        let (mut found, mut bucket_cursor) = (Vec::new(), 0);
         let Some(database) = self.database_of(self.db) else { return found };
         if database.tables[usize::from(slot)].len() == 0 {
             return found;
         }
         while found.len() < most {
-            place =
-                database.tables[usize::from(slot)].scan(place, &mut |entry| found.push(entry.key().into()));
-            if place == 0 {
+            bucket_cursor = database.tables[usize::from(slot)]
+                .scan(bucket_cursor, &mut |entry| found.push(entry.key().into()));
+            if bucket_cursor == 0 {
                 break;
             }
         }

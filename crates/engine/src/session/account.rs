@@ -193,16 +193,16 @@ impl Session {
     #[cold]
     pub(super) fn note_hot(&self, plan: &PlannedRequest<'_>, reply: u64, nanos: u64, now_ms: i64) {
         let Some(command) = plan.command.filter(|_| self.stream.is_none()) else { return };
-        let mut places = KeyList::new();
+        let mut positions = KeyList::new();
         // Of a call that is wrong, those keys that were found count.
-        let _ = keys_of(command.spec, &plan.args, &mut places);
-        let keys: Vec<&[u8]> = places.iter().map(|place| plan.args.get(place.index)).collect();
+        let _ = keys_of(command.spec, &plan.args, &mut positions);
+        let keys: Vec<&[u8]> = positions.iter().map(|position| plan.args.get(position.index)).collect();
         self.core.hotkeys.note(&keys, CallCost { nanos, bytes: request_bytes(&plan.args) + reply }, now_ms);
     }
 
     /// Counts a parked call that has ended, with an error if `failed`. The time it waited is not counted.
-    pub(super) fn account_parked(&self, call: &ParkedCall, failed: Option<&str>, place: StatsSlot<'_>) {
-        let StatsSlot { worker, values, clock } = place;
+    pub(super) fn account_parked(&self, call: &ParkedCall, failed: Option<&str>, stats_slot: StatsSlot<'_>) {
+        let StatsSlot { worker, values, clock } = stats_slot;
         let (stats, id) = (&self.core.stats, call.command.id);
         let nanos = clock.delta_as_nanos(0, self.waits.spent);
         stats.ran(worker, id, self.waits.spent, values.latency_tracking.then_some(nanos));

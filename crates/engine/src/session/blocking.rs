@@ -170,9 +170,9 @@ impl Session {
     }
 
     /// The reply of the parked call has arrived.
-    pub fn served(&mut self, place: StatsSlot<'_>) {
+    pub fn served(&mut self, stats_slot: StatsSlot<'_>) {
         if let Some(call) = self.end_parked() {
-            self.account_parked(&call, call.failed.get().map(String::as_str), place);
+            self.account_parked(&call, call.failed.get().map(String::as_str), stats_slot);
         }
     }
 
@@ -238,8 +238,8 @@ impl Session {
         }
         self.unpark(&call);
         self.end_parked();
-        let place = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
-        self.account_parked(&call, error, place);
+        let stats_slot = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
+        self.account_parked(&call, error, stats_slot);
         let position = output.buffer.len();
         let mut reply = Reply::new(&mut output.buffer, self.resp3);
         match error {
@@ -300,7 +300,7 @@ impl Session {
             call.unpark(&mut batch.ctx.txn);
             self.end_parked();
             let failed = called.ok().flatten().map(|error| error.to_string());
-            self.account_parked(call, failed.as_deref(), batch.place());
+            self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
         self.commit(batch, position);
         goes_on

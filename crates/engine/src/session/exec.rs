@@ -2,7 +2,7 @@
 
 use super::{Batch, Multi, OpResult, RunStatus, Session};
 use crate::errors::EXECABORT;
-use redoubt_acl::{Denial, DenialContext as Place};
+use redoubt_acl::{Denial, DenialContext};
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
@@ -156,7 +156,7 @@ impl Session {
             let started = batch.clock.raw();
             if let Err(denial) = self.check_rights(&mut batch.ctx, queued.command, &args) {
                 // Somebody has changed them since the command was queued.
-                self.refused(denial, Place::Multi, queued.command, &args);
+                self.refused(denial, DenialContext::Multi, queued.command, &args);
                 let text = format!("{RIGHTS_CHANGED}{}", lacking(denial));
                 self.reply(batch).error(&text);
                 self.core.stats.rejected(batch.worker, Some(queued.command.id), &text);

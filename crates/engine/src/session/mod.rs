@@ -421,8 +421,8 @@ impl Session {
         if self.listening.is_subscribed() {
             let hub = self.hub.as_deref().unwrap_or(&self.core.hub);
             self.listening.remove(hub, kind, name, &self.client);
-            let place = batch.place();
-            self.take_inbox(batch.output, place);
+            let stats_slot = batch.stats_slot();
+            self.take_inbox(batch.output, stats_slot);
         }
         self.listening.count(kind)
     }
@@ -566,13 +566,13 @@ impl Session {
     }
 
     /// Puts what others have sent into the output, in the middle of a batch.
-    pub fn take_inbox(&mut self, output: &mut Output, place: StatsSlot<'_>) {
+    pub fn take_inbox(&mut self, output: &mut Output, stats_slot: StatsSlot<'_>) {
         if !self.client.inbox.is_filled() || self.holds_back_invalidations() {
             return;
         }
         let taken = self.client.inbox.copy(output);
         if taken.served {
-            self.served(place);
+            self.served(stats_slot);
         }
         if taken.overflown {
             // Its task closes the connection.
@@ -655,7 +655,7 @@ impl<'b> Batch<'b> {
     }
 
     /// Returns the statistics slot in which this batch's calls are counted.
-    pub fn place(&self) -> StatsSlot<'b> {
+    pub fn stats_slot(&self) -> StatsSlot<'b> {
         StatsSlot { worker: self.worker, values: self.values, clock: self.clock }
     }
 }

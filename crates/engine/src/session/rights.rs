@@ -4,7 +4,7 @@
 use super::Session;
 use crate::client::flag;
 use crate::pubsub::ChannelKind;
-use redoubt_acl::{DEFAULT, Denial, DenialContext as Place, User};
+use redoubt_acl::{DEFAULT, Denial, DenialContext, User};
 use redoubt_commands::operation::{EngineOp, ReplicationOp, ServerOp};
 use redoubt_commands::spec::{Categories, Flags, Run};
 use redoubt_commands::table::Command;
@@ -129,18 +129,24 @@ impl Session {
 
     /// Notes a refusal.
     #[cold]
-    pub(super) fn refused(&self, denial: Denial, place: Place, command: &Command, args: &Args<'_>) -> String {
+    pub(super) fn refused(
+        &self,
+        denial: Denial,
+        context: DenialContext,
+        command: &Command,
+        args: &Args<'_>,
+    ) -> String {
         let user = self.rights.user.as_ref().map_or(&b""[..], |user| user.name());
         let object = denial.object(command.full_name, args.words());
-        self.core.acl.refused(&self.client, (denial.reason(), place), object, user);
+        self.core.acl.refused(&self.client, (denial.reason(), context), object, user);
         denial.text(user, command.full_name)
     }
 
     /// Refuses a call on its own, or one that would be queued.
     #[cold]
     pub(super) fn refuse_call(&self, denial: Denial, command: &Command, args: &Args<'_>) -> CommandError {
-        let place = if self.multi().is_some() { Place::Multi } else { Place::Toplevel };
-        CommandError::owned(format!("NOPERM {}", self.refused(denial, place, command, args)))
+        let context = if self.multi().is_some() { DenialContext::Multi } else { DenialContext::Toplevel };
+        CommandError::owned(format!("NOPERM {}", self.refused(denial, context, command, args)))
     }
 
     /// True if the client's user may make a call that a script asks about.

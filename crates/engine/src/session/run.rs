@@ -121,8 +121,8 @@ impl Session {
             }
             if self.listening.listens() {
                 self.note_request(plan.command, &plan.args, step);
-                let place = batch.place();
-                self.take_inbox(batch.output, place);
+                let stats_slot = batch.stats_slot();
+                self.take_inbox(batch.output, stats_slot);
             }
             if batch.source.is_some() && step == RunStatus::Done {
                 self.pass_on(batch);

@@ -10,7 +10,7 @@ use crate::interpreter::{discard_interpreter, log_line, with_interpreter};
 use crate::pubsub::Caller;
 use crate::scripts::{LongCallKind, Script, ScriptRun};
 use crate::situation::Situation;
-use redoubt_acl::DenialContext as Place;
+use redoubt_acl::DenialContext;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// Time that a script may run on its client's worker before it moves to its own thread.
-const PATIENCE: Duration = Duration::from_millis(5);
+const WORKER_TIME: Duration = Duration::from_millis(5);
 
 /// State of a running script.
 struct ScriptProgress {
@@ -104,7 +104,7 @@ impl Session {
         let occupation = progress.occupation.take();
         if occupation.is_some() && is_own {
             batch.ctx.txn.release();
-            script.is_slow.store(began.elapsed() > PATIENCE, Relaxed);
+            script.is_slow.store(began.elapsed() > WORKER_TIME, Relaxed);
         }
         self.end_script(outcome, is_own, batch)
     }
@@ -194,7 +194,7 @@ impl Session {
             let mut runner = SessionScriptHost {
                 refuses_writes,
                 allows_oom: script.flags.allow_oom,
-                patience: Some(Instant::now() + PATIENCE).filter(|_| progress.occupation.is_none()),
+                long_at: Some(Instant::now() + WORKER_TIME).filter(|_| progress.occupation.is_none()),
                 progress,
                 session: self,
                 batch: &mut *batch,
@@ -300,7 +300,7 @@ struct SessionScriptHost<'r, 'b> {
     allows_oom: bool,
     progress: &'r mut ScriptProgress,
     /// Time at which the script is moved to its own thread, or, as part of a transaction, marked as long.
-    patience: Option<Instant>,
+    long_at: Option<Instant>,
     run: ScriptRun<'r>,
 }
 
@@ -319,7 +319,7 @@ impl SessionScriptHost<'_, '_> {
         command.check_arity(args.len()).map_err(|_| ARITY)?;
         let flags = command.spec.flags;
         if let Err(denial) = session.check_rights(&mut self.batch.ctx, command, args) {
-            let why = session.refused(denial, Place::Lua, command, args);
+            let why = session.refused(denial, DenialContext::Lua, command, args);
             return Err(CommandError::owned(format!("ERR ACL failure in script: {why}")));
         }
         if flags.has(Flags::NOSCRIPT) || matches!(command.spec.run, Run::Container) {
@@ -420,10 +420,10 @@ impl ScriptHost for SessionScriptHost<'_, '_> {
             self.progress.is_sent_away = ending == AbortReason::Moved;
             return Some(ending);
         }
-        if self.patience.is_none_or(|until| Instant::now() < until) {
+        if self.long_at.is_none_or(|until| Instant::now() < until) {
             return None;
         }
-        self.patience = None;
+        self.long_at = None;
         if self.progress.calls.is_some() {
             return Some(AbortReason::Moved);
         }

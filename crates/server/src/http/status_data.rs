@@ -39,27 +39,27 @@ impl StatusData {
         let info = client.call(["INFO", "EVERYTHING"]).await?;
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let host = host.trim().to_owned();
-        let mut facts = StatusData {
+        let mut data = StatusData {
             host,
             sections: sections(info.as_str().unwrap_or_default()),
             ..StatusData::default()
         };
-        if facts.get("cluster_enabled") == "1" {
+        if data.get("cluster_enabled") == "1" {
             let info = client.call(["CLUSTER", "INFO"]).await?;
-            facts.sections.push(("Cluster info".into(), fields(info.as_str().unwrap_or_default())));
+            data.sections.push(("Cluster info".into(), fields(info.as_str().unwrap_or_default())));
             let nodes = client.call(["CLUSTER", "NODES"]).await?;
-            facts.slots = nodes.as_str().unwrap_or_default().lines().filter_map(slots).collect();
+            data.slots = nodes.as_str().unwrap_or_default().lines().filter_map(slots).collect();
         }
-        facts.slow_count = client.call(["SLOWLOG", "LEN"]).await?.as_int().unwrap_or_default();
+        data.slow_count = client.call(["SLOWLOG", "LEN"]).await?.as_int().unwrap_or_default();
         let slow = client.call(["SLOWLOG", "GET", SLOW]).await?;
-        facts.slow = slow.as_array().unwrap_or_default().iter().map(slow_call).collect();
+        data.slow = slow.as_array().unwrap_or_default().iter().map(slow_call).collect();
         let spikes = client.call(["LATENCY", "LATEST"]).await?;
         let spike = |entry: &Value| {
             let [name, at, last, ..] = entry.as_array()? else { return None };
             Some((text(name), at.as_int()?, last.as_int()?))
         };
-        facts.spikes = spikes.as_array().unwrap_or_default().iter().filter_map(spike).collect();
-        Ok(facts)
+        data.spikes = spikes.as_array().unwrap_or_default().iter().filter_map(spike).collect();
+        Ok(data)
     }
 
     /// A field of INFO; empty if it is not there.

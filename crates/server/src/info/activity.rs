@@ -12,16 +12,16 @@ fn all_commands() -> impl Iterator<Item = &'static Command> {
     (0..table::table().len()).map(|id| table::table().by_id(id))
 }
 
-pub(super) fn clients(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let totals = facts.shared.client_totals();
-    page.field("connected_clients", facts.shared.clients.len().saturating_sub(totals.replicas));
+pub(super) fn clients(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let totals = context.shared.client_totals();
+    page.field("connected_clients", context.shared.clients.len().saturating_sub(totals.replicas));
     page.field("cluster_connections", 0);
-    page.field("maxclients", facts.values.maxclients);
+    page.field("maxclients", context.values.maxclients);
     page.field("client_recent_max_input_buffer", totals.input_max);
     page.field("client_recent_max_output_buffer", totals.output_max);
-    page.field("blocked_clients", facts.shared.stats.blocked.load(Relaxed));
-    page.field("tracking_clients", facts.shared.tracking.figures()[0]);
-    page.field("pubsub_clients", facts.hub().client_count());
+    page.field("blocked_clients", context.shared.stats.blocked.load(Relaxed));
+    page.field("tracking_clients", context.shared.tracking.figures()[0]);
+    page.field("pubsub_clients", context.hub().client_count());
     page.field("watching_clients", totals.watching);
     page.field("clients_in_timeout_table", totals.with_timeout);
     page.field("total_watched_keys", totals.watched_keys);
@@ -29,10 +29,10 @@ pub(super) fn clients(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("total_blocking_keys_on_nokey", totals.blocking_keys_on_nokey);
 }
 
-pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let stats = &facts.shared.stats;
-    let totals = facts.shared.totals();
-    let rates = facts.shared.rates.per_second();
+pub(super) fn stats(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let stats = &context.shared.stats;
+    let totals = context.shared.totals();
+    let rates = context.shared.rates.per_second();
     page.field("total_connections_received", stats.connections.load(Relaxed));
     page.field("total_commands_processed", totals.commands);
     page.field("instantaneous_ops_per_sec", rates.commands.round() as u64);
@@ -45,7 +45,7 @@ pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("instantaneous_input_repl_kbps", format_args!("{:.2}", rates.repl_in / 1024.0));
     page.field("instantaneous_output_repl_kbps", format_args!("{:.2}", rates.repl_out / 1024.0));
     page.field("rejected_connections", stats.rejected_connections.load(Relaxed));
-    let (full, partial, refused) = facts.shared.replication.syncs();
+    let (full, partial, refused) = context.shared.replication.syncs();
     page.field("sync_full", full);
     page.field("sync_partial_ok", partial);
     page.field("sync_partial_err", refused);
@@ -56,23 +56,23 @@ pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("expire_cycle_cpu_milliseconds", stats.expiry_micros.load(Relaxed) / 1000);
     page.field("evicted_keys", stats.evicted_keys());
     page.field("evicted_clients", stats.evicted_clients.load(Relaxed));
-    page.field("evicted_scripts", facts.shared.scripts.figures().2);
-    let (exceeded, exceeded_now) = facts.shared.memory.exceeded_micros();
+    page.field("evicted_scripts", context.shared.scripts.figures().2);
+    let (exceeded, exceeded_now) = context.shared.memory.exceeded_micros();
     page.field("total_eviction_exceeded_time", exceeded / 1000);
     page.field("current_eviction_exceeded_time", exceeded_now / 1000);
     page.field("keyspace_hits", stats.hits());
     page.field("keyspace_misses", stats.misses());
-    page.field("pubsub_channels", facts.hub().channel_count(ChannelKind::Channel));
-    page.field("pubsub_patterns", facts.hub().pattern_count());
-    page.field("pubsubshard_channels", facts.hub().channel_count(ChannelKind::Shard));
+    page.field("pubsub_channels", context.hub().channel_count(ChannelKind::Channel));
+    page.field("pubsub_patterns", context.hub().pattern_count());
+    page.field("pubsubshard_channels", context.hub().channel_count(ChannelKind::Shard));
     // Nothing here forks.
     page.same(&["latest_fork_usec", "total_forks"], 0);
     page.field("migrate_cached_sockets", 0);
-    page.field("slave_expires_tracked_keys", facts.shared.own_keys.len());
+    page.field("slave_expires_tracked_keys", context.shared.own_keys.len());
     page.same(&["active_defrag_hits", "active_defrag_misses"], 0);
     page.same(&["active_defrag_key_hits", "active_defrag_key_misses"], 0);
     page.same(&["total_active_defrag_time", "current_active_defrag_time"], 0);
-    let [_, keys, items, prefixes] = facts.shared.tracking.figures();
+    let [_, keys, items, prefixes] = context.shared.tracking.figures();
     page.field("tracking_total_keys", keys);
     page.field("tracking_total_items", items);
     page.field("tracking_total_prefixes", prefixes);
@@ -82,21 +82,21 @@ pub(super) fn stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("client_query_buffer_limit_disconnections", query);
     let output = stats.output_buffer_disconnections.load(Relaxed);
     page.field("client_output_buffer_limit_disconnections", output);
-    let refusals = facts.shared.acl.refusals();
+    let refusals = context.shared.acl.refusals();
     page.field("acl_access_denied_auth", refusals.logins.load(Relaxed));
     page.field("acl_access_denied_cmd", refusals.commands.load(Relaxed));
     page.field("acl_access_denied_key", refusals.keys.load(Relaxed));
     page.field("acl_access_denied_channel", refusals.channels.load(Relaxed));
     page.field("acl_access_denied_tls_cert", refusals.certificates.load(Relaxed));
     page.field("acl_access_denied_db", refusals.databases.load(Relaxed));
-    activity(facts, &rates, page);
+    activity(context, &rates, page);
     page.field("redoubt_long_calls", stats.long_calls.load(Relaxed));
     page.field("redoubt_protocol_errors", stats.protocol_errors.load(Relaxed));
     page.field("redoubt_caught_panics", stats.panics.load(Relaxed));
 }
 
-fn activity(facts: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {
-    let (all, threaded) = (facts.shared.activities.totals(false), facts.shared.activities.totals(true));
+fn activity(context: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {
+    let (all, threaded) = (context.shared.activities.totals(false), context.shared.activities.totals(true));
     page.field("total_reads_processed", all.reads);
     page.field("total_writes_processed", all.writes);
     page.field("io_threaded_reads_processed", threaded.reads);
@@ -105,21 +105,21 @@ fn activity(facts: &InfoContext<'_>, rates: &PerSecond, page: &mut InfoPage) {
     page.field("reply_buffer_expands", all.buffers_taken);
     page.field("eventloop_cycles", all.cycles);
     page.field("eventloop_duration_sum", all.busy_micros);
-    let ticks = all_commands().map(|command| facts.shared.stats.command(command.id).1).sum();
-    page.field("eventloop_duration_cmd_sum", facts.clock.delta_as_nanos(0, ticks) / 1000);
+    let ticks = all_commands().map(|command| context.shared.stats.command(command.id).1).sum();
+    page.field("eventloop_duration_cmd_sum", context.clock.delta_as_nanos(0, ticks) / 1000);
     page.field("instantaneous_eventloop_cycles_per_sec", rates.cycles.round() as u64);
     let each = if rates.cycles > 0.0 { rates.busy_micros / rates.cycles } else { 0.0 };
     page.field("instantaneous_eventloop_duration_usec", each.round() as u64);
 }
 
 /// `calls`, time and errors of every command that was called or refused.
-pub(super) fn command_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
+pub(super) fn command_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     for command in all_commands() {
-        let (calls, ticks, rejected, failed) = facts.shared.stats.command(command.id);
+        let (calls, ticks, rejected, failed) = context.shared.stats.command(command.id);
         if calls == 0 && rejected == 0 {
             continue;
         }
-        let micros = facts.clock.delta_as_nanos(0, ticks) / 1000;
+        let micros = context.clock.delta_as_nanos(0, ticks) / 1000;
         let each = if calls == 0 { 0.0 } else { micros as f64 / calls as f64 };
         page.field(
             &format!("cmdstat_{}", command.full_name),
@@ -130,9 +130,9 @@ pub(super) fn command_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-pub(super) fn error_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
+pub(super) fn error_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     let mut errors: Vec<(String, u64)> =
-        facts.shared.stats.errors.iter().map(|error| (error.key().clone(), *error.value())).collect();
+        context.shared.stats.errors.iter().map(|error| (error.key().clone(), *error.value())).collect();
     errors.sort();
     for (code, count) in errors {
         page.field(&format!("errorstat_{code}"), format_args!("count={count}"));
@@ -140,16 +140,16 @@ pub(super) fn error_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
 }
 
 /// Percentiles of the time each command took, those that `latency-tracking-info-percentiles` names.
-pub(super) fn latency_stats(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    if !facts.values.latency_tracking {
+pub(super) fn latency_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
+    if !context.values.latency_tracking {
         return;
     }
     for command in all_commands() {
-        let times = facts.shared.stats.latency(command.id);
+        let times = context.shared.stats.latency(command.id);
         if times.total() == 0 {
             continue;
         }
-        let wanted = facts.values.latency_tracking_info_percentiles.iter();
+        let wanted = context.values.latency_tracking_info_percentiles.iter();
         let parts: Vec<String> = wanted
             .map(|percent| format!("p{percent}={:.3}", times.percentile(*percent) as f64 / 1000.0))
             .collect();

@@ -9,11 +9,11 @@ use redoubt_engine::memory::muzzy_bytes;
 use std::sync::atomic::Ordering::Relaxed;
 use tikv_jemalloc_ctl::{epoch, stats};
 
-pub(super) fn memory(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let (used, peak) = (facts.shared.memory.measured(), facts.shared.memory.peak());
+pub(super) fn memory(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let (used, peak) = (context.shared.memory.measured(), context.shared.memory.peak());
     let rss = resident_bytes();
-    let clients = facts.shared.client_totals().memory;
-    let startup = facts.shared.memory.startup().min(used);
+    let clients = context.shared.client_totals().memory;
+    let startup = context.shared.memory.startup().min(used);
     let overhead = (startup + clients as u64).min(used);
     print_size(page, "used_memory", used);
     print_size(page, "used_memory_rss", rss);
@@ -33,28 +33,28 @@ pub(super) fn memory(facts: &InfoContext<'_>, page: &mut InfoPage) {
     if let Some(limit) = available_memory() {
         page.field("redoubt_memory_limit", limit);
     }
-    scripts(facts, page);
-    print_size(page, "maxmemory", facts.values.maxmemory);
-    page.field("maxmemory_policy", facts.values.maxmemory_policy);
+    scripts(context, page);
+    print_size(page, "maxmemory", context.values.maxmemory);
+    page.field("maxmemory_policy", context.values.maxmemory_policy);
     fragmentation(page, &allocator, used, rss);
-    page.field("mem_not_counted_for_evict", facts.shared.memory.not_counted().min(used));
+    page.field("mem_not_counted_for_evict", context.shared.memory.not_counted().min(used));
     // The backlog is all that replicas are fed from.
-    let backlog = facts.shared.replication.backlog_memory();
+    let backlog = context.shared.replication.backlog_memory();
     page.same(&["mem_replication_backlog", "mem_total_replication_buffers"], backlog);
     page.field("mem_clients_slaves", 0);
     page.field("mem_clients_normal", clients);
     page.field("mem_cluster_links", 0);
-    page.field("mem_aof_buffer", facts.shared.aof.waiting_bytes());
+    page.field("mem_aof_buffer", context.shared.aof.waiting_bytes());
     page.field("mem_allocator", format_args!("jemalloc-{}", allocator.version));
     page.field("active_defrag_running", 0);
-    let lazy = &facts.shared.lazy_freed;
+    let lazy = &context.shared.lazy_freed;
     page.field("lazyfree_pending_objects", lazy.pending.load(Relaxed));
     page.field("lazyfreed_objects", lazy.done.load(Relaxed));
 }
 
 /// The interpreters' own memory is part of `used_memory`.
-fn scripts(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let shared = facts.shared;
+fn scripts(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let shared = context.shared;
     let (count, bytes, _) = shared.scripts.figures();
     let (libraries, code) = shared.loading.functions().figures();
     // Without any, no interpreter has to be there.

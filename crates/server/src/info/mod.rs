@@ -114,16 +114,16 @@ pub(crate) fn counts_keys(words: &[&[u8]]) -> bool {
 }
 
 /// The text of the sections that `words` ask for; unknown names ask for nothing.
-pub(crate) fn report(facts: &InfoContext<'_>, words: &[&[u8]]) -> String {
+pub(crate) fn report(context: &InfoContext<'_>, words: &[&[u8]]) -> String {
     let mut page = InfoPage::default();
     let has = |section: &&Section| match section.whose {
-        SectionScope::Servers => !facts.sentinel,
+        SectionScope::Servers => !context.sentinel,
         SectionScope::All => true,
-        SectionScope::Sentinels => facts.shared.ha.is_some(),
+        SectionScope::Sentinels => context.shared.ha.is_some(),
     };
     for section in SECTIONS.iter().filter(has).filter(|section| is_wanted(section, words)) {
         page.heading(section.title);
-        (section.print)(facts, &mut page);
+        (section.print)(context, &mut page);
     }
     page.text
 }

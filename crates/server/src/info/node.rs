@@ -11,8 +11,8 @@ use redoubt_system::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let (shared, values) = (facts.shared, facts.values);
+pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let (shared, values) = (context.shared, context.values);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let uptime = shared.started.elapsed().unwrap_or_default().as_secs();
     page.field("redis_version", announced(values));
@@ -20,7 +20,7 @@ pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("redoubt_version", REDOUBT_VERSION);
     page.field("redis_git_sha1", "00000000");
     page.field("redis_git_dirty", 0);
-    page.field("redis_mode", mode(facts.values, facts.sentinel));
+    page.field("redis_mode", mode(context.values, context.sentinel));
     page.field("os", operating_system());
     page.field("arch_bits", usize::BITS);
     page.field("monotonic_clock", "POSIX clock_gettime");
@@ -30,7 +30,7 @@ pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("process_supervised", values.supervised);
     page.field("run_id", &shared.run_id);
     let port = shared.port.load(Relaxed);
-    page.field("tcp_port", if facts.sentinel { usize::from(values.ha.sentinel_port) } else { port });
+    page.field("tcp_port", if context.sentinel { usize::from(values.ha.sentinel_port) } else { port });
     page.field("server_time_usec", now.as_micros());
     page.field("uptime_in_seconds", uptime);
     page.field("uptime_in_days", uptime / (24 * 3600));
@@ -44,7 +44,7 @@ pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
     if let Some(left) = shared.snapshots.shutdown_in_ms() {
         page.field("shutdown_in_milliseconds", left);
     }
-    listeners(facts, page);
+    listeners(context, page);
     let [certificate, authority] = shared.tls.expire_in(now.as_secs() as i64);
     for (name, left) in
         [("tls_server_cert_expires_in_seconds", certificate), ("tls_ca_cert_expires_in_seconds", authority)]
@@ -57,14 +57,14 @@ pub(super) fn server(facts: &InfoContext<'_>, page: &mut InfoPage) {
 
 pub(super) fn modules(_: &InfoContext<'_>, page: &mut InfoPage) {
     for (name, version) in BUILT_IN {
-        let facts = "api=1,filters=0,usedby=[],using=[],options=[]";
-        page.field("module", format_args!("name={name},ver={version},{facts}"));
+        let context = "api=1,filters=0,usedby=[],using=[],options=[]";
+        page.field("module", format_args!("name={name},ver={version},{context}"));
     }
 }
 
 /// A line for each search index, with the documents of this node.
-pub(super) fn search(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let indexes = redoubt_engine::indexes::all(facts.shared);
+pub(super) fn search(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let indexes = redoubt_engine::indexes::all(context.shared);
     page.field("search_number_of_indexes", indexes.len());
     for (number, index) in indexes.iter().enumerate() {
         let name =
@@ -78,29 +78,29 @@ pub(super) fn search(facts: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-fn listeners(facts: &InfoContext<'_>, page: &mut InfoPage) {
+fn listeners(context: &InfoContext<'_>, page: &mut InfoPage) {
     let mut number = 0;
-    let port = facts.shared.port.load(Relaxed);
-    if port != 0 && port != usize::from(facts.values.tls.port) {
-        let binds: String = facts.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
+    let port = context.shared.port.load(Relaxed);
+    if port != 0 && port != usize::from(context.values.tls.port) {
+        let binds: String = context.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
         page.field(&format!("listener{number}"), format_args!("name=tcp,{binds}port={port}"));
         number += 1;
     }
-    if facts.values.tls.port != 0 {
-        let binds: String = facts.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
+    if context.values.tls.port != 0 {
+        let binds: String = context.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
         page.field(
             &format!("listener{number}"),
-            format_args!("name=tls,{binds}port={}", facts.values.tls.port),
+            format_args!("name=tls,{binds}port={}", context.values.tls.port),
         );
         number += 1;
     }
-    if let Some(path) = &facts.values.unixsocket {
+    if let Some(path) = &context.values.unixsocket {
         page.field(&format!("listener{number}"), format_args!("name=unix,bind={}", path.display()));
         number += 1;
     }
-    let port = facts.values.ha.sentinel_port;
-    if facts.values.ha.enabled && port != 0 {
-        let binds: String = facts.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
+    let port = context.values.ha.sentinel_port;
+    if context.values.ha.enabled && port != 0 {
+        let binds: String = context.values.bind.iter().map(|bind| format!("bind={bind},")).collect();
         page.field(&format!("listener{number}"), format_args!("name=sentinel,{binds}port={port}"));
     }
 }
@@ -115,25 +115,25 @@ fn operating_system() -> String {
     }
 }
 
-pub(super) fn persistence(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    page.field("loading", u8::from(facts.shared.loading.is_on()));
+pub(super) fn persistence(context: &InfoContext<'_>, page: &mut InfoPage) {
+    page.field("loading", u8::from(context.shared.loading.is_on()));
     // What is there is never served while other data is loaded.
     page.field("async_loading", 0);
-    snapshots(facts, page);
-    let (loaded, expired) = facts.shared.loading.keys();
+    snapshots(context, page);
+    let (loaded, expired) = context.shared.loading.keys();
     page.field("rdb_last_load_keys_expired", expired);
     page.field("rdb_last_load_keys_loaded", loaded);
-    append_only(facts, page);
+    append_only(context, page);
     page.same(&["module_fork_in_progress", "module_fork_last_cow_size"], 0);
-    append_only_sizes(facts, page);
-    if facts.shared.loading.is_on() {
-        loading(facts, page);
+    append_only_sizes(context, page);
+    if context.shared.loading.is_on() {
+        loading(context, page);
     }
 }
 
 /// Nothing is copied on write here; `cow` fields say what was saved before it was written to the file.
-fn snapshots(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let snapshots = &facts.shared.snapshots;
+fn snapshots(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let snapshots = &context.shared.snapshots;
     let running = snapshots.running();
     let (staged, keys) = running.map_or(((0, 0), (0, 0)), |running| (running.staged, running.keys));
     page.field("current_cow_peak", staged.1);
@@ -145,7 +145,7 @@ fn snapshots(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("current_save_keys_total", keys.1);
     let saves = &snapshots.saves;
     let save = running.filter(|running| running.purpose != Purpose::Rewrite);
-    page.field("rdb_changes_since_last_save", saves.changes(facts.shared));
+    page.field("rdb_changes_since_last_save", saves.changes(context.shared));
     page.field("rdb_bgsave_in_progress", u8::from(save.is_some()));
     page.field("rdb_last_save_time", saves.last());
     page.field("rdb_last_bgsave_status", if saves.has_failed() { "err" } else { "ok" });
@@ -156,8 +156,8 @@ fn snapshots(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("rdb_last_cow_size", snapshots.staged_peak());
 }
 
-fn append_only(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let aof = &facts.shared.aof;
+fn append_only(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let aof = &context.shared.aof;
     let state = aof.figures.state();
     page.field("aof_enabled", u8::from(aof.is_on()));
     page.field("aof_rewrite_in_progress", u8::from(state.rewrite_seconds >= 0));
@@ -167,14 +167,14 @@ fn append_only(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("aof_last_bgrewrite_status", if state.last_rewrite_failed { "err" } else { "ok" });
     page.field("aof_rewrites", state.rewrites);
     page.field("aof_rewrites_consecutive_failures", state.failures);
-    page.field("aof_last_write_status", if facts.shared.refusal.append_fails() { "err" } else { "ok" });
+    page.field("aof_last_write_status", if context.shared.refusal.append_fails() { "err" } else { "ok" });
     // Nothing is copied on write.
     page.field("aof_last_cow_size", 0);
 }
 
 /// Printed only while there is such a file, as in Redis.
-fn append_only_sizes(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let aof = &facts.shared.aof;
+fn append_only_sizes(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let aof = &context.shared.aof;
     if !aof.is_on() {
         return;
     }
@@ -187,8 +187,8 @@ fn append_only_sizes(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("aof_delayed_fsync", state.delayed_syncs);
 }
 
-fn loading(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let progress = facts.shared.loading.progress();
+fn loading(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let progress = context.shared.loading.progress();
     page.field("loading_start_time", progress.started);
     page.field("loading_total_bytes", progress.total);
     page.field("loading_rdb_used_mem", progress.used_mem);
@@ -197,23 +197,23 @@ fn loading(facts: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("loading_eta_seconds", progress.eta);
 }
 
-pub(super) fn replication(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    let role = redoubt_deployment::reported_role(facts.shared);
-    redoubt_links::print(facts.shared, facts.values, &role, page);
+pub(super) fn replication(context: &InfoContext<'_>, page: &mut InfoPage) {
+    let role = redoubt_deployment::reported_role(context.shared);
+    redoubt_links::print(context.shared, context.values, &role, page);
 }
 
-pub(super) fn ha(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    redoubt_deployment::print(facts.shared, page);
+pub(super) fn ha(context: &InfoContext<'_>, page: &mut InfoPage) {
+    redoubt_deployment::print(context.shared, page);
 }
 
-pub(super) fn cpu(facts: &InfoContext<'_>, page: &mut InfoPage) {
+pub(super) fn cpu(context: &InfoContext<'_>, page: &mut InfoPage) {
     let (own, children) = (cpu_seconds(Whose::Process), cpu_seconds(Whose::Children));
     page.field("used_cpu_sys", format_args!("{:.6}", own.system));
     page.field("used_cpu_user", format_args!("{:.6}", own.user));
     page.field("used_cpu_sys_children", format_args!("{:.6}", children.system));
     page.field("used_cpu_user_children", format_args!("{:.6}", children.user));
     // The first worker is what comes nearest to the one thread of Redis.
-    let first = facts.shared.activities.first().and_then(|worker| worker.cpu());
+    let first = context.shared.activities.first().and_then(|worker| worker.cpu());
     if let Some(first) = first {
         page.field("used_cpu_sys_main_thread", format_args!("{:.6}", first.system));
         page.field("used_cpu_user_main_thread", format_args!("{:.6}", first.user));
@@ -229,13 +229,13 @@ pub(crate) fn mode(values: &Values, sentinel: bool) -> &'static str {
     }
 }
 
-pub(super) fn cluster(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    page.field("cluster_enabled", u8::from(facts.values.ha.cluster.enabled));
+pub(super) fn cluster(context: &InfoContext<'_>, page: &mut InfoPage) {
+    page.field("cluster_enabled", u8::from(context.values.ha.cluster.enabled));
 }
 
-pub(super) fn keyspace(facts: &InfoContext<'_>, page: &mut InfoPage) {
-    for (db, count) in facts.keys.iter().enumerate().filter(|(_, count)| count.keys > 0) {
-        let ttl = facts.shared.average_ttl.get(db).map_or(0, |ttl| ttl.load(Relaxed));
+pub(super) fn keyspace(context: &InfoContext<'_>, page: &mut InfoPage) {
+    for (db, count) in context.keys.iter().enumerate().filter(|(_, count)| count.keys > 0) {
+        let ttl = context.shared.average_ttl.get(db).map_or(0, |ttl| ttl.load(Relaxed));
         let line = format_args!(
             "keys={},expires={},avg_ttl={ttl},subexpiry={}",
             count.keys, count.expires, count.expiring_hashes

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// A running worker.
 pub(crate) struct Worker {
-    pub(crate) door: WorkerHandle,
+    pub(crate) handle: WorkerHandle,
     pub(crate) thread: JoinHandle<()>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn start(index: usize, shared: Arc<Shared>) -> std::io::Result<Worker
         runtime.block_on(serve(worker, shared, incoming, barriers, counted));
     })?;
     is_built.recv().map_err(std::io::Error::other)??;
-    Ok(Worker { door: WorkerHandle { arrivals, load }, thread })
+    Ok(Worker { handle: WorkerHandle { arrivals, load }, thread })
 }
 
 /// Builds a worker's runtime, whose tasks never leave the thread.

@@ -29,7 +29,7 @@ pub(crate) struct WorkerHandle {
 #[derive(Clone)]
 pub(crate) struct Workers {
     shared: Arc<Shared>,
-    doors: Arc<[WorkerHandle]>,
+    handles: Arc<[WorkerHandle]>,
 }
 
 /// Addresses, descriptor and flags of a new connection, for CLIENT LIST.
@@ -43,8 +43,8 @@ pub(crate) struct ConnectionOrigin {
 }
 
 impl Workers {
-    pub(crate) fn new(shared: Arc<Shared>, doors: impl IntoIterator<Item = WorkerHandle>) -> Workers {
-        Workers { shared, doors: doors.into_iter().collect() }
+    pub(crate) fn new(shared: Arc<Shared>, handles: impl IntoIterator<Item = WorkerHandle>) -> Workers {
+        Workers { shared, handles: handles.into_iter().collect() }
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
@@ -72,10 +72,11 @@ impl Workers {
         client.set(flags | if is_full { flag::SURPLUS } else { 0 }, true);
         shared.stats.connection();
         shared.clients.insert(client.id, Arc::clone(&client));
-        let door = self.doors.iter().min_by_key(|door| door.load.load(Relaxed)).expect("there is a worker");
-        door.load.fetch_add(1, Relaxed);
+        let handle =
+            self.handles.iter().min_by_key(|handle| handle.load.load(Relaxed)).expect("there is a worker");
+        handle.load.fetch_add(1, Relaxed);
         // A worker that is gone means that the server stops: the connection is dropped with it.
-        let _ = door.arrivals.send(NewConnection { socket, client });
+        let _ = handle.arrivals.send(NewConnection { socket, client });
         Ok(())
     }
 }

@@ -18,14 +18,14 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
         true => Vec::new(),
         false => count_keys(&mut call.batch.ctx.txn, call.shared),
     };
-    let facts = InfoContext {
+    let context = InfoContext {
         shared: call.shared,
         values: call.batch.values,
         keys,
         clock: call.batch.clock,
         sentinel,
     };
-    report(&facts, sections)
+    report(&context, sections)
 }
 
 /// Keys by database. Holding nothing, it looks at one partition after the other; a transaction holds them all.

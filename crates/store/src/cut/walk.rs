@@ -39,7 +39,7 @@ pub struct CutWalk<'k> {
     /// Database, as numbered at the cut, and slot that come next, and the place in the slot's table.
     db: usize,
     slot: usize,
-    place: u64,
+    cursor: u64,
     /// Keys of the slots passed that are saved in parts, with their database.
     big: Vec<(usize, Box<[u8]>)>,
     /// The orphan that was begun, with the table and bucket that come next.
@@ -54,7 +54,7 @@ impl<'k> CutWalk<'k> {
     pub(super) fn new(space: &'k Keyspace, running: Arc<RunningCut>, keys: u64) -> CutWalk<'k> {
         let txn = Txn::new(space, 0, fastrand::Rng::with_seed(0));
         let (big, copied) = (Vec::new(), CopiedStrings::default());
-        CutWalk { txn, running, db: 0, slot: 0, place: 0, big, orphan: None, copied, keys, ended: false }
+        CutWalk { txn, running, db: 0, slot: 0, cursor: 0, big, orphan: None, copied, keys, ended: false }
     }
 
     /// Keys there were at the cut.
@@ -143,9 +143,9 @@ impl<'k> CutWalk<'k> {
         self.txn.acquire_one(space.partition_of(key.slot));
         let phase = space.cuts.phase();
         let database = space.database(self.running.now(*db));
-        let place =
+        let location =
             database.and_then(|database| database.tables[usize::from(key.slot)].find(key.hash, key.bytes));
-        let entry = place.map(|place| place.entry()).filter(|entry| entry.phase() != phase);
+        let entry = location.map(|location| location.entry()).filter(|entry| entry.phase() != phase);
         let running = &self.running;
         // Whoever changed or removed it has saved it, or has left it to the orphans, which are saved first.
         let more = entry
@@ -179,19 +179,19 @@ impl<'k> CutWalk<'k> {
         let Some(database) = space.database(now) else {
             // It was not there at the cut either: whatever makes it later is not pending.
             self.txn.release();
-            (self.db, self.slot, self.place) = (self.db + 1, 0, 0);
+            (self.db, self.slot, self.cursor) = (self.db + 1, 0, 0);
             return;
         };
         if database.counts[partition].keys.get() == 0 {
-            (self.slot, self.place) = (end, 0);
+            (self.slot, self.cursor) = (end, 0);
         }
         let phase = space.cuts.phase();
         let parts_from = self.running.sink.parts_from();
         while self.slot < end && !budget.is_spent() {
-            if let Some(next) = database.tables.get(self.slot + 1).filter(|_| self.place == 0) {
+            if let Some(next) = database.tables.get(self.slot + 1).filter(|_| self.cursor == 0) {
                 next.prefetch_first();
             }
-            self.place = database.tables[self.slot].scan(self.place, &mut |entry| {
+            self.cursor = database.tables[self.slot].scan(self.cursor, &mut |entry| {
                 let pending = entry.phase() != phase;
                 if pending && entry.elements() >= parts_from {
                     self.big.push((self.db, entry.key().into()));
@@ -202,7 +202,7 @@ impl<'k> CutWalk<'k> {
                     budget.take(if pending { self.running.save(self.db, entry, phase) } else { 0 });
                 }
             });
-            self.slot += usize::from(self.place == 0);
+            self.slot += usize::from(self.cursor == 0);
             if !self.big.is_empty() {
                 break;
             }

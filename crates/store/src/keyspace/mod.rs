@@ -30,9 +30,9 @@ pub const PARTITIONS_MAX: usize = 256;
 /// Most databases a keyspace can have.
 pub(crate) const DATABASES_MAX: usize = 1 << 15;
 /// Time that a thread which serves clients waits for a partition. Then it serves other clients first.
-const LOCK_PATIENCE: Duration = Duration::from_millis(10);
-/// Time to wait for a partition that has been held for longer than `LOCK_PATIENCE` already.
-const LOCK_PATIENCE_SLOW: Duration = Duration::from_micros(50);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+/// Time to wait for a partition that has been held for longer than `LOCK_TIMEOUT` already.
+const LOCK_TIMEOUT_SLOW: Duration = Duration::from_micros(50);
 
 /// A set of partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -144,8 +144,8 @@ unsafe impl Sync for Partition {}
 impl Partition {
     #[cold]
     fn lock_in_time(&self) -> bool {
-        let patience = if self.is_slow.load(Relaxed) { LOCK_PATIENCE_SLOW } else { LOCK_PATIENCE };
-        let locked = self.lock.try_lock_for(patience);
+        let timeout = if self.is_slow.load(Relaxed) { LOCK_TIMEOUT_SLOW } else { LOCK_TIMEOUT };
+        let locked = self.lock.try_lock_for(timeout);
         self.is_slow.store(!locked, Relaxed);
         locked
     }
@@ -335,7 +335,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn database(&self, db: usize) -> Option<&Database> {
         match self.databases.get(db) {
-            Some(place) => place.get(),
+            Some(cell) => cell.get(),
             None => self.further.get()?[db - self.databases.len()].get().map(|database| &**database),
         }
     }
@@ -343,7 +343,7 @@ impl Keyspace {
     pub(crate) fn database_or_create(&self, db: usize) -> &Database {
         let new = || Database::new(self.partitions.len());
         match self.databases.get(db) {
-            Some(place) => place.get_or_init(new),
+            Some(cell) => cell.get_or_init(new),
             None => {
                 let count = DATABASES_MAX - self.databases.len();
                 let further = self.further.get_or_init(|| (0..count).map(|_| OnceLock::new()).collect());

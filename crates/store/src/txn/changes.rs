@@ -16,42 +16,42 @@ use bytes::Bytes;
 impl Txn<'_> {
     /// Returns the value for modification and counts a write access. Call `changed` afterwards.
     pub fn get_mut(&mut self, key: &Key<'_>) -> Option<ValueMut<'_>> {
-        let place = self.find(key)?;
-        self.access(&place);
-        Some(self.open(key, place))
+        let location = self.find(key)?;
+        self.access(&location);
+        Some(self.open(key, location))
     }
 
     /// As `get_mut`; a missing key gets `new` first.
     pub fn get_or_insert(&mut self, key: &Key<'_>, new: impl FnOnce() -> Value) -> ValueMut<'_> {
-        let place = match self.find(key) {
-            Some(place) => {
-                self.access(&place);
-                place
+        let location = match self.find(key) {
+            Some(location) => {
+                self.access(&location);
+                location
             }
             None => {
                 self.insert(key, new(), None);
                 self.find_raw(key).expect("it has just been inserted")
             }
         };
-        self.open(key, place)
+        self.open(key, location)
     }
 
     #[inline]
-    fn open(&mut self, key: &Key<'_>, place: EntryLocation) -> ValueMut<'_> {
+    fn open(&mut self, key: &Key<'_>, location: EntryLocation) -> ValueMut<'_> {
         self.touch_for_change(key);
-        let entry = place.entry();
+        let entry = location.entry();
         self.preserve(entry);
         if let Some(small) = entry.as_small() {
             let taken = small.take_out(self.spare.take());
-            let opened = self.opened.get_mut().insert(OpenedCollection { place, taken: Some(taken) });
+            let opened = self.opened.get_mut().insert(OpenedCollection { location, taken: Some(taken) });
             self.is_open.set(true);
             return opened.taken.as_mut().expect("it was just put there").into();
         }
         // SAFETY: see the note above `impl`: the result borrows the transaction exclusively.
         let Some(collection) = (unsafe { entry.collection_mut() }) else {
-            return ValueMut::Str(StrMut::new(place));
+            return ValueMut::Str(StrMut::new(location));
         };
-        self.opened.set(Some(OpenedCollection { place, taken: None }));
+        self.opened.set(Some(OpenedCollection { location, taken: None }));
         self.is_open.set(true);
         collection.into()
     }
@@ -110,9 +110,9 @@ impl Txn<'_> {
         self.touch_for_change(key);
         // What is hidden must not come to be there twice.
         let keep_expired = std::mem::take(&mut self.keep_expired);
-        let place = self.find(key);
+        let location = self.find(key);
         self.keep_expired = keep_expired;
-        let Some(place) = place else {
+        let Some(location) = location else {
             let expire_ms = match expiry {
                 Expiry::At(at) => Some(at),
                 Expiry::Clear | Expiry::Keep => None,
@@ -120,7 +120,7 @@ impl Txn<'_> {
             let stamp = self.clock.initial() | self.space.cuts.phase();
             return self.link(key, KeyEntry::new(key.bytes, payload, expire_ms, stamp));
         };
-        let entry = place.entry();
+        let entry = location.entry();
         // A heavy value is not overwritten in place but replaced, and the cut takes it as it is.
         self.preserve_light(entry);
         let before = entry.expire_ms();
@@ -132,7 +132,7 @@ impl Txn<'_> {
         if before == after {
             let string = matches!(payload, InitialPayload::Int(_) | InitialPayload::Embedded(_));
             if string && entry.overwrite(&payload) {
-                return self.access(&place);
+                return self.access(&location);
             }
         }
         let clock = if self.clock.lfu { self.accessed(entry) } else { self.clock.initial() };
@@ -140,7 +140,7 @@ impl Txn<'_> {
         let stamp = clock | self.space.cuts.phase() | entry.blessing();
         let new = KeyEntry::new(key.bytes, payload, after, stamp);
         self.counted.set(Some(new));
-        let old = place.replace(new);
+        let old = location.replace(new);
         self.count_expire(key, before, after);
         self.forget_fields(key, old);
         self.adopt_fields(key, new);
@@ -172,8 +172,8 @@ impl Txn<'_> {
     }
 
     fn remove_with(&mut self, key: &Key<'_>, lazy: bool) -> bool {
-        let Some(place) = self.find(key) else { return false };
-        self.detach(key, place, lazy);
+        let Some(location) = self.find(key) else { return false };
+        self.detach(key, location, lazy);
         true
     }
 
@@ -196,10 +196,10 @@ impl Txn<'_> {
 
     /// Takes the value and its expiry out of the keyspace (RENAME, MOVE).
     pub fn take(&mut self, key: &Key<'_>) -> Option<(Value, Option<i64>)> {
-        let place = self.find(key)?;
-        let expire_ms = place.entry().expire_ms();
-        self.preserve(place.entry());
-        let entry = self.unlink(key, place);
+        let location = self.find(key)?;
+        let expire_ms = location.entry().expire_ms();
+        self.preserve(location.entry());
+        let entry = self.unlink(key, location);
         let mut scratch = Vec::new();
         // SAFETY: see the note above `impl`; the entry is out of its table.
         let value = Value::from_payload(unsafe { entry.into_payload(&mut scratch) });
@@ -214,9 +214,9 @@ impl Txn<'_> {
 
     /// Sets or clears the expiry of an existing key. True if the key exists.
     pub fn set_expire(&mut self, key: &Key<'_>, expire_ms: Option<i64>) -> bool {
-        let Some(place) = self.find(key) else { return false };
+        let Some(location) = self.find(key) else { return false };
         self.touch_part(key, ChangedPart::Expiry);
-        let entry = place.entry();
+        let entry = location.entry();
         let before = entry.expire_ms();
         match expire_ms {
             None if before.is_none() => return true,
@@ -230,12 +230,12 @@ impl Txn<'_> {
                 let mut scratch = Vec::new();
                 // The header's size changes, so the entry is built anew around the moved payload.
                 let holder = KeyEntry::new(bytes, InitialPayload::Int(0), None, 0);
-                place.replace(holder);
+                location.replace(holder);
                 // SAFETY: `entry` is out of the table; `holder` takes its place until the new one does.
                 unsafe {
                     let payload = entry.into_payload(&mut scratch);
                     let new = KeyEntry::new(holder.key(), payload, expire_ms, stamp);
-                    place.replace(new).free();
+                    location.replace(new).free();
                 }
             }
         }
@@ -244,8 +244,8 @@ impl Txn<'_> {
     }
 
     /// Takes the entry out of its table and drops or shelves its value.
-    pub(super) fn detach(&mut self, key: &Key<'_>, place: EntryLocation, lazy: bool) {
-        let entry = self.unlink(key, place);
+    pub(super) fn detach(&mut self, key: &Key<'_>, location: EntryLocation, lazy: bool) {
+        let entry = self.unlink(key, location);
         // SAFETY: see the note above `impl`; the entry is out of its table.
         unsafe { self.dispose(entry, lazy) };
     }
@@ -270,20 +270,20 @@ impl Txn<'_> {
         }
     }
 
-    fn unlink(&mut self, key: &Key<'_>, place: EntryLocation) -> KeyEntry {
+    fn unlink(&mut self, key: &Key<'_>, location: EntryLocation) -> KeyEntry {
         self.touch_for_change(key);
-        self.forget_fields(key, place.entry());
-        self.signal_lost(key, place.entry());
+        self.forget_fields(key, location.entry());
+        self.signal_lost(key, location.entry());
         let space = self.space;
         let database = self.database(key.slot).expect("the entry was found in it");
         let table = &database.tables[usize::from(key.slot)];
         let count = &database.counts[space.partition_of(key.slot)];
-        if place.entry().expire_ms().is_some() {
+        if location.entry().expire_ms().is_some() {
             table.add_expires(-1);
             count.expires.set(count.expires.get() - 1);
         }
         count.keys.set(count.keys.get() - 1);
-        table.remove(place, |key| space.hasher.hash(key))
+        table.remove(location, |key| space.hasher.hash(key))
     }
 
     fn link(&mut self, key: &Key<'_>, entry: KeyEntry) {

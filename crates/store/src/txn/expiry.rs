@@ -7,8 +7,8 @@ use crate::key::Key;
 use crate::table::EntryLocation;
 
 impl Txn<'_> {
-    pub(super) fn expire(&mut self, key: &Key<'_>, place: EntryLocation) {
-        self.detach(key, place, self.lazy.expire);
+    pub(super) fn expire(&mut self, key: &Key<'_>, location: EntryLocation) {
+        self.detach(key, location, self.lazy.expire);
         self.counters.expired += 1;
         self.effects.push(self.db, &[Lazy::removal(self.lazy.expire), key.bytes]);
         self.notify(key, Class::Expired, "expired");
@@ -37,8 +37,8 @@ impl Txn<'_> {
     /// Removes a key chosen for eviction; true if it was still there.
     pub fn evict(&mut self, bytes: &[u8]) -> bool {
         let key = self.space.key(bytes);
-        let Some(place) = self.find(&key) else { return false };
-        self.detach(&key, place, self.lazy.evict);
+        let Some(location) = self.find(&key) else { return false };
+        self.detach(&key, location, self.lazy.evict);
         self.effects.push(self.db, &[Lazy::removal(self.lazy.evict), bytes]);
         self.notify(&key, Class::Evicted, "evicted");
         true

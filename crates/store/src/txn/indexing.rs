@@ -106,7 +106,7 @@ impl Txn<'_> {
         let last_changes: Vec<_> = noted.iter().rev().filter(|change| seen.insert(*change)).collect();
         for (name, part) in last_changes.into_iter().rev() {
             let key = self.space.key(name);
-            let entry = self.find_indexed(&key).map(|place| place.entry());
+            let entry = self.find_indexed(&key).map(|location| location.entry());
             catalog.covering(name).for_each(|index| update(index, (name, key.slot), entry, *part));
         }
     }
@@ -151,11 +151,12 @@ impl Txn<'_> {
     pub fn read_document(&mut self, name: &[u8], visit: &mut dyn FnMut(DocumentRef<'_>)) {
         let key = self.space.key(name);
         self.with_slot(key.slot, |txn| {
-            let Some(place) = txn.find_indexed(&key).filter(|place| txn.is_live(place.entry())) else {
+            let Some(location) = txn.find_indexed(&key).filter(|location| txn.is_live(location.entry()))
+            else {
                 return;
             };
-            txn.read_access(&place);
-            with_document(Some(place.entry()), txn.judged_ms, |document| {
+            txn.read_access(&location);
+            with_document(Some(location.entry()), txn.judged_ms, |document| {
                 document.into_iter().for_each(visit)
             });
         });
@@ -198,7 +199,7 @@ impl Txn<'_> {
         let Some(from) = index.scan() else { return false };
         self.with_slot(from.0, |txn| {
             let Some(database) = txn.database_of(0).filter(|_| index.scan() == Some(from)) else { return };
-            let (schema, (mut slot, mut place), mut seen) = (index.schema(), from, 0);
+            let (schema, (mut slot, mut cursor), mut seen) = (index.schema(), from, 0);
             let end = txn.space.slots_of(txn.space.partition_of(slot)).end as u16;
             while slot < end && seen < SCAN_STEP_KEYS {
                 let mut visit = |entry: KeyEntry| {
@@ -209,10 +210,10 @@ impl Txn<'_> {
                     }
                 };
                 let table = &database.tables[usize::from(slot)];
-                place = if table.len() > 0 { table.scan(place, &mut visit) } else { 0 };
-                slot += u16::from(place == 0);
+                cursor = if table.len() > 0 { table.scan(cursor, &mut visit) } else { 0 };
+                slot += u16::from(cursor == 0);
             }
-            index.set_scan((usize::from(slot) < SLOTS).then_some((slot, place)));
+            index.set_scan((usize::from(slot) < SLOTS).then_some((slot, cursor)));
         });
         true
     }

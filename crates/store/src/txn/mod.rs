@@ -414,30 +414,30 @@ impl<'k> Txn<'k> {
     /// Finds a live entry. Removes the key, or members of a set, if they have expired.
     #[inline(always)]
     fn find(&mut self, key: &Key<'_>) -> Option<EntryLocation> {
-        let place = self.find_whole(key)?;
-        let gone = self.has_due_members(place.entry()) && self.drop_due_members(key, place.entry());
-        (!gone).then_some(place)
+        let location = self.find_whole(key)?;
+        let gone = self.has_due_members(location.entry()) && self.drop_due_members(key, location.entry());
+        (!gone).then_some(location)
     }
 
     /// Finds a live entry without removing its expired set members.
     #[inline(always)]
     pub(crate) fn find_whole(&mut self, key: &Key<'_>) -> Option<EntryLocation> {
         self.views.forget();
-        let place = self.find_raw(key)?;
-        if let Some(at) = place.entry().expire_ms()
+        let location = self.find_raw(key)?;
+        if let Some(at) = location.entry().expire_ms()
             && at <= self.judged_ms
         {
             if !self.keep_expired {
-                self.expire(key, place);
+                self.expire(key, location);
             }
             return None;
         }
-        Some(place)
+        Some(location)
     }
 
     /// The live entry of a key.
     pub(crate) fn find_entry(&mut self, key: &Key<'_>) -> Option<KeyEntry> {
-        self.find(key).map(|place| place.entry())
+        self.find(key).map(|location| location.entry())
     }
 
     /// The clock of an entry after this call's access to it.
@@ -450,8 +450,8 @@ impl<'k> Txn<'k> {
     }
 
     #[inline]
-    fn access(&mut self, place: &EntryLocation) {
-        let entry = place.entry();
+    fn access(&mut self, location: &EntryLocation) {
+        let entry = location.entry();
         let before = entry.clock();
         let clock = self.accessed(entry);
         // Most accesses fall into the second of the one before: a line left clean need not be written back.
@@ -462,15 +462,15 @@ impl<'k> Txn<'k> {
 
     /// Notes an access that changes nothing.
     #[inline]
-    fn read_access(&mut self, place: &EntryLocation) {
+    fn read_access(&mut self, location: &EntryLocation) {
         if !self.clock.lrm {
-            self.access(place);
+            self.access(location);
         }
     }
 
     #[inline]
-    fn view_of(&self, place: &EntryLocation) -> ValueRef<'_> {
-        place.entry().view_in(|| self.views.next())
+    fn view_of(&self, location: &EntryLocation) -> ValueRef<'_> {
+        location.entry().view_in(|| self.views.next())
     }
 
     /// Returns a database, with all of this transaction's changes visible.
@@ -492,9 +492,9 @@ impl<'k> Txn<'k> {
     fn put_back_opened(&self) {
         self.is_open.set(false);
         let Some(opened) = self.opened.take() else { return };
-        let place = opened.place;
+        let location = opened.location;
         if let Some(new) = opened.close(&self.spare) {
-            let old = place.replace(new);
+            let old = location.replace(new);
             if self.counted.get() == Some(old) {
                 self.counted.set(Some(new));
             }

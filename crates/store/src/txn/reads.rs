@@ -12,10 +12,10 @@ impl Txn<'_> {
     #[inline]
     pub fn get(&mut self, key: &Key<'_>) -> Option<ValueRef<'_>> {
         match self.find(key) {
-            Some(place) => {
+            Some(location) => {
                 self.counters.hits += 1;
-                self.read_access(&place);
-                let entry = place.entry();
+                self.read_access(&location);
+                let entry = location.entry();
                 if let Some(string) = entry.as_str() {
                     return Some(ValueRef::Str(string));
                 }
@@ -25,7 +25,7 @@ impl Txn<'_> {
                 {
                     collection.settle();
                 }
-                Some(self.view_of(&place))
+                Some(self.view_of(&location))
             }
             None => {
                 self.counters.misses += 1;
@@ -56,22 +56,22 @@ impl Txn<'_> {
 
     /// The value without counting an access (TYPE, OBJECT, TTL).
     pub fn peek(&mut self, key: &Key<'_>) -> Option<ValueRef<'_>> {
-        self.find(key).map(|place| self.view_of(&place))
+        self.find(key).map(|location| self.view_of(&location))
     }
 
     /// The value of a key already looked up in this call; shared, so that several can be held.
     pub fn view(&self, key: &Key<'_>) -> Option<ValueRef<'_>> {
-        let place = self.find_raw(key)?;
-        let live = place.entry().expire_ms().is_none_or(|at| at > self.judged_ms);
-        live.then(|| self.view_of(&place))
+        let location = self.find_raw(key)?;
+        let live = location.entry().expire_ms().is_none_or(|at| at > self.judged_ms);
+        live.then(|| self.view_of(&location))
     }
 
     /// Number of elements of a key; a long string counts as some. No access is counted.
     pub fn elements(&self, key: &Key<'_>) -> usize {
-        let place = self
+        let location = self
             .database(key.slot)
             .and_then(|all| all.tables[usize::from(key.slot)].find(key.hash, key.bytes));
-        place.map_or(0, |place| place.entry().elements())
+        location.map_or(0, |location| location.entry().elements())
     }
 
     /// True if the key exists. Does not count as an access.
@@ -81,7 +81,7 @@ impl Txn<'_> {
 
     /// The expiry of an existing key, Unix ms: `None` without key, `Some(None)` without expiry.
     pub fn expire_at(&mut self, key: &Key<'_>) -> Option<Option<i64>> {
-        self.find(key).map(|place| place.entry().expire_ms())
+        self.find(key).map(|location| location.entry().expire_ms())
     }
 
     /// Access facts of an existing key.
@@ -97,18 +97,18 @@ impl Txn<'_> {
 
     /// Sets when an existing key was last used, or how often it is, whichever the policy looks at.
     pub fn set_access(&mut self, key: &Key<'_>, idle_seconds: Option<u64>, frequency: Option<u8>) {
-        if let (Some(place), Some(bits)) = (self.find(key), self.clock.known(idle_seconds, frequency)) {
-            place.entry().set_clock(bits);
+        if let (Some(location), Some(bits)) = (self.find(key), self.clock.known(idle_seconds, frequency)) {
+            location.entry().set_clock(bits);
         }
     }
 
     /// Notes an access to an existing key (TOUCH).
     pub fn touch(&mut self, key: &Key<'_>) -> bool {
-        let place = self.find(key);
-        if let Some(place) = &place {
-            self.read_access(place);
+        let location = self.find(key);
+        if let Some(location) = &location {
+            self.read_access(location);
         }
-        place.is_some()
+        location.is_some()
     }
 
     /// Name that OBJECT ENCODING answers.

@@ -5,6 +5,7 @@
 
 use super::link::BenchClient;
 use super::options::BenchOptions;
+use super::persistence::BenchDir;
 use super::report::{MarkdownTable, cell, median};
 use super::server::{BenchServer, Contender, cpu_us_of};
 use super::{LOAD_CORE, SERVER_CORE};
@@ -30,7 +31,8 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
         eprintln!("forward: haproxy is not on this machine (package haproxy)");
         return Ok(());
     };
-    let nodes = deployment(ours)?;
+    let folder = BenchDir::new("forward")?;
+    let nodes = deployment(ours, &folder)?;
     let (primary, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| says(node.port, "ha_serving:1"));
     let [primary] = primary[..] else { bail!("not one node serves") };
     let [through, beside] = others[..] else { bail!("a node is missing") };
@@ -66,13 +68,13 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
 }
 
 /// Starts three nodes and waits until all are in sync.
-fn deployment(ours: &Contender) -> Result<Vec<BenchServer>> {
+fn deployment(ours: &Contender, folder: &BenchDir) -> Result<Vec<BenchServer>> {
     let ports = free_ports();
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let peers = peers.join(",");
     let mut nodes = Vec::new();
     for port in ports {
-        let dir = std::env::temp_dir().join(format!("redoubt-bench-{}-{port}", std::process::id()));
+        let dir = folder.path().join(port.to_string());
         std::fs::create_dir_all(&dir)?;
         let dir = dir.to_str().context("the temporary folder's name is no text")?.to_owned();
         let settings =

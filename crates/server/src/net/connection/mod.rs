@@ -544,8 +544,8 @@ impl ClientConnection {
         let taken = self.client.inbox.take(&mut self.replies.output);
         if taken.served {
             let local = self.worker.local.borrow();
-            let place = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
-            self.session.served(place);
+            let stats_slot = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
+            self.session.served(stats_slot);
         }
         if taken.overflown {
             self.state.shared.stats.output_buffer_limit(&self.client);

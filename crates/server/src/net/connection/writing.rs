@@ -89,8 +89,8 @@ impl ReplyBuffer {
         let hard = is_stranger || (limit.hard_bytes != 0 && pending > limit.hard_bytes);
         let soft = limit.soft_bytes != 0 && pending > limit.soft_bytes;
         let late = soft && {
-            let patience = Duration::from_secs(limit.soft_seconds);
-            *self.soft_until.get_or_insert_with(|| Instant::now() + patience) <= Instant::now()
+            let allowed = Duration::from_secs(limit.soft_seconds);
+            *self.soft_until.get_or_insert_with(|| Instant::now() + allowed) <= Instant::now()
         };
         if !soft {
             self.soft_until = None;

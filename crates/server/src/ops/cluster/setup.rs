@@ -372,11 +372,11 @@ impl RemoteClusterInfo {
         // Who has just started begins its deployment within a moment.
         let end = Instant::now() + TIMEOUT;
         let cluster = loop {
-            let facts = remote::fields(&client.call(&["INFO", "ha"])?);
-            let id = facts.get("ha_cluster_id").filter(|id| !id.is_empty());
+            let fields = remote::fields(&client.call(&["INFO", "ha"])?);
+            let id = fields.get("ha_cluster_id").filter(|id| !id.is_empty());
             match id {
                 Some(id) => break id.clone(),
-                None if facts.get("ha_enabled").is_none_or(|on| on != "1") => {
+                None if fields.get("ha_enabled").is_none_or(|on| on != "1") => {
                     return Err(other("it is no node of a Redoubt cluster"));
                 }
                 None if Instant::now() > end => return Err(other("it has not begun a deployment")),

@@ -65,16 +65,16 @@ impl Array {
     /// The element at an index.
     #[inline]
     pub fn get(&self, index: u64) -> Option<PackedValue<'_>> {
-        let (number, place) = place(index);
-        self.slices.get(&number)?.get(place)
+        let (number, position) = place(index);
+        self.slices.get(&number)?.get(position)
     }
 
     /// Sets the element at an index, which is at most `INDEX_MAX`. Returns true if there was none.
     #[inline]
     pub fn set(&mut self, index: u64, value: &[u8]) -> bool {
         debug_assert!(index <= INDEX_MAX);
-        let (number, place) = place(index);
-        let is_new = self.slices.entry(number).or_default().set(place, value);
+        let (number, position) = place(index);
+        let is_new = self.slices.entry(number).or_default().set(position, value);
         self.count += u64::from(is_new);
         is_new
     }
@@ -109,7 +109,7 @@ impl Array {
         // A range without indexes is none of a map either.
         let slices = self.slices.range(first.min(last) / PLACES..=last / PLACES);
         let elements = slices.flat_map(|(number, slice)| {
-            slice.iter().map(move |(place, value)| (number * PLACES + u64::from(place), value))
+            slice.iter().map(move |(position, value)| (number * PLACES + u64::from(position), value))
         });
         elements.filter(move |(index, _)| (first..=last).contains(index))
     }

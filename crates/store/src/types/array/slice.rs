@@ -49,22 +49,22 @@ impl Slice {
     }
 
     #[inline]
-    fn has(&self, place: u32) -> bool {
-        self.used >> place & 1 == 1
+    fn has(&self, position: u32) -> bool {
+        self.used >> position & 1 == 1
     }
 
     /// Number of elements before a place.
     #[inline]
-    fn before(&self, place: u32) -> usize {
-        (self.used & ((1 << place) - 1)).count_ones() as usize
+    fn before(&self, position: u32) -> usize {
+        (self.used & ((1 << position) - 1)).count_ones() as usize
     }
 
     #[inline]
-    pub(super) fn get(&self, place: u32) -> Option<PackedValue<'_>> {
-        if !self.has(place) {
+    pub(super) fn get(&self, position: u32) -> Option<PackedValue<'_>> {
+        if !self.has(position) {
             return None;
         }
-        let at = self.before(place);
+        let at = self.before(position);
         match &self.values {
             SliceValues::Packed(packed) => packed.get(at as isize),
             SliceValues::Apart(texts) => Some(PackedValue::Bytes(&texts[at])),
@@ -73,9 +73,9 @@ impl Slice {
 
     /// Sets the element at a place. Returns true if there was none.
     #[inline]
-    pub(super) fn set(&mut self, place: u32, value: &[u8]) -> bool {
-        let (at, is_new) = (self.before(place), !self.has(place));
-        self.used |= 1 << place;
+    pub(super) fn set(&mut self, position: u32, value: &[u8]) -> bool {
+        let (at, is_new) = (self.before(position), !self.has(position));
+        self.used |= 1 << position;
         if let SliceValues::Packed(packed) = &mut self.values {
             if packed.byte_len() + value.len() <= PACKED_BYTES_MAX {
                 if is_new {
@@ -139,10 +139,10 @@ impl Iterator for SetBits {
 
     #[inline]
     fn next(&mut self) -> Option<u32> {
-        let place = self.0.trailing_zeros();
+        let position = self.0.trailing_zeros();
         // The lowest bit that is set goes.
         self.0 &= self.0.wrapping_sub(1);
-        (place < u64::BITS).then_some(place)
+        (position < u64::BITS).then_some(position)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -154,9 +154,9 @@ impl Iterator for SetBits {
 impl DoubleEndedIterator for SetBits {
     #[inline]
     fn next_back(&mut self) -> Option<u32> {
-        let place = self.0.checked_ilog2()?;
-        self.0 &= !(1 << place);
-        Some(place)
+        let position = self.0.checked_ilog2()?;
+        self.0 &= !(1 << position);
+        Some(position)
     }
 }
 

@@ -222,9 +222,9 @@ impl StreamBlock {
 
     /// Appends an entry; its id is above all others.
     pub(super) fn push(&mut self, id: StreamId, pairs: &[&[u8]]) {
-        let place = self.data.len();
+        let position = self.data.len();
         if self.stored.is_multiple_of(MARK_EVERY) {
-            self.marks.push(place as u32);
+            self.marks.push(position as u32);
         }
         let same = self.has_names(pairs);
         let text: usize = pairs.iter().map(|text| text.len() + 10).sum();
@@ -232,7 +232,7 @@ impl StreamBlock {
         let ms = id.ms - self.base.ms;
         let seq = if ms == 0 { id.seq - self.base.seq } else { id.seq };
         let head_len = self.head_len(ms, seq, pairs, same);
-        self.data.resize(place + head_len, 0);
+        self.data.resize(position + head_len, 0);
         push_varint(&mut self.data, ms);
         push_varint(&mut self.data, seq);
         let (count, mut listed) = ((pairs.len() / 2) as i64, 0);
@@ -247,8 +247,8 @@ impl StreamBlock {
             }
         }
         let bits = if same { SAME_FIELDS } else { 0 };
-        let body = (self.data.len() - place - head_len) as u64;
-        fill_varint(&mut self.data[place..place + head_len], body << 2 | bits);
+        let body = (self.data.len() - position - head_len) as u64;
+        fill_varint(&mut self.data[position..position + head_len], body << 2 | bits);
         self.count_listed(id, count, same, listed);
         self.last = id;
         self.live += 1;
@@ -294,11 +294,11 @@ impl StreamBlock {
 
     /// Deletes the entry of this id. True if there was one.
     pub(super) fn delete(&mut self, id: StreamId) -> bool {
-        let place = self.seek(id);
-        if place >= self.data.len() || self.id_at(place) != id {
+        let position = self.seek(id);
+        if position >= self.data.len() || self.id_at(position) != id {
             return false;
         }
-        self.delete_at(place);
+        self.delete_at(position);
         self.compact();
         true
     }
@@ -314,12 +314,12 @@ impl StreamBlock {
         deleted
     }
 
-    fn delete_at(&mut self, place: usize) {
-        self.data[place] |= DELETED as u8;
+    fn delete_at(&mut self, position: usize) {
+        self.data[position] |= DELETED as u8;
         self.live -= 1;
         self.dead += 1;
-        if place == self.start as usize {
-            self.start = self.next_live(place) as u32;
+        if position == self.start as usize {
+            self.start = self.next_live(position) as u32;
         }
     }
 
@@ -333,17 +333,17 @@ impl StreamBlock {
         data.extend_from_slice(&self.data[..self.entries as usize]);
         self.marks.clear();
         self.stored = 0;
-        let mut place = self.start as usize;
-        while place < self.data.len() {
-            let head = self.head(place);
+        let mut position = self.start as usize;
+        while position < self.data.len() {
+            let head = self.head(position);
             if head.is_live() {
                 if self.stored.is_multiple_of(MARK_EVERY) {
                     self.marks.push(data.len() as u32);
                 }
-                data.extend_from_slice(&self.data[place..head.next]);
+                data.extend_from_slice(&self.data[position..head.next]);
                 self.stored += 1;
             }
-            place = head.next;
+            position = head.next;
         }
         data.shrink_to_fit();
         self.data = data;
@@ -353,8 +353,8 @@ impl StreamBlock {
     // --- reading -------------------------------------------------------------------------------------------------
 
     #[inline]
-    fn head(&self, place: usize) -> EntryHeader {
-        let mut body = place;
+    fn head(&self, position: usize) -> EntryHeader {
+        let mut body = position;
         let head = varint(&self.data, &mut body);
         EntryHeader { body, next: body + (head >> 2) as usize, bits: head & 3 }
     }
@@ -370,10 +370,10 @@ impl StreamBlock {
         }
     }
 
-    /// Id of the entry at `place`, which is not the end.
+    /// Id of the entry at `position`, which is not the end.
     #[inline]
-    pub(super) fn id_at(&self, place: usize) -> StreamId {
-        let mut at = self.head(place).body;
+    pub(super) fn id_at(&self, position: usize) -> StreamId {
+        let mut at = self.head(position).body;
         self.id_behind(&mut at)
     }
 
@@ -397,34 +397,34 @@ impl StreamBlock {
         }
         let marks = self.marks.partition_point(|mark| self.id_at(*mark as usize) <= id);
         let mark = self.marks.get(marks.wrapping_sub(1)).map_or(0, |mark| *mark as usize);
-        let mut place = mark.max(self.start as usize);
-        while place < self.data.len() {
-            let head = self.head(place);
+        let mut position = mark.max(self.start as usize);
+        while position < self.data.len() {
+            let head = self.head(position);
             if head.is_live() && self.id_behind(&mut { head.body }) >= id {
                 break;
             }
-            place = head.next;
+            position = head.next;
         }
-        place
+        position
     }
 
-    /// Place of the live entry after the one at `place`, or the end.
+    /// Place of the live entry after the one at `position`, or the end.
     #[inline]
-    pub(super) fn next_live(&self, place: usize) -> usize {
-        let mut place = self.head(place).next;
-        while place < self.data.len() {
-            let head = self.head(place);
+    pub(super) fn next_live(&self, position: usize) -> usize {
+        let mut position = self.head(position).next;
+        while position < self.data.len() {
+            let head = self.head(position);
             if head.is_live() {
                 break;
             }
-            place = head.next;
+            position = head.next;
         }
-        place
+        position
     }
 
-    /// Place of the last live entry before `place`.
-    pub(super) fn live_before(&self, place: usize) -> Option<usize> {
-        let mut end = place;
+    /// Place of the last live entry before `position`.
+    pub(super) fn live_before(&self, position: usize) -> Option<usize> {
+        let mut end = position;
         while end > self.start as usize {
             let marks = self.marks.partition_point(|mark| (*mark as usize) < end);
             let from = self.marks.get(marks.wrapping_sub(1)).map_or(0, |mark| *mark as usize);
@@ -445,10 +445,10 @@ impl StreamBlock {
         None
     }
 
-    /// Id and fields of the entry at `place`, and the place after it (which may be deleted).
+    /// Id and fields of the entry at `position`, and the place after it (which may be deleted).
     #[inline]
-    pub(super) fn entry(&self, place: usize) -> (StreamId, Fields<'_>) {
-        let head = self.head(place);
+    pub(super) fn entry(&self, position: usize) -> (StreamId, Fields<'_>) {
+        let head = self.head(position);
         let mut at = head.body;
         let id = self.id_behind(&mut at);
         let fields = if head.bits & SAME_FIELDS != 0 {

@@ -142,15 +142,15 @@ impl Group {
     // --- consumers -----------------------------------------------------------------------------------------------
 
     fn find(&self, name: &[u8]) -> Result<usize, usize> {
-        self.order.binary_search_by(|place| self.slot(*place).name.as_ref().cmp(name))
+        self.order.binary_search_by(|index| self.slot(*index).name.as_ref().cmp(name))
     }
 
-    fn slot(&self, place: u32) -> &Consumer {
-        self.consumers[place as usize].as_ref().expect("a place in use")
+    fn slot(&self, index: u32) -> &Consumer {
+        self.consumers[index as usize].as_ref().expect("an index in use")
     }
 
-    fn slot_mut(&mut self, place: u32) -> &mut Consumer {
-        self.consumers[place as usize].as_mut().expect("a place in use")
+    fn slot_mut(&mut self, index: u32) -> &mut Consumer {
+        self.consumers[index as usize].as_mut().expect("an index in use")
     }
 
     /// The consumer of this name.
@@ -170,12 +170,12 @@ impl Group {
 
     /// The consumers, sorted by name.
     pub fn consumers(&self) -> impl ExactSizeIterator<Item = &Consumer> {
-        self.order.iter().map(|place| self.slot(*place))
+        self.order.iter().map(|index| self.slot(*index))
     }
 
     /// Returns the consumer at this position of `consumers`.
     pub fn consumer_at(&self, position: usize) -> Option<&Consumer> {
-        self.order.get(position).map(|place| self.slot(*place))
+        self.order.get(position).map(|index| self.slot(*index))
     }
 
     /// The consumer of this name, made if missing; whether it was made.
@@ -184,23 +184,23 @@ impl Group {
             Ok(at) => return (ConsumerId(self.order[at]), false),
             Err(at) => at,
         };
-        let place = self.gaps.pop().unwrap_or_else(|| {
+        let index = self.gaps.pop().unwrap_or_else(|| {
             self.consumers.push(None);
             self.consumers.len() - 1
         });
         let pending = IdMap::default();
-        self.consumers[place] =
+        self.consumers[index] =
             Some(Consumer { name: name.into(), seen_ms: now_ms, active_ms: None, pending });
-        self.order.insert(at, place as u32);
-        (ConsumerId(place as u32), true)
+        self.order.insert(at, index as u32);
+        (ConsumerId(index as u32), true)
     }
 
     /// Removes a consumer and its pending entries. Returns the number of those entries.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let at = self.find(name).ok()?;
-        let place = self.order.remove(at);
-        self.gaps.push(place as usize);
-        let consumer = self.consumers[place as usize].take().expect("a place in use");
+        let index = self.order.remove(at);
+        self.gaps.push(index as usize);
+        let consumer = self.consumers[index as usize].take().expect("an index in use");
         consumer.pending.iter().for_each(|(id, ())| {
             let pending = self.pending.remove(id);
             if let Some((index, pending)) = self.by_delivery.as_mut().zip(pending) {

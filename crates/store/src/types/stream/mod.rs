@@ -111,13 +111,7 @@ impl Stream {
         self.inner.older.len() + usize::from(self.inner.tail.is_some())
     }
 
-    /// The ids that blocks begin at, in order: every entry from one on, up to the next, is in that block.
-    pub fn block_starts(&self) -> impl Iterator<Item = StreamId> {
-        let tail = self.inner.tail.as_deref().map(StreamBlock::base);
-        self.inner.older.keys().copied().chain(tail)
-    }
-
-    /// The first of `block_starts` that is not below `from`.
+    /// Returns the first id from `from` on at which a block begins.
     pub fn block_start_from(&self, from: StreamId) -> Option<StreamId> {
         let tail = self.inner.tail.as_deref().map(StreamBlock::base).filter(|base| *base >= from);
         self.inner.older.range(from..).next().map(|(base, _)| *base).or(tail)
@@ -189,8 +183,8 @@ impl Stream {
     /// The entry of this id.
     pub fn get(&self, id: StreamId) -> Option<Entry<'_>> {
         let block = self.block_of(id)?;
-        let place = block.seek(id);
-        (place < block.end_place() && block.id_at(place) == id).then(|| Entry::at(block, place))
+        let position = block.seek(id);
+        (position < block.end_place() && block.id_at(position) == id).then(|| Entry::at(block, position))
     }
 
     /// True if there is an entry with this id.
@@ -285,8 +279,8 @@ impl Stream {
     /// Adds a group that has delivered everything up to `last_id`. `entries_read` is how many entries that are, where
     /// it is known. False if there is a group of this name.
     pub fn create_group(&mut self, name: &[u8], last_id: StreamId, entries_read: Option<u64>) -> bool {
-        let place = self.find_group(name);
-        if let Err(at) = place {
+        let position = self.find_group(name);
+        if let Err(at) = position {
             let groups = &mut self.inner.groups;
             if groups.is_empty() {
                 // Most streams have one group at most.
@@ -294,16 +288,16 @@ impl Stream {
             }
             groups.insert(at, Box::new(Group::new(name, last_id, entries_read)));
         }
-        place.is_err()
+        position.is_err()
     }
 
     /// Removes a group. True if there was one.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
-        let place = self.find_group(name);
-        if let Ok(at) = place {
+        let position = self.find_group(name);
+        if let Ok(at) = position {
             self.inner.groups.remove(at);
         }
-        place.is_ok()
+        position.is_ok()
     }
 
     /// Delivers up to `count` (0 = all) entries above what the group has delivered to `consumer`: moves the group on

@@ -13,8 +13,8 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn at(block: &'a StreamBlock, place: usize) -> Entry<'a> {
-        let (id, fields) = block.entry(place);
+    pub(super) fn at(block: &'a StreamBlock, position: usize) -> Entry<'a> {
+        let (id, fields) = block.entry(position);
         Entry { id, fields }
     }
 }
@@ -24,15 +24,15 @@ impl<'a> Entry<'a> {
 pub struct Range<'a> {
     stream: &'a Stream,
     block: Option<&'a StreamBlock>,
-    place: usize,
+    position: usize,
     to: StreamId,
 }
 
 impl<'a> Range<'a> {
     pub(super) fn new(stream: &'a Stream, from: StreamId, to: StreamId) -> Range<'a> {
         let block = stream.block_of(from).or_else(|| stream.first_block());
-        let place = block.map_or(0, |block| block.seek(from));
-        Range { stream, block, place, to }
+        let position = block.map_or(0, |block| block.seek(from));
+        Range { stream, block, position, to }
     }
 }
 
@@ -41,17 +41,17 @@ impl<'a> Iterator for Range<'a> {
 
     fn next(&mut self) -> Option<Entry<'a>> {
         let mut block = self.block?;
-        if self.place >= block.end_place() {
+        if self.position >= block.end_place() {
             self.block = self.stream.block_after(block.base());
             block = self.block?;
-            self.place = block.first_place();
+            self.position = block.first_place();
         }
-        let entry = Entry::at(block, self.place);
+        let entry = Entry::at(block, self.position);
         if entry.id > self.to {
             self.block = None;
             return None;
         }
-        self.place = block.next_live(self.place);
+        self.position = block.next_live(self.position);
         Some(entry)
     }
 }
@@ -62,19 +62,19 @@ pub struct RevRange<'a> {
     stream: &'a Stream,
     block: Option<&'a StreamBlock>,
     /// Entries of the block before this place are still to come.
-    place: usize,
+    position: usize,
     from: StreamId,
 }
 
 impl<'a> RevRange<'a> {
     pub(super) fn new(stream: &'a Stream, from: StreamId, to: StreamId) -> RevRange<'a> {
         let block = stream.block_of(to);
-        let place = match (block, to.next()) {
+        let position = match (block, to.next()) {
             (Some(block), Some(above)) => block.seek(above),
             (Some(block), None) => block.end_place(),
             (None, _) => 0,
         };
-        RevRange { stream, block, place, from }
+        RevRange { stream, block, position, from }
     }
 }
 
@@ -84,17 +84,17 @@ impl<'a> Iterator for RevRange<'a> {
     fn next(&mut self) -> Option<Entry<'a>> {
         loop {
             let block = self.block?;
-            let Some(place) = block.live_before(self.place) else {
+            let Some(position) = block.live_before(self.position) else {
                 self.block = self.stream.block_before(block.base());
-                self.place = self.block.map_or(0, |block| block.end_place());
+                self.position = self.block.map_or(0, |block| block.end_place());
                 continue;
             };
-            let entry = Entry::at(block, place);
+            let entry = Entry::at(block, position);
             if entry.id < self.from {
                 self.block = None;
                 return None;
             }
-            self.place = place;
+            self.position = position;
             return Some(entry);
         }
     }

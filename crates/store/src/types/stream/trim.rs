@@ -156,6 +156,6 @@ impl Stream {
     /// had it among `groups`.
     pub fn forget(&mut self, id: StreamId) -> Vec<usize> {
         let groups = self.inner.groups.iter_mut().enumerate();
-        groups.filter_map(|(place, group)| group.acknowledge(id).then_some(place)).collect()
+        groups.filter_map(|(position, group)| group.acknowledge(id).then_some(position)).collect()
     }
 }
