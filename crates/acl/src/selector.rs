@@ -11,7 +11,7 @@ use redoubt_commands::table::{Audience, Command, table};
 use redoubt_store::glob;
 use std::collections::BTreeMap;
 
-/// Read and write permission for the keys that match a pattern.
+/// A pair of read and write flags: the access that an ACL key pattern grants, or that a command needs for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KeyPermission {
     reads: bool,

@@ -464,7 +464,8 @@ pub fn lookup(name: &[u8]) -> Option<&'static Command> {
     TABLE.lookup(name)
 }
 
-/// Finds the command or subcommand of a call, regardless of audience; see [`Index::find`].
+/// Finds the command or subcommand of a call among all commands except those that only files and replication streams
+/// may use. Fails for an unknown command; see [`Index::find`].
 #[inline]
 pub fn find(args: &Args<'_>) -> Result<&'static Command, CommandError> {
     TABLE.seen_by(Audience::Deployment).find(args)

@@ -164,8 +164,8 @@ impl Gate {
         Tenure { fences: state / FENCE, leases, serves: state & SERVES != 0 }
     }
 
-    /// Checks the replies of commands executed since `tenure` was taken. They may be sent if there was no fence and, if
-    /// this node serves, the lease is still valid. Reads the clock.
+    /// Decides if the replies of commands executed since `tenure` was taken may be sent now, must wait for the next
+    /// lease because the lease has expired, or must be dropped because the node was fenced. Reads the clock.
     #[inline]
     pub fn confirm(&self, tenure: Tenure) -> LeaseCheck {
         // First: what is granted after this is granted after the execution.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 type LocalExpiryKey = (usize, Arc<[u8]>);
 
+/// The keys that a writable replica's own clients gave an expiry, ordered by the time at which each is due to be
+/// checked.
 #[derive(Default)]
 struct LocalExpiryQueue {
     /// Unix ms at which each is looked at: its expiry may have moved since.

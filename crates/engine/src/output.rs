@@ -43,7 +43,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Unsent bytes.
+    /// Returns the number of bytes that have not been sent yet, including replies that wait for the log.
     pub fn pending(&self) -> usize {
         self.front_bytes + self.buffer.len() - self.sent
     }

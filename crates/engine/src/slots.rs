@@ -15,6 +15,8 @@ pub struct OwnedSlots {
     ranges: Mutex<OwnedRanges>,
 }
 
+/// The hash slot ranges that this server's shard owns, and those on which commands wait for a migration. `OwnedSlots`
+/// rebuilds its slot sets from them.
 #[derive(Debug, Default)]
 struct OwnedRanges {
     owned: Vec<SlotBounds>,

@@ -29,7 +29,8 @@ struct OpenFolder {
 }
 
 impl OpenFolder {
-    /// Present path of the folder.
+    /// Returns the current path of the folder, following a rename on Linux. If the folder was deleted, creates it again
+    /// at its original path.
     fn place(&self) -> PathBuf {
         let Some(handle) = &self.handle else { return self.path.clone() };
         if handle.metadata().is_ok_and(|folder| folder.nlink() == 0) {

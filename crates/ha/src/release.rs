@@ -184,7 +184,8 @@ impl ReleaseLedger {
         }
     }
 
-    /// Records that a source has the log up to `offset`. Reports for other runs are ignored.
+    /// Records that `source` has the log up to `offset`, so that replies up to there no longer wait for it. A report
+    /// for another run of the log, or for a lower offset, is ignored.
     pub fn release(&mut self, source: ReleaseSource, run: u64, offset: u64) {
         let upto = &mut self.released.upto[source as usize];
         if run == self.run {

@@ -23,6 +23,8 @@ impl Ancestor {
     }
 }
 
+/// The arrays and objects that enclose a JSON value, from the root inwards. They must be updated when the value changes
+/// size.
 pub(crate) type AncestorChain = SmallVec<[Ancestor; 8]>;
 
 /// Returns the containers that enclose the value at `place`.

@@ -392,10 +392,11 @@ impl Replication {
         }
     }
 
-    /// A connection says that it is a process of our deployment. Returns what to say of ourselves.
+    /// Checks the identity that a replica of this deployment sends in its handshake, and returns this node's identity
+    /// for the reply.
     ///
     /// # Errors
-    /// When it cannot be fed as one.
+    /// Fails if this node is not the primary, or if the two nodes do not share a replication stream.
     pub fn greet(&self, client: &Client, peer: &MemberIdentity) -> Result<MemberIdentity, MemberMismatch> {
         self.deployment.role().greet(peer).inspect_err(|stranger| {
             tracing::warn!("{} cannot copy from this node yet: {stranger}", client.addr);

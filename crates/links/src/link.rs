@@ -431,8 +431,8 @@ impl Replication {
         values.replication.replica_read_only || self.is_watched()
     }
 
-    /// Waits until everything is applied that the primary has sent, but not for longer than `within`. The link is not locked
-    /// meanwhile: INFO and the link's own thread need it.
+    /// Tells the replication link that it is about to end, and waits at most `within` until it has applied all that the
+    /// primary has sent. The link is not locked meanwhile, because INFO and the link's own thread need it.
     pub(super) fn finish_link(&self, within: Duration) {
         let Some(state) = self.link.lock().as_ref().map(|link| Arc::clone(&link.state)) else { return };
         let end = Instant::now() + within;

@@ -25,7 +25,7 @@ pub struct Shape {
     pub decay: f64,
 }
 
-/// Count of the item that holds a bucket.
+/// A counter of a top-k sketch: the fingerprint of the item that occupies it, and that item's count.
 #[derive(Clone, Copy)]
 struct TopKBucket {
     /// Hash of the item.
@@ -122,7 +122,8 @@ impl TopK {
         TopK { shape, buckets: buckets.into_boxed_slice(), heap: heap.into_boxed_slice(), random, chances }
     }
 
-    /// Builds a list from the contents of a file; `None` if the parts are inconsistent.
+    /// Builds a top-k sketch from its saved shape, buckets, heap and random state. Returns `None` if they are
+    /// inconsistent.
     pub fn from_parts(shape: Shape, buckets: &[u8], heap: Vec<Listed>, random: u64) -> Option<TopK> {
         let (buckets, []) = buckets.as_chunks::<8>() else { return None };
         let count = u64::from(shape.width) * u64::from(shape.depth);

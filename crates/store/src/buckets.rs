@@ -133,7 +133,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
         None
     }
 
-    /// Returns the entry with this hash that `is` accepts.
+    /// Returns the entry with this hash for which the predicate `is` returns true, or `None`.
     #[inline(always)]
     pub(crate) fn get(&self, hash: u64, is: impl FnMut(&T) -> bool) -> Option<&T> {
         self.find(hash, is).map(|(at, slot)| &self.all[at].slots[slot])

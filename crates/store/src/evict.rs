@@ -95,7 +95,8 @@ impl Txn<'_> {
         is_any
     }
 
-    /// Evicts a candidate, unless it is gone, or has been used or blessed since it was sampled.
+    /// Evicts a sampled key and returns true. Returns false if the key is gone, is protected from eviction (blessed),
+    /// or has become a worse candidate since it was sampled, for example by being used.
     pub fn evict_candidate(&mut self, policy: EvictionPolicy, candidate: &Candidate) -> bool {
         self.set_db(candidate.db);
         let key = self.key(&candidate.key);

@@ -30,7 +30,7 @@ pub struct SavedNode {
     pub links: Neighbours,
 }
 
-/// A vector that is searched for.
+/// The query vector of a similarity search, both in full precision and quantized to eight bits.
 #[derive(Debug)]
 pub struct QueryVector {
     exact: RawVector,

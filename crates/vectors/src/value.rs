@@ -17,7 +17,7 @@ impl<'a> FilterValue<'a> {
         FilterValue::Number(f64::from(u8::from(is_true)))
     }
 
-    /// The same value without a copy of its text.
+    /// Returns a value equal to this one that borrows its text instead of copying it.
     pub(crate) fn borrowed(&self) -> FilterValue<'_> {
         match self {
             FilterValue::Null => FilterValue::Null,

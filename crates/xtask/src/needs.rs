@@ -202,7 +202,8 @@ fn monitoring() -> Result<PathBuf> {
     Ok(programs)
 }
 
-/// Node, and a folder of packages with the client.
+/// Returns the paths of the `node` executable and of a `node_modules` folder with ioredis. Installs missing packages
+/// with npm.
 fn ioredis() -> Result<(PathBuf, PathBuf)> {
     let node = find_program("node").context("there is no node in PATH")?;
     let folder = target_dir().join("node");

@@ -129,7 +129,8 @@ pub fn pfmerge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// PFDEBUG ENCODING|DECODE|TODENSE|GETREG key: looks into a HyperLogLog.
+/// PFDEBUG ENCODING|DECODE|TODENSE|GETREG key: replies with the encoding, sparse form or registers of a HyperLogLog, or
+/// converts it to the dense encoding. GETREG converts it too.
 pub fn pfdebug(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let key = ctx.key(args.get(2));
     match ctx.string_mut(&key)? {

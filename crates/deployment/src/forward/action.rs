@@ -29,7 +29,8 @@ pub(super) struct RelayInputs<'a> {
     pub(super) limits: RelayTimeouts,
 }
 
-/// Timeouts of a relay.
+/// The time limits for forwarding a client's requests: for a primary to become available, for a former primary to
+/// answer, and for connecting.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RelayTimeouts {
     /// Timeout for requests that wait for a primary.

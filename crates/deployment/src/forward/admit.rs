@@ -47,7 +47,9 @@ pub fn may_share(command: &Command) -> bool {
     !command.spec.flags.has(Flags::BLOCKING) && !command.categories.has(Categories::DANGEROUS)
 }
 
-/// One client's state for forwarding.
+/// The per-client state that forwarding needs: the credentials to present to another node, the client's READONLY mode
+/// and remotely watched slot, and flags that mark a connection from another node. The forwarding connection is not kept
+/// here.
 #[derive(Default)]
 pub struct ForwardingState {
     /// User and password of the client, because the other node asks for them, too.

@@ -324,7 +324,9 @@ impl Forwarder {
         self.changed = false;
     }
 
-    /// Gives the connection the client's state, before anything else is sent.
+    /// Queues the commands that bring the forwarding connection to the client's current session state, once no request
+    /// is in flight. For a shared connection whose state differs, marks the client to be moved to another connection
+    /// instead.
     pub fn adjust(&mut self, session: &Session, forwarding: &ForwardingState) {
         let Some(upstream) = self.upstream.as_mut().filter(|_| self.changed && self.machine.is_ready())
         else {

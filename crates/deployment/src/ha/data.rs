@@ -111,7 +111,8 @@ impl Watcher for DataPlaneEvents {
     }
 }
 
-/// Queue of the driver's orders to the data plane.
+/// The queue of role changes and other orders from the failover driver, which the `ha-data` thread executes in order
+/// once the data is loaded.
 #[derive(Debug)]
 pub(super) struct OrderQueue {
     sender: mpsc::Sender<OrderTask>,

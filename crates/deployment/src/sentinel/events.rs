@@ -163,7 +163,7 @@ impl DeploymentSnapshot {
     }
 }
 
-/// Collects messages; those about things that cannot be named yet are left out.
+/// A list that collects Sentinel events for publishing. Events about instances that cannot be named yet are left out.
 #[derive(Default)]
 struct EventList(Vec<SentinelEvent>);
 

@@ -223,7 +223,8 @@ impl Session {
         }
     }
 
-    /// Enters a slow command into the slow log and the latency monitor, as far as they want it.
+    /// Records a command in the slow log and in the latency monitor, in each only if its duration reaches that one's
+    /// threshold.
     #[cold]
     fn note_slow(&self, command: &Command, args: &Args<'_>, nanos: u64) {
         // As they are now: what slow means may be what it has set.

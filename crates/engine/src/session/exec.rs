@@ -259,7 +259,7 @@ impl Session {
         self.core.with_locked(partitions, move |txn| watched.forget(txn));
     }
 
-    /// Another node watches keys for the client from now on.
+    /// Records that the client has a WATCH on another node.
     pub fn watch_elsewhere(&mut self) {
         self.transaction.watch_elsewhere();
     }

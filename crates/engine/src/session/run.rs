@@ -38,7 +38,8 @@ impl Session {
         self.run_from(local, words, ranges, output, host, None)
     }
 
-    /// As `run`, for requests that may be part of a stream.
+    /// Runs a batch of requests like `run`, and reports each applied request to `source` if they come from a
+    /// replication stream. Returns the number of finished requests and the next step for the connection.
     pub(crate) fn run_from(
         &mut self,
         local: &mut WorkerLocal,

@@ -27,7 +27,8 @@ const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// Memory kept for the next batch, bytes.
 const SPARE_BYTES: usize = 4 << 20;
 
-/// A sync beside the writer: it began at `started` and covers the file's first `upto` bytes.
+/// An fsync of the append-only file that is running on the sync thread. The fsync began at `started` and makes the
+/// first `upto` bytes of the file durable.
 struct RunningSync {
     started: Instant,
     upto: u64,

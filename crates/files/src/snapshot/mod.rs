@@ -125,7 +125,8 @@ struct SnapshotJob {
     targets: Vec<Box<dyn Target>>,
 }
 
-/// The snapshots of a server, of which one at a time runs.
+/// The snapshot state of a server: the progress and cancellation of the one snapshot that may run at a time, and the
+/// state of RDB saves, periodic snapshots and shutdown.
 #[derive(Default)]
 pub struct Snapshots {
     state: Mutex<SnapshotsState>,

@@ -43,7 +43,8 @@ struct DbKeyCounts {
     expires: usize,
 }
 
-/// Runs a snapshot to its end.
+/// Takes a point-in-time snapshot of the keyspace and writes it to the job's targets. Returns when it has finished or
+/// failed.
 pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     let SnapshotJob { format, aux, mut targets } = job;
     let facts = facts(shared);

@@ -283,7 +283,8 @@ impl Leadership {
         }
     }
 
-    /// In-sync members other than `me` that have everything up to `end`, the ones that lead first in front.
+    /// Returns the in-sync replicas other than `me` that have acknowledged the log up to `end`, lowest
+    /// `replica-priority` first. Replicas with priority 0 are left out.
     pub(super) fn complete<'a>(
         &'a self,
         topology: &'a Topology,

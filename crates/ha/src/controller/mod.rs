@@ -99,7 +99,8 @@ struct LastHeartbeat {
     moved: Time,
 }
 
-/// State that a controller has only while its node is the Raft leader.
+/// The two times that a controller keeps while its node is the Raft leader: the earliest time for a failover of a
+/// silent node, and the send time of the last heartbeat that a quorum answered, which limits the leases that it grants.
 #[derive(Debug)]
 struct LeaderState {
     /// Before this time no silent node is failed over, because a former leader's leases may still be valid.
@@ -172,8 +173,8 @@ impl Controller {
         }
     }
 
-    /// True if this controller is the active one: it leads the Raft group and has applied everything before its own
-    /// mandate.
+    /// Returns true if this controller is the active one: its node is the Raft leader, and it has applied the log entry
+    /// that names it as the controller.
     #[must_use]
     pub fn in_office(&self) -> bool {
         let holder = MandateHolder { process: self.me, tenure: self.tenure };

@@ -73,7 +73,8 @@ pub(super) fn sorted_set(pairs: &[(PackedValue<'_>, f64)], limits: &EncodingLimi
         .then(|| SortedSet::from_ordered(pairs.iter().copied()))
 }
 
-/// Adds the elements of a listpack to a list; false if they must be added one by one.
+/// Appends a whole listpack to a list as one node. Returns false, with the list unchanged, if the caller must add the
+/// elements one by one.
 pub(super) fn append(
     list: &mut List,
     blob: &[u8],

@@ -135,7 +135,8 @@ impl KeySender {
         frame(&mut self.out, &words);
     }
 
-    /// Makes the value under another name of the same slot, and renames it when it is whole.
+    /// Restores a large value in parts under a temporary key in the same hash slot, then renames it to its real name.
+    /// An existing key is replaced only if the policy says so.
     fn restore_in_parts(&mut self, record: &KeyRecord) -> Result<(), String> {
         let (slot, process) = (slot_of(&record.key), std::process::id());
         let name = (0u64..).map(|number| format!("restore:{process}:{number}"));

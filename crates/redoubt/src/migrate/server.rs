@@ -45,7 +45,8 @@ impl RemoteServer {
         self.pinned.clone().map_or_else(|| remote(&self.address)?.find(TIMEOUT), Ok)
     }
 
-    /// Stays with the server that the address means now, also when its Sentinels know it no more.
+    /// Resolves the address now, through Sentinel if it names one, and uses that host and port for all later
+    /// connections.
     pub(super) fn pin(&mut self) -> Result<(), String> {
         self.pinned = Some(self.host_and_port()?);
         Ok(())

@@ -246,7 +246,8 @@ fn state(member: &NodeStatus) -> Cell {
     }
 }
 
-/// Without a deployment: who follows this server.
+/// Adds a table of the connected replicas, with address, state and lag, to the status page of a server without built-in
+/// failover. Adds nothing if there are no replicas.
 fn replicas(status: &StatusData, html: &mut Html) {
     let numbered = |name: &str| name.strip_prefix("slave").is_some_and(|rest| rest.parse::<u32>().is_ok());
     let rows: Vec<Vec<Cell>> = status

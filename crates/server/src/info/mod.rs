@@ -49,6 +49,8 @@ impl InfoContext<'_> {
     }
 }
 
+/// A section of the INFO reply: its title, the requests and kinds of server that include it, and the function that
+/// prints it.
 struct Section {
     title: &'static str,
     /// Printed by INFO without arguments.

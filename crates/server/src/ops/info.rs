@@ -12,7 +12,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// The text of sections, of this server or of its Sentinel.
+/// Returns the INFO text of the given sections. With `sentinel`, the text is the one that the Sentinel API reports.
 pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: bool) -> String {
     let keys = match sentinel || !counts_keys(sections) {
         true => Vec::new(),

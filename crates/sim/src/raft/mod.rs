@@ -44,7 +44,7 @@ pub(crate) enum SimRaftRole {
     Leader,
 }
 
-/// An action that the Raft model requests from its node.
+/// An output of the simulated Raft model for its node: a message to send, or a notice that its Raft status has changed.
 #[derive(Debug)]
 pub(crate) enum RaftEffect {
     Send(NodeId, RaftMessage),

@@ -19,7 +19,8 @@ use std::sync::Arc;
 /// Keys that one step of a scan looks at. Indexing a document counts as a sixteenth of them.
 const SCAN_STEP_KEYS: usize = 256;
 
-/// The part of a key that has changed.
+/// The part of a key that has changed, its value or only its expiry time. A search index reindexes the document only
+/// for a changed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ChangedPart {
     Value,

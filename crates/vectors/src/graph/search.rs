@@ -17,7 +17,7 @@ pub(crate) trait SearchFilter {
     }
 }
 
-/// Accepts all elements.
+/// A filter for graph searches that accepts every element, for searches without a filter.
 pub(crate) struct AcceptAll;
 
 impl SearchFilter for AcceptAll {

@@ -31,7 +31,7 @@ fn item(number: u64) -> String {
     format!("item:{number:011}")
 }
 
-/// Items of which some come much more often than others: number n about 1 / sqrt(n) as often as number 1.
+/// Maps a sequence number to an item number below 10,000, so that item n occurs about 1 / sqrt(n) as often as item 1.
 fn skewed(number: u64) -> u64 {
     let draw = number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 44;
     draw * draw / (1 << 20) * 10_000 / (1 << 20)

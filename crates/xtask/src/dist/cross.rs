@@ -41,7 +41,8 @@ pub(super) fn test(machine: &Architecture, packages: &[&str], emulator: &str) ->
     run_program(tests.env(runner, emulator).env("PROPTEST_CASES", "16"))
 }
 
-/// A command of cargo-zigbuild for this machine.
+/// Returns a cargo-zigbuild command that cross-compiles for the target architecture `machine`, with this subcommand and
+/// profile. Installs Zig and cargo-zigbuild first if necessary.
 fn zigbuild(command: &str, machine: &Architecture, profile: &str) -> Result<Command> {
     let python = environment("zig", "ziglang", &PACKAGES)?;
     let programs = python.parent().context("a folder of programs")?;

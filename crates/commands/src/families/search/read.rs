@@ -227,7 +227,8 @@ pub fn list(ctx: &mut Context<'_>, _: &Args<'_>, reply: &mut Reply<'_>) -> Resul
     Ok(())
 }
 
-/// FT._SHARDREAD slots LIST, or INFO, SEARCH, AGGREGATE or HYBRID with their arguments: the part of one shard in a call to another node.
+/// FT._SHARDREAD slots LIST|INFO|SEARCH|AGGREGATE|HYBRID [arg ...]: runs this shard's part of a cluster-wide search
+/// command, and replies with the encoded result for the calling node to merge.
 pub fn shard_read(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let slots = AskedSlots::read(ctx, args.get(1))?;
     let answer: ShardAnswer = match (QUERIES.iter().find(|(name, _)| args.is(2, name)), args.rest(3)) {

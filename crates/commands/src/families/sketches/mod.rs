@@ -82,8 +82,8 @@ fn wrong_arity(args: &Args<'_>) -> CommandError {
     CommandError::WrongArity(Cow::Owned(String::from_utf8_lossy(args.get(0)).to_lowercase()))
 }
 
-/// Position of the first item in a call with options before ITEMS; behind the last word if there is no ITEMS. `option` takes
-/// one of the options.
+/// Parses the options before ITEMS by calling `option` for each, and returns the position of the first item, or the
+/// number of arguments if there is no ITEMS. Fails if `option` returns false, which means that the option is unknown.
 fn items<'a>(
     args: &Args<'a>,
     mut option: impl FnMut(&mut Cursor<'a>) -> Result<bool, CommandError>,

@@ -42,7 +42,7 @@ impl std::ops::Deref for IdText {
     }
 }
 
-/// An id, or the end of an interval, as a person writes it.
+/// The ID argument of XADD for a new stream entry: `*`, `ms-*` or an explicit ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NewId {
     /// `*`: the server chooses.

@@ -79,7 +79,8 @@ trait IncrexNumber: Copy {
     fn add(self, other: Self) -> Option<Self>;
     fn subtract(self, other: Self) -> Result<Self, CommandError>;
     fn is_below(self, other: Self) -> bool;
-    /// The limit of the type that adding this runs into.
+    /// Returns the bound of the type in the direction of `increment`: the minimum if it is negative, otherwise the
+    /// maximum. Fails for floats, which have no such bound.
     fn limit(increment: Self) -> Result<Self, CommandError>;
     fn text(self) -> String;
     fn write(self, reply: &mut Reply<'_>);

@@ -186,7 +186,8 @@ impl GroupMigration<'_> {
         }
     }
 
-    /// Tells the target that the owner of the slots is decided.
+    /// Tells the target node that the migration of these slots is over. `more` is empty if the slots have moved, and
+    /// holds `VOID` if the migration was given up.
     fn end(&self, link: &mut MigrationLink, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
         self.call(link, NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())

@@ -82,7 +82,8 @@ impl ClientConnection {
         Ok((slot, slot.and_then(|_| self.session.script_by_hash(command, &args))))
     }
 
-    /// Takes a call whose keys are in several slots.
+    /// Splits a call whose keys are in several hash slots into one request per slot, and starts to forward these
+    /// requests.
     pub(super) fn carry_apart(&mut self, command: &Command, request: ParsedRequest, muted: bool) {
         let words = self.requests.words_of(request).collect::<Vec<_>>();
         let split = SplitCall::new(command, &words);

@@ -233,8 +233,9 @@ impl RequestBuffer {
         self.spans[request.first..request.first + request.count].iter().map(|span| span.of(&self.input))
     }
 
-    /// Drops the bytes up to `end`: `all` that was parsed, or less, and then the rest will be parsed again. Where a long
-    /// pipeline `goes_on`, not before they are half of it: moving the rest with every batch would cost more than to run it.
+    /// Removes the first `end` bytes from the read buffer. Unless they are `all` that was parsed, the rest is parsed
+    /// again. While a long pipeline `goes_on`, nothing is removed until `end` reaches half of the buffer, because
+    /// moving the rest after every batch would cost more than running the batch.
     pub(super) fn discard(&mut self, end: usize, all: bool, goes_on: bool) {
         self.scout = None;
         if goes_on && end < self.input.len() / 2 {

@@ -67,7 +67,7 @@ impl Hash {
         self.len() == 0
     }
 
-    /// Number of fields that are not due by `now_ms`.
+    /// Returns the number of fields that have not expired at `now_ms`.
     #[inline]
     pub fn live_len(&self, now_ms: i64) -> usize {
         match &self.repr {

@@ -500,7 +500,8 @@ impl ScoreTree {
         true
     }
 
-    /// Gives the entry (score, old) the id `new`; both ids name the same bytes or `old` still does.
+    /// Changes the member id of the entry (`score`, `old`) to `new` without moving the entry. `names` must still return
+    /// the member's name for `old`.
     pub(crate) fn rename(&mut self, names: &impl MemberNames, score: f64, old: u32, new: u32) {
         let name = names.name(old);
         let until = |other: f64, other_id: u32| {
