@@ -33,7 +33,7 @@ fn check(root: &Path) -> Result<Vec<String>> {
         offences.extend(source::check(&name, &text));
         offences.extend(texts.check(&name, &text));
         offences.extend(names::check_comments(&name, &text));
-        types.add(&name, &text);
+        offences.extend(types.add(&name, &text));
     }
     offences.extend(types.offences());
     offences.extend(crates::check()?);

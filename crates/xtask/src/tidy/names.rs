@@ -1,4 +1,4 @@
-//! Rules about wording: the first word of a doc comment, and one meaning for the name of a type.
+//! Rules about wording: the first word of a doc comment, a comment for each type, and one meaning for the name of a type.
 
 use super::source::is_test;
 use std::collections::BTreeMap;
@@ -66,22 +66,26 @@ pub(super) fn check_comments(name: &str, text: &str) -> Vec<String> {
 pub(super) struct TypeIndex(BTreeMap<String, Vec<(String, String)>>);
 
 impl TypeIndex {
-    /// Adds the types of the file `name`.
-    pub(super) fn add(&mut self, name: &str, text: &str) {
+    /// Adds the types of the file `name`. Returns one line for each that has no doc comment.
+    pub(super) fn add(&mut self, name: &str, text: &str) -> Vec<String> {
         let Some((folder, file)) = name.strip_prefix("crates/").and_then(|rest| rest.split_once("/src/"))
         else {
-            return;
+            return Vec::new();
         };
         if file.ends_with("tests.rs") || file.contains("tests/") {
-            return;
+            return Vec::new();
         }
-        let Ok(file) = syn::parse_file(text) else { return };
-        let mut found = TypeCollector::default();
+        let Ok(file) = syn::parse_file(text) else { return Vec::new() };
+        let (mut found, mut offences) = (TypeCollector::default(), Vec::new());
         found.visit_file(&file);
-        for ident in found.0 {
+        for (ident, attributes) in found.0 {
             let location = format!("{name}:{}", ident.span().start().line);
+            if !attributes.iter().any(|attribute| attribute.path().is_ident("doc")) {
+                offences.push(format!("{location}: {ident} has no doc comment: say what it holds"));
+            }
             self.0.entry(ident.to_string()).or_default().push((folder.to_owned(), location));
         }
+        offences
     }
 
     /// Returns one line for each name that several types have.
@@ -99,20 +103,20 @@ impl TypeIndex {
     }
 }
 
-/// Collects the names of the structs, enums, unions, traits and type aliases of a file.
+/// Collects the names and attributes of the structs, enums, unions, traits and type aliases of a file.
 #[derive(Default)]
-struct TypeCollector<'ast>(Vec<&'ast syn::Ident>);
+struct TypeCollector<'ast>(Vec<(&'ast syn::Ident, &'ast [syn::Attribute])>);
 
 impl<'ast> Visit<'ast> for TypeCollector<'ast> {
     fn visit_item(&mut self, item: &'ast Item) {
         match item {
-            Item::Struct(item) => self.0.push(&item.ident),
-            Item::Enum(item) => self.0.push(&item.ident),
-            Item::Union(item) => self.0.push(&item.ident),
-            Item::Trait(item) => self.0.push(&item.ident),
+            Item::Struct(item) => self.0.push((&item.ident, &item.attrs)),
+            Item::Enum(item) => self.0.push((&item.ident, &item.attrs)),
+            Item::Union(item) => self.0.push((&item.ident, &item.attrs)),
+            Item::Trait(item) => self.0.push((&item.ident, &item.attrs)),
             // A deprecated alias only keeps a former name working.
             Item::Type(item) if !item.attrs.iter().any(|attr| attr.path().is_ident("deprecated")) => {
-                self.0.push(&item.ident)
+                self.0.push((&item.ident, &item.attrs))
             }
             _ => visit::visit_item(self, item),
         }
@@ -142,9 +146,18 @@ mod tests {
         }
     }
 
+    #[test]
+    fn each_type_needs_a_comment() {
+        let text = "/// Good.\n#[derive(Debug)]\nstruct A;\nfn f() { enum B {} }";
+        assert_eq!(
+            TypeIndex::default().add("crates/ha/src/a.rs", text),
+            ["crates/ha/src/a.rs:4: B has no doc comment: say what it holds"]
+        );
+    }
+
     fn clashes(files: &[(&str, &str)]) -> usize {
         let mut index = TypeIndex::default();
-        files.iter().for_each(|(name, text)| index.add(&format!("crates/{name}"), text));
+        files.iter().for_each(|(name, text)| drop(index.add(&format!("crates/{name}"), text)));
         index.offences().len()
     }
 
