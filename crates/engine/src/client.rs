@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 
-/// A message to a connection's task.
+/// A control message to a connection's task, such as an order to close or to unblock. It is not output for the client.
 pub enum Mail {
     /// Close the connection without another word.
     Kill,
@@ -40,7 +40,7 @@ pub trait Blocked: Send + Sync {
     fn named_keys(&self) -> Vec<(usize, Box<[u8]>)>;
 }
 
-/// Sums over all clients.
+/// Counts, sums and maxima over all clients for INFO: replicas, buffer sizes, memory, watched keys and blocking keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClientTotals {
     /// Connections of replicas.
@@ -63,7 +63,7 @@ pub struct ClientTotals {
     pub blocking_keys_on_nokey: usize,
 }
 
-/// Queue of messages to one connection's task.
+/// Queue of control messages (`Mail`) to one connection's task, with the waker of that task.
 #[derive(Default)]
 pub struct Mailbox {
     waker: AtomicWaker,
@@ -102,6 +102,7 @@ pub mod flag {
     /// Gives each flag a bit of its own.
     macro_rules! flags {
         ($($(#[$doc:meta])* $name:ident,)*) => {
+            /// The bit number of each client flag.
             #[allow(non_camel_case_types, clippy::upper_case_acronyms)]
             enum FlagBit { $($name),* }
             $($(#[$doc])* pub const $name: u32 = 1 << FlagBit::$name as u32;)*
@@ -164,7 +165,8 @@ pub mod flag {
     }
 }
 
-/// One connection, as the registry holds it. Counters are written by its own worker only.
+/// The part of a connection that other threads can reach: the identity, flags and counters that CLIENT LIST shows, and
+/// its mailbox and inbox. Counters are written by its own worker only.
 pub struct Client {
     /// Unique, rising.
     pub id: u64,

@@ -37,7 +37,7 @@ const PARTITIONS: usize = 64;
 /// A function that is called with the new settings before anybody else sees them.
 type SettingsCallback = Box<dyn Fn(&Values) + Send + Sync>;
 
-/// A channel to a worker. The worker answers when it is between two batches.
+/// A channel for waiting until a worker has finished its current batch of requests. The worker answers between two batches.
 pub type Barrier = mpsc::UnboundedSender<oneshot::Sender<()>>;
 
 /// Time and memory use at the last check for clients to evict because `maxmemory` was exceeded.
@@ -49,7 +49,7 @@ pub(crate) struct ClientEvictionCheck {
     pub(crate) used: AtomicU64,
 }
 
-/// State that all threads share to run requests.
+/// The engine's state that all threads share to run requests: keyspace, log, settings, clients, pub/sub and statistics.
 pub struct Core {
     /// The data.
     pub keyspace: Keyspace,

@@ -37,7 +37,7 @@ pub fn sample_ttls(core: &Core) {
     unknown.for_each(|ttl| ttl.store(0, Relaxed));
 }
 
-/// Result of one step of active expiry.
+/// Result of one step of active expiry in one partition: how much was removed, and whether more is or will be due.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpiryStep {
     /// Keys and fields that were due.

@@ -16,6 +16,7 @@ pub struct Functions {
     version: AtomicU64,
 }
 
+/// The state behind the lock of `Functions`: the code and name of each library, and the recent removals, all by version.
 #[derive(Debug, Default)]
 struct LibrarySources {
     /// By the version in which they came.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::Release};
 use std::sync::mpsc::Sender;
 
-/// Counters of the lazy-free thread.
+/// Counters of the lazy-free thread: the objects and databases that wait to be freed, and the objects that it has freed.
 #[derive(Debug, Default)]
 pub struct LazyFreed {
     /// Objects waiting for it.

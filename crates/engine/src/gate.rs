@@ -31,7 +31,8 @@ pub enum LeaseCheck {
     Void,
 }
 
-/// The lease of this server, as the threads that serve clients see it.
+/// The failover lease of this server, which decides whether replies may be sent: its end, state flags, and the counts
+/// of fences and leases. Read by the threads that serve clients.
 #[derive(Debug, Default)]
 pub struct Gate {
     /// Flags and the number of fences in one word, so that readers never see half a change.

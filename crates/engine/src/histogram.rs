@@ -13,7 +13,7 @@ const LEN: usize = (EXACT + OCTAVES * STEPS) as usize;
 /// Longest time told apart from longer ones, nanoseconds.
 const NANOS_MAX: u64 = (1 << 30) - 1;
 
-/// Counts durations. Written by one thread, read by any.
+/// A latency histogram: the number of calls of one command in each range of durations. Written by one thread, read by any.
 pub struct Histogram {
     counts: Box<[AtomicU64]>,
 }
@@ -62,7 +62,7 @@ fn highest(index: usize) -> u64 {
     ((step + 1) << shift) - 1
 }
 
-/// Counts of one or several histograms, as they were at one moment.
+/// A plain copy of the counts of one latency histogram, or the sum of several, at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Distribution {
     /// Empty, or one count per step.

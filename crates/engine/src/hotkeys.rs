@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 const WATCHED_EACH: usize = 16;
 const WATCHED_MIN: usize = 256;
 
-/// Processor time of the process: in its own code and in the system's, milliseconds.
+/// A function that returns the user and the system CPU time of the process, in milliseconds.
 pub type CpuClock = fn() -> [u64; 2];
 
 /// Options of HOTKEYS START.
@@ -45,8 +45,8 @@ impl CallCost {
     }
 }
 
-/// Keys with the largest sums, as far as a limited number of places can tell: a new key takes the place of the least one, and
-/// its sum.
+/// An approximate, bounded table of the keys with the largest sums of time or bytes, for HOTKEYS. When it is full, a
+/// new key replaces the least one and inherits its sum.
 #[derive(Debug)]
 struct TopKeys {
     sums: HashMap<Box<[u8]>, u64, foldhash::quality::RandomState>,
@@ -83,6 +83,7 @@ impl TopKeys {
     }
 }
 
+/// The data of one HOTKEYS collection: its options, start and end, total costs, and the top keys by time and by bytes.
 struct HotKeysSession {
     options: HotKeysOptions,
     cpu: CpuClock,
@@ -98,7 +99,7 @@ struct HotKeysSession {
     by_bytes: TopKeys,
 }
 
-/// Reply to HOTKEYS GET.
+/// The data for the reply to HOTKEYS GET: the options, duration, total costs and top keys of a collection.
 #[derive(Debug)]
 pub struct HotKeysReport {
     /// True while collection runs.

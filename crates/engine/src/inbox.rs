@@ -14,8 +14,8 @@ const FIRST_BYTES: usize = 1024;
 /// Memory an empty inbox keeps, bytes.
 const KEPT_BYTES: usize = 16 * 1024;
 
-/// A message in its RESP2 form, encoded once for all receivers. RESP3 differs in the first byte only, and only when
-/// the message is an array.
+/// A pub/sub message or other push to clients, encoded once in RESP2 for all receivers. RESP3 differs in the first byte
+/// only, and only when the message is an array.
 #[derive(Default)]
 pub struct Message {
     frame: Vec<u8>,
@@ -70,6 +70,7 @@ impl Message {
     }
 }
 
+/// The state behind the lock of an `Inbox`: the encoded messages, what they wait for, and flags for the receiver.
 #[derive(Default)]
 struct InboxState {
     frames: Vec<u8>,
@@ -86,7 +87,8 @@ struct InboxState {
     overflown: bool,
 }
 
-/// Messages that other connections have left for one client, in the order in which they were sent.
+/// Output that other connections have left for one client, in the order in which it was sent: push messages, MONITOR
+/// lines and the reply of a blocked call.
 #[derive(Default)]
 pub struct Inbox {
     /// True if the inbox is not empty and a sender has taken on waking the client's task.
@@ -94,7 +96,8 @@ pub struct Inbox {
     inner: Mutex<InboxState>,
 }
 
-/// Flags returned when the inbox is drained.
+/// The result of draining an `Inbox`: whether it held the reply of the blocked call, and whether it exceeded the output
+/// limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     /// The reply of the parked call is among the frames.

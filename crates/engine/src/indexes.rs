@@ -57,7 +57,7 @@ pub fn finish_loading(core: &Core) {
     }
 }
 
-/// The thread that scans existing keys for new indexes, while there are any.
+/// Handle of the thread that adds existing keys to new search indexes. The thread runs only while there are such indexes.
 #[derive(Default)]
 pub struct IndexBuilder(Option<JoinHandle<()>>);
 

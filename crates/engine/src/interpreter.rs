@@ -16,6 +16,8 @@ thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
 }
 
+/// One thread's Lua interpreter, with its activity, its memory use, and the versions of the functions and scripts that
+/// it has.
 pub(crate) struct Interpreter {
     pub(crate) engine: Engine,
     pub(crate) activity: Arc<InterpreterActivity>,
@@ -55,7 +57,8 @@ pub fn with_functions<R>(
     })
 }
 
-/// Host of a library that is being loaded: it can only log, and only on the first thread that loads it.
+/// The script host used while a function library is loaded. It refuses commands, and logs only on the first thread that
+/// loads the library.
 pub(crate) struct LibraryLoadHost {
     pub(crate) is_first: bool,
 }

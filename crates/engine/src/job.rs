@@ -5,7 +5,7 @@ use redoubt_commands::CommandError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
-/// Background work for a client, and its result.
+/// Handle of work that another thread does for a client's command: the waiting client, and the outcome once it is known.
 pub struct BackgroundJob {
     client: Arc<Client>,
     outcome: OnceLock<Result<(), CommandError>>,

@@ -69,7 +69,9 @@ impl Loaded {
     }
 }
 
-/// State of loading data. Every command checks it, with a single atomic load.
+/// The server's state of loading data from a file or a primary: a flag that is set meanwhile, progress counters, and
+/// the last file's auxiliary fields. Every command checks the flag, with a single atomic load.
+/// Also holds the server's function libraries.
 #[derive(Debug, Default)]
 pub struct Loading {
     on: AtomicBool,

@@ -20,7 +20,7 @@ pub struct PlannedRequest<'a> {
     pub(crate) key: Option<Key<'a>>,
 }
 
-/// State that the sessions of one thread share without locks.
+/// State that the sessions of one worker thread share without locks: cached settings, random generator, clock and buffers.
 pub struct WorkerLocal {
     /// Number of the worker.
     pub index: usize,

@@ -6,6 +6,7 @@ use redoubt_store::GivenExpiry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+/// A database number and the name of a key in a `LocalExpiryQueue`.
 type LocalExpiryKey = (usize, Arc<[u8]>);
 
 /// The keys that a writable replica's own clients gave an expiry, ordered by the time at which each is due to be
@@ -17,7 +18,8 @@ struct LocalExpiryQueue {
     queue: BTreeSet<(i64, LocalExpiryKey)>,
 }
 
-/// Keys whose expiry was set by a replica's own clients. Names of keys by database; what became of a key otherwise is found out when its time comes.
+/// The names of the keys whose expiry was set by a writable replica's own clients, so that the replica expires them
+/// itself. Other changes to such a key are found out when its time comes.
 #[derive(Default)]
 pub struct LocalExpiries {
     inner: Mutex<LocalExpiryQueue>,

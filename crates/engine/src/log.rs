@@ -23,7 +23,8 @@ use std::sync::atomic::{
 };
 use std::sync::{Arc, OnceLock};
 
-/// Receives the log in order. Called under the log's lock: it must only queue.
+/// Receives the bytes appended to the replication log, in order, as the append-only file and the replication backlog
+/// do. Called under the log's lock: it must only queue.
 pub trait Consumer: Send + Sync {
     /// `frames` (RESP arrays, SELECT where the database changes) were appended at byte `offset`.
     fn append(&self, offset: u64, frames: &[u8]);
@@ -49,12 +50,14 @@ pub trait Consumer: Send + Sync {
     fn aside(&self, _offset: u64, _frames: &[u8]) {}
 }
 
-/// Reads the log and passes it on, for example to replicas.
+/// A hook that the log wakes after it has grown, so that the new bytes are passed on, for example to replicas.
 pub trait Reader: Send + Sync {
     /// Called when a batch has ended that may have written.
     fn wake(&self);
 }
 
+/// The state behind the lock of the `Log`: its consumers, the selected database, whether it is a primary's stream, and
+/// where recent epochs began.
 #[derive(Default)]
 struct LogAppendState {
     attached: Vec<Arc<dyn Consumer>>,
@@ -120,7 +123,8 @@ impl LogAppendState {
     }
 }
 
-/// The replication log: every change in the order of its commit.
+/// The replication log: gives every change a byte offset in commit order, and passes it to the consumers. It stores no
+/// changes itself, and has the gates that hold replies back.
 #[derive(Default)]
 pub struct Log {
     active: AtomicBool,

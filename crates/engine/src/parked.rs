@@ -14,7 +14,8 @@ const WAITING: u8 = 0;
 const SERVING: u8 = 1;
 const ENDED: u8 = 2;
 
-/// A blocking call that found nothing yet.
+/// A blocking call, such as BLPOP, that waits for its keys: the client, command, arguments and deadline needed to run
+/// it again.
 pub(crate) struct ParkedCall {
     pub(crate) client: Arc<Client>,
     pub(crate) command: &'static Command,

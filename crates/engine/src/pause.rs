@@ -3,7 +3,7 @@
 use redoubt_clock::steady_ms;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// State of CLIENT PAUSE.
+/// State of CLIENT PAUSE: when the pause ends, and whether it delays only writes.
 #[derive(Debug, Default)]
 pub struct Pause {
     /// End of the pause, by `steady_ms`; 0 = no pause.

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 const SNAPSHOT: u8 = 1;
 const APPEND: u8 = 2;
 
-/// The disk errors, if any, because of which writes are refused. Every command checks this, with a single atomic load.
+/// The disk errors, if any, because of which writes are refused: a failed snapshot or an unwritable append-only file.
+/// Every command checks this, with a single atomic load.
 #[derive(Debug, Default)]
 pub struct Refusal {
     reasons: AtomicU8,

@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use redoubt_commands::table::{self, Command, Index};
 use redoubt_config::Rename;
 
-/// Names that differ from the table's: to a command, or to none when it was removed.
+/// The effect of `rename-command`: a map from each changed command name to its command, or to none if the name was removed.
 pub struct Renames {
     names: HashMap<Vec<u8>, Option<&'static Command>, foldhash::fast::RandomState>,
 }

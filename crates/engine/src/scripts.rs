@@ -31,7 +31,8 @@ pub struct Script {
     pub(crate) loaded: AtomicBool,
 }
 
-/// State of one thread's interpreter: one of the constants below.
+/// The atomic state of one thread's Lua interpreter, as other threads see it: idle, running a script that has or has
+/// not written, or told to abort. One of the constants below.
 #[derive(Debug, Default)]
 pub(crate) struct InterpreterActivity(AtomicU8);
 
@@ -111,7 +112,7 @@ struct LongCallLocks {
     since: Instant,
 }
 
-/// Scripts by their hashes.
+/// Lua scripts by their SHA-1 hashes.
 type ScriptCache = HashMap<String, Arc<Script>, foldhash::fast::RandomState>;
 
 /// The script cache, and the state of running scripts.

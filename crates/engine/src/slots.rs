@@ -3,10 +3,11 @@
 use parking_lot::Mutex;
 use redoubt_store::{SlotSet, SlotSnapshot};
 
-/// A range of slots: first and last.
+/// An inclusive range of hash slots: first and last.
 pub type SlotBounds = (u16, u16);
 
-/// Slots that this server's shard has, without those that are on their way to another.
+/// The hash slots that this server's shard serves in a cluster, and apart from them those on their way to another
+/// shard, on which commands wait.
 #[derive(Debug, Default)]
 pub struct OwnedSlots {
     open: SlotSet,

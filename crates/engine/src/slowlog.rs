@@ -27,6 +27,7 @@ pub struct Entry {
     pub name: Vec<u8>,
 }
 
+/// The state behind the lock of a `SlowLog`: its entries and the next id.
 #[derive(Default)]
 struct SlowLogRing {
     /// Newest first.
@@ -34,7 +35,7 @@ struct SlowLogRing {
     next_id: u64,
 }
 
-/// The newest slow calls.
+/// A bounded log of the newest slow calls, for SLOWLOG. Also used for calls with large requests or replies.
 #[derive(Default)]
 pub struct SlowLog {
     ring: Mutex<SlowLogRing>,

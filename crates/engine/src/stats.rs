@@ -31,7 +31,8 @@ pub struct CommandStats {
     times: OnceLock<Histogram>,
 }
 
-/// Counts of one worker, alone on its cache lines.
+/// The counters of one worker, alone on their cache lines: per-command statistics, hits, misses, expiries, evictions
+/// and changes.
 #[repr(align(128))]
 #[derive(Default)]
 struct WorkerStats {
@@ -44,7 +45,8 @@ struct WorkerStats {
     dirty: AtomicU64,
 }
 
-/// Counters of the whole server, one set for each worker.
+/// The server's statistics for INFO: a set of counters for each worker, and server-wide ones for connections, errors
+/// and expiry.
 pub struct Stats {
     workers: Vec<WorkerStats>,
     /// Error replies by code ("ERR", "WRONGTYPE").

@@ -5,7 +5,7 @@ use redoubt_persistence::aof::Mark;
 /// The field of a snapshot that says `AppendPosition`.
 pub const FIELD: &str = "redoubt-aof";
 
-/// State of the append-only file at the time of a snapshot.
+/// The end position of the append-only file as a snapshot records it, and whether the file was still being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendPosition {
     /// The file was being written, and had reached at least this position.

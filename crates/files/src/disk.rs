@@ -21,7 +21,7 @@ pub struct DiskFolder {
     below: PathBuf,
 }
 
-/// The folder that was named, and its handle, if it was there.
+/// The configured path of a folder and, if it existed, an open handle that still finds it after a rename.
 #[derive(Debug)]
 struct OpenFolder {
     path: PathBuf,
@@ -67,6 +67,7 @@ impl DiskFolder {
     }
 }
 
+/// An open file of the real file system, behind the file traits of `persistence`.
 struct DiskFile(fs::File);
 
 impl Write for DiskFile {

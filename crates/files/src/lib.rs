@@ -22,7 +22,8 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-/// The engine's state, and that of the files.
+/// The server's state up to the floor of files: the engine's `Core`, the data folder, the append-only file, snapshots
+/// and TLS.
 pub struct Storage {
     core: Arc<Core>,
     /// Replacement for the file system, if any.

@@ -6,7 +6,8 @@ use redoubt_replication::ReplId;
 /// Auxiliary fields of an RDB file, as names and values.
 pub type Aux = Vec<(String, String)>;
 
-/// Tells persistence where the data comes from: this server, a primary, or a deployment.
+/// Tells persistence where the data comes from (this server, a primary, or a deployment): whether it is complete, and
+/// which replication id and offset files record.
 pub trait ReplicationMetadata: Send + Sync {
     /// True if the data is complete: not being loaded or synchronized, and not left over from a failed attempt.
     fn is_whole(&self, core: &Core) -> bool;

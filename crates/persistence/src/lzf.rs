@@ -9,7 +9,8 @@ const COPY_MAX: usize = 264;
 const DISTANCE_MAX: usize = 1 << 13;
 const HASH_BITS: u32 = 14;
 
-/// Compresses one text after the other. Its table is kept: clearing it would cost more than compressing a short text.
+/// An LZF compressor for one string after the other. Its table is kept: clearing it would cost more than compressing a
+/// short one.
 #[derive(Debug)]
 pub(crate) struct Compressor {
     /// The last position of three bytes with each hash, counted over all texts from `base` on.

@@ -21,7 +21,7 @@ pub struct PartPlace {
     pub(crate) json: JsonCursor,
 }
 
-/// A place in a stream: entries first, then group by group what is pending, and for whom.
+/// Progress of writing a big stream in parts: entries first, then for each group its pending entries and its consumers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StreamCursor {
     /// From this id on.

@@ -9,7 +9,7 @@ use std::ptr;
 
 const LOW_BITS: u64 = u64::MAX / 0xff;
 
-/// Bucket of `SLOTS` entries. `META` is the next multiple of 8 above `SLOTS`.
+/// A hash bucket of `SLOTS` entries, each with a one-byte tag of its hash. `META` is the next multiple of 8 above `SLOTS`.
 #[derive(Clone)]
 #[repr(C, align(64))]
 pub(crate) struct TaggedBucket<T, const SLOTS: usize, const META: usize> {
@@ -76,8 +76,8 @@ impl<T: Default, const SLOTS: usize, const META: usize> TaggedBucket<T, SLOTS, M
     }
 }
 
-/// Buckets, a power of two of them or none. Entries outside their home bucket have the bit `DISPLACED` in their tags: 0x80, or 0
-/// for an owner that prefers another bit of the hash.
+/// The bucket array of an open-addressing hash table: a power of two of buckets, or none. Entries outside their home
+/// bucket have the bit `DISPLACED` in their tags: 0x80, or 0 for an owner that prefers another bit of the hash.
 #[derive(Clone)]
 pub(crate) struct BucketArray<T, const SLOTS: usize, const META: usize, const DISPLACED: u8> {
     pub(crate) all: Box<[TaggedBucket<T, SLOTS, META>]>,

@@ -6,7 +6,7 @@ use std::ptr::NonNull;
 /// A buffer up to this size is not given back when most of it is unused: it is likely to serve the next change.
 pub(crate) const SPARE_BYTES: usize = 1024;
 
-/// A copy-on-write byte buffer.
+/// The copy-on-write bytes of a small collection: owned, or borrowed from the entry that stores the collection inline.
 pub(crate) enum Buffer {
     Own(Vec<u8>),
     /// Borrowed bytes. The caller of `lent` keeps them alive and unchanged while the buffer is in use.

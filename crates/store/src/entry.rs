@@ -38,6 +38,8 @@ const HAS_EXPIRE: u32 = 1 << 31;
 /// Parts of `meta` that stay when the value changes.
 const STAMP: u32 = CLOCK_MASK | PHASE | BLESSED;
 
+/// The tag in a key's entry that says how its value is stored: as an integer, an inline string, an inline small
+/// collection of some type, or a string or collection with memory of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u32)]
 pub(crate) enum EntryKind {
@@ -54,7 +56,7 @@ pub(crate) enum EntryKind {
     Received = 10,
 }
 
-/// A value that is not a string.
+/// An owned value of any type but string: a list, hash, set, sorted set, stream, sketch, JSON document, vector set or array.
 #[derive(Clone, Debug)]
 pub(crate) enum Collection {
     /// List.
@@ -77,7 +79,7 @@ pub(crate) enum Collection {
     Array(Array),
 }
 
-/// A string as stored: an integer or bytes.
+/// A borrowed string value as it is stored: an integer or bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Str<'a> {
     /// Canonical decimal text of this integer.
@@ -118,7 +120,7 @@ impl<'a> Str<'a> {
     }
 }
 
-/// A small collection stored inline in its entry.
+/// A borrowed view of a small collection stored inline in its key's entry: its kind, element count and packed bytes.
 #[derive(Clone, Copy)]
 pub(crate) struct InlineCollection<'a> {
     /// `SmallList` and the like.
@@ -128,7 +130,7 @@ pub(crate) struct InlineCollection<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// Payload handed to a new entry.
+/// The value for a new `KeyEntry`, in the form in which it is to be stored.
 pub(crate) enum InitialPayload<'a> {
     Int(i64),
     Embedded(&'a [u8]),
@@ -144,7 +146,7 @@ pub(crate) enum InitialPayload<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeyEntry(NonNull<u8>);
 
-/// Offsets and lengths of the parts of a flat entry.
+/// Offsets and lengths of the key and the value in a flat entry, which stores both inline.
 #[derive(Clone, Copy)]
 struct FlatLayout {
     /// Offset of the lengths.

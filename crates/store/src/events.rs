@@ -1,6 +1,6 @@
 //! Keyspace events. <https://redis.io/docs/latest/develop/use/keyspace-notifications/>
 
-/// Class of an event, as the letters of `notify-keyspace-events` name them.
+/// The class of a keyspace notification, as the letters of `notify-keyspace-events` name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// `g`: DEL, EXPIRE, RENAME...

@@ -6,7 +6,7 @@ use crate::key::slot_of;
 use crate::table::KeyTable;
 use crate::txn::Txn;
 
-/// `maxmemory-policy`.
+/// The value of `maxmemory-policy`: which keys may be evicted when memory is full, and how they are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[expect(missing_docs, reason = "the published names")]
 pub enum EvictionPolicy {

@@ -79,7 +79,8 @@ impl ExpiringValue<'_> {
     }
 }
 
-/// Command that removes expired parts at the replicas, and its keyspace event.
+/// The command name that replicates the removal of expired hash fields or set members, and the class and name of its
+/// keyspace event.
 struct FieldExpiryNames {
     command: &'static [u8],
     class: Class,

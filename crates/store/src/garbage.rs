@@ -40,7 +40,7 @@ impl Garbage {
     }
 }
 
-/// Tables of a flushed database.
+/// The hash tables of a flushed database with the keys still in them, held until they are dropped.
 pub struct FlushedTables {
     /// Keys in them.
     pub(crate) keys: usize,
@@ -48,7 +48,7 @@ pub struct FlushedTables {
     pub(crate) tables: Vec<DetachedTable>,
 }
 
-/// Selects the removals that leave a large value to `Txn::garbage` instead of dropping it at once.
+/// The `lazyfree-lazy-*` flags: which removals leave a large value to `Txn::garbage` instead of dropping it at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lazy {
     /// Those of expired keys (`lazyfree-lazy-expire`).

@@ -55,7 +55,9 @@ pub fn member_hash(key: &[u8]) -> u64 {
     SEED.hash_one(key)
 }
 
+/// One bucket of a `MemberTable`.
 type MemberBucket<T> = TaggedBucket<Option<T>, SLOTS, 8>;
+/// The bucket array of a `MemberTable`.
 type Buckets<T> = BucketArray<Option<T>, SLOTS, 8, FOREIGN>;
 
 /// Returns the test for the slot of the member with these bytes.

@@ -5,7 +5,7 @@ use crate::key::Key;
 use crate::txn::Txn;
 use crate::value::ValueRef;
 
-/// A key's expiry and its protection from eviction.
+/// A key's expiry time and its protection from eviction, which a slot migration passes on with the value.
 #[derive(Clone, Copy, Debug)]
 pub struct Lasting {
     /// Its expiry, Unix milliseconds.

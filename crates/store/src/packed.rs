@@ -23,12 +23,13 @@ pub struct PackedSequence<const BACK: bool> {
     inner: PackedInner,
 }
 
-/// A sequence that can be walked from both ends, like Redis's listpack.
+/// A sequence of strings and integers in one buffer that can be walked from both ends, like Redis's listpack.
 pub type Packed = PackedSequence<true>;
 
-/// A sequence that is only walked from the front.
+/// A sequence of strings and integers in one buffer that can be walked only from the front.
 pub type ForwardPacked = PackedSequence<false>;
 
+/// The storage of a `PackedSequence`: its buffer, the offset of the first entry, and the number of entries.
 #[derive(Default)]
 struct PackedInner {
     /// `start` unused bytes, then the entries.
@@ -475,7 +476,7 @@ impl<const BACK: bool> std::fmt::Debug for PackedSequence<BACK> {
 /// Stands for a back end that is not known yet.
 const UNSOUGHT: Pos = Pos(usize::MAX);
 
-/// Entries of a sequence; from both ends if they have back lengths.
+/// Iterator over the entries of a `PackedSequence`; from both ends if they have back lengths.
 #[derive(Clone, Default)]
 pub struct Iter<'a, const BACK: bool = true> {
     data: &'a [u8],

@@ -4,7 +4,7 @@
 #[cfg(debug_assertions)]
 use std::cell::RefCell;
 
-/// A key that was looked at or written.
+/// A record that a transaction read or wrote a key, for tests of the commands' key specs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Touch {
     /// Database.
@@ -15,7 +15,7 @@ pub struct Touch {
     pub write: bool,
 }
 
-/// Notes which keys a transaction touches.
+/// The list of keys that a transaction has read or written, for tests of the commands' key specs. Debug builds only.
 #[derive(Default)]
 pub struct Recorder {
     #[cfg(debug_assertions)]

@@ -17,7 +17,7 @@ impl Default for SlotSet {
     }
 }
 
-/// The slots that were in a set at one time.
+/// A plain bitmap of hash slots: a copy of a `SlotSet` at one moment.
 #[derive(Clone, Debug)]
 pub struct SlotSnapshot([u64; SLOTS / 64]);
 

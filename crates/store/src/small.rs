@@ -150,7 +150,8 @@ impl Collection {
     }
 }
 
-/// A small collection that was taken out of its entry to be changed, or another that may become a small one.
+/// A collection that a transaction is changing: the location of its entry and, if it was stored inline, its working
+/// copy. Closing it stores the result, inline if it is small.
 pub(crate) struct OpenedCollection {
     pub(crate) location: EntryLocation,
     /// Nothing for one that changes where it is.

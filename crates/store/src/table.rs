@@ -43,14 +43,14 @@ pub fn free_replaced_arrays() {
     }
 }
 
-/// The bucket and way that hold an entry. Valid until the table is next changed.
+/// The position of an entry in a `KeyTable`: its bucket and its way (index) there. Valid until the table is next changed.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryLocation {
     bucket: *const Bucket,
     way: usize,
 }
 
-/// The hash table of one slot.
+/// The hash table that holds the keys and values of one hash slot of one database.
 pub(crate) struct KeyTable {
     /// Address of the array (64-byte aligned) with its size in the low six bits; 0 = no array.
     word: AtomicU64,

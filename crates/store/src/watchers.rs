@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Release};
 /// A client blocked on a key; the server knows its concrete type.
 pub trait Waiter: Any + Send + Sync {}
 
-/// A changed key that blocked clients wait for.
+/// A notice that a key on which clients are blocked has changed, so that the commit serves them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signal {
     /// Database.
@@ -20,13 +20,15 @@ pub struct Signal {
     pub lost: bool,
 }
 
-/// Set when a WATCHed key changes.
+/// A client's shared flag that is set when a key that it WATCHes changes.
 pub type WatchMark = Arc<AtomicBool>;
 
+/// A database number and a key name.
 type DbKey = (u16, Box<[u8]>);
+/// A hash map by database number and key name.
 type DbKeyMap<V> = HashMap<DbKey, V, foldhash::fast::RandomState>;
 
-/// WATCH marks and parked clients of the keys of one partition.
+/// The WATCH marks and blocked clients of the keys of one partition, and the log offset of the partition's newest write.
 #[derive(Default)]
 pub(crate) struct KeyWatchers {
     watchers: DbKeyMap<Vec<WatchMark>>,

@@ -190,7 +190,7 @@ where
     }
 }
 
-/// The line of Valkey's `log-format logfmt`: names and values.
+/// Formats log lines as `name=value` pairs, as Valkey's `log-format logfmt` does.
 struct PairsLine;
 
 impl<S, N> FormatEvent<S, N> for PairsLine
@@ -244,7 +244,7 @@ fn mark(level: &Level) -> char {
     }
 }
 
-/// The message alone, for the system log, which adds the rest.
+/// Formats log lines as the message alone, for the system log, which adds the rest.
 struct MessageOnlyLine;
 
 impl<S, N> FormatEvent<S, N> for MessageOnlyLine
@@ -265,7 +265,7 @@ where
 /// Path of the syslog socket.
 const SYSTEM_LOG: &str = "/dev/log";
 
-/// The system log's socket. Format of a message: RFC 3164, section 4.1.
+/// The socket to syslog, with the ident and facility of this server's messages. Format of a message: RFC 3164, section 4.1.
 struct SystemLog {
     socket: Option<UnixDatagram>,
     ident: String,
@@ -307,7 +307,7 @@ impl<'a> MakeWriter<'a> for SystemLog {
     }
 }
 
-/// One message to the system log.
+/// A writer that sends one message to the system log, with its severity.
 struct SystemLine<'a> {
     log: &'a SystemLog,
     severity: u8,

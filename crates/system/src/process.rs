@@ -9,7 +9,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// A date and time of day where the process runs.
+/// A date and time of day in the local time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalTime {
     /// Year of the calendar.
@@ -88,7 +88,7 @@ impl Signal {
     }
 }
 
-/// The signals that end the server, held back from their default effect.
+/// A token that shows that SIGINT and SIGTERM are blocked from their default effect, and lets a thread wait for them.
 #[derive(Debug)]
 pub struct Signals(());
 
@@ -160,7 +160,8 @@ fn permit_huge_pages(permitted: bool) {
     let _ = permitted;
 }
 
-/// The process's adjustment for the kernel's out-of-memory killer, from -1000 to 1000.
+/// The process's `oom_score_adj` for the kernel's out-of-memory killer, from -1000 to 1000: the original and the last
+/// requested.
 #[derive(Clone, Copy)]
 struct OomScore {
     /// Before the server changed it.
@@ -253,7 +254,7 @@ fn raise_limit(wanted: u64) -> u64 {
     before.rlim_cur
 }
 
-/// Processor time used so far.
+/// The system and user CPU time used so far, in seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CpuSeconds {
     /// In the kernel.

@@ -151,7 +151,7 @@ impl Client {
     }
 }
 
-/// A server by its address, and what connections to it are encrypted with.
+/// The address of another server, direct or through Sentinels, and the TLS configuration for connecting to it.
 pub struct Remote {
     source: Source,
     tls: Option<Arc<ClientConfig>>,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// A connected socket.
+/// The transport of a connection: a TCP, Unix or TLS socket, or a pipe within the process.
 pub enum Socket {
     /// Plain TCP.
     Tcp(TcpStream),

@@ -17,7 +17,7 @@ pub struct WorkerActivity {
     thread: Option<i32>,
 }
 
-/// Activity of all workers since the start.
+/// The I/O, buffer and busy-time counters of all workers, summed up since the start, for INFO.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ActivityTotals {
     /// Reads from sockets.

@@ -12,7 +12,7 @@ pub trait Relay: Send {
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64;
 }
 
-/// Counts the requests that ran.
+/// A `StreamProgress` that only counts the requests of a batch that have run, and relays no bytes.
 #[derive(Default)]
 pub(super) struct RequestCounter {
     pub(super) ran: usize,

@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// Longest word of a stream, bytes. The stream's writer has already checked lengths against its own settings.
 const WORD_BYTES_MAX: usize = 1 << 40;
 
-/// Error that stops a command stream.
+/// The error that stops the applying of an append-only file or a replication stream: its cause and byte offset.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind}, at byte {offset} of the stream")]
 pub struct ApplyError {
@@ -52,14 +52,15 @@ pub enum ApplyErrorKind {
     Ended,
 }
 
-/// A request of the batch: its words in `spans` and the position after it.
+/// One parsed request in a `StreamApplier`'s batch: the range of its words in `spans`, and the byte position after it.
 struct StreamRequest {
     from: usize,
     to: usize,
     end: usize,
 }
 
-/// Applies a stream of commands. Only one applier at a time writes the statistics slot for streams.
+/// Parses and runs the commands of an append-only file or of a primary's replication stream, in a session of its own.
+/// Only one applier at a time writes the statistics slot for streams.
 pub struct StreamApplier {
     session: Session,
     host: Box<dyn Host + Send>,

@@ -51,7 +51,7 @@ impl Drop for ReleaseGate {
     }
 }
 
-/// A client whose next reply waits.
+/// A client whose next reply is held back until the log is released, with what the reply waits for and since when.
 struct HeldClient {
     held: ReplyWait,
     client: Arc<Client>,
@@ -59,6 +59,8 @@ struct HeldClient {
     since_ms: i64,
 }
 
+/// The state behind the lock of `ReleaseGates`: the ledger of released log offsets, the current gates, and the waiting
+/// clients.
 struct ReleaseState {
     ledger: ReleaseLedger,
     /// The numbers of the present gates.
@@ -99,7 +101,7 @@ impl Default for ReleaseGates {
     }
 }
 
-/// [`ReleaseOffsets`] that all threads see.
+/// [`ReleaseOffsets`] as atomics, so that all threads read without a lock how far the log is released.
 type AtomicOffsets = [AtomicU64; 3];
 
 fn load(offsets: &AtomicOffsets) -> ReleaseOffsets {

@@ -38,6 +38,7 @@ pub fn confirm(reply: &mut Reply<'_>, word: &str, name: Option<&[u8]>, count: us
     reply.int(count as i64);
 }
 
+/// A concurrent map from channel names to their subscribers.
 type Channels = DashMap<Bytes, Subscribers, foldhash::fast::RandomState>;
 
 /// The name of [`ChannelKind`] in earlier versions.
@@ -109,12 +110,12 @@ impl Delivery {
     }
 }
 
-/// A lock alone on its cache lines: the flags beside it are read with every command.
+/// A wrapper that keeps a value, here a lock, alone on its cache lines: the flags beside it are read with every command.
 #[derive(Default)]
 #[repr(align(128))]
 struct CacheAligned<T>(T);
 
-/// The registry of channels and patterns, and of the clients that listen to them.
+/// The pub/sub registry: channels, shard channels and patterns with their subscribers, and the MONITOR clients.
 #[derive(Default)]
 pub struct Hub {
     channels: Channels,

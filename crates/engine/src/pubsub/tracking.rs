@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The channel on which clients that speak RESP2 are told.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// A client with CLIENT TRACKING on.
+/// The entry of a client with CLIENT TRACKING on in `Tracking`: where its invalidation messages go, and how many were sent.
 #[derive(Clone)]
 pub struct Tracker {
     /// The client that reads.

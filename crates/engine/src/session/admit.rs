@@ -18,7 +18,8 @@ use redoubt_config::Values;
 use redoubt_script::{ScriptFlags, read_flags};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Next step for an admitted command.
+/// The next step for a command that admission has not refused: run it, queue it in MULTI, retry later, or leave it to
+/// another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// Run it.

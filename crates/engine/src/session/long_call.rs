@@ -92,7 +92,8 @@ pub(super) struct MovedScript {
     pub(super) occupation: LongCallGuard,
 }
 
-/// A transaction between two threads. If nobody goes on with it, it ends as it is, and frees its partitions.
+/// A suspended store transaction that keeps its partitions locked while its script moves to another thread. If dropped,
+/// it ends as it is and unlocks them.
 pub(super) struct HeldTxn {
     core: Arc<Core>,
     txn: Option<SuspendedTxn>,

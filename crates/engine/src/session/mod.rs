@@ -150,7 +150,7 @@ pub trait Host {
     }
 }
 
-/// State shared by the requests of a batch.
+/// The context in which a batch of one client's requests runs: the store transaction, settings, output buffer and host.
 pub struct Batch<'b> {
     /// The transaction over the data, and what else handlers are given.
     pub ctx: Context<'b>,
@@ -183,7 +183,7 @@ pub struct StatsSlot<'p> {
     pub clock: &'p quanta::Clock,
 }
 
-/// Initial state of a session.
+/// The parameters of a new session: its set of commands, login state, ACL rights and pub/sub registry.
 pub struct SessionStart {
     /// Selects the set of commands available to the client.
     pub audience: Audience,

@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 /// Time that a script may run on its client's worker before it moves to its own thread.
 const WORKER_TIME: Duration = Duration::from_millis(5);
 
-/// State of a running script.
+/// State of a running script: its permit to write, and what it needs to restart on another thread, such as its recorded
+/// calls.
 struct ScriptProgress {
     permit: Permit,
     /// Its calls, where it may have to begin again on another thread.

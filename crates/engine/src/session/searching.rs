@@ -13,7 +13,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The services of the engine for one search.
+/// The engine's `CallServices` for the handler of one search: elapsed time, thread count, and checks of ACL rights and
+/// slots.
 struct SearchServices {
     core: Arc<Core>,
     command: &'static Command,

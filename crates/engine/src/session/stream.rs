@@ -12,7 +12,7 @@ const SHOWN_BYTES: usize = 256;
 /// Most names of commands that are remembered as passed over.
 const PASSED_NAMED: usize = 100;
 
-/// Source of a command stream.
+/// The source of a command stream: a file that is being loaded, or the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// From a file, before the server serves its data. What they do is not counted as this server's doing, and a command
@@ -39,7 +39,8 @@ impl std::fmt::Display for Fault {
     }
 }
 
-/// Passes a stream on, request by request, while the partitions of each request are locked.
+/// A hook that a session calls as it applies each request of a command stream, while the request's partitions are
+/// locked, so that the applied bytes can be passed on.
 pub trait StreamProgress {
     /// The stream has been applied up to the end of the running request. Returns the end of the log, if that has moved.
     fn applied(&mut self, db: usize) -> Option<u64>;
@@ -47,7 +48,7 @@ pub trait StreamProgress {
     fn done(&mut self);
 }
 
-/// Error policy and recorded errors of a command stream.
+/// The origin, error policy and recorded errors of a session that applies an append-only file or a primary's stream.
 pub(crate) struct CommandStream {
     pub(crate) origin: Origin,
     /// The stream ends if a command cannot be run.

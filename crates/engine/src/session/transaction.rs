@@ -29,7 +29,7 @@ impl QueuedCommand {
     }
 }
 
-/// An open MULTI.
+/// An open MULTI: the commands queued for EXEC, their memory and preconditions, and whether one was refused.
 #[derive(Default)]
 pub struct Multi {
     queue: Vec<QueuedCommand>,
@@ -95,7 +95,7 @@ impl WatchedKeys {
     }
 }
 
-/// Queued commands and watched keys of one client.
+/// One client's MULTI and WATCH state: its queued commands and watched keys.
 #[derive(Default)]
 pub(super) struct Transaction {
     multi: Option<Multi>,

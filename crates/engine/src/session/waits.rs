@@ -5,7 +5,7 @@ use crate::parked::ParkedCall;
 use redoubt_clock::steady_ms;
 use std::sync::Arc;
 
-/// A command that waits until it is clear which node has to run it.
+/// The deadline and next retry time of a command that waits until it is clear which node has to run it.
 #[derive(Clone, Copy, Debug)]
 struct PostponedCall {
     /// Deadline after which the command is refused, by `steady_ms`.

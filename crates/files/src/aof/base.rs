@@ -33,7 +33,7 @@ pub(super) enum IncrementalPlan {
     Alone,
 }
 
-/// The base file of a rewrite that is being written.
+/// Snapshot target that writes the new base file of an AOF rewrite, and puts it in place of the old files at the end.
 pub(super) struct AofBaseFile {
     pub(super) shared: Arc<Storage>,
     pub(super) directory: Arc<Mutex<Directory>>,

@@ -5,7 +5,7 @@ use redoubt_clock::steady_ms;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-/// Figures of the append-only file, for INFO. Sizes are bytes, times seconds.
+/// Live statistics of the append-only file, for INFO: sizes, sync progress and rewrites. Sizes are bytes, times seconds.
 #[derive(Debug)]
 pub struct Figures {
     /// Files before the one that is written.
@@ -63,7 +63,7 @@ impl Default for Figures {
     }
 }
 
-/// Snapshot of the statistics of the append-only file.
+/// A plain copy of the statistics of the append-only file at one moment: sizes, syncs and rewrites.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "the fields of `Figures` say it")]
 pub struct AofStatus {

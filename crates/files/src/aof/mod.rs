@@ -89,7 +89,7 @@ impl Appender {
     }
 }
 
-/// State of the append-only file while it is switched on.
+/// The directory and the appender of an append-only file that is switched on, and whether it still lacks a base file.
 struct ActiveAof {
     directory: Arc<Mutex<Directory>>,
     /// None while it waits for its first rewrite to begin.
@@ -98,7 +98,8 @@ struct ActiveAof {
     awaits_base: bool,
 }
 
-/// The state of the append-only file, part of `Storage`.
+/// The state of the append-only file, part of `Storage`: its open files if it is on, sync policy, rewrite schedule and
+/// statistics.
 #[derive(Default)]
 pub struct Aof {
     running: Mutex<Option<ActiveAof>>,

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const NOT_DATA: [&[u8]; 2] =
     [b"*1\r\n$4\r\nPING\r\n", b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"];
 
-/// Whole commands, to be written in one go.
+/// Whole commands to be written to the append-only file in one go, with the log offset at which they end.
 #[derive(Default)]
 pub(super) struct AofBatch {
     pub(super) bytes: Vec<u8>,
@@ -39,6 +39,7 @@ impl AofBatch {
     }
 }
 
+/// The state behind the lock of an `AofQueue`: the waiting batches, signals to the writer, and the state of annotations.
 #[derive(Default)]
 struct AofQueueState {
     current: AofBatch,

@@ -5,6 +5,7 @@ use redoubt_persistence::disk::File;
 use std::io;
 use std::time::Duration;
 
+/// The status of a `RotationTicket`: waiting, done, failed or abandoned.
 #[derive(Debug, Default)]
 enum RotationStage {
     #[default]
@@ -16,7 +17,8 @@ enum RotationStage {
     Dropped,
 }
 
-/// Asks the writer to go on in the next file after what was appended before the cut.
+/// A rewrite's request that the AOF writer switch to the next incremental file after the commands from before the
+/// snapshot, with the result to wait for.
 #[derive(Debug, Default)]
 pub(super) struct RotationTicket {
     stage: Mutex<RotationStage>,

@@ -37,7 +37,7 @@ struct RunningSync {
     outcome: Receiver<io::Result<()>>,
 }
 
-/// A request to the sync thread.
+/// A request to the AOF sync thread: the file to fsync, and a channel for the result.
 struct FsyncJob {
     file: Box<dyn Syncer>,
     done: Sender<io::Result<()>>,

@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 const FOLDER: &str = "snapshots";
 const NOBODY: u64 = u64::MAX;
 
-/// State of the periodic snapshot in progress, if any.
+/// The scheduler of periodic snapshots (`snapshot-every`). It remembers only that a save was requested, to keep the
+/// file afterwards.
 #[derive(Debug)]
 pub struct KeptSnapshots {
     /// Number of successful saves when the snapshot was requested.

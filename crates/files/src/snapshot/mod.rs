@@ -64,7 +64,7 @@ pub enum SnapshotError {
     Format(String),
 }
 
-/// Error: another snapshot is already running.
+/// Error: another snapshot is already running. Holds the purpose of that snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Busy(pub Purpose);
 
@@ -89,7 +89,7 @@ pub trait Target: Send {
     fn end(self: Box<Self>, outcome: Result<(), SnapshotError>);
 }
 
-/// Identifies one snapshot of this process.
+/// The serial number of one snapshot of this process, for waiting until it has made its cut or has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -110,6 +110,8 @@ pub struct RunningSnapshot {
     pub staged: (u64, u64),
 }
 
+/// The purpose and start of the running snapshot, and the numbers of the last snapshots that began, made their cut and
+/// ended.
 #[derive(Default)]
 struct SnapshotsState {
     running: Option<(Purpose, Instant)>,

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 /// Seconds before a save that failed is tried again.
 const RETRY_SECONDS: i64 = 5;
 
-/// The state of saves to the file `dbfilename`.
+/// The state of saves to the file `dbfilename`: times, counts and outcome of past saves, and whether one is scheduled.
 #[derive(Debug)]
 pub struct Saves {
     /// Unix time of the last save that succeeded, seconds; at first, of the start.

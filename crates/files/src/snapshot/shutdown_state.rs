@@ -4,7 +4,8 @@ use super::Snapshots;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// State of a shutdown in progress.
+/// The flags, lock and deadline that coordinate a shutdown: whether it runs, was aborted or failed to save, and how
+/// long it waits for replicas.
 #[derive(Debug, Default)]
 pub struct ShutdownState {
     /// One attempt at a time.

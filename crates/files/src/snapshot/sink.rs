@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// Elements from which on a value is saved in parts; a string from 256 KB on.
 const PARTS_FROM: usize = 2048;
 
-/// The LRU or LFU metadata that is written with each key.
+/// Selects the eviction metadata that a snapshot writes with each key (none, idle time or frequency), with the clock to
+/// compute it.
 #[derive(Clone, Copy)]
 pub(super) enum AccessMetadata {
     /// None: eviction does not go by them.
@@ -32,7 +33,8 @@ struct StagingBuffer {
     taken: usize,
 }
 
-/// A key that is saved in parts, which must follow each other: what else is saved waits meanwhile.
+/// The encoded bytes and the cursor of the big key that a snapshot is saving in parts. The parts must follow each
+/// other, so other saved keys wait meanwhile.
 #[derive(Default)]
 struct ChunkedKey {
     open: bool,
@@ -41,13 +43,13 @@ struct ChunkedKey {
     cursor: PartPlace,
 }
 
-/// A writer of keys. They are kept between keys because they own tables for compression.
+/// Encodes the keys of a snapshot as RDB or as commands. Encoders are reused because they own tables for compression.
 enum KeyEncoder {
     Rdb(Box<rdb::Writer<Vec<u8>>>),
     Commands,
 }
 
-/// Receives the keys of a running snapshot and encodes them.
+/// Receives the keys of a running snapshot, encodes them, and buffers the bytes until the snapshot's thread takes them.
 pub(super) struct Sink {
     format: Format,
     facts: AccessMetadata,

@@ -38,7 +38,8 @@ pub struct Rewritten {
     pub incremental: Option<String>,
 }
 
-/// The open folder of an append-only file.
+/// The open folder of an append-only file, with its manifest. It adds and replaces base and incremental files in
+/// crash-safe steps.
 pub struct Directory {
     root: Arc<dyn Folder>,
     folder: Option<Arc<dyn Folder>>,

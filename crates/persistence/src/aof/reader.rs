@@ -11,6 +11,7 @@ const LINE_MAX: usize = 1024;
 /// A length beyond this is no length but damage.
 const WORD_MAX: u64 = 1 << 40;
 
+/// Result of reading an append-only file. An error has the byte offset.
 type AofResult<T> = std::result::Result<T, Error>;
 
 /// Consecutive commands read from an AOF. Empty if the file ends with a replication annotation.
@@ -64,7 +65,7 @@ pub struct CommandReader<R> {
     failed: Option<Error>,
 }
 
-/// The kind of item at the scan position.
+/// The kind of item that a scan of an AOF has found: a command, an annotation, or the end of a chunk.
 enum ScannedItem {
     Command,
     Annotation,
@@ -253,7 +254,7 @@ impl<R: Read> CommandReader<R> {
     }
 }
 
-/// The offset and description of damage that a scan found.
+/// The offset and description of damage that a scan found in an AOF.
 type Damage = (usize, &'static str);
 
 fn scan_annotation(buf: &[u8]) -> std::result::Result<ScanProgress, Damage> {

@@ -26,7 +26,7 @@ pub enum Operation {
     Truncate,
 }
 
-/// A file's bytes, now and as a crash may leave them.
+/// A file on the in-memory test disk: its bytes now, and as a crash may leave them.
 #[derive(Clone, Debug, Default)]
 struct Inode {
     bytes: Vec<u8>,
@@ -36,7 +36,7 @@ struct Inode {
     doomed_from: Option<usize>,
 }
 
-/// A change of names that no sync of its folder has made safe yet.
+/// A creation, removal or move of a name on the in-memory test disk that no sync of its folder has made durable yet.
 #[derive(Clone, Debug)]
 enum DirectoryChange {
     Put { folder: usize, name: String, node: FsNode },
@@ -66,14 +66,17 @@ impl DirectoryChange {
     }
 }
 
+/// A reference to a file or a folder of the in-memory test disk, by its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FsNode {
     File(usize),
     Folder(usize),
 }
 
+/// The files and subfolders of one folder of the in-memory test disk, by name.
 type FolderEntries = BTreeMap<String, FsNode>;
 
+/// The contents of the in-memory test disk, both current and durable, and the faults that it is set to inject.
 #[derive(Debug, Default)]
 struct FaultyDiskState {
     inodes: Vec<Inode>,

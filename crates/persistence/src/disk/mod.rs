@@ -33,7 +33,7 @@ pub trait File: Write + Send {
     fn syncer(&self) -> Result<Box<dyn Syncer>>;
 }
 
-/// Syncs a file that another thread writes.
+/// A second handle of an open file, for syncing it while another thread writes.
 pub trait Syncer: Send {
     /// As `File::sync`, for what was written before the call.
     ///
@@ -47,7 +47,8 @@ pub trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
-/// A folder. Names are single components; nothing here leaves the folder but `subfolder` and `move_into`.
+/// A folder of a real or simulated file system, in which files are opened, renamed and removed. Names are single
+/// components; nothing here leaves the folder but `subfolder` and `move_into`.
 ///
 /// Errors are those of the system: `NotFound`, `StorageFull`, `PermissionDenied` and so on.
 #[allow(clippy::missing_errors_doc, reason = "said above, for all")]

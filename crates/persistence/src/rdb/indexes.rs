@@ -48,7 +48,7 @@ const LANGUAGES: &[(u64, &str)] = &[
     (25, "turkish"),
 ];
 
-/// One value of the data of a module.
+/// One number, double or string of the data that Redis's search module stores in an RDB file.
 #[derive(Debug)]
 pub(super) enum ModuleItem {
     Number(u64),
@@ -77,7 +77,8 @@ pub(super) fn as_field(module: &str, version: u64, items: &[ModuleItem]) -> (Vec
     (UNREADABLE_FIELD.into(), text.into())
 }
 
-/// Reads definitions. Its methods return `None` where the layout is not the known one.
+/// Turns the search index definitions of a Redis RDB file into the arguments of commands that create them. Its methods
+/// return `None` where the layout is not the known one.
 struct DefinitionReader<'a> {
     items: &'a [ModuleItem],
     version: u64,

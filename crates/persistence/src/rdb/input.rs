@@ -23,7 +23,7 @@ enum Length {
     Special(u8),
 }
 
-/// A string: its bytes, or the integer it was written as.
+/// A string read from an RDB file: its bytes, or the integer it was written as.
 pub(super) enum RdbString {
     Int(i64),
     Bytes(Vec<u8>),
@@ -38,7 +38,7 @@ impl RdbString {
     }
 }
 
-/// Buffered input that knows where it is and what the checksum is so far.
+/// A buffered reader of RDB data that tracks the byte offset and the checksum so far.
 pub(super) struct RdbInput<R> {
     inner: R,
     buf: Vec<u8>,

@@ -26,7 +26,7 @@ pub(crate) fn score_text(score: f64) -> String {
     }
 }
 
-/// Output that gathers bytes and knows their checksum.
+/// A buffered writer of RDB numbers, lengths and strings that tracks the offset and the checksum, and may compress strings.
 pub(super) struct RdbOutput<W> {
     inner: W,
     buf: Vec<u8>,

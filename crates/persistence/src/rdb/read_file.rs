@@ -55,7 +55,7 @@ pub struct KeyRecord {
     pub is_blessed: bool,
 }
 
-/// Result of reading the record of a key.
+/// Result of reading a key from an RDB file: its name and value, its name and an unknown type, or nothing to load.
 enum ParsedKey {
     Value(Vec<u8>, Value),
     /// A key whose value was passed over, and what that is.
@@ -64,7 +64,7 @@ enum ParsedKey {
     Nothing,
 }
 
-/// Reads a file as a sequence of records: the last one is `End` or an error.
+/// Reads an RDB file as a sequence of records: the last one is `End` or an error.
 pub struct Reader<R> {
     pub(super) input: RdbInput<R>,
     limits: EncodingLimits,

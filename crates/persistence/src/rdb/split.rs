@@ -4,7 +4,7 @@ use super::array::tag;
 use super::{RdbDialect, kind, mark};
 use std::ops::Range;
 
-/// The reason why a record was not split off.
+/// The reason why the end of a key's record in an RDB file could not be found without decoding it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SplitError {
     /// The record extends past the available bytes.
@@ -13,9 +13,10 @@ pub(super) enum SplitError {
     Other,
 }
 
+/// Result of skipping over a part of an RDB record without decoding it.
 type SplitResult<T> = Result<T, SplitError>;
 
-/// A key and its value as they stand in bytes; positions in these.
+/// The byte ranges of a key and its undecoded value in RDB data, with the type byte, expiry and eviction metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spans {
     pub(super) kind: u8,
@@ -65,6 +66,7 @@ pub(super) fn plain(string: &[u8]) -> Option<&[u8]> {
     string.get(cursor.at..)
 }
 
+/// A position in RDB bytes, for skipping over a key and its value without decoding them.
 struct SplitCursor<'a> {
     bytes: &'a [u8],
     at: usize,

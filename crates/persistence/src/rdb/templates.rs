@@ -9,7 +9,8 @@ use redoubt_store::{EncodingLimits, Hash, Value};
 use std::collections::HashMap;
 use std::io::Read;
 
-/// Field names of hashes that follow, by the number that these hashes name.
+/// The hash templates of a Redis 8.10 RDB file: lists of field names that hashes share, by the number with which they
+/// refer to them.
 #[derive(Debug, Default)]
 pub(super) struct Templates(HashMap<u64, Vec<Vec<u8>>>);
 
@@ -94,7 +95,7 @@ fn zip(
     Ok(pairs.finish())
 }
 
-/// Builds a hash field by field.
+/// Builds a hash value from the fields read from an RDB file, and refuses duplicate fields.
 struct HashBuilder<'l> {
     hash: Hash,
     limits: &'l EncodingLimits,

@@ -10,7 +10,8 @@ use crate::error::Error;
 use redoubt_store::{EncodingLimits, Set, Value, ValueRef};
 use std::io;
 
-/// An RDB auxiliary field that belongs to the value after it.
+/// The name and text of an RDB auxiliary field with extra facts about the value after it, which that value's type
+/// cannot hold.
 #[derive(Debug)]
 pub(super) struct ValueAuxField {
     name: &'static [u8],

@@ -26,7 +26,7 @@ impl Default for Options {
     }
 }
 
-/// A key's expiry and eviction metadata.
+/// A key's expiry and eviction metadata, to be written with it to an RDB file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyInfo {
     /// Expiry time, Unix milliseconds.
@@ -211,7 +211,8 @@ pub fn write_select(out: &mut Vec<u8>, db: u64) {
     out.append(output.parts().1);
 }
 
-/// The end of a file that was written in parts. It must see all of them, in order.
+/// The running checksum of an RDB file that is written in parts, which yields the closing bytes. It must see all parts,
+/// in order.
 pub struct Trailer(Option<Digest>);
 
 impl Trailer {

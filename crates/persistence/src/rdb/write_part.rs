@@ -17,6 +17,7 @@ use redoubt_store::{Hash, List, SortedSet, Str, ValueRef};
 /// Members of a set between two looks at how much was written.
 const MEMBERS: usize = 16;
 
+/// An RDB writer into memory, for one part of a big value.
 type PartOutput = RdbOutput<Vec<u8>>;
 
 impl Writer<Vec<u8>> {

@@ -7,12 +7,14 @@ use crate::value::ValueRef;
 /// Strings that are longer are saved where they are, bytes.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 
+/// The value of a `CopiedString`: an integer, or the length of its text in the shared buffer.
 enum CopiedValue {
     Int(i64),
     /// As many bytes, behind those of the key.
     Bytes(usize),
 }
 
+/// One string key copied for a snapshot: its key length, value and metadata. The bytes are in `CopiedStrings`.
 struct CopiedString {
     key: usize,
     text: CopiedValue,
@@ -21,7 +23,7 @@ struct CopiedString {
     is_blessed: bool,
 }
 
-/// Copies of strings that a snapshot has yet to save.
+/// String keys and their values, copied under the partition's lock so that a snapshot can save them after unlocking.
 #[derive(Default)]
 pub(super) struct CopiedStrings {
     rows: Vec<CopiedString>,

@@ -31,8 +31,8 @@ impl CutBudget {
     }
 }
 
-/// Saves the keys of a cut, step by step, database by database and slot by slot. Dropped before its end it walks on,
-/// saving nothing: entries must not be left pending.
+/// The scan that saves the keys of a point-in-time snapshot (a cut) in steps, database by database and slot by slot. If
+/// dropped early it finishes the scan without saving, because entries must not be left pending.
 pub struct CutWalk<'k> {
     txn: Txn<'k>,
     running: Arc<RunningCut>,

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-/// A key and its value as they were when the snapshot began.
+/// A key with its value and metadata as they were when the snapshot began, as passed to a `CutSink`.
 #[derive(Clone, Copy, Debug)]
 pub struct CutKey<'a> {
     /// Its database.
@@ -49,7 +49,8 @@ pub trait CutSink: Send + Sync {
     }
 }
 
-/// The snapshot state of a keyspace. At most one snapshot runs at a time.
+/// The snapshot state of a keyspace: the running snapshot, of which there is at most one, and the phase bit that tells
+/// saved entries from pending ones.
 #[derive(Default)]
 pub(crate) struct CutState {
     /// The phase of entries that are not pending; changes only while all partitions are held.
@@ -57,7 +58,8 @@ pub(crate) struct CutState {
     pub(crate) running: RwLock<Option<Arc<RunningCut>>>,
 }
 
-/// A point-in-time snapshot in progress.
+/// The shared state of a point-in-time snapshot in progress: its sink, its progress, and the removed data that it has
+/// yet to save.
 pub(crate) struct RunningCut {
     pub(crate) sink: Arc<dyn CutSink>,
     /// The number that each database had when the snapshot began; SWAPDB exchanges them.
@@ -70,7 +72,7 @@ pub(crate) struct RunningCut {
     pub(crate) saved: AtomicU64,
 }
 
-/// A big entry that is partly saved. It is in a table or among the unsaved removals.
+/// A pointer to the big entry that a snapshot has saved only in part. The entry is in a table or among the unsaved removals.
 pub(crate) struct PartlySavedEntry(KeyEntry);
 
 // SAFETY: an entry is looked at under its partition's lock, or when nothing else refers to it.
@@ -83,6 +85,7 @@ pub(crate) struct UnsavedRemoval {
     pub(crate) what: RemovedData,
 }
 
+/// The contents of an `UnsavedRemoval`: one entry, or the tables of a flushed database.
 pub(crate) enum RemovedData {
     Entry(OwnedEntry),
     Tables(Vec<DetachedTable>),

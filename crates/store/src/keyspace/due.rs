@@ -21,7 +21,8 @@ impl FieldExpiryIndex {
     }
 }
 
-/// Keys by (time, hash of the key). Nearly always one key each.
+/// The names of hashes or sets, ordered by the time at which their fields or members are due to expire. Indexed by
+/// (time, hash of the key), with nearly always one key each.
 #[derive(Default)]
 pub(crate) struct DueKeys {
     by_time: BTreeMap<(i64, u64), Vec<Box<[u8]>>>,

@@ -34,7 +34,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 /// Time to wait for a partition that has been held for longer than `LOCK_TIMEOUT` already.
 const LOCK_TIMEOUT_SLOW: Duration = Duration::from_micros(50);
 
-/// A set of partitions.
+/// A set of partition numbers as a bitmap, such as the partitions that a transaction needs or holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionSet {
     words: [u64; PARTITIONS_MAX / 64],
@@ -102,8 +102,8 @@ pub(crate) struct KeyCounts {
     pub(crate) expires: Cell<usize>,
 }
 
-/// One database: a table, and the earliest expiry in it, per slot; counts, and hashes whose fields expire, per
-/// partition.
+/// One numbered database. Per hash slot it has a key table and the earliest expiry in it; per partition, key counts and
+/// an index of the hashes and sets whose fields or members expire.
 pub(crate) struct Database {
     pub(crate) tables: Box<[KeyTable]>,
     /// Lower bound of the expiries in each slot, Unix ms; `i64::MAX` when there is none.
@@ -194,7 +194,8 @@ impl Lookahead<'_> {
     }
 }
 
-/// All databases. Shared by every worker; reached through `Txn`.
+/// All data of a server: the databases, with their partition locks, search indexes and snapshot state. Shared by every
+/// worker; reached through `Txn`.
 pub struct Keyspace {
     partitions: Box<[Partition]>,
     /// Right shift that takes a slot to its partition.

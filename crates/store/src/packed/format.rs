@@ -15,7 +15,7 @@ const TAG_I64: u8 = 0xF4;
 /// Ours: a string of 4 GiB or more.
 const TAG_STR64: u8 = 0xF5;
 
-/// Place of an entry, or the end. Valid until the sequence changes.
+/// The byte offset of an entry in a `PackedSequence`, or of its end. Valid until the sequence changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pos(pub(super) usize);
 
@@ -106,7 +106,7 @@ pub(super) fn parse_int(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// Header and trailer of a listpack entry, encoded around a borrowed payload.
+/// A listpack entry that is ready to be written: its encoded header and trailer, and the borrowed payload between them.
 pub(crate) struct EncodedEntry<'a> {
     pub(crate) head: [u8; HEAD_MAX],
     pub(crate) head_len: u8,

@@ -35,7 +35,7 @@ pub(super) struct Bucket {
 
 const _: () = assert!(size_of::<Bucket>() == 64);
 
-/// A set of ways: bit 8k for way k, and bit 1 for the last.
+/// A bit set of the entry positions (ways) of one `Bucket`: bit 8k for way k, and bit 1 for the last.
 #[derive(Clone, Copy)]
 pub(super) struct Ways(u64);
 

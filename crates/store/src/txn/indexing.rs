@@ -27,10 +27,10 @@ pub(crate) enum ChangedPart {
     Expiry,
 }
 
-/// Changed keys of database 0 that an index covers and has yet to hear of, in the order of the changes.
+/// Changed keys of database 0 that a search index covers and that are not reindexed yet, in the order of the changes.
 pub(super) type UnindexedKeys = Vec<(Box<[u8]>, ChangedPart)>;
 
-/// A hash without the fields that have expired by a time.
+/// A view of a hash for search indexing that hides the fields which have expired by a given time.
 struct LiveFields<'a>(&'a Hash, i64);
 
 fn text(value: PackedValue<'_>) -> Cow<'_, [u8]> {

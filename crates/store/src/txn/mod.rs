@@ -57,7 +57,7 @@ pub struct Counters {
     pub emptied: u64,
 }
 
-/// Idle time and access frequency of a key, for OBJECT.
+/// A key's idle time, access frequency and protection from eviction, for OBJECT.
 #[derive(Clone, Copy, Debug)]
 pub struct Access {
     /// Seconds since the last access (LRU policies).
@@ -68,7 +68,8 @@ pub struct Access {
     pub is_blessed: bool,
 }
 
-/// A key that was given an expiry.
+/// A record of an expiry that a transaction has set: database, key and time. A writable replica uses it to expire the
+/// key itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenExpiry {
     /// Its database.

@@ -3,10 +3,11 @@
 use crate::inspect::ViewCell;
 use std::cell::{Cell, OnceCell};
 
-/// Chunks of 1, 2, 4 and so on cells.
+/// The further cells of a `ViewArena`, in chunks of 1, 2, 4 and so on that are allocated on demand.
 type ViewChunks = [OnceCell<Box<[ViewCell]>>; 32];
 
-/// An arena of cells for the inline collections read while a transaction is borrowed. Most commands need one.
+/// An arena that holds the temporary views of the inline collections read while a transaction is borrowed, so that
+/// references to them can be handed out. Most commands need one cell.
 #[derive(Default)]
 pub(super) struct ViewArena {
     used: Cell<u32>,

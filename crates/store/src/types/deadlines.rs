@@ -4,7 +4,7 @@ use crate::alloc_size::alloc_size;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Members that expire, by name and by time; times are Unix ms.
+/// The expiry times of one set's members, indexed by member and by time; times are Unix ms.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemberExpiries {
     by_member: HashMap<Arc<[u8]>, i64, foldhash::quality::RandomState>,

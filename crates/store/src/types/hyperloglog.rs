@@ -28,7 +28,7 @@ const SPARSE_VALUE_MAX: u8 = 32;
 const SPARSE_VALUE_RUN_MAX: usize = 4;
 const SHORT_ZEROS_MAX: usize = 64;
 
-/// The runs of a sparse value do not add up to 16384 registers.
+/// Error: a sparse HyperLogLog is invalid, because its runs do not add up to 16384 registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("corrupted HyperLogLog")]
 pub struct Corrupted;
@@ -138,7 +138,7 @@ pub fn decode(value: &[u8]) -> String {
     runs.collect::<Vec<_>>().join(" ")
 }
 
-/// Registers outside any representation: the union of several values.
+/// The registers of a HyperLogLog unpacked to one byte each, for computing the union of several values.
 #[derive(Clone)]
 pub struct Registers(Box<[u8; REGISTERS]>);
 

@@ -15,6 +15,7 @@ const SEGMENT_BUCKETS_MAX: usize = 32;
 /// Two segments are made by the next bit of the hash up to this many; beyond, a segment grows instead.
 const DEPTH_MAX: u8 = 28;
 
+/// One small hash table of an `IdIndex`. It holds the ids of the members whose hashes begin with the same bits.
 #[derive(Clone)]
 struct Segment {
     buckets: BucketArray<u32, BUCKET_LEN, 16, 0>,

@@ -3,7 +3,7 @@
 use crate::alloc_size::alloc_size;
 use crate::buffer::{Buffer, SPARE_BYTES};
 
-/// Sorted integers without duplicates, little-endian, one after the other.
+/// The "intset" encoding of a small set: sorted integers without duplicates in one buffer, little-endian, of equal width.
 #[derive(Clone)]
 pub(crate) struct IntSet {
     bytes: Buffer,

@@ -15,12 +15,13 @@ const ENTRY_OVERHEAD: usize = 8;
 /// Bytes of a node when `list-max-listpack-size` limits the count only.
 const NODE_BYTES_SAFE: usize = 8192;
 
-/// A list value.
+/// The Redis list type: a sequence of strings, in one listpack while it is small and in several beyond.
 #[derive(Clone, Debug)]
 pub struct List {
     repr: ListRepr,
 }
 
+/// The elements of a `List` in one of its encodings: a single listpack, or a deque of them.
 #[derive(Clone, Debug)]
 enum ListRepr {
     /// Encoding "listpack".
@@ -29,7 +30,7 @@ enum ListRepr {
     Many(Box<Nodes>),
 }
 
-/// Packed nodes in order, none empty; `len` is the sum of theirs.
+/// The contents of a large list (a quicklist): its listpack nodes in order, none empty, and the total number of elements.
 #[derive(Clone, Debug)]
 struct Nodes {
     nodes: VecDeque<Packed>,
@@ -594,7 +595,7 @@ fn node_of(text: &[u8]) -> Packed {
     node
 }
 
-/// Elements of a list, from both ends.
+/// Iterator over the elements of a list, from both ends.
 #[derive(Clone)]
 pub struct Iter<'a> {
     front: packed::Iter<'a>,

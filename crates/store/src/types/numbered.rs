@@ -28,7 +28,7 @@ const HOLES_PER_VISIT: usize = 10;
 const LOOK_AHEAD_FROM: usize = 4096;
 const IN_USE: &str = "ids that are told are in use";
 
-/// Members that are found by their bytes and by a number.
+/// The member table of a large set or sorted set. Each member has a numeric id, and is found by its bytes or by that id.
 #[derive(Clone)]
 pub(crate) struct NumberedMembers<M> {
     pages: Vec<Vec<Option<M>>>,

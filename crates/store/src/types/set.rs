@@ -13,12 +13,13 @@ use crate::number::parse_i64;
 use crate::packed::{self, ForwardPacked, PackedValue};
 use crate::thin::ThinBytes;
 
-/// A set value.
+/// The Redis set type: unique strings, which may have expiry times of their own.
 #[derive(Clone)]
 pub struct Set {
     repr: SetRepr,
 }
 
+/// The members of a `Set` in one of its encodings: an intset, a listpack, a hash table, or one of these with expiries.
 #[derive(Clone)]
 enum SetRepr {
     Ints(IntSet),
@@ -28,7 +29,7 @@ enum SetRepr {
     Timed(Box<TimedSet>),
 }
 
-/// A set in any other encoding, with the expiry times of its members.
+/// A set whose members may expire: the members in any other encoding, and their expiry times.
 #[derive(Clone)]
 struct TimedSet {
     members: Set,
@@ -393,6 +394,7 @@ pub struct Iter<'s> {
     kind: SetIterRepr<'s>,
 }
 
+/// The position of a set iterator, for each encoding of the set.
 #[derive(Clone)]
 enum SetIterRepr<'s> {
     Ints(&'s IntSet, usize),

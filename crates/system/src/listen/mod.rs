@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Open sockets, not yet accepting.
+/// The listening sockets opened at the start, not yet accepting: TCP, TLS, Unix, Sentinel API and HTTP.
 #[derive(Default)]
 pub struct Listeners {
     /// Listeners for clients without TLS.

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Addresses to listen on, names looked up.
+/// The resolved addresses to listen on for clients, TLS clients and the Sentinel API, with the TCP backlog.
 pub struct ListenAddresses {
     clients: Vec<BindAddress>,
     /// Addresses of the Sentinel API.

@@ -4,7 +4,7 @@ use redoubt_config::TlsValues;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{CipherSuite, SupportedProtocolVersion, version};
 
-/// A cipher of TLS 1.2: its name, and the groups of OpenSSL that it belongs to.
+/// A cipher suite of TLS 1.2, with its OpenSSL name and the OpenSSL groups that it belongs to.
 struct Cipher(&'static str, CipherSuite, &'static [&'static str]);
 
 /// Groups that have all ciphers of TLS 1.2 that there are here.

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use x509_cert::der::Decode;
 
+/// A list of DER-encoded certificates: a chain, or the trusted authorities.
 pub(super) type CertificateList = Vec<CertificateDer<'static>>;
 
 /// Message where a key needs a password.
@@ -104,7 +105,8 @@ fn pkcs8_of(text: &[u8]) -> Option<Vec<u8>> {
     Some(document.as_bytes().to_vec())
 }
 
-/// A key that is encrypted in the form of OpenSSL before version 1.0: the cipher stands in the header of the PEM file.
+/// A private key that is encrypted in the form of OpenSSL before version 1.0: the cipher stands in the header of the
+/// PEM file.
 struct OldKey {
     /// `RSA` or `EC`.
     kind: String,

@@ -48,7 +48,8 @@ pub fn check(values: &Values) -> Result<(), String> {
     if values.has_certificate() { load(values).map(drop) } else { Ok(()) }
 }
 
-/// The server's TLS configurations for new connections.
+/// The server's current TLS configurations for new connections, with the settings and file times that tell when to
+/// reload them.
 #[derive(Default)]
 pub struct Tls {
     loaded: RwLock<Option<TlsConfigs>>,
@@ -56,6 +57,8 @@ pub struct Tls {
     source: Mutex<Option<(TlsValues, Vec<Option<SystemTime>>)>>,
 }
 
+/// One loaded set of TLS configurations, for clients, for nodes and for outgoing connections, with the flags that say
+/// which links use TLS and the validity periods of the certificates.
 struct TlsConfigs {
     /// For clients that come.
     for_clients: Arc<ServerConfig>,

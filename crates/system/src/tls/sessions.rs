@@ -14,6 +14,7 @@ pub(super) struct TlsSessionCache {
     kept: Mutex<CachedSessions>,
 }
 
+/// The state behind the lock of a `TlsSessionCache`: the sessions by id, and their order by age.
 #[derive(Debug, Default)]
 struct CachedSessions {
     /// Each session by its id, with the time since when it is known, by `steady_ms`.

@@ -22,6 +22,7 @@ pub struct TlsSocket {
     taken: Option<usize>,
 }
 
+/// The stream of a `TlsSocket`: in the handshake as the server or as the client, or established.
 enum TlsPhase {
     Accepting(Accept<TcpStream>),
     Connecting(Connect<TcpStream>),

@@ -39,14 +39,14 @@ const FOR_SERVERS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.
 const FOR_CLIENTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 const FOR_ANYTHING: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
-/// The authorities, and the means to check what they have signed.
+/// The certificates of the trusted authorities, and the signature algorithms for checking what they have signed.
 #[derive(Debug)]
 struct TrustStore {
     authorities: CertificateList,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// The parts of a certificate that its signature is about.
+/// A certificate split for checking its signature: the signed bytes, the algorithm and the signature.
 struct SignedParts<'c> {
     text: &'c [u8],
     /// Contents of the algorithm's identifier.
@@ -249,7 +249,7 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Verifier of clients' certificates.
+/// Verifier of clients' TLS certificates against the trusted authorities. It accepts those that OpenSSL accepts.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     chain: Arc<dyn ClientCertVerifier>,

@@ -162,6 +162,7 @@ impl DoubleEndedIterator for SetBits {
 
 impl ExactSizeIterator for SetBits {}
 
+/// Iterator over the elements in `SliceValues`, for either of its representations.
 enum SliceIter<'a> {
     Packed(packed::Iter<'a>),
     Apart(slice::Iter<'a, ThinBytes>),

@@ -20,6 +20,7 @@ pub struct Hash {
     repr: HashRepr,
 }
 
+/// The contents of a `Hash` in one of its encodings: a listpack, a hash table, or a form with field expiries.
 #[derive(Clone, Debug)]
 enum HashRepr {
     /// Encoding "listpack": field, value, field, value...
@@ -30,7 +31,7 @@ enum HashRepr {
     Timed(Box<TimedHash>),
 }
 
-/// A field, its value and its expiry, Unix ms.
+/// A borrowed hash field with its value and its expiry time, if any, in Unix ms.
 pub type TimedField<'a> = (PackedValue<'a>, PackedValue<'a>, Option<i64>);
 
 impl Default for Hash {

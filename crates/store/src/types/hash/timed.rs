@@ -30,7 +30,7 @@ pub(super) enum ExpiryAction {
     Expire(i64),
 }
 
-/// A hash with field expiries, and the time under which the keyspace has registered it.
+/// A hash with field expiries, and the time under which the keyspace has registered it for active expiry.
 #[derive(Clone, Debug)]
 pub(super) struct TimedHash {
     pub(super) fields: TimedHashRepr,
@@ -38,6 +38,7 @@ pub(super) struct TimedHash {
     pub(super) registered: i64,
 }
 
+/// The fields, values and expiries of a `TimedHash`: a listpack while it is small, a hash table beyond.
 #[derive(Clone, Debug)]
 pub(super) enum TimedHashRepr {
     /// Encoding "listpackex".
@@ -46,11 +47,12 @@ pub(super) enum TimedHashRepr {
     Table(Box<TimedTable>),
 }
 
-/// Field, value, expiry...: the soonest first, those without expiry (stored as 0) last, in order of arrival.
+/// The listpack of a small hash with field expiries: (field, value, expiry) triples, the soonest expiry first. Fields
+/// without expiry (stored as 0) come last, in order of arrival.
 #[derive(Clone, Debug)]
 pub(super) struct Triples(Packed);
 
-/// A field, its value and its expiry (`NEVER` without).
+/// A borrowed hash field with its value and its expiry time (`NEVER` if it has none).
 pub(super) type Triple<'a> = (PackedValue<'a>, PackedValue<'a>, i64);
 
 fn read_expiry(value: PackedValue<'_>) -> i64 {

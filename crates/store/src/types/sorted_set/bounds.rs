@@ -2,7 +2,8 @@
 
 use std::cmp::Ordering;
 
-/// A range of scores. Source of the syntax it comes from: <https://redis.io/docs/latest/commands/zrangebyscore/>
+/// A range of sorted set scores, each end inclusive or exclusive.
+/// Syntax: <https://redis.io/docs/latest/commands/zrangebyscore/>
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ScoreRange {
     /// Lower end.
@@ -47,7 +48,7 @@ pub enum LexBound<'a> {
     Exclusive(&'a [u8]),
 }
 
-/// A range of members. Source of the syntax it comes from: <https://redis.io/docs/latest/commands/zrangebylex/>
+/// A lexicographic range of sorted set members. Syntax: <https://redis.io/docs/latest/commands/zrangebylex/>
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LexRange<'a> {
     /// Lower end.

@@ -7,6 +7,7 @@ use crate::packed::PackedValue;
 #[derive(Clone, Copy)]
 pub struct MemberRef<'s>(MemberRefRepr<'s>);
 
+/// The contents of a `MemberRef`: the member itself from a listpack, or its id in the member table of a large sorted set.
 #[derive(Clone, Copy)]
 enum MemberRefRepr<'s> {
     Here(PackedValue<'s>),
@@ -23,9 +24,10 @@ impl<'s> MemberRef<'s> {
     }
 }
 
-/// A sorted set prepared for several walks: a listpack is read once.
+/// A read-only view of a sorted set for several scans that each begin at a score. A listpack is decoded only once.
 pub struct ByScore<'s>(ByScoreRepr<'s>);
 
+/// The contents of a `ByScore`: the decoded pairs of a listpack, or the member table and tree of a large sorted set.
 enum ByScoreRepr<'s> {
     Listed(Vec<(PackedValue<'s>, f64)>),
     Tree(&'s NumberedMembers<Scored>, &'s ScoreTree),
@@ -49,6 +51,7 @@ impl<'s> ByScore<'s> {
 /// Iterator over a sorted set's members and scores, ascending from a given score.
 pub struct FromScore<'s, 'b>(FromScoreRepr<'s, 'b>);
 
+/// The position of a `FromScore` iterator, in the decoded pairs of a listpack or in the tree of a large sorted set.
 enum FromScoreRepr<'s, 'b> {
     Listed(std::slice::Iter<'b, (PackedValue<'s>, f64)>),
     Tree(&'s NumberedMembers<Scored>, TreeIter<'s>),

@@ -18,12 +18,13 @@ use crate::thin::ThinBytes;
 use std::ops::Range;
 use tree::{MemberNames, ScoreTree, TreeIter, compare};
 
-/// A sorted set value. Scores are never NaN: callers refuse it.
+/// The Redis sorted set type: unique members ordered by their scores. Scores are never NaN: callers refuse it.
 #[derive(Clone)]
 pub struct SortedSet {
     repr: SortedSetRepr,
 }
 
+/// The members and scores of a `SortedSet` in one of its encodings: a listpack, or a B+tree with a member table.
 #[derive(Clone)]
 enum SortedSetRepr {
     /// Member, score, member, score... in order.
@@ -31,13 +32,14 @@ enum SortedSetRepr {
     Tree(Box<LargeSortedSet>),
 }
 
+/// The contents of a large sorted set: a table of its members with their scores, and a B+tree that orders them.
 #[derive(Clone)]
 struct LargeSortedSet {
     members: NumberedMembers<Scored>,
     tree: ScoreTree,
 }
 
-/// A member and its score.
+/// A member and its score, as stored in the member table of a large sorted set.
 #[derive(Clone)]
 struct Scored {
     score: f64,
@@ -450,6 +452,7 @@ pub struct Iter<'s> {
     left: usize,
 }
 
+/// The position and direction of a sorted set iterator, in a listpack or in a tree.
 #[derive(Clone)]
 enum SortedIterRepr<'s> {
     Packed(packed::Iter<'s>, bool),

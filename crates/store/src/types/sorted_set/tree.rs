@@ -16,13 +16,13 @@ const LEAF_LEN_MIN: usize = LEAF_LEN / 3;
 const INNER_LEN_MIN: usize = INNER_LEN / 3;
 const NONE: u32 = u32::MAX;
 
-/// Resolves ids to member bytes: the tree stores none itself.
+/// A lookup from member ids to member bytes for a `ScoreTree`, which stores only the ids.
 pub(crate) trait MemberNames {
     /// Bytes of the member `id`.
     fn name(&self, id: u32) -> &[u8];
 }
 
-/// An entry: score and member id.
+/// An entry of a `ScoreTree`: a score and a member id.
 pub(crate) type ScoreEntry = (f64, u32);
 
 /// Order of two (score, member) pairs; scores are never NaN, and -0 equals 0.
@@ -31,6 +31,7 @@ pub(crate) fn compare(a: (f64, &[u8]), b: (f64, &[u8])) -> Ordering {
     a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(b.1))
 }
 
+/// A leaf of a `ScoreTree`: scores and member ids in order, and links to the previous and the next leaf.
 #[derive(Clone)]
 struct Leaf {
     len: u32,
@@ -40,6 +41,7 @@ struct Leaf {
     scores: [f64; LEAF_LEN],
 }
 
+/// An inner node of a `ScoreTree`. For each child it holds the index, the least entry and the number of entries below it.
 #[derive(Clone)]
 struct InnerNode {
     len: u32,
@@ -564,7 +566,7 @@ impl ScoreTree {
     }
 }
 
-/// Walks entries in order, or backwards.
+/// Iterator over the scores and member ids of a `ScoreTree`, in order or backwards.
 #[derive(Clone)]
 pub(crate) struct TreeIter<'t> {
     tree: &'t ScoreTree,

@@ -16,7 +16,8 @@ const NOBODY: &[u8] = b"";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerId(u32);
 
-/// An entry that was delivered and not acknowledged.
+/// The record of a stream entry that was delivered and not acknowledged: its consumer, last delivery time and delivery
+/// count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
     /// Time of the last delivery, Unix milliseconds.
@@ -43,7 +44,7 @@ impl Pending {
     }
 }
 
-/// A consumer in a stream's consumer group.
+/// A consumer in a stream's consumer group: its name, its times of activity and the ids of its pending entries.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     name: Box<[u8]>,
@@ -76,7 +77,7 @@ impl Consumer {
     }
 }
 
-/// A consumer group.
+/// A consumer group of a stream: its name, last delivered id, pending entries and consumers.
 #[derive(Clone, Debug, Default)]
 pub struct Group {
     name: Box<[u8]>,

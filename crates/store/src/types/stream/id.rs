@@ -1,6 +1,6 @@
 //! Ids of stream entries.
 
-/// A time in milliseconds and a number within it. Ordered by time, then number.
+/// The id of a stream entry: a time in milliseconds and a sequence number within it. Ordered by time, then number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     /// Unix time, milliseconds, when the server chose it.

@@ -18,6 +18,7 @@ pub(crate) struct IdMap<V> {
     len: usize,
 }
 
+/// One chunk of an `IdMap`: up to 64 neighbouring ids with their values, sorted.
 #[derive(Clone, Debug)]
 struct IdRun<V> {
     /// No item of the run is below, none of the run before is above.

@@ -32,12 +32,13 @@ pub const BLOCK_BYTES_MAX: u64 = 1 << 30;
 /// Blocks that `mem_usage` looks at.
 const SAMPLED_BLOCKS: usize = 128;
 
-/// A stream value. Unlike other collections it may be empty.
+/// The Redis stream type: entries ordered by id, and consumer groups. Unlike other collections it may be empty.
 #[derive(Clone, Debug, Default)]
 pub struct Stream {
     inner: Box<StreamInner>,
 }
 
+/// The boxed contents of a `Stream`: its blocks of entries, id counters, consumer groups and idempotent producers.
 #[derive(Clone, Debug, Default)]
 struct StreamInner {
     /// All blocks but the newest, by the id they count from.

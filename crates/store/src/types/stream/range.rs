@@ -3,7 +3,7 @@
 use super::block::{Fields, StreamBlock};
 use super::{Stream, StreamId};
 
-/// An entry of a stream.
+/// A borrowed entry of a stream: its id, and an iterator over its fields and values.
 #[derive(Clone, Debug)]
 pub struct Entry<'a> {
     /// Its id.

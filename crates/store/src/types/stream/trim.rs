@@ -3,7 +3,7 @@
 use super::block::StreamBlock;
 use super::{Stream, StreamId};
 
-/// The treatment of consumer groups' references to a deleted entry.
+/// The KEEPREF, DELREF or ACKED option: how deleting a stream entry treats the consumer groups that still refer to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum References {
     /// They stay: the entry is pending, though it is gone.
@@ -37,7 +37,7 @@ pub struct Trim {
     pub references: References,
 }
 
-/// The entries and references that a reference-aware trim removed, for replication.
+/// The ids of the stream entries and pending entries that a trim with DELREF or ACKED removed, for replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gone {
     /// Entries that went out of the middle.
