@@ -246,6 +246,7 @@ mod tests {
     use serde::Deserialize;
     use std::collections::BTreeMap;
 
+    /// A value of one of several shapes, for tests of encoding and decoding.
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
     enum CodecSample {
         Nothing,

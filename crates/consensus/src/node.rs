@@ -39,7 +39,7 @@ const EARLY_ANSWERS_MAX: usize = 100;
 /// Messages of the control plane that wait for this node to look at them.
 const CONTROL_MAX: usize = 1024;
 
-/// A running node of the group. It ends by [`Node::stop`].
+/// A running Raft node: its openraft instance, network layer, identity and disk thread. It ends by [`Node::stop`].
 #[derive(Debug)]
 pub struct Node {
     pub(super) raft: Raft<Types, StateMachine>,
@@ -52,7 +52,7 @@ pub struct Node {
     disk: DiskThread,
 }
 
-/// A node that has been started, the messages that others send it, and its standing.
+/// A newly started Raft node, with the channels of its incoming control messages and of its Raft status.
 type StartedRaftNode = (Node, mpsc::Receiver<(Peer, Vec<u8>)>, watch::Receiver<Standing>);
 
 fn millis(span: redoubt_ha::TimeSpan) -> Duration {

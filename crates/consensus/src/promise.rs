@@ -15,6 +15,7 @@ pub(super) struct VotePromise {
     transfer: AtomicBool,
 }
 
+/// The locked contents of a `VotePromise`: when the promise was last given, and the highest term that may have had its vote.
 #[derive(Debug, Default)]
 struct PromiseState {
     /// The latest moment at which this node answered a leader, led itself with a quorum's consent, or may have forgotten

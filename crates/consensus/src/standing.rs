@@ -87,7 +87,8 @@ fn end(tell: &Sender<Standing>) {
     });
 }
 
-/// State of the Raft node, without the progress of the others and the times of their answers.
+/// An extract of openraft's metrics that is compared to detect a change: term, leader, quorum time and log indexes,
+/// without the progress of the other nodes and the times of their answers.
 #[derive(Debug, PartialEq, Eq)]
 struct RaftSummary {
     term: u64,

@@ -60,15 +60,21 @@ impl EncodedOutcome {
 }
 
 openraft::declare_raft_types!(
-    /// openraft's view of our types.
+    /// The type configuration for openraft: the types of proposals, outcomes, node ids and addresses.
     pub(super) Types: D = Proposal, R = EncodedOutcome, NodeId = u64, Node = MemberAddress
 );
 
+/// The id of a Raft log entry: the leader that wrote it, with its term, and the index.
 pub(super) type LogId = openraft::type_config::alias::LogIdOf<Types>;
+/// A node's Raft vote: the term and the candidate that it voted for.
 pub(super) type Vote = openraft::type_config::alias::VoteOf<Types>;
+/// An entry of the Raft log: its id, and a proposal, a membership or nothing as its payload.
 pub(super) type RaftLogEntry = openraft::type_config::alias::EntryOf<Types>;
+/// The voters and learners of the Raft group, with the id of the log entry that set them.
 pub(super) type RaftMembers = openraft::type_config::alias::StoredMembershipOf<Types>;
+/// The metadata of a Raft snapshot, with the id of its last entry and the membership at that point.
 pub(super) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
-/// A Raft snapshot: the encoded state of the state machine.
+/// The data of a Raft snapshot: the encoded state of the state machine.
 pub(super) type SnapshotBytes = std::sync::Arc<Vec<u8>>;
+/// A whole Raft snapshot: its metadata and the encoded state.
 pub(super) type RaftSnapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotBytes>;

@@ -35,7 +35,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use users::AgreedUsers;
 
-/// Everything that the threads of a server share. It contains the data, files and replicas of the floors below.
+/// Everything that the threads of a server share: the state of failover, Sentinel API, forwarding and cluster, and the
+/// data, files and replication of the floors below.
 pub struct Shared {
     replicated: Arc<Replicated>,
     /// Asks the control thread to listen on other addresses.

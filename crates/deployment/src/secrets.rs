@@ -25,7 +25,7 @@ const PASSWORDS: [&str; 2] = ["requirepass", "masterauth"];
 /// The file in `dir` that tells which users this node has read: a name and a digest of his rules in each line.
 const KNOWN: &str = "users-read";
 
-/// Files with secrets. The server takes over what changes in them.
+/// Paths of the files with the password and the ACL users. The server reloads them when they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretFiles {
     /// The password of clients and nodes. The settings `requirepass` and `masterauth` follow it if they have it at the start.
@@ -34,7 +34,8 @@ pub struct SecretFiles {
     pub users: Option<PathBuf>,
 }
 
-/// State of the thread that reloads the secret files.
+/// State of the thread that reloads the secret files: their paths and last contents, the settings that follow the
+/// password, and the previous password.
 struct SecretsWatcher {
     files: SecretFiles,
     /// The last text of each.
@@ -131,6 +132,7 @@ fn change_default(shared: &Shared, rule: &str) {
     });
 }
 
+/// The reason why a changed users file was not applied: it is invalid, or the deployment cannot agree on anything yet.
 enum UsersReloadError {
     /// The file is wrong.
     File(String),

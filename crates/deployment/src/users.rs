@@ -65,6 +65,8 @@ pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String>
 #[derive(Default)]
 pub(crate) struct AgreedUsers(Mutex<AgreedUsersState>);
 
+/// The locked contents of `AgreedUsers`: the rules of the agreed ACL users, and the users from this node's files that
+/// it may still have to propose.
 #[derive(Default)]
 struct AgreedUsersState {
     /// By name, with their rules; without rules: removed.

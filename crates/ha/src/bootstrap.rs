@@ -43,7 +43,8 @@ pub enum BootstrapDecision {
     Join(NodeId),
 }
 
-/// The bootstrap of one node that was never initialised.
+/// The state machine by which a node that was never initialised decides to initialise Raft or to join a deployment.
+/// Holds its own attempt, its promise and the hellos of its peers.
 #[derive(Debug)]
 pub struct Bootstrap {
     me: NodeId,

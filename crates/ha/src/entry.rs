@@ -90,7 +90,7 @@ pub enum TopologyEntry {
     },
 }
 
-/// A change of a shard.
+/// A change to one shard that a Raft entry carries, such as a new primary or a change of its in-sync set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShardChange {
     /// Rule 5: a member of the in-sync set leads from now on, in the next epoch.

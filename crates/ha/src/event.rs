@@ -53,7 +53,8 @@ pub enum LeaveReason {
     Lagging,
 }
 
-/// An event for the server log. The agent and the controller emit these beside their effects.
+/// A control plane event for the server log, such as a failover. The agent and the controller emit these beside their
+/// effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HaEvent {
     /// Controller: this node is the controller from now on.

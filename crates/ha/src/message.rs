@@ -7,9 +7,9 @@ use crate::time::{Time, TimeSpan};
 use crate::topology::Announcement;
 use serde::{Deserialize, Serialize};
 
-/// Sent by every agent to every node, or in a large cluster to the voters and its own shard, every
-/// [`heartbeat`](crate::Timing::heartbeat). All controllers that may take office listen, so that a new one knows at once who has been
-/// silent; only the one in office answers.
+/// A node's periodic report of its liveness, addresses, replication position and health. Sent by every agent to every node,
+/// or in a large cluster to the voters and its own shard, every [`heartbeat`](crate::Timing::heartbeat). All controllers
+/// that may take office listen, so that a new one knows at once who has been silent; only the one in office answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The sender.
@@ -44,7 +44,8 @@ impl Heartbeat {
     }
 }
 
-/// The part of a heartbeat that only a primary has.
+/// The part of a heartbeat that only a primary sends: its shard and epoch, replicas that have caught up or lag, and its
+/// request to promote a successor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrimaryReport {
     /// The shard.
@@ -70,7 +71,8 @@ pub struct PromotionRequest {
     pub leaving: bool,
 }
 
-/// The answer of the controller in office to a primary's heartbeat: a lease.
+/// A time-limited permission for a primary to serve its shard in one epoch. The controller in office sends it in answer
+/// to the primary's heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     /// The primary that gets the lease.
@@ -85,7 +87,8 @@ pub struct Lease {
     pub left: TimeSpan,
 }
 
-/// The controller in office asks a primary to hand over: an operator wants it, or it cannot take writes.
+/// The request of the controller in office that a primary hand over to a successor, because an operator wants it or the
+/// primary cannot take writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandoverRequest {
     /// The primary that is to hand over.

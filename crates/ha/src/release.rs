@@ -260,6 +260,7 @@ mod tests {
         assert!(ledger.released().voids(released), "two lives ago nobody knows");
     }
 
+    /// One random operation on a `ReleaseLedger` in the property test.
     #[derive(Clone, Debug)]
     enum LedgerOp {
         Ask(bool, bool),

@@ -32,7 +32,7 @@ pub struct Announcement {
     pub priority: u32,
 }
 
-/// A node of the deployment.
+/// A node's entry in the topology: its latest incarnation, addresses, zone and priority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyMember {
     /// The node's latest incarnation.
@@ -69,7 +69,7 @@ impl Shard {
     }
 }
 
-/// The controller that holds the current mandate.
+/// The controller in office, which holds the current mandate: its process, and the count of times that it took office.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MandateHolder {
     /// The controller's process.

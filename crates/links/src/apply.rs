@@ -13,7 +13,8 @@ use redoubt_files::snapshot::emptied;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Runs a stream of commands on a server. One at a time writes the statistics' slot for streams.
+/// Executes the commands of an append-only file or of a primary's replication stream on this server. Only one applier
+/// at a time writes the statistics' slot for streams.
 pub struct Applier(redoubt_engine::apply::StreamApplier);
 
 impl Applier {

@@ -8,7 +8,8 @@ use redoubt_replication::{BacklogCursor, BacklogRing, Overrun};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The ring that replicas are fed from, while there is one.
+/// The replication backlog as a consumer of the log: the ring that replicas are fed from, while there is one, the
+/// offset from which it must be kept, and the offset at which writes wait.
 ///
 /// Its lock is taken under the log's: whoever holds it must not append.
 pub(crate) struct Backlog {

@@ -14,7 +14,7 @@ pub enum WaitCondition {
     OnDisk(bool, usize),
 }
 
-/// A running call of WAIT or WAITAOF.
+/// A blocked call of WAIT or WAITAOF: the offset and the acknowledgements that it waits for, and its deadline.
 pub struct PendingWait {
     /// Replication offset that must be acknowledged.
     pub offset: u64,
@@ -24,7 +24,7 @@ pub struct PendingWait {
     pub deadline_ms: Option<i64>,
 }
 
-/// Replication state of one client.
+/// Replication state of one client: its REPLCONF options, its feed if it is a replica, and its pending WAIT or WAITAOF.
 #[derive(Default)]
 pub struct ReplicaState {
     /// Options that the client has sent with REPLCONF.

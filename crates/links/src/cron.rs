@@ -55,6 +55,8 @@ async fn run(shared: Arc<Replicated>) {
     }
 }
 
+/// State of replication's periodic work: when it last did its checks and pinged the replicas, since when replicas wait
+/// for a snapshot, the write pacer and the last end of the log.
 struct ReplicationTimers {
     second: Instant,
     ping: Instant,

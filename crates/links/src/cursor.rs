@@ -4,7 +4,8 @@ use super::{Backlog, Replication};
 use redoubt_replication::{BacklogCursor, Overrun};
 use std::sync::Arc;
 
-/// A reader of the log that keeps what it has not read yet.
+/// A read position in the replication backlog for a part of this server, such as a slot migration. The backlog keeps
+/// the bytes that it has not read yet.
 pub struct LogCursor {
     backlog: Arc<Backlog>,
     cursor: BacklogCursor,

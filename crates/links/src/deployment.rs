@@ -46,7 +46,7 @@ pub trait Watcher: Send + Sync {
     fn resync_needed(&self, epoch: Epoch);
 }
 
-/// Replication role of this server in its deployment.
+/// Replication role of this server in its deployment: idle, leading a stream or following one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StreamRole {
     Rests,
@@ -54,7 +54,8 @@ pub(super) enum StreamRole {
     Follows(Membership),
 }
 
-/// The part of `Replication` that is about a deployment; of no use without a watcher.
+/// The replication state that the control plane of a deployment directs: this node's role, shard, in-sync set and
+/// primary, and the watcher that gets its events. Part of `Replication`; unused without a watcher.
 pub(super) struct ManagedReplication {
     watcher: OnceLock<Arc<dyn Watcher>>,
     role: Mutex<StreamRole>,

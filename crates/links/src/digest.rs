@@ -6,7 +6,7 @@ use redoubt_store::types::stream::Group;
 use redoubt_store::{Stream, StreamId, ValueRef};
 use std::hash::{DefaultHasher, Hasher};
 
-/// A sum of hashes of 192 bits: independent of the order of its terms.
+/// The checksum of DEBUG DIGEST: a sum of hashes of 192 bits, independent of the order of its terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Digest([u64; 3]);
 

@@ -24,7 +24,8 @@ const LAST_BYTES: Duration = Duration::from_secs(2);
 /// Timeout for a server to identify itself.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// The part of `Replication` that is about a primary outside of the deployment.
+/// State for following a primary outside of the deployment: which one is to be followed, and how the log relates to its
+/// stream. Part of `Replication`.
 #[derive(Default)]
 pub(super) struct ExternalPrimary {
     /// The external primary that the deployment has agreed to follow.

@@ -10,7 +10,8 @@ const RECORD: &[u8] = b"redoubt-";
 /// Replacement of equal length for `RECORD`, which disables a record.
 const VOID_RECORD: &[u8] = b"outside-";
 
-/// Relation of a deployment's log to the stream of an external primary.
+/// Relation of a deployment's log to the stream of an external primary: none, a snapshot partly imported, or following
+/// it at a known offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutsideStream {
     /// Nothing: the data are the deployment's own.

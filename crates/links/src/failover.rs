@@ -25,6 +25,7 @@ pub struct FailoverArgs {
     pub timeout: Option<Duration>,
 }
 
+/// The stage of a running FAILOVER command: waiting for the replica to catch up, or handing over to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FailoverStage {
     /// Writes wait; the replica catches up.
@@ -33,6 +34,7 @@ enum FailoverStage {
     Hands,
 }
 
+/// A FAILOVER command in progress: its arguments, deadline and stage.
 struct RunningFailover {
     request: FailoverArgs,
     deadline: Option<Instant>,

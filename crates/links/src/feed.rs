@@ -34,6 +34,8 @@ pub enum Refill {
     Close,
 }
 
+/// The locked part of a `Feed`: queued snapshot chunks, the replica's backlog cursor and last acknowledgement, and the
+/// progress of its full sync.
 struct FeedState {
     /// Parts of the snapshot, and of what goes before it.
     chunks: VecDeque<Bytes>,
@@ -67,7 +69,8 @@ struct FeedState {
     soft_ms: Option<u64>,
 }
 
-/// One replica of this server, and what it is to be sent.
+/// The primary's side of the link to one replica: its client, REPLCONF options and sync phase, and the snapshot chunks
+/// and backlog position that it is sent next.
 pub struct Feed {
     client: Arc<Client>,
     peer: ReplconfState,

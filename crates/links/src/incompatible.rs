@@ -10,13 +10,15 @@ const PAUSE_MOST: Duration = Duration::from_secs(60);
 /// Replicas that are remembered.
 const KEPT: usize = 32;
 
+/// The delay before the next full sync of one replica that abandoned a snapshot: the replica's name, the pause, which
+/// doubles each time, and its end.
 struct SyncBackoff {
     name: String,
     pause: Duration,
     until: Instant,
 }
 
-/// Replicas that cannot read snapshots of this server.
+/// The replicas that cannot read snapshots of this server, each with the delay before its next full sync.
 #[derive(Default)]
 pub(super) struct IncompatibleReplicas(Mutex<Vec<SyncBackoff>>);
 

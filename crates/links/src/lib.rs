@@ -79,7 +79,7 @@ use std::sync::atomic::{
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// A server's files and data, and what replication adds.
+/// The server's shared state up to the floor of replication: its `Storage` (data and files) and its `Replication`.
 pub struct Replicated {
     storage: Arc<Storage>,
     /// Backlog, replicas, the link to a primary.
@@ -118,7 +118,8 @@ impl Replicated {
 const OF_REPLICAS: Situation =
     Situation::READ_ONLY.union(Situation::OWN_WRITES).union(Situation::STALE).union(Situation::LOADING);
 
-/// Both sides of replication: the replicas of this server, and the primary that it follows.
+/// The state of both sides of replication: replication ids, backlog, the replicas of this server, clients in WAIT, and
+/// the link to the primary that it follows.
 pub struct Replication {
     situation: Arc<SharedSituation>,
     /// True if there is a backlog, so that commands without data (PUBLISH) must be propagated, too.

@@ -34,7 +34,7 @@ const RETRY_MOST: Duration = Duration::from_secs(1);
 const REFUSED_FIRST: Duration = Duration::from_secs(1);
 const REFUSED_MOST: Duration = Duration::from_secs(60);
 
-/// Phase of the link to the primary.
+/// Phase of a replica's link to its primary, from waiting to connect through handshake and full sync to connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum PrimaryLinkPhase {
@@ -60,7 +60,8 @@ pub(crate) struct PrimaryLink {
     state: Arc<PrimaryLinkState>,
 }
 
-/// State that the link's thread shares with the rest of the server.
+/// State that the thread of a replica's link shares with the rest of the server: the primary's address, the phase, the
+/// socket, flags to stop or pause it, and when the primary was last heard.
 pub(crate) struct PrimaryLinkState {
     address: PrimaryAddress,
     /// Host and port, as far as they are known.
@@ -352,7 +353,7 @@ impl PrimaryLink {
     }
 }
 
-/// The result of REPLICAOF.
+/// The result of REPLICAOF: the role or primary has changed, or was already as requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaofOutcome {
     /// The role or the primary is another now.

@@ -7,7 +7,8 @@ use redoubt_config::Values;
 use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// Result of the last check that the replicas are making progress.
+/// Two flags from the last check of the replicas: whether all in-sync replicas are making progress, and whether another
+/// is catching up to join them.
 #[derive(Default)]
 pub(super) struct ReplicaProgress {
     /// Every member of the in-sync set that lacks something is getting it.

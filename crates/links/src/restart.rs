@@ -14,7 +14,8 @@ use redoubt_replication::ReplId;
 use redoubt_store::Txn;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Replication position of loaded data, collected from its files.
+/// The replication position of loaded data, collected from its files so that the server can resume without a full sync:
+/// replication id, offset, database, epoch and shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
     id: Option<ReplId>,

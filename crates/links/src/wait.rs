@@ -64,7 +64,7 @@ impl WaitCondition {
     }
 }
 
-/// Result of checking a client in WAIT or WAITAOF.
+/// Result of checking a client in WAIT or WAITAOF: no change, answered, or this server has become a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitOutcome {
     /// Nobody waits, or it goes on.

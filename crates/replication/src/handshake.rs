@@ -120,7 +120,7 @@ impl AwaitedReply {
     }
 }
 
-/// The state of one handshake, from PING to the answer to PSYNC.
+/// The replica's state machine for one handshake with its primary, from PING to the answer to PSYNC.
 #[derive(Clone, Debug)]
 pub struct Handshake {
     identity: ReplicaIdentity,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Name of one history of the data: 40 characters, hexadecimal by custom.
+/// A replication id, which names one history of the data: 40 characters, hexadecimal by custom.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ReplId([u8; 40]);
 

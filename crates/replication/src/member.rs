@@ -16,7 +16,8 @@ const CONFIRMED: &str = "+MEMBER";
 /// Prefix of the error that tells a member that it needs a full resync, which it has not asked for.
 pub const RESYNC: &str = "RESYNC";
 
-/// A process of a deployment and the stream it takes part in.
+/// The identity that members of a deployment exchange before PSYNC: deployment, shard and epoch of the stream, and the
+/// sender's node and incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberIdentity {
     /// The deployment.

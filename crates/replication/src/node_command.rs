@@ -12,7 +12,8 @@ const OPTION: &str = "redoubt";
 /// Version 1, as it is written.
 const VERSION: &str = "1";
 
-/// The verb of a command between nodes.
+/// The subcommand of the private command that the nodes of a deployment send each other for replication, forwarding,
+/// pub/sub and slot migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCommand {
     /// A replica introduces itself: see [`MemberIdentity`](crate::Member).
@@ -43,7 +44,7 @@ const VERBS: [(NodeCommand, &str); 8] = [
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 
-/// Error for a version or a verb that this program does not know.
+/// Error for a command between nodes whose version or verb this program does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR unknown version or verb of REPLCONF {OPTION}: this node speaks version {VERSION}")]
 pub struct UnknownNodeCommand;

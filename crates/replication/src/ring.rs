@@ -195,6 +195,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    /// One random operation on a `BacklogRing` in the property test.
     #[derive(Clone, Debug)]
     enum BacklogOp {
         Append(usize),

@@ -28,7 +28,8 @@ pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
     })
 }
 
-/// Notices when nothing happens, so that an idle server costs next to nothing.
+/// Counts the cron rounds without a command or a change of the log, so that an idle server can skip most of its
+/// periodic work.
 #[derive(Default)]
 struct IdleDetector {
     /// Commands run, and the end of the log.

@@ -40,7 +40,7 @@ pub enum StartError {
     Thread(std::io::Error),
 }
 
-/// Collects what a server needs before it starts.
+/// Builder of a server: collects its configuration, the folder for its files and its secret files, and then starts it.
 #[derive(Default)]
 pub struct Builder {
     config: Config,
@@ -148,8 +148,8 @@ fn abandon(shared: &Shared, error: std::io::Error) -> StartError {
     StartError::Thread(error)
 }
 
-/// The server in this process. `maxmemory` needs a program that allocates with jemalloc (`tikv-jemallocator`): with another
-/// allocator it has no effect, and the log says so.
+/// The entry point for running a server in this process, through `Server::builder`; it holds nothing. `maxmemory` needs a
+/// program that allocates with jemalloc (`tikv-jemallocator`): with another allocator it has no effect, and the log says so.
 pub struct Server;
 
 impl Server {
@@ -174,7 +174,7 @@ impl Server {
     }
 }
 
-/// A running server. Dropping it stops the server.
+/// The owner's handle to a running server, with the addresses that it listens on. Dropping it stops the server.
 pub struct Handle {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,

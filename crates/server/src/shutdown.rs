@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// Options of a shutdown.
+/// Options of a shutdown: whether to save, to end even if saving fails, and to skip the wait for replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shutdown {
     /// True to save the data, false not to; `None`: save if there are `save` rules.
@@ -39,7 +39,7 @@ impl Shutdown {
     }
 }
 
-/// Guard that pauses clients' writes during a shutdown.
+/// Guard that pauses clients' writes during a shutdown, and restores the earlier CLIENT PAUSE state when dropped.
 struct HeldWrites<'s>(&'s Shared, (i64, bool));
 
 impl<'s> HeldWrites<'s> {

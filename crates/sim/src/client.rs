@@ -13,6 +13,7 @@ struct OpenRequest {
     invoked: u64,
 }
 
+/// A simulated client: the nodes that it takes for primaries, its one open request, and counts of its acknowledged writes.
 #[derive(Debug)]
 pub(crate) struct SimClient {
     /// The node it believes to be the primary, for each group of keys.

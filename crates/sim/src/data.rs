@@ -55,6 +55,8 @@ pub(crate) enum Fsync {
     Always,
 }
 
+/// A simulated replication message between a primary and a replica: sync request or refusal, snapshot, records or
+/// acknowledgement.
 #[derive(Debug, Clone)]
 pub(crate) enum DataMessage {
     /// A follower asks for the stream from its position; from nothing: for everything.
@@ -82,6 +84,7 @@ pub(crate) enum SimRequest {
     Write(u8, u32),
 }
 
+/// The reply to a simulated client's request: a value, a refusal, a redirection or a closed connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SimReply {
     /// The value read or written.
@@ -96,7 +99,8 @@ pub(crate) enum SimReply {
     Closed,
 }
 
-/// A reply that waits, or has just left.
+/// A simulated reply that is held until the log releases it, or has just been released: its client, operation and
+/// value, and the offset that it waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimHeldReply {
     pub(crate) client: usize,
@@ -106,6 +110,7 @@ pub(crate) struct SimHeldReply {
     pub(crate) value: u32,
 }
 
+/// A simulated primary's record of one replica: its process and session, and how much of the log was sent and acknowledged.
 #[derive(Debug)]
 struct SimReplica {
     process: Process,
@@ -118,6 +123,7 @@ struct SimReplica {
     waiting: Time,
 }
 
+/// The replication role of a simulated data plane: idle, following a primary, or leading in an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DataRole {
     Rest,
@@ -125,9 +131,11 @@ enum DataRole {
     Lead { epoch: Epoch },
 }
 
-/// Outgoing messages: recipient, message and extra delay.
+/// Outgoing simulated replication messages, each with its recipient and extra delay.
 pub(crate) type DataOutbox = Vec<(NodeId, DataMessage, u64)>;
 
+/// The simulator's model of one node's data and replication: its log of writes in memory and on disk, its role, its
+/// replicas and the replies that it holds back.
 #[derive(Debug)]
 pub(crate) struct DataPlane {
     pub(crate) log: Vec<WriteRecord>,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The value of a register that was never written.
 pub const UNWRITTEN: u32 = 0;
 
-/// One operation of a client.
+/// One read or write in the history that is checked for linearizability: its register, value, and times of call and reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RegisterOp {
     /// The register.
@@ -22,6 +22,8 @@ pub struct RegisterOp {
     pub returned: Option<u64>,
 }
 
+/// A summary of the write and the reads of one value, for the linearizability check: the time of the write, the number
+/// of reads, the earliest reply and the latest invocation.
 #[derive(Debug, Clone, Copy)]
 struct ValueCluster {
     /// Invocation time of the write, if there was one.

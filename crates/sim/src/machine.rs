@@ -25,6 +25,7 @@ pub(crate) struct GracefulStop {
     pub(crate) length: u64,
 }
 
+/// A simulated machine: its clock, disk and inboxes, the node that runs on it, if any, and its current pause or hang.
 #[derive(Debug)]
 pub(crate) struct SimMachine {
     pub(crate) index: usize,

@@ -19,6 +19,8 @@ usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many
 /// Between two lines of progress.
 const PROGRESS: Duration = Duration::from_secs(10);
 
+/// Command-line options of the simulator: the seed, the duration of the search, the number of threads and the variant
+/// to run.
 struct SimulatorOptions {
     seed: Option<u64>,
     minutes: Option<f64>,

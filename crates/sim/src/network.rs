@@ -20,6 +20,7 @@ impl NetworkQuality {
     pub(crate) const FAIR: NetworkQuality = NetworkQuality { loss: 0, doubled: 0, delay: 800, slow: 0 };
 }
 
+/// The simulated network between machines: its loss and delay, and until when each link is cut.
 #[derive(Debug)]
 pub(crate) struct SimNetwork {
     pub(crate) quality: NetworkQuality,

@@ -26,6 +26,7 @@ const OPERATOR_AFTER: u64 = 3_500_000;
 /// Between two ticks of a process.
 const TICK: u64 = 12_500;
 
+/// An event in the simulator's queue, such as the delivery of a message, a tick, the start of a machine or a fault.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Deliver {
@@ -82,6 +83,7 @@ pub(crate) enum SimEvent {
     },
 }
 
+/// An entry of the simulator's queue: an event, its virtual time, and a sequence number that breaks ties.
 #[derive(Debug)]
 struct Scheduled {
     at: u64,
@@ -127,6 +129,8 @@ pub struct SimOutcome {
     pub healed_after: u64,
 }
 
+/// The whole simulated world of one seed: virtual time, event queue, machines, network, clients and the oracle that
+/// checks them.
 pub(crate) struct Simulation {
     pub(crate) now: u64,
     order: u64,

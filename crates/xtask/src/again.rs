@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 /// Most tests of a program that run again. More of them have a common cause.
 const TESTS_MAX: usize = 3;
 
-/// Failed tests of one program.
+/// The failed tests of one test program, with the command to run them again alone and the original error.
 pub(crate) struct FailedTests {
     /// Name of the program.
     part: String,

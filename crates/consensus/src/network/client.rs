@@ -14,6 +14,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// openraft's error for a failed RPC to a peer.
 type RpcError = RPCError<Types>;
 
 /// Creates openraft's RPC client for each peer.

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::SystemTime;
 use tokio::sync::mpsc;
 
-/// A connection to another node.
+/// The description of one open connection to another node: the node, the direction, the opening time and the amount of
+/// queued output. The socket is not kept here.
 #[derive(Debug, Clone)]
 pub struct Connection {
     /// The other node.
@@ -40,7 +41,7 @@ pub struct Traffic {
     pub answers: u64,
 }
 
-/// All connections of a node that have passed the handshake.
+/// The registry of a node's peer connections that have passed the handshake, with counts of the frames written and read.
 #[derive(Debug, Default)]
 pub struct Connections {
     listed: Mutex<ConnectionTable>,
@@ -49,6 +50,7 @@ pub struct Connections {
     read: [AtomicU64; 2],
 }
 
+/// The open peer connections by serial number, and the last number given out.
 #[derive(Debug, Default)]
 struct ConnectionTable {
     last: u64,

@@ -5,7 +5,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// A connection, encrypted or not.
+/// An asynchronous byte stream to another node, encrypted or not.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -25,7 +25,7 @@ pub trait Encryption: fmt::Debug + Send + Sync {
     fn answer(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>>;
 }
 
-/// Leaves connections unencrypted.
+/// The `Encryption` that leaves connections unencrypted.
 #[derive(Debug, Clone, Copy)]
 pub struct Plain;
 

@@ -66,6 +66,7 @@ pub(super) struct Introduction {
     pub(super) nonce: [u8; 32],
 }
 
+/// One message of the handshake in which two nodes authenticate each other: hello, challenge, proof, welcome or refusal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum HandshakeStep {
     Hello { me: Introduction, target: Option<u64> },

@@ -28,7 +28,7 @@ pub(super) enum LinkTarget {
     Address(String),
 }
 
-/// Separates snapshots from other traffic, so that they do not delay heartbeats.
+/// Selects one of the two links to a peer: the main one, or the bulk one that keeps snapshots from delaying heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum TrafficClass {
     Main,
@@ -52,6 +52,7 @@ pub(crate) enum RaftCallError {
     Encoding(String),
 }
 
+/// The requests on a link that await a response: by request id, the channel to the caller.
 type PendingRpcs = HashMap<u64, oneshot::Sender<RaftResponse>>;
 
 /// An established connection and its pending requests.
@@ -64,6 +65,7 @@ struct OpenLink {
     close: Arc<Notify>,
 }
 
+/// The state of an outgoing link: up with its connection, or down with the number of attempts and the last error.
 #[derive(Debug, Clone)]
 enum RaftLinkState {
     Up(OpenLink),

@@ -95,6 +95,7 @@ pub(super) trait RpcHandler: Send + Sync + 'static {
     fn control(&self, from: &Peer, bytes: Vec<u8>);
 }
 
+/// The last known address of another node, and the incarnation that announced it.
 #[derive(Debug, Clone)]
 struct PeerAddress {
     address: String,

@@ -66,6 +66,7 @@ impl WriteCallback {
     }
 }
 
+/// A message to the Raft disk thread: a write with its callback, or the order to stop.
 pub(super) enum DiskJob {
     Write(Write, WriteCallback),
     /// Writes what came before, closes the file and ends.

@@ -81,7 +81,7 @@ async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
     }
 }
 
-/// Queue of broadcast messages for one node.
+/// The queue of PUBLISH messages for one other node of the cluster, with that node's address and the number of unsent bytes.
 struct BroadcastLink {
     address: String,
     queue: UnboundedSender<Bytes>,

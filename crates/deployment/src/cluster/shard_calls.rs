@@ -21,14 +21,14 @@ const IDLE_MAX: usize = 64;
 /// Errors of a node that is not, or not yet, the serving primary of the slots.
 const TRANSIENT: [&str; 6] = ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "NOAUTH"];
 
-/// Idle connections to primaries, oldest first.
+/// A pool of idle connections to the primaries of shards, oldest first, for reuse by calls that go to all shards.
 #[derive(Default)]
 pub(crate) struct ShardLinks(Mutex<Vec<(Endpoint, MigrationLink)>>);
 
-/// The way from a command to all shards.
+/// The server's `ShardCaller`: sends a command to the primary of every shard and collects the replies, with retries.
 pub struct AllShards(pub Arc<Shared>);
 
-/// Reason why an attempt has failed.
+/// The reason why an attempt to call all shards failed: a transient one, or a final error for the client.
 enum ShardFailure {
     /// Another attempt may succeed.
     Transient(String),

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 /// Interval of polling for a primary when no change of the view signals one.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Inputs from which a relay's next action is chosen.
+/// Inputs from which the next `RelayAction` for a forwarded client is chosen: the current route, the state of its
+/// connection to the primary, and how long its requests have waited.
 #[derive(Debug)]
 pub(super) struct RelayInputs<'a> {
     /// Destination of data commands. `Local` only while this node serves as the primary.
@@ -41,7 +42,7 @@ pub(super) struct RelayTimeouts {
     pub(super) connect: Duration,
 }
 
-/// The running timers of a relay.
+/// The start times and the backoff deadline from which a forwarded client's next timeout is computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RelayTimers {
     /// Time of the last decision. Timers that expired later are not handled yet.
@@ -76,7 +77,7 @@ impl RelayTimers {
     }
 }
 
-/// Next action of a relay.
+/// The next step in forwarding a client's requests: do nothing, connect, disconnect, run them on this node, or fail them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RelayAction {
     /// Nothing.

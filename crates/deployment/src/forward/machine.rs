@@ -41,7 +41,8 @@ const REPEATS_MAX: u32 = 3;
 /// Answered requests up to this size may stay in front of the queue, bytes.
 const ANSWERED_BYTES_KEPT: usize = 64 * 1024;
 
-/// Properties of a request that matter for forwarding.
+/// Properties of a request that matter for forwarding: which of its replies are dropped, and whether it only reads or
+/// may block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestTraits {
     /// Replies that come before the one that answers it, and go to nobody.
@@ -54,6 +55,7 @@ pub struct RequestTraits {
     pub blocks: bool,
 }
 
+/// One unanswered request in a `RelayQueue`: its length in bytes, its traits, and the error that is to answer it, if any.
 struct RelayedRequest {
     len: usize,
     traits: RequestTraits,
@@ -74,7 +76,7 @@ pub enum ReceiveStatus {
     Broken,
 }
 
-/// State of the connection to the primary.
+/// Phase of a forwarded client's connection to the primary: absent, awaiting the replies to its setup commands, or ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UpstreamPhase {
     /// There is none.
@@ -84,13 +86,15 @@ enum UpstreamPhase {
     Ready,
 }
 
+/// The treatment of one reply from the primary: pass it to the client, drop it, or stop reading with a status.
 enum ReplyDisposition {
     Pass,
     Swallow,
     Stop(ReceiveStatus),
 }
 
-/// The requests of one relayed client that have no reply yet.
+/// The state machine that forwards one client's requests, without I/O: buffers those that have no reply yet, tracks how
+/// much was sent, and matches the primary's replies to them.
 pub struct RelayQueue {
     /// Requests, from `front` on.
     queue: Vec<u8>,

@@ -37,8 +37,10 @@ const REST_MAX: Duration = Duration::from_millis(100);
 /// not wait for it.
 const SHARED_BYTES_MAX: usize = 64 * 1024;
 
+/// The future of a running attempt to connect to the primary.
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Socket>>>>;
 
+/// The transport of a forwarded client to the primary: an attempt to connect, a socket of its own, or a shared connection.
 enum UpstreamLink {
     Connecting(Connecting),
     Up(Socket),
@@ -46,6 +48,7 @@ enum UpstreamLink {
     Shared(SharedConnHandle),
 }
 
+/// A forwarded client's connection to one primary: the node's address, the transport, and the session state set on it.
 struct Upstream {
     endpoint: Endpoint,
     link: UpstreamLink,
@@ -56,7 +59,7 @@ struct Upstream {
     watches: bool,
 }
 
-/// A request that must be answered before the next one is sent.
+/// A forwarded request that must be answered before the next one is sent, such as EXEC, WATCH or a call split by slots.
 pub struct ExclusiveRequest {
     /// For EXEC: the transaction, whose commands are sent together with it.
     pub transaction: Option<Multi>,

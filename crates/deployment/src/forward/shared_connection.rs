@@ -25,6 +25,7 @@ const READS_PER_TURN: usize = 8;
 #[derive(Default)]
 pub struct SharedConnections(Vec<Weak<SharedConnection>>);
 
+/// Phase of a shared connection to the primary: being set up, ready or lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SharedPhase {
     /// Connecting, or waiting for the handshake's replies.
@@ -33,6 +34,8 @@ enum SharedPhase {
     Lost,
 }
 
+/// One connection to a primary on which several clients of a worker forward their requests: its session state, phase,
+/// request queue and the clients' reply buffers.
 struct SharedConnection {
     shared: Arc<Shared>,
     endpoint: Endpoint,

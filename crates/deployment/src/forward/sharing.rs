@@ -67,7 +67,8 @@ impl ClientReplies {
     }
 }
 
-/// One client's requests on a shared upstream connection that still await replies.
+/// A run of one client's requests on a shared connection that still await replies: the client, the number of replies
+/// and the size of the requests.
 struct ClientRequests {
     client: Rc<ClientReplies>,
     replies: usize,

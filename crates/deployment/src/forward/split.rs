@@ -21,6 +21,7 @@ enum ResponsePolicy {
     Ok,
 }
 
+/// The part of a `SplitCall` for one hash slot: its encoded arguments, the positions of its keys, and whether it is done.
 struct SlotRequest {
     slot: u16,
     words: Vec<u8>,
@@ -30,7 +31,7 @@ struct SlotRequest {
     is_done: bool,
 }
 
-/// A call on keys of several slots, split into one request per slot.
+/// A call on keys of several slots, split into one request per slot, with the result merged from their replies so far.
 pub struct SplitCall {
     join: ResponsePolicy,
     traits: RequestTraits,

@@ -12,8 +12,8 @@ use redoubt_replication::NodeCommand;
 use redoubt_resp::write_request;
 use smallvec::SmallVec;
 
-/// The state of a connection, as far as the replies to commands on data depend on it, or people who look at the primary's
-/// list of clients.
+/// The session state that a forwarding connection mirrors from its client, because replies or the primary's CLIENT LIST
+/// depend on it: database, protocol, user, names, flags, fieldsets and whether keys are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UpstreamState {
     pub(super) db: usize,
@@ -54,7 +54,8 @@ pub fn is_about_login(error: &str) -> bool {
     error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") || error == TOO_MANY.to_string()
 }
 
-/// Encoded commands and their count. The target node is assumed to have the same `rename-command` settings.
+/// The encoded commands that set a client's session state on a forwarding connection, and their count. The target node
+/// is assumed to have the same `rename-command` settings.
 pub(super) struct SetupCommands<'n> {
     pub(super) bytes: Vec<u8>,
     pub(super) count: usize,

@@ -1,6 +1,6 @@
 //! Events that a connection to the primary reports to its client's task.
 
-/// An event on the connection to the primary.
+/// An I/O event that a forwarding connection to the primary reports to its client's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpstreamEvent {
     /// The connection is established.

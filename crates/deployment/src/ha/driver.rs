@@ -29,7 +29,8 @@ use std::sync::atomic::{Ordering::Acquire, Ordering::Release};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// Runs one node: tells it what happens, and carries out what it decides.
+/// The failover driver: feeds Raft's output, messages and data plane reports into this node's `HaNode` state machine,
+/// and carries out its effects. Owns the state machine and the handle to Raft.
 pub(crate) struct HaDriver {
     pub(super) shared: Arc<Shared>,
     pub(super) group: HaRaftGroup,
@@ -74,7 +75,8 @@ pub(crate) struct HaDriver {
     gets_on: redoubt_ha::Time,
 }
 
-/// Inputs for starting a node, besides its state on disk.
+/// Inputs for creating the failover driver, besides its state on disk: the server, its Raft node and its announced
+/// addresses.
 pub(crate) struct NodeResources {
     pub(crate) shared: Arc<Shared>,
     pub(crate) group: HaRaftGroup,
@@ -95,7 +97,8 @@ pub(super) enum ResetReason {
     Refounds(u128, Survivors),
 }
 
-/// Channels to the data plane, which are kept when a node starts over in the same process.
+/// The channels to the data plane and the number of the last order, which a failover driver passes to its successor
+/// when the node starts over in the same process.
 pub(crate) struct PreviousNode {
     orders: OrderQueue,
     data_events: Arc<DataPlaneEvents>,

@@ -140,10 +140,11 @@ pub enum Request {
     },
 }
 
-/// Channel for the answer to a request.
+/// The channel on which the failover driver answers a `Request` with success or an error text.
 pub type Done = oneshot::Sender<Result<(), String>>;
 
-/// Failover, as the rest of the server sees it. Part of `Shared`, where it is switched on.
+/// The server's handle to built-in failover: the lease gate, the current view of the deployment, the hold on replies,
+/// and the channel for requests to the driver. Part of `Shared` if failover is on.
 pub struct Ha {
     /// The lease, as the worker threads check it.
     pub gate: Arc<Gate>,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tokio::sync::mpsc;
 
-/// One node of the Raft group of a deployment.
+/// The handle to this server's own Raft node, which replicates the deployment's `Topology`.
 pub(super) type HaRaftGroup = redoubt_consensus::Driver<Topology>;
 
 /// Key under which the bootstrap promise is stored on disk.
@@ -52,7 +52,7 @@ async fn look_up_for(peers: Vec<(String, u16)>, met: Vec<String>, found: mpsc::S
 /// Number of this node's bootstrap attempts, and the attempt that it takes part in.
 type BootstrapPromise = (u64, Option<BootstrapAttempt>);
 
-/// The bootstrap promise as it is stored on disk.
+/// The encoded bootstrap promise as it is stored on disk, if there is one.
 pub(super) struct StoredPromise(Option<Vec<u8>>);
 
 impl StoredPromise {
@@ -96,7 +96,8 @@ pub(super) async fn only_joins(group: &HaRaftGroup) -> bool {
 /// Kept by a node that was told to join a deployment, until it is a member with its slots.
 const INVITED: &str = "invited";
 
-/// State that a node takes along when it leaves its deployment to join another.
+/// State that a node takes along when it leaves its deployment to join another: that deployment's peers and name, the
+/// node's former slots, and whether it keeps its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Invitation {
     /// Peer addresses of nodes of the other deployment.

@@ -7,7 +7,8 @@ use redoubt_ha::event::FailoverCause;
 use redoubt_ha::topology::Topology;
 use redoubt_ha::{NodeId, Process, Time};
 
-/// The last published state, and facts that the node's state machine does not keep, such as past failovers.
+/// The role that the failover driver last published in its `View`, and when, with facts that the node's state machine
+/// does not keep, such as past failovers.
 #[derive(Debug)]
 pub(super) struct LastPublished {
     pub(super) role: Role,

@@ -11,7 +11,7 @@ use redoubt_ha::{Epoch, Incarnation, NodeId, Process, Time, TimeSpan, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Role of this node in its shard.
+/// Role of this node in its shard: primary, replica or neither, with the epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Role {
     /// Rule 1: how every process starts.
@@ -33,7 +33,7 @@ pub enum Role {
     },
 }
 
-/// Client address of a node.
+/// A node's id with the host and port at which clients reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The node.
@@ -46,7 +46,7 @@ pub struct Endpoint {
 
 const CUT_OFF: &str = "a majority of the deployment's nodes cannot be reached";
 
-/// Destination of data commands.
+/// This node's routing of data commands: run them here, send them to the primary, wait for one, or report that it is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
     /// They are executed here.
@@ -59,7 +59,7 @@ pub enum Route {
     Down(&'static str),
 }
 
-/// A change of primary that this node saw.
+/// The record of a change of primary that this node saw: its time, the old and new primary, its cause and its duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failover {
     /// Unix ms.
@@ -95,7 +95,8 @@ pub(super) fn is_silent(shard: &Shard, silent: impl Fn(NodeId) -> TimeSpan, time
     !shard.in_sync.is_empty() && shard.in_sync.keys().all(|node| silent(*node) > timeout)
 }
 
-/// Snapshot of the deployment as this node knows it.
+/// An immutable snapshot of the deployment as this node knows it: the agreed topology, and the node's own identity,
+/// role and Raft status. The failover driver publishes it for the rest of the server.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The deployment's name for Sentinel clients.

@@ -5,7 +5,7 @@ use crate::Shared;
 use redoubt_ha::{Time, TimeSpan};
 use tokio::sync::oneshot;
 
-/// Notices when a thread that serves clients hangs.
+/// Detects a hung worker thread by probing the workers periodically; holds the probes that are not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     asked: Vec<(Time, oneshot::Receiver<()>)>,

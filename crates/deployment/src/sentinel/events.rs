@@ -7,7 +7,7 @@ use redoubt_config::join_host_port;
 use redoubt_ha::{Epoch, Incarnation, NodeId, Time};
 use std::collections::BTreeMap;
 
-/// Kind of Sentinel event.
+/// The kind of event published on the Sentinel port, such as `+monitor`, `+sdown` or `+switch-master`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EventKind {
     /// There is a primary, for the first time.
@@ -72,7 +72,7 @@ pub(super) struct SentinelEvent {
     pub(super) text: String,
 }
 
-/// A member in a snapshot of the deployment.
+/// One node in a `DeploymentSnapshot`, as Sentinel events see it: its address, incarnation, liveness and copy of the data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Instance {
     endpoint: Endpoint,

@@ -25,7 +25,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// State of the Sentinel API. Part of `Shared` if failover is on.
+/// State of the Sentinel API: its pub/sub channels, the signal for a reset, and the failover requested at this node.
+/// Part of `Shared` if failover is on.
 #[derive(Default)]
 pub struct Sentinel {
     /// Channels of the Sentinel port, which are not those of the server.

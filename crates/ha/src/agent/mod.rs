@@ -16,7 +16,7 @@ use crate::topology::{Announcement, Topology};
 use leadership::Leadership;
 use std::sync::Arc;
 
-/// An input to the agent's state machine.
+/// An input to the agent's state machine, such as a tick, a new topology, a lease or a report from replication.
 #[derive(Debug, Clone)]
 pub enum AgentInput {
     /// By the driver, at least every half of a heartbeat.
@@ -63,7 +63,8 @@ pub enum AgentInput {
     Leaving,
 }
 
-/// An action that the agent requests. Actions must be carried out in order.
+/// An action that the agent requests, such as to send a heartbeat, to lead or to follow. Actions must be carried out in
+/// order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentEffect {
     /// To the driver: send this to every node, this one's controller included.
@@ -130,6 +131,8 @@ pub enum WriteAdmission {
     Refused,
 }
 
+/// The role that the agent has given this node: none, replica of a primary in an epoch, or primary with its leadership
+/// state.
 #[derive(Debug)]
 enum AgentRole {
     /// Rule 1: how every process starts.

@@ -17,7 +17,7 @@ use crate::topology::{MandateHolder, Shard, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An input to the controller's state machine.
+/// An input to the controller's state machine, such as a tick, a new topology, a heartbeat or a change of Raft leadership.
 #[derive(Debug, Clone)]
 pub enum ControllerInput {
     /// By the driver, at least every half of a heartbeat.
@@ -44,7 +44,7 @@ pub enum ControllerInput {
     Request(ControllerRequest),
 }
 
-/// An operator's request to the controller.
+/// An operator's request to the controller: a planned failover, removal of a node, or a change of a setting or an ACL user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerRequest {
     /// A planned failover, as by `FAILOVER`.
@@ -72,7 +72,8 @@ pub enum ControllerRequest {
     },
 }
 
-/// An action that the controller requests. Actions must be carried out in order.
+/// An action that the controller requests: propose an entry, grant a lease, ask for a handover, change the voters or
+/// log an event. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerEffect {
     /// To Raft: append this, if this node still leads.

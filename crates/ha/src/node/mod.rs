@@ -32,7 +32,8 @@ use serving::{PrimaryEpoch, ServingState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// An input to a node's state machine. Each has a timestamp, which several inputs may share.
+/// An input to the `HaNode` state machine: a tick, or news from Raft, another node, the data plane or name resolution.
+/// Each has a timestamp, which several inputs may share.
 #[derive(Debug)]
 pub enum NodeInput {
     /// At least every half of a heartbeat, unless [`HaNode::is_idle`].
@@ -72,7 +73,7 @@ pub struct LocalStatus {
     pub regrouping: bool,
 }
 
-/// The sender of a control message.
+/// The identity of the node that a control message came from: its id, address and deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageSender {
     /// The node.
@@ -139,7 +140,8 @@ pub enum DataOrder {
     Settings(BTreeMap<String, String>),
 }
 
-/// An action that a node requests. Actions must be carried out in order, because later ones may depend on earlier ones.
+/// An action that `HaNode` asks its driver for, such as to send a message or to propose a Raft entry. Actions must be
+/// carried out in order, because later ones may depend on earlier ones.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NodeEffect {
     /// To the control threads of these nodes.

@@ -10,7 +10,8 @@ use crate::time::Time;
 use crate::topology::Topology;
 use std::collections::BTreeSet;
 
-/// A request to the control plane from an operator or from the process itself.
+/// A request to the control plane from an operator or from the process itself: fail over, announce or cancel a stop,
+/// forget a node, or go on without a lost majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperatorRequest {
     /// Another primary, as planned.

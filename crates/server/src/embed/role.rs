@@ -41,7 +41,7 @@ pub(crate) fn is_ready(shared: &Shared, limit: Duration) -> bool {
     within(Some(limit), ready).is_some()
 }
 
-/// The roles that a server takes, one after the other, as an iterator that ends with the server. The first is the one it has.
+/// An iterator over the roles that an embedded server takes. The first is its current role; it ends with the server.
 pub struct RoleChanges {
     shared: Arc<Shared>,
     last: Option<NodeRole>,

@@ -5,7 +5,7 @@ use super::value::Value;
 use super::wait::{block_on, within};
 use std::time::Duration;
 
-/// A message that somebody has published.
+/// A pub/sub message that an embedding program receives from its subscription: channel and payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The channel it was published on.
@@ -14,7 +14,7 @@ pub struct Message {
     pub payload: Vec<u8>,
 }
 
-/// Channels that are listened to, as an iterator of messages that ends with the server.
+/// An in-process client subscribed to pub/sub channels, as an iterator of messages that ends with the server.
 pub struct Subscription(LocalClient);
 
 impl Subscription {

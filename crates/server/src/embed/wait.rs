@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
+/// A waker that unparks the thread that is blocked on a future.
 struct ThreadWaker(Thread);
 
 impl Wake for ThreadWaker {

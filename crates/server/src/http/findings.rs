@@ -3,7 +3,7 @@
 use super::status_data::{StatusData, parts};
 use std::collections::BTreeMap;
 
-/// Severity of a finding.
+/// Severity of a health message on the status page: good, warning or bad.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum HealthLevel {
     Good,
@@ -16,7 +16,8 @@ pub(super) enum HealthLevel {
 /// A message of the status page, with its severity.
 pub(super) type HealthFinding = (HealthLevel, String);
 
-/// A node of the deployment, as the one that is asked sees it.
+/// A node of the deployment as the node that serves the HTTP request sees it: address, zone, shard, role, liveness and
+/// replication offset.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeStatus {
     pub(super) id: String,

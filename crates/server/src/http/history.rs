@@ -23,6 +23,8 @@ pub(super) struct ChartSample {
     pub(super) commands: f64,
 }
 
+/// Measurements that the HTTP thread keeps between requests: recent chart samples and failovers, the last sampled
+/// commit latency, and the number of scrapes.
 #[derive(Default)]
 pub(super) struct StatusHistory {
     samples: Mutex<VecDeque<ChartSample>>,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
+/// The Prometheus type of a metric: gauge, counter or summary.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MetricType {
     Gauge,
@@ -16,9 +17,10 @@ enum MetricType {
     Summary,
 }
 
+/// The labels of one Prometheus sample, as pairs of name and value.
 type Labels<'l> = &'l [(&'l str, &'l str)];
 
-/// Metrics by name, each with its lines.
+/// The Prometheus page being built: the type and the sample lines of each metric, by name.
 #[derive(Default)]
 struct Metrics(BTreeMap<String, (MetricType, Vec<String>)>);
 

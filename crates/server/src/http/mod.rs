@@ -48,7 +48,8 @@ const PAGE: &str = "text/html; charset=utf-8";
 /// The page loads nothing and runs nothing.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'";
 
-/// State shared by all HTTP connections.
+/// State shared by all HTTP connections: handles to the server and its workers, the start time, and the history for the
+/// status page.
 struct HttpState {
     shared: Arc<Shared>,
     workers: Workers,

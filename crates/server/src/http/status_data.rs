@@ -18,7 +18,8 @@ pub(super) struct SlowCall {
     pub(super) client: String,
 }
 
-/// The data from which metrics and the status page are rendered.
+/// The data from which metrics and the status page are rendered: host name, INFO fields, slow log, latency spikes and
+/// owners of slots.
 #[derive(Default)]
 pub(super) struct StatusData {
     /// The name of this machine.

@@ -92,7 +92,7 @@ pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-/// Figures of jemalloc, bytes.
+/// The allocated, active and resident bytes that jemalloc reports, and its version.
 pub(crate) struct AllocatorStats {
     pub(crate) allocated: u64,
     pub(crate) active: u64,

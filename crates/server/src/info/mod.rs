@@ -27,7 +27,8 @@ pub(crate) struct KeyCount {
     pub(crate) expiring_hashes: usize,
 }
 
-/// Inputs for printing the sections of INFO.
+/// Inputs for printing the sections of INFO: the server's state and settings, key counts, a clock, and whether a
+/// Sentinel is asked.
 pub(crate) struct InfoContext<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) values: &'a Values,

@@ -3,7 +3,7 @@
 use super::error::LoadError;
 use redoubt_persistence::{Error, ErrorKind};
 
-/// An error in an RDB file, with its offset.
+/// An error in an RDB file, with its offset: damaged data, a database number out of range, or a duplicate key.
 #[derive(Debug)]
 pub(super) enum RdbContentError {
     File(Error),

@@ -18,7 +18,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// it say as little.
 const COPIED_AFTER_SECONDS: i64 = 3600;
 
-/// The file from which the data is loaded.
+/// The source from which the data is loaded: the RDB snapshot, an append-only file, or nothing.
 pub(super) enum LoadSource {
     /// There are none.
     Nothing,
@@ -28,7 +28,8 @@ pub(super) enum LoadSource {
     Log(Directory),
 }
 
-/// Metadata of a snapshot file, read without loading it. Times are Unix seconds.
+/// Metadata that decides whether a snapshot is newer than the append-only file, read without loading it: its creation
+/// and modification time (Unix seconds), and the AOF position that it records.
 #[derive(Clone, Copy, Debug, Default)]
 struct RdbCandidate {
     made: Option<i64>,
@@ -36,7 +37,7 @@ struct RdbCandidate {
     beside: Option<AppendPosition>,
 }
 
-/// End position and modification time of an append-only file.
+/// End position and modification time of an append-only file, which decide whether it is newer than the snapshot.
 #[derive(Clone, Copy, Debug)]
 struct AofCandidate {
     mark: Mark,

@@ -88,6 +88,8 @@ pub fn load<R: Read>(
     Ok((loaded, source))
 }
 
+/// The reason why loading an RDB file stopped: a complete `LoadError`, or an error in the contents that still lacks the
+/// file's name.
 enum RdbLoadFailure {
     Load(LoadError),
     At(RdbContentError),
@@ -99,7 +101,8 @@ impl From<Error> for RdbLoadFailure {
     }
 }
 
-/// `key-load-delay`: microseconds per key, or one for so many keys where it is negative. For tests.
+/// Slows loading down for tests by sleeping between keys. `key-load-delay` gives the microseconds per key; a negative
+/// value means one microsecond per that many keys.
 struct Delay {
     micros: u64,
     every: u64,

@@ -23,7 +23,7 @@ pub(super) struct HashedRawKey {
     pub(super) slot: u16,
 }
 
-/// Result of loading one key.
+/// Result of loading one key: inserted, or skipped because it has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyLoadStatus {
     Loaded,
@@ -149,8 +149,10 @@ fn fetch(ahead: &Lookahead<'_>, keys: &[HashedRawKey]) {
     keys.iter().for_each(|placed| ahead.bucket(&key(placed)));
 }
 
+/// Work for one decoding thread: a block of the RDB file, and the keys in it that the thread is to decode and insert.
 type DecodeJob = (Arc<Block>, Vec<HashedRawKey>);
 
+/// The RDB reader's handle to one decoding thread: its job queue, the keys collected for its next job, and its join handle.
 struct DecodeWorker<'p> {
     jobs: SyncSender<DecodeJob>,
     /// Keys of the block that is being read.
@@ -158,7 +160,7 @@ struct DecodeWorker<'p> {
     thread: ScopedJoinHandle<'p, LoadCounts>,
 }
 
-/// The threads that decode and insert keys.
+/// The threads that decode and insert the keys of an RDB file while it loads, each for partitions of its own.
 pub(super) struct DecodePool<'p> {
     pub(super) insert: &'p KeyInserter<'p>,
     workers: Vec<DecodeWorker<'p>>,

@@ -8,7 +8,7 @@ const PIECE_BYTES: usize = 16 * 1024;
 /// Space worth a read, bytes.
 const SPACE_MIN: usize = 1024;
 
-/// Requests that were read before there was room for their replies.
+/// A queue of unparsed request bytes that were read from a client before there was room for their replies.
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     pieces: VecDeque<Vec<u8>>,

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use tokio::runtime::{LocalOptions, LocalRuntime};
 use tokio::sync::{mpsc, oneshot};
 
-/// A running worker.
+/// A running worker thread: the handle for giving it connections, and its join handle.
 pub(crate) struct Worker {
     pub(crate) handle: WorkerHandle,
     pub(crate) thread: JoinHandle<()>,

@@ -8,7 +8,8 @@ use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// A worker's own state. Its tasks never leave its thread.
+/// State that the connections of one worker thread share without locks, such as connections to the primary and a spare
+/// read buffer. The worker's tasks never leave its thread.
 pub(crate) struct WorkerState {
     pub(crate) local: RefCell<WorkerLocal>,
     pub(crate) turn: RefCell<WorkerTurn>,

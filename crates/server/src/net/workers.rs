@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Connections beyond `maxclients` that are given a moment to prove that they are those of other nodes.
 const SURPLUS_MAX: usize = 32;
 
-/// A connection on its way to a worker.
+/// An accepted socket and its client record, on their way to the worker thread that will serve them.
 pub(crate) struct NewConnection {
     pub(crate) socket: UnregisteredSocket,
     pub(crate) client: Arc<Client>,
@@ -25,7 +25,7 @@ pub(crate) struct WorkerHandle {
     pub(crate) load: Arc<AtomicUsize>,
 }
 
-/// Hands new connections to worker threads.
+/// The handles of all worker threads. Gives each new connection to the worker that has the fewest.
 #[derive(Clone)]
 pub(crate) struct Workers {
     shared: Arc<Shared>,

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Letters of flags that there are.
 const FLAGS: &[u8] = b"AbBcdeIMNOPrRStTuUx";
 
-/// One criterion of CLIENT LIST and CLIENT KILL.
+/// One condition by which CLIENT LIST and CLIENT KILL select clients, such as id, address, user or name.
 enum ClientCriterion<'a> {
     Ids(Vec<i64>),
     Class(ClientType),
@@ -32,7 +32,7 @@ enum ClientCriterion<'a> {
     Idle(i64),
 }
 
-/// Selects the clients that meet all of some criteria and none of others.
+/// The parsed filter of CLIENT LIST or CLIENT KILL: criteria that a client must meet or must not meet, and SKIPME.
 pub(super) struct ClientFilter<'a> {
     traits: Vec<(ClientCriterion<'a>, bool)>,
     /// SKIPME: leaves out the calling client.
@@ -183,7 +183,7 @@ impl<'a> ClientCriterion<'a> {
     }
 }
 
-/// Client type of the TYPE filter.
+/// The kind of client that the TYPE filter of CLIENT LIST and CLIENT KILL selects: normal, pub/sub, replica or primary.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ClientType {
     Normal,

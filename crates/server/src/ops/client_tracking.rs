@@ -12,6 +12,7 @@ fn refused(text: &str) -> CommandError {
     CommandError::owned(format!("ERR {text}"))
 }
 
+/// Parsed options of CLIENT TRACKING: REDIRECT, PREFIX, BCAST, OPTIN, OPTOUT and NOLOOP.
 #[derive(Default)]
 struct TrackingOptions {
     redirect: u64,

@@ -11,7 +11,7 @@ use redoubt_resp::Reply;
 /// Below this there is too little to judge, bytes.
 const DOCTOR_BYTES_MIN: u64 = 5 * 1024 * 1024;
 
-/// Inputs of MEMORY STATS and MEMORY DOCTOR, bytes.
+/// The server's memory figures in bytes and its number of keys, from which MEMORY STATS and MEMORY DOCTOR are answered.
 struct MemoryStats {
     used: u64,
     peak: u64,

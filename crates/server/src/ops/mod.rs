@@ -33,7 +33,8 @@ use redoubt_links::ReplicaState;
 use redoubt_resp::Reply;
 use std::sync::Arc;
 
-/// A server command that is running, and everything that it may use.
+/// The context passed to the handler of a server command: its arguments, the server's shared state, the client's
+/// session, replication and forwarding state, and the current batch.
 pub(crate) struct ServerCall<'r, 'b> {
     pub(crate) shared: &'r Arc<Shared>,
     pub(crate) replica: &'r mut ReplicaState,

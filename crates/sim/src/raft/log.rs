@@ -14,6 +14,7 @@ pub(crate) enum PayloadKind {
     Entry(TopologyEntry),
 }
 
+/// An entry of the simulated Raft log: its term and payload.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SimLogEntry {
     pub(crate) term: u64,

@@ -17,6 +17,8 @@ use redoubt_ha::{NodeId, SafetyRule, SafetyRules, Time, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+/// The payload of a simulated Raft message: a vote request, an append, a snapshot, an answer to these, or a leadership
+/// transfer.
 #[derive(Debug, Clone)]
 pub(crate) enum Body {
     Vote { pre: bool, transfer: bool, last: (u64, usize) },
@@ -27,6 +29,7 @@ pub(crate) enum Body {
     TimeoutNow,
 }
 
+/// A message between simulated Raft nodes: the group, term and sender, and the payload.
 #[derive(Debug, Clone)]
 pub(crate) struct RaftMessage {
     /// Two groups never mix.
@@ -36,6 +39,7 @@ pub(crate) struct RaftMessage {
     pub(crate) body: Body,
 }
 
+/// The role of a simulated Raft node: follower, pre-candidate, candidate or leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SimRaftRole {
     Follower,
@@ -52,6 +56,7 @@ pub(crate) enum RaftEffect {
     Stands,
 }
 
+/// One node of the simulator's own small Raft: its persistent term, vote, log and snapshot, and its state in memory.
 #[derive(Debug)]
 pub(crate) struct Raft {
     pub(crate) me: NodeId,

@@ -15,7 +15,7 @@ const TIMED_OUT: [usize; 2] = [1000, 10_000];
 /// Timeout for all clients to become blocked.
 const PARK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A blocking call on the key of a number, and the call that wakes it.
+/// One case of the benchmark of blocked clients: builds the blocking call on a numbered key, and the call that wakes it.
 struct Waking {
     name: &'static str,
     command: &'static str,

@@ -18,7 +18,7 @@ const IDLE: Duration = Duration::from_secs(4);
 /// Hash tags in the first, second and last third of the slots.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 
-/// Servers whose CPU time is added up.
+/// A group of running benchmark servers whose CPU time is added up, with the folder for their files.
 struct NodeGroup {
     nodes: Vec<BenchServer>,
     _folder: BenchDir,

@@ -16,6 +16,7 @@ use std::sync::mpsc::{Receiver, channel};
 const REPLY: &[u8] = b"$16\r\nxxxxxxxxxxxxxxxx\r\n";
 const READ_BYTES: usize = 16 * 1024;
 
+/// A client's connection to the baseline server that does no work: the socket, and the byte by which requests are counted.
 struct FloorConnection {
     stream: TcpStream,
     /// The byte that stands once in each request; known from the first one on.

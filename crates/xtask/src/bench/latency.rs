@@ -33,7 +33,7 @@ const CASES: [(BackgroundLoad, u64); 8] = [
     (BackgroundLoad { name: "5 of 256 GETs", count: 5, call: READ, pipeline: 256 }, 1),
 ];
 
-/// A command and the reply to it.
+/// A command that the latency benchmark sends, and the reply that it expects.
 #[derive(Clone, Copy)]
 struct ExpectedCall {
     words: &'static [&'static str],

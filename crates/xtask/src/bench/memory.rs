@@ -11,10 +11,10 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-/// The words of the call for the key or element of a number.
+/// A function that returns the words of the command that adds the key or element with a given number.
 pub(super) type CallGenerator = fn(u64) -> Vec<String>;
 
-/// A way to hold data: its name, and the calls that add each key or element.
+/// One case of the memory benchmark: its name, and the calls that add each key or element.
 struct MemoryCase(&'static str, &'static [CallGenerator]);
 
 const SHAPES: &[MemoryCase] = &[
@@ -78,7 +78,7 @@ fn value(number: u64) -> String {
 /// Connections that are counted, each of which has been used once.
 const CLIENTS: u32 = 8000;
 
-/// Measured memory per element, in bytes.
+/// Measured memory per key or element, in bytes: resident, `used_memory`, and `used_memory` after a restart.
 pub(super) struct Growth {
     pub(super) resident: f64,
     pub(super) used: f64,

@@ -128,7 +128,7 @@ fn save_under_load(options: &BenchOptions, contender: &Contender) -> Result<Save
     })
 }
 
-/// Stops the other threads when dropped.
+/// Guard that sets the stop flag of a benchmark's other threads when dropped.
 pub(super) struct StopLoadGuard<'s>(pub(super) &'s AtomicBool);
 
 impl Drop for StopLoadGuard<'_> {

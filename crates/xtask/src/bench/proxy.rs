@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// A link between two servers that can be cut. Its thread ends with the process.
+/// A TCP proxy between two servers whose connections a benchmark can cut. Its thread ends with the process.
 pub(super) struct CuttableProxy {
     pub(super) port: u16,
     state: Arc<CuttableState>,
 }
 
+/// State that a `CuttableProxy` shares with its threads: whether it is cut, and its open sockets.
 #[derive(Default)]
 struct CuttableState {
     cut: AtomicBool,

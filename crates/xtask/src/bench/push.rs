@@ -19,7 +19,7 @@ const KEYS: u64 = 1000;
 /// Places in the geo set.
 const PLACES: u64 = 10_000;
 
-/// The traffic that the connections of a round send.
+/// The kind of requests that a workload sends: generated calls, reads of a consumer group, or PUBLISH to subscribers.
 pub(super) enum TrafficPattern {
     /// The call of a number.
     Calls(fn(u64) -> Vec<String>),
@@ -29,7 +29,8 @@ pub(super) enum TrafficPattern {
     Publish(usize, usize),
 }
 
-/// One workload of the benchmark of push messages.
+/// One benchmark workload that `redis-benchmark` has no test for, such as XADD or PUBLISH: its name, traffic,
+/// preparation and relative number of requests.
 pub(super) struct Workload {
     pub(super) name: &'static str,
     /// The command it needs.
@@ -134,7 +135,7 @@ fn place(number: u64) -> (String, String) {
     (format!("{:.4}", 13.0 + column as f64 * 0.02), format!("{:.4}", 37.0 + row as f64 * 0.02))
 }
 
-/// Measurements of one server, one entry per repeat.
+/// Requests per second and CPU microseconds per request of one server under a `Workload`, one entry per repeat.
 #[derive(Default)]
 struct PushSamples {
     rate: Vec<f64>,
@@ -211,7 +212,7 @@ fn measure(
     Ok(())
 }
 
-/// The connections of one measurement.
+/// The load generator that runs one `Workload` against a server: its sending and subscribed connections, and buffers.
 struct PushLoad<'w> {
     workload: &'w Workload,
     pipeline: u64,

@@ -31,7 +31,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     cuts(contenders)
 }
 
-/// Figures by contender, of which the tables show medians.
+/// The figures of one replication benchmark for each server and repeat, of which the tables show medians.
 struct ReplicationResults<'c> {
     names: Vec<&'c str>,
     runs: Vec<Vec<Vec<f64>>>,

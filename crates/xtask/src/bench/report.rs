@@ -3,7 +3,7 @@
 use anyhow::Result;
 use std::fmt;
 
-/// A table with one column per server after the leading ones.
+/// The lines of a Markdown table of benchmark results, with one column per server after the leading ones.
 pub(super) struct MarkdownTable {
     lines: Vec<String>,
 }

@@ -19,7 +19,7 @@ const MOVED: u64 = SLOTS / 4;
 /// Timeout for the nodes to agree on a change.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Two nodes that have half of the slots each.
+/// The cluster of the resharding benchmark: two running nodes that have half of the slots each, and their ids.
 struct BenchCluster {
     nodes: [BenchServer; 2],
     ids: [String; 2],

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const MAX_CLIENTS: &str = "12000";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A program to measure.
+/// A server program that the benchmarks compare: its name, executable and subcommand.
 #[derive(Clone, Debug)]
 pub(super) struct Contender {
     pub(super) name: &'static str,
@@ -90,7 +90,7 @@ pub(super) fn cpu_us_of(pid: u32) -> Result<f64> {
     Ok(Duration::from(clock.now()?).as_secs_f64() * 1e6)
 }
 
-/// A started server, killed when dropped.
+/// A running server process under measurement, with its name and port; killed when dropped.
 pub(super) struct BenchServer {
     pub(super) name: &'static str,
     pub(super) port: u16,

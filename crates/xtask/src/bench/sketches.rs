@@ -92,6 +92,7 @@ const SKETCHES: [(&str, &str); 5] = [
     ("digest", "mean distance of the quantiles 0.01, 0.1, 0.5, 0.9, 0.99, in percent"),
 ];
 
+/// The measured error and the memory use in bytes of one sketch on one server.
 struct SketchResults {
     error: f64,
     bytes: f64,

@@ -19,7 +19,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// A PING that takes this long while its neighbour sleeps is on the sleeper's worker.
 const SAME_WORKER: Duration = Duration::from_millis(200);
 
-/// Latencies of one prober.
+/// The response times of one probe, such as PING, that the stall benchmark repeats until it is stopped.
 struct Latencies(Vec<Duration>);
 
 impl Latencies {

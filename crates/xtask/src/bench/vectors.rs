@@ -51,6 +51,8 @@ impl VectorDataset {
     }
 }
 
+/// One server's results in the vector benchmark: CPU microseconds per insertion and per search, bytes per element, and
+/// recall.
 struct VectorResults {
     insertion_us: f64,
     search_us: f64,

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// C code that a crate brings along, with the file that has its licence.
 const BUNDLED: [(&str, &str); 1] = [("tikv-jemalloc-sys", "jemalloc/COPYING")];
 
-/// A crate that the server is made of.
+/// A crate that the server is built from, with the folder and the licence name from which its licence text is found.
 struct Dependency {
     name: String,
     folder: PathBuf,

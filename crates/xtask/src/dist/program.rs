@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A processor, by the names that the packages' systems have for it.
+/// A CPU architecture that packages are built for, with its names in Linux, Node.js and readelf.
 #[derive(Debug)]
 pub(super) struct Architecture {
     /// The name that Linux, Rust and Python use.

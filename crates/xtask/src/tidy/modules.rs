@@ -21,7 +21,7 @@ const FLOORS: &[&[&str]] = &[
     &["server"],
 ];
 
-/// The words of a path. That of a module begins at the root of its crate.
+/// The segments of a Rust path. That of a module begins at the root of its crate.
 type ModulePath = Vec<String>;
 
 /// A module's imports and re-exports.
@@ -37,7 +37,7 @@ struct Module {
 #[derive(Default)]
 struct ModuleTree(BTreeMap<ModulePath, Module>);
 
-/// Modules below one parent that import each other: who imports whom, and one import that shows it.
+/// The import graph of the modules below one parent: for each module those that it imports, with one import that shows it.
 type Siblings<'t> = BTreeMap<&'t str, BTreeMap<&'t str, String>>;
 
 /// One line per circle and per import that runs up, of all crates below `root`.

@@ -103,6 +103,7 @@ fn is_record(block: &Block) -> bool {
     matches!(&block.stmts[..], [Stmt::Expr(Expr::Struct(_), None)])
 }
 
+/// A syntax visitor that checks one Rust file against the tidy rules; holds the file's name and the offences found.
 struct SourceChecker<'a> {
     name: &'a str,
     offences: Vec<String>,

@@ -41,7 +41,7 @@ impl Texts {
     }
 }
 
-/// Strings that begin with the code of an error, with their lines.
+/// Collects the string literals of a file that begin with an error code, with their line numbers.
 #[derive(Default)]
 struct Literals(Vec<(usize, String)>);
 

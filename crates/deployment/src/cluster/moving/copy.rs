@@ -19,7 +19,7 @@ const PIECE_BYTES: u64 = 256 * 1024;
 /// Bytes of the log that are read while the partition is locked.
 const TAIL_BYTES: u64 = 128 * 1024;
 
-/// A key that was copied as a whole: its value and for how long it stays, or nothing if it has gone.
+/// A key that a slot migration has copied as a whole, with its value and lifetime, or `None` if the key is gone.
 type CopiedKey = (MigratingKey, Option<(Value, Lasting)>);
 
 /// Copies the keys of migrating slots of one partition to the target node.

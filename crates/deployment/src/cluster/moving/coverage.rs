@@ -19,7 +19,8 @@ pub(super) struct AffectedKey<'a> {
     pub(super) is_written: bool,
 }
 
-/// The keys that the other side has as they are here, but for changes that are still to be read.
+/// Tracks which keys of migrating slots the target has as they are here, apart from changes not yet read from the log:
+/// the position of the scan, and the keys that still have to be copied.
 pub(super) struct CopyCoverage {
     slots: SlotBounds,
     databases: usize,

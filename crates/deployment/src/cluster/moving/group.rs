@@ -33,7 +33,7 @@ pub(super) struct MigrationRoute {
     pub(super) to: (ShardId, Epoch),
 }
 
-/// Migration of a group of slots that lie in one partition.
+/// Moves one group of slots, all in one partition, from this node to another shard as a step of a `MigrationTask`.
 pub(super) struct GroupMigration<'m> {
     pub(super) shared: &'m Arc<Shared>,
     pub(super) ha: &'m Ha,

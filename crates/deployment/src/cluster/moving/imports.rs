@@ -23,7 +23,8 @@ const GIVEN_UP: &str =
 /// Time to wait for a pending change of owner after the source has disconnected.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Running and unresolved slot imports.
+/// The slot migrations into this node that are running or whose outcome is open, and whether leftover keys are being
+/// removed.
 #[derive(Default)]
 pub struct SlotImports {
     all: Mutex<Vec<SlotImport>>,
@@ -31,7 +32,8 @@ pub struct SlotImports {
     cleans: AtomicBool,
 }
 
-/// An import of slots, whose client is the source primary.
+/// The target's record of one incoming slot migration: the source primary's connection, the planned move, and when the
+/// source left.
 struct SlotImport {
     client: Arc<Client>,
     plan: SlotMove,

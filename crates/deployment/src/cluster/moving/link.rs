@@ -21,6 +21,8 @@ const BLOCK: usize = 64 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
 
+/// A blocking, pipelined connection to another shard's primary, with its buffers. Carries migrating slots, and also
+/// calls that go to all shards.
 pub(crate) struct MigrationLink {
     stream: PeerSocket,
     /// Bytes that are sent next.

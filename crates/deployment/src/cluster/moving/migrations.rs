@@ -22,7 +22,8 @@ const GROUP: u16 = 64;
 /// Ended moves that are remembered.
 const REMEMBERED: usize = 1000;
 
-/// All slot migrations from and to this node, the newest first.
+/// All slot migration state of this node: the tasks from and to it (newest first), the queue of slots that tools move
+/// one by one, and the running imports.
 #[derive(Default)]
 pub struct Migrations {
     moves: Mutex<VecDeque<Arc<MigrationTask>>>,

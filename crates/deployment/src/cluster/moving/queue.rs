@@ -55,13 +55,15 @@ pub struct SlotMoveQueue {
     others: SlotLane,
 }
 
-/// Queue of slots that one thread migrates.
+/// A queue of slots that one thread migrates, with its lock and condition variable. This node's own slots have one
+/// lane, all other slots another.
 #[derive(Default)]
 struct SlotLane {
     state: Mutex<SlotLaneState>,
     changed: Condvar,
 }
 
+/// The locked contents of a `SlotLane`: waiting and moving slots, whether its thread runs, its pace and its last error.
 #[derive(Default)]
 struct SlotLaneState {
     waiting: PendingSlots,
@@ -221,7 +223,7 @@ impl SlotLane {
     }
 }
 
-/// Slots of one shard that go to another primary.
+/// Queued slots that migrate together, with their source shard and the primary that gets them.
 struct SlotBatch {
     from: Option<ShardId>,
     to: NodeId,

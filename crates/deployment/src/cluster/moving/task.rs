@@ -21,6 +21,7 @@ pub(super) enum MigrationDirection {
     Export,
 }
 
+/// The status of a slot migration: waiting, moving, succeeded, failed or cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MigrationState {
     Waiting,
@@ -43,7 +44,7 @@ impl MigrationState {
     }
 }
 
-/// One slot migration and its progress.
+/// The record of one requested slot migration: its slots, source and target node, status, times and progress counters.
 pub struct MigrationTask {
     name: String,
     pub(super) direction: MigrationDirection,

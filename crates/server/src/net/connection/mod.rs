@@ -58,7 +58,8 @@ enum ConnectionEvent {
     Upstream(UpstreamEvent),
 }
 
-/// One connection: its socket, its client's session, what was read and not run, what was written and not sent.
+/// The state of the task that serves one client: its socket and session, requests that have not run, replies that were
+/// not sent, and its forwarding to the primary.
 pub(crate) struct ClientConnection {
     socket: Socket,
     client: Arc<Client>,

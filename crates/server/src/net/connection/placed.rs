@@ -13,10 +13,11 @@ use redoubt_resp::Reply;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The slot that a request is about; the script it names, and the command that runs it by its text.
+/// Routing facts of a request in a cluster: its hash slot and, if it calls a script by hash, that script with the name
+/// of the command that runs it by its text.
 type RequestTarget = (Option<u16>, Option<(&'static [u8], Arc<Script>)>);
 
-/// The shard that requests go to, in a cluster.
+/// The shard that a client's forwarded requests currently go to in a cluster, with one of its slots.
 #[derive(Default)]
 pub(super) struct TargetShard {
     /// A slot of it; nothing: it is this node's own.

@@ -21,7 +21,7 @@ const LONG_REQUEST_BYTES: usize = 1 << 20;
 /// Largest buffer that is left to others, bytes: a connection whose reads are longer goes on with its own.
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
-/// A parsed request: where its words stand in `spans`.
+/// The location of one parsed request in the `RequestBuffer`: the range of its words in `spans`, and its end in the input.
 #[derive(Clone, Copy)]
 pub(super) struct ParsedRequest {
     first: usize,

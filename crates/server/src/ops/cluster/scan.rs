@@ -55,7 +55,7 @@ impl ClusterCursor {
     }
 }
 
-/// Options of CLUSTERSCAN.
+/// Parsed options of CLUSTERSCAN: MATCH, TYPE, COUNT and SLOT.
 struct ClusterScanOptions<'a> {
     pattern: Option<&'a [u8]>,
     kind: Option<&'a [u8]>,

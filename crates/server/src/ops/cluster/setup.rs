@@ -354,7 +354,8 @@ pub(super) fn log_in(shared: &Shared, client: &mut Client) -> io::Result<()> {
     }
 }
 
-/// Another node's description of its deployment, for CLUSTER MEET.
+/// Another node's description of its deployment, for CLUSTER MEET: the deployment's id, whether the node is alone, its
+/// peer address, and the assigned slots.
 struct RemoteClusterInfo {
     cluster: String,
     is_alone: bool,

@@ -6,7 +6,8 @@ use std::fmt;
 /// Number of calls in a `GrowthStep::Sample`.
 pub(super) const SAMPLE: u64 = 200;
 
-/// Calls that are timed together. `%` in them stands for the number of a thing.
+/// One timed step of the growth benchmark: a command template and how often it is sent. `%` in it stands for the number
+/// of a thing, such as a key or a client.
 pub(super) enum GrowthStep {
     /// A call for each thing.
     Each(&'static str),
@@ -32,7 +33,8 @@ impl fmt::Display for GrowthStep {
     }
 }
 
-/// Steps that run in order on a fresh server.
+/// One workload of the growth benchmark: the kind and number of things that it creates, and the steps that run in order
+/// on a fresh server.
 pub(super) struct GrowthWorkload {
     /// Name of the things, for the table and for `--only`.
     pub(super) things: &'static str,
