@@ -1,6 +1,6 @@
 //! Reasons for ACL denials, with Redis's error texts.
 
-/// The permission that a user lacks for a call.
+/// The permission that a user lacks for a call: the command, or a database, key or channel by its argument position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denial {
     /// The database that the word at this position names; 0: the one that is selected.
@@ -67,7 +67,7 @@ impl Denial {
     }
 }
 
-/// Context in which a call was denied, as shown by ACL LOG.
+/// The context in which a call was denied, as shown by ACL LOG: top level, MULTI or Lua.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DenialContext {
     /// On a connection.

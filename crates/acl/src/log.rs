@@ -8,7 +8,7 @@ const ALIKE_WITHIN_MS: i64 = 60_000;
 /// Number of recent entries that are searched for a similar denial.
 const ALIKE_AMONG: usize = 10;
 
-/// An entry of ACL LOG.
+/// An entry of ACL LOG: a group of similar denials, with their count, reason, denied object, user, client and times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclLogEntry {
     /// Unique, rising.

@@ -32,6 +32,7 @@ impl KeyPermission {
     }
 }
 
+/// A glob pattern for keys in an ACL selector, with the read and write access that it grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KeyPattern {
     pattern: Vec<u8>,
@@ -56,7 +57,8 @@ impl KeyPattern {
     }
 }
 
-/// A set of permissions. A call is allowed if one selector of the user allows all of it.
+/// An ACL selector: a set of allowed commands, keys, channels and databases. A call is allowed if one selector of the
+/// user allows all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector {
     /// Commands that may be called, by id.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// The name of the user that every connection begins with.
 pub const DEFAULT: &[u8] = b"default";
 
-/// An invalid line of an ACL file.
+/// Error for an invalid line of an ACL file: the line number and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{line}: {reason}")]
 pub struct AclFileError {
@@ -17,7 +17,7 @@ pub struct AclFileError {
     pub reason: String,
 }
 
-/// All users, by name. `default` is always among them.
+/// All ACL users, by name. `default` is always among them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Users(BTreeMap<Vec<u8>, Arc<User>>);
 

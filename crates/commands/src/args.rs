@@ -63,7 +63,7 @@ impl<'a> Args<'a> {
     }
 }
 
-/// Reads optional arguments from left to right.
+/// A position in the arguments of a call, for parsing its optional arguments from left to right.
 pub struct Cursor<'a> {
     words: &'a [&'a [u8]],
     next: usize,

@@ -16,7 +16,7 @@ pub(crate) const BYTES_PER_LOOK_UP: usize = 128;
 /// Estimated time from which on a call moves, nanoseconds. The move itself takes a thirtieth of that.
 const WORKER_NS: u64 = 5_000_000;
 
-/// The work that one call has announced, and the limit for it.
+/// The estimated work that one call has announced, and the limit for it on a worker thread, both in nanoseconds.
 pub(crate) struct WorkBudget {
     limit_ns: u64,
     spent_ns: Cell<u64>,

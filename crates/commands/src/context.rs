@@ -61,7 +61,7 @@ pub enum Deadline {
     At(i64),
 }
 
-/// A handler's request to block its call.
+/// A handler's request to block its call until a key changes: the timeout, and when and with which arguments to retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Park {
     /// The timeout.
@@ -74,7 +74,8 @@ pub struct Park {
     pub again_ms: Option<i64>,
 }
 
-/// Everything a handler works with. Lives for one call.
+/// Everything a data command's handler works with: the open transaction, settings, randomness, what the client may do,
+/// and the handler's request to block. Lives for one call.
 pub struct Context<'t> {
     /// The open transaction. It holds the partitions of every key the row's key specs name.
     pub txn: Txn<'t>,

@@ -7,7 +7,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// Memory overhead of a field name, bytes.
 const NAME_BYTES: usize = 32;
 
-/// Names of fields by the name of their set, as one connection has prepared them.
+/// The named lists of hash field names that one connection has prepared with HIMPORT PREPARE.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fieldsets {
     sets: BTreeMap<Box<[u8]>, Vec<Box<[u8]>>>,

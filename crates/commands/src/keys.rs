@@ -7,7 +7,7 @@ use crate::number;
 use crate::spec::{BeginSearch, CommandSpec, FindKeys, KeyFlags, KeySpec};
 use smallvec::SmallVec;
 
-/// A key in a call, and what the command does to it.
+/// The position of a key among the arguments of a call, and the access that the command makes to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyAt {
     /// Position among the words of the call.
@@ -16,10 +16,10 @@ pub struct KeyAt {
     pub flags: KeyFlags,
 }
 
-/// Keys of one call, in the order the row declares them.
+/// The positions and access flags of the keys of one call, in the order the row declares them.
 pub type KeyList = SmallVec<[KeyAt; 4]>;
 
-/// The arguments contradict the row's key specs (a key count that is no number or exceeds the words).
+/// Error: the arguments contradict the row's key specs (a key count that is no number or exceeds the words).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadKeys;
 

@@ -5,10 +5,10 @@ use crate::spec::{Categories, CommandSpec, Flags, Run, internal};
 use bitflags::bitflags;
 
 bitflags! {
-    /// Set of preconditions of a call.
+    /// Bit set of what a call needs from the server, such as write access, free memory or loaded data. Admission checks it.
     ///
-    /// The set of a command follows from its row in the command table. EXEC has the union of the sets of the queued commands, and a
-    /// script the set that its flags declare.
+    /// The set of a command follows from its row in the command table. EXEC has the union of the sets of the queued
+    /// commands, and a script the set that its flags declare.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub struct Needs: u16 {
         /// Calls that change keys. A read-only replica refuses them.

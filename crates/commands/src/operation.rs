@@ -1,8 +1,8 @@
 //! Names of the operations that no handler over a transaction can do. One enum for each group of commands: whoever runs a group
 //! matches its enum without a wildcard, so the compiler finds an operation that nobody runs.
 
-/// An operation that the engine runs itself: one that runs or controls other commands, or that appears in command
-/// streams beside data commands.
+/// The name of a command that the engine runs itself: one that runs or controls other commands (MULTI, EVAL), or that
+/// appears in command streams beside data commands (SELECT, PUBLISH).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command, or the group of commands, of the same name")]
 pub enum EngineOp {
@@ -20,7 +20,7 @@ pub enum EngineOp {
     Script(ScriptOp),
 }
 
-/// An operation that the server runs, with access to all its subsystems.
+/// The name of a server command, such as CLIENT or INFO. The server runs these, with access to all its subsystems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command, or the group of commands, of the same name")]
 pub enum ServerOp {
@@ -47,7 +47,7 @@ pub enum ServerOp {
     Time,
 }
 
-/// Operations on users.
+/// Subcommands of ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of ACL of the same name")]
 pub enum AclOp {
@@ -65,7 +65,7 @@ pub enum AclOp {
     Whoami,
 }
 
-/// Operations on connections, as CLIENT offers them.
+/// Subcommands of CLIENT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of CLIENT of the same name")]
 pub enum ClientOp {
@@ -90,7 +90,7 @@ pub enum ClientOp {
     Unpause,
 }
 
-/// Operations on a deployment.
+/// Subcommands of CLUSTER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of CLUSTER of the same name")]
 pub enum ClusterOp {
@@ -143,7 +143,7 @@ pub enum CommandOp {
     List,
 }
 
-/// Operations on settings.
+/// Subcommands of CONFIG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of CONFIG of the same name")]
 pub enum ConfigOp {
@@ -153,7 +153,7 @@ pub enum ConfigOp {
     Set,
 }
 
-/// Operations on the connection that asks.
+/// Commands that concern only the caller's own connection, such as AUTH, HELLO, PING and QUIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of the same name")]
 pub enum ConnectionOp {
@@ -168,7 +168,7 @@ pub enum ConnectionOp {
     Reset,
 }
 
-/// Operations on libraries of functions.
+/// Subcommands of FUNCTION, which manage libraries of Lua functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of FUNCTION of the same name")]
 pub enum FunctionOp {
@@ -182,7 +182,7 @@ pub enum FunctionOp {
     Stats,
 }
 
-/// Operations on the latency monitor.
+/// Subcommands of LATENCY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of LATENCY of the same name")]
 pub enum LatencyOp {
@@ -194,7 +194,7 @@ pub enum LatencyOp {
     Reset,
 }
 
-/// Operations on modules.
+/// Subcommands of MODULE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of MODULE of the same name")]
 pub enum ModuleOp {
@@ -214,7 +214,7 @@ pub enum MemoryOp {
     Stats,
 }
 
-/// Operations on files, and the end of the server.
+/// The persistence commands SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE, and SHUTDOWN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of the same name")]
 pub enum PersistenceOp {
@@ -225,7 +225,7 @@ pub enum PersistenceOp {
     Shutdown,
 }
 
-/// Operations on channels, and MONITOR.
+/// The commands that subscribe to and unsubscribe from channels, the subcommands of PUBSUB, and MONITOR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command or the subcommand of PUBSUB of the same name")]
 pub enum PubsubOp {
@@ -243,7 +243,7 @@ pub enum PubsubOp {
     Unsubscribe,
 }
 
-/// Operations between servers, and on roles.
+/// The replication commands, such as PSYNC, REPLICAOF, ROLE, FAILOVER and WAIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of the same name")]
 pub enum ReplicationOp {
@@ -257,7 +257,7 @@ pub enum ReplicationOp {
     Waitaof,
 }
 
-/// Operations on scripts.
+/// The commands that run Lua (EVAL, FCALL and their variants), and the subcommands of SCRIPT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command, or the subcommand of SCRIPT, of the same name")]
 pub enum ScriptOp {
@@ -275,7 +275,7 @@ pub enum ScriptOp {
     Show,
 }
 
-/// Operations of a Sentinel.
+/// Subcommands of SENTINEL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(
     missing_docs,
@@ -311,7 +311,7 @@ pub enum SentinelQuery {
     SimulateFailure,
 }
 
-/// Operations on the search for keys in heavy use.
+/// Subcommands of HOTKEYS, which tracks the most heavily used keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of HOTKEYS of the same name")]
 pub enum HotkeysOp {
@@ -321,7 +321,7 @@ pub enum HotkeysOp {
     Stop,
 }
 
-/// Operations on the logs of slow and of large calls.
+/// Subcommands of COMMANDLOG, for the logs of slow calls and of large requests and replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of COMMANDLOG of the same name")]
 pub enum CommandLogOp {
@@ -330,7 +330,7 @@ pub enum CommandLogOp {
     Reset,
 }
 
-/// Operations on the log of slow calls.
+/// Subcommands of SLOWLOG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the subcommand of SLOWLOG of the same name")]
 pub enum SlowlogOp {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 /// Estimated work, in nanoseconds, that a search may do on a worker thread.
 pub const WORKER_BUDGET_NS: u64 = 1_000_000;
 
-/// Services of the server for such a handler.
+/// Services of the server for the handler of a search command: elapsed time, thread count, and checks of the client's
+/// key permissions and of slot ownership.
 pub trait CallServices: Send + Sync {
     /// Returns the milliseconds since the call began.
     fn elapsed_ms(&self) -> f64;
@@ -22,7 +23,7 @@ pub trait CallServices: Send + Sync {
     fn serves(&self, slots: RangeInclusive<u16>) -> bool;
 }
 
-/// Connections to the primaries of all shards of a cluster that have slots.
+/// Interface for sending a command to the primaries of all shards of a cluster that have slots, and collecting the replies.
 pub trait ShardCaller: Send + Sync {
     /// Sends `command <slots> <arguments>` to each, where `<slots>` are the ranges that it is known to have, such as `0-99,200-299`.
     /// Returns their bulk replies. It begins again while one of them answers TRYAGAIN or fails over.
@@ -39,7 +40,8 @@ pub trait ShardCaller: Send + Sync {
     ) -> Result<Vec<Vec<u8>>, CommandError>;
 }
 
-/// The conditions of a call whose row has the flag `SEARCHES`.
+/// The extra context of a search command (flag `SEARCHES`): the server's services, the way to call all shards, and
+/// permission to unlock its keys early.
 pub struct SearchCall {
     /// Services of the server.
     pub services: Arc<dyn CallServices>,

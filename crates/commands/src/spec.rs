@@ -147,7 +147,7 @@ pub enum Propagate {
     Effects,
 }
 
-/// Access a key spec declares; `COMMAND` prints the set.
+/// Set of flags for the access that a key spec declares, such as RO or RW; `COMMAND` prints the set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyFlags(pub u16);
 
@@ -207,7 +207,7 @@ pub enum FindKeys {
     Unknown,
 }
 
-/// One group of keys in a command's arguments.
+/// A key spec: the rules for finding one group of keys in a command's arguments, and the access to these keys.
 /// Rules: <https://redis.io/docs/latest/develop/reference/key-specs/>
 #[derive(Clone, Copy, Debug)]
 pub struct KeySpec {
@@ -266,7 +266,7 @@ pub enum ArgKind {
     Block,
 }
 
-/// An argument of a command, for COMMAND DOCS.
+/// The description of one argument in a command's syntax, for COMMAND DOCS.
 #[derive(Clone, Copy, Debug)]
 pub struct Arg {
     /// Name of the value.
@@ -445,7 +445,7 @@ impl Doc {
     }
 }
 
-/// The databases that a call uses, for users that are restricted to some.
+/// The rule for finding the databases that a call uses, for the ACL check of users that are restricted to some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabaseUse {
     /// The one that is selected.
@@ -460,7 +460,7 @@ pub enum DatabaseUse {
     SelectedAndOption(usize),
 }
 
-/// A command's row: the only place its name stands.
+/// A command's row in the table: its name, arity, flags, key specs, handler and documentation. The name stands only here.
 #[derive(Clone, Copy)]
 pub struct CommandSpec {
     /// Lower case. A subcommand's row holds only its own word ("setname").

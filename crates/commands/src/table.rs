@@ -8,7 +8,7 @@ use crate::specs;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// Rows that belong together, and the group COMMAND DOCS prints for them.
+/// A group of related command rows, with the group name that COMMAND DOCS prints for them.
 pub struct Family {
     /// Published name of the group.
     pub group: &'static str,
@@ -102,7 +102,7 @@ pub struct KeyRange {
     pub step: i32,
 }
 
-/// A command of the table: its row, and what follows from it.
+/// A command of the table: its row, and the facts computed from it once, such as ID, full name, ACL categories and needs.
 pub struct Command {
     /// The row.
     pub spec: &'static CommandSpec,
@@ -213,14 +213,14 @@ fn key_range(spec: &CommandSpec) -> KeyRange {
     range
 }
 
-/// A slot of the name index: the folded name, and its command.
+/// A slot in the hash table that finds commands by name: the lower-case name, and its command.
 #[derive(Clone, Copy)]
 struct NameSlot {
     name: FoldedName,
     command: Option<&'static Command>,
 }
 
-/// A name of up to 16 bytes in lower case, in two words that overlap, and its length.
+/// A command name of up to 16 bytes in lower case, packed for fast comparison: two `u64` that overlap, and its length.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 struct FoldedName {
     head: u64,
@@ -276,7 +276,8 @@ fn lower(word: u64) -> u64 {
     word | (upper >> 2)
 }
 
-/// The kind of caller, which determines the visible commands.
+/// The kind of caller, which determines the visible commands: a client of a single server, of a deployment or of the
+/// Sentinel port, or a file or replication stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Audience {
     /// Clients of a server by itself.

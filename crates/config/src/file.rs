@@ -12,7 +12,7 @@ use redoubt_commands::table::lookup;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// One `rename-command` line.
+/// One `rename-command` line: a command's name and its new name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rename {
     /// The command's name.
@@ -21,7 +21,7 @@ pub struct Rename {
     pub to: String,
 }
 
-/// An invalid line of configuration.
+/// Error for an invalid line of configuration: its location, its text and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}\n>>> '{line}'\n{reason}")]
 pub struct FileError {
@@ -33,7 +33,7 @@ pub struct FileError {
     pub reason: String,
 }
 
-/// Location of a line of configuration.
+/// Location of a line of configuration, for error messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A file, and the line in it from 1.

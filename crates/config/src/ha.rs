@@ -15,7 +15,8 @@ pub enum Routing {
     Off,
 }
 
-/// Typed failover settings; part of `Values`.
+/// Typed failover settings: peers, this node's name, ports and addresses, timeouts, routing and cluster mode. Part of
+/// `Values`.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,

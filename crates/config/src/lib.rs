@@ -48,7 +48,7 @@ use redoubt_acl::User;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The value of every setting.
+/// A server's configuration: the value of every setting, the path of its file, and the renamed commands and users in it.
 #[derive(Clone, Debug)]
 pub struct Config {
     values: Vec<Value>,
@@ -82,7 +82,7 @@ impl ConfigError {
     }
 }
 
-/// The settings that one CONFIG SET changed. Settings set to their previous value are left out.
+/// The settings that one CONFIG SET changed, each with its old value. Settings set to their previous value are left out.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changed {
     before: Vec<(usize, Value)>,

@@ -11,7 +11,7 @@ const SENTINEL_PORT: u16 = 26379;
 const FORM: &str = "an address looks like redis://[[user]:password@]host[:port]";
 const SENTINEL_FORM: &str = "an address looks like sentinel://[[user]:password@]host[:port][,...]/name";
 
-/// Address and credentials of another server.
+/// Address, credentials and TLS flag of another server, parsed from a URL. The address may be that of its Sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
     /// Host and port of the server; where `sentinel` is set, those of its Sentinels.

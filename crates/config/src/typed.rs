@@ -11,7 +11,7 @@ use redoubt_store::{EncodingLimits, Lazy};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The clients that may use a protected feature.
+/// The clients that may use DEBUG or change protected settings: none, all, or local ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allow {
     /// Nobody.
@@ -37,7 +37,7 @@ pub enum LogLevel {
     Nothing,
 }
 
-/// Form of log lines.
+/// Format of log lines: text, JSON or logfmt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// One readable line each.
@@ -48,7 +48,7 @@ pub enum LogFormat {
     Logfmt,
 }
 
-/// `client-output-buffer-limit` by client class.
+/// The output buffer limits of normal, replica and pub/sub clients (`client-output-buffer-limit`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutputLimits {
     /// Ordinary clients.
@@ -59,7 +59,7 @@ pub struct OutputLimits {
     pub pubsub: OutputLimit,
 }
 
-/// Settings of loading files.
+/// Typed settings for loading the RDB file and the append-only file.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "as for `Values`")]
 pub struct LoadValues {
@@ -72,7 +72,7 @@ pub struct LoadValues {
     pub skip_unknown: bool,
 }
 
-/// Settings of snapshots.
+/// Typed settings for saving RDB snapshots: save rules, file name and format, and how many older snapshots are kept.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "as for `Values`")]
 pub struct SnapshotValues {
@@ -98,7 +98,7 @@ impl SnapshotValues {
     }
 }
 
-/// A copy of every setting the engine reads, at one moment.
+/// A typed copy of every setting the engine reads, taken at one moment, so that no request has to look one up.
 #[derive(Clone, Debug)]
 #[allow(
     missing_docs,
@@ -219,7 +219,7 @@ pub enum AuthClients {
     Optional,
 }
 
-/// The field of a client's certificate that holds the user name.
+/// The choice of the field in a client's TLS certificate that holds the user name: none, common name or URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateName {
     /// Nothing: clients log in.
@@ -230,7 +230,7 @@ pub enum CertificateName {
     Uri,
 }
 
-/// Typed TLS settings.
+/// Typed TLS settings: port, certificate files, protocols, ciphers, session cache, and which connections use TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is the setting of the same name")]
 pub struct TlsValues {

@@ -76,7 +76,7 @@ pub struct OutputLimit {
     pub soft_seconds: u64,
 }
 
-/// The value of a setting.
+/// The parsed value of one setting, such as a boolean, number, size or text.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// Of `ValueKind::Bool`.

@@ -29,6 +29,7 @@ impl Document {
     }
 }
 
+/// Decoder that converts a document in CBOR to the packed form.
 struct CborReader<'a> {
     /// Input that is still to be read.
     bytes: &'a [u8],

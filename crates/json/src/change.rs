@@ -6,7 +6,8 @@ use crate::number::Number;
 use crate::packer::write_number;
 use std::borrow::Cow;
 
-/// Change of one value. New values are packed as by `Document::into_bytes`.
+/// A change to one value of a JSON document, such as replacing or removing it. New values are packed as by
+/// `Document::into_bytes`.
 #[derive(Clone, Debug)]
 pub enum Change<'v> {
     /// Nothing.

@@ -45,7 +45,7 @@ pub(crate) const NUMBERS_HEAD: usize = 5;
 /// The length of a name that stands in the four bytes behind this one.
 const LONG_NAME: u8 = 0xFF;
 
-/// The header of a packed array or object.
+/// The decoded header of a packed array or object: its kind, its length in bytes and its number of children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ContainerHeader {
     pub(crate) object: bool,

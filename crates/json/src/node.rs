@@ -293,7 +293,7 @@ impl<'a> Array<'a> {
     }
 }
 
-/// Elements of an array, in order.
+/// Iterator over the elements of a JSON array, in order.
 #[derive(Clone, Debug)]
 pub struct ArrayElements<'a> {
     /// The next one, if there is one left.
@@ -360,7 +360,7 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Members of an object, in order.
+/// Iterator over the members of a JSON object, in order.
 #[derive(Clone, Debug)]
 pub struct ObjectMembers<'a> {
     bytes: &'a [u8],

@@ -1,6 +1,6 @@
 //! Numbers: integers of 64 bits stay integers, all others are doubles.
 
-/// A number of a document. Doubles are finite.
+/// A JSON number: a signed or unsigned 64-bit integer, or a finite double.
 #[derive(Clone, Copy, Debug)]
 pub enum Number {
     /// A signed integer.

@@ -29,9 +29,10 @@ pub enum ParseError {
     TooLarge,
 }
 
+/// Result of a step of the JSON parser, with a `RawParseError` on failure.
 type JsonResult<T> = std::result::Result<T, RawParseError>;
 
-/// An error, before its place is told in lines and columns.
+/// The JSON parser's internal error, before its byte offset is converted to the line and column of a `ParseError`.
 enum RawParseError {
     /// Description and byte offset of a syntax error.
     Syntax(&'static str, usize),
@@ -81,6 +82,7 @@ pub(crate) fn parse_first(text: &[u8]) -> Option<(Document, usize)> {
     Some((Document { bytes: parser.packer.out }, parser.at))
 }
 
+/// Parser that converts JSON text to the packed form: the text, the position in it, and the output so far.
 struct JsonParser<'t> {
     text: &'t [u8],
     at: usize,

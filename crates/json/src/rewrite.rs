@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// Changes by place, which is that in the document as it was.
+/// A batch of changes to one document, by position in the unchanged document. They are applied by repacking it in one pass.
 pub(crate) struct Rewrite<'a, 'v> {
     root: Node<'a>,
     changes: BTreeMap<u32, (Place, Change<'v>)>,
@@ -185,7 +185,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
     }
 }
 
-/// Ranges of which none lies in another.
+/// Extension trait for a map of byte ranges in which none may lie in another: it drops the ranges inside a given one.
 trait OuterRanges {
     /// Drops those that lie in this one.
     fn retain_outside(&mut self, from: u32, to: u32);

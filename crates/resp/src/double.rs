@@ -1,6 +1,6 @@
 //! Text of doubles as Redis 7.2 and later print them: integers plain, otherwise the shortest digits that read back equal.
 
-/// Formats doubles without allocating: `3`, `0.1`, `1e+30`, `1e-7`, `inf`, `-inf`, `nan`.
+/// A buffer that formats a double as Redis does, without allocating: `3`, `0.1`, `1e+30`, `1e-7`, `inf`, `-inf`, `nan`.
 pub struct DoubleBuffer {
     text: [u8; 40],
     len: usize,

@@ -21,7 +21,8 @@ pub(crate) fn split(buf: &mut [u8], from: usize, to: usize, spans: &mut Vec<Word
     true
 }
 
-/// Reads at `read` and writes decoded bytes at `write`, which never overtakes it.
+/// Splits an inline request into words and decodes their quoting in place. It reads at `read` and writes decoded bytes
+/// at `write`, which never overtakes it.
 struct Splitter<'a> {
     line: &'a mut [u8],
     read: usize,

@@ -38,7 +38,7 @@ const BIG_BULK: usize = 32 * 1024;
 /// Spans kept allocated between requests that arrive in pieces.
 const PARTIAL_SPANS_KEPT: usize = 1024;
 
-/// Result of `RequestParser::parse`.
+/// Result of `RequestParser::parse`: the request is incomplete, or complete and ends at a given position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParseStatus {
     /// The request goes on beyond the end of the buffer.
@@ -50,7 +50,7 @@ pub enum ParseStatus {
     },
 }
 
-/// A request no valid client sends. The connection answers `-ERR ` and this text, and closes.
+/// Error for a malformed request, which no valid client sends. The connection answers `-ERR ` and this text, and closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
     /// The number of words is no number, or too large.
@@ -103,7 +103,7 @@ pub struct RequestParser {
     partial: Vec<WordSpan>,
 }
 
-/// A number from a count line and the position after the line.
+/// The number parsed from a `*count` or `$length` line of a request, and the position after the line.
 type CountLine = (i64, usize);
 
 impl RequestParser {

@@ -12,7 +12,7 @@ pub struct Reply<'a> {
     resp3: bool,
 }
 
-/// A header left open until its length is known; see `Reply::open`.
+/// The output position at which the header of an array, set or map is inserted once its length is known; see `Reply::open`.
 #[must_use = "an open aggregate has no header until it is closed"]
 #[derive(Debug)]
 pub struct DeferredHeader {

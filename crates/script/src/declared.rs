@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Role of a command's argument: a key or not.
+/// Role of an argument of a command that a script calls: a key, not a key, or unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArgumentRole {
     /// A key.
@@ -14,6 +14,7 @@ pub enum ArgumentRole {
     Unknown,
 }
 
+/// A token of Lua source, for the check that a script uses only declared keys: a name, a string literal, or anything else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LuaToken<'s> {
     Name(&'s str),

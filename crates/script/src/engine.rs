@@ -37,7 +37,7 @@ pub struct ScriptCall<'c> {
     pub args: &'c [&'c [u8]],
 }
 
-/// Reason why a script returned no result.
+/// Reason why a script returned no result: an error for the client, or an abort by the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScriptError {
     /// The error for the client.
@@ -46,7 +46,7 @@ pub enum ScriptError {
     Ended(AbortReason),
 }
 
-/// An interpreter. Each thread that runs scripts has its own.
+/// A Lua interpreter with its compiled scripts and loaded function libraries. Each thread that runs scripts has its own.
 pub struct Engine {
     lua: Lua,
     /// Entry points from `prelude.lua`.

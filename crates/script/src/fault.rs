@@ -3,7 +3,7 @@
 use crate::number::{self, general, to_int};
 use mlua::{Error, LightUserData, Lua, MultiValue, Table, Value};
 
-/// An error that ends a script, or a call in it.
+/// An error raised from Rust into Lua, which ends a script or a call in it: an error reply, a message, or an abort.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RaisedError {
     /// An error reply of a command: its text begins with a code.
@@ -124,7 +124,7 @@ pub(crate) fn type_name(value: Option<&Value>) -> &'static str {
     }
 }
 
-/// Arguments of a library function, numbered from 1 as in Lua's error messages.
+/// The arguments that a script passed to a Lua library function written in Rust, numbered from 1 as in Lua's error messages.
 pub(crate) struct Arguments<'a> {
     pub(crate) lua: &'a Lua,
     pub(crate) values: &'a MultiValue,

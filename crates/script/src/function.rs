@@ -3,7 +3,7 @@
 use crate::shebang::ScriptFlags;
 use mlua::Function;
 
-/// A function as FUNCTION LIST shows it.
+/// The name, description and flags of a library's function, as FUNCTION LIST shows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FunctionInfo {
     /// Name used with FCALL.
@@ -14,7 +14,7 @@ pub struct FunctionInfo {
     pub flags: ScriptFlags,
 }
 
-/// A function that a library has registered.
+/// A function that a library has registered: its name, description and flags, and the Lua callback that FCALL runs.
 #[derive(Clone, Debug)]
 pub(crate) struct RegisteredFunction {
     pub(crate) info: FunctionInfo,

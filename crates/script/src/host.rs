@@ -38,7 +38,8 @@ pub enum AbortReason {
     Moved,
 }
 
-/// Holds the host of the running script.
+/// A slot with a pointer to the `ScriptHost` of the running script, through which Lua callbacks reach it. Empty between
+/// runs.
 #[derive(Default)]
 pub(crate) struct HostCell(Cell<Option<NonNull<dyn ScriptHost>>>);
 

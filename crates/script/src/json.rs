@@ -10,7 +10,7 @@ use std::rc::Rc;
 /// Tables and arrays deeper than this are refused, whatever a script sets: the stack of a thread has to hold them.
 const NESTING_MAX: i32 = 1000;
 
-/// Handling of NaN and infinity, which JSON cannot represent.
+/// The way `cjson` encodes NaN and infinity, which JSON cannot represent: refused, written as they are, or as null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NonFiniteMode {
     Refused,
@@ -49,6 +49,7 @@ impl Default for CjsonSettings {
     }
 }
 
+/// Encoder of Lua values as JSON text, for `cjson.encode`.
 struct CjsonEncoder<'l> {
     lua: &'l Lua,
     settings: CjsonSettings,
@@ -184,6 +185,7 @@ impl CjsonEncoder<'_> {
     }
 }
 
+/// A token of the JSON text that `cjson.decode` reads, or the description of an invalid one.
 #[derive(Debug, PartialEq)]
 enum CjsonToken {
     ObjectBegin,
@@ -219,6 +221,7 @@ impl CjsonToken {
     }
 }
 
+/// Parser of JSON text into Lua values, for `cjson.decode`.
 struct CjsonDecoder<'l> {
     lua: &'l Lua,
     data: &'l [u8],
@@ -472,7 +475,7 @@ fn decode(lua: &Lua, text: &[u8], settings: CjsonSettings) -> mlua::Result<Value
     }
 }
 
-/// Changes a setting as the arguments say, and answers what it is now.
+/// A function that changes one `cjson` setting as a script's arguments say, and returns its value afterwards.
 type CjsonSetter<T> = fn(&mut CjsonSettings, &Arguments<'_>) -> mlua::Result<T>;
 
 /// Registers a function that returns a setting, and changes it if given an argument.

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 const NAMES: &str = "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long";
 
-/// A library whose functions can be called.
+/// The description of a loaded function library: its name, and the names, descriptions and flags of its functions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {
     /// From its first line.

@@ -111,6 +111,7 @@ fn put_table(lua: &Lua, out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua:
     })
 }
 
+/// Decoder of MessagePack bytes into Lua values, for `cmsgpack`.
 struct MsgpackReader<'i> {
     data: &'i [u8],
     at: usize,

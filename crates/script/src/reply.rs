@@ -2,7 +2,8 @@
 
 use mlua::{Lua, Table, Value};
 
-/// Decodes this server's own replies, which are always complete and well formed.
+/// Decodes the RESP reply to a script's command into Lua values. These are the server's own replies, which are always
+/// complete and well formed.
 pub(crate) struct ReplyDecoder<'r> {
     bytes: &'r [u8],
 }

@@ -19,14 +19,15 @@ pub(crate) const RETURNED_MAX: usize = 7990;
 pub(crate) const LOOK_EVERY: u32 = 10_000;
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
 
-/// Memory for a command and its reply, kept from one to the next.
+/// Reusable buffers for the arguments and the reply of a command that a script calls.
 #[derive(Default)]
 pub(crate) struct CallBuffers {
     pub(crate) words: Vec<u8>,
     pub(crate) answer: Vec<u8>,
 }
 
-/// Mutable state of the running script.
+/// Mutable state of the running script, shared with the Rust functions that it calls: its host, RESP version, random
+/// state, buffers, abort reason and error, and the functions that a loading library registers.
 #[derive(Default)]
 pub(crate) struct ScriptState {
     /// `redis.setresp`.

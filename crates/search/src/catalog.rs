@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Kind of a change of the catalog.
+/// The FT command that changes the catalog of indexes: create, alter or drop an index, or add, update or delete an alias.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the commands of these names")]
 pub enum ChangeKind {
@@ -31,7 +31,7 @@ const LOGGED: &[(&str, ChangeKind)] = &[
     ("FT._ALIASDELIFX", ChangeKind::AliasDel),
 ];
 
-/// A command that changes the catalog.
+/// A call that changes the catalog of indexes, such as FT.CREATE: the kind of command and its unparsed arguments.
 #[derive(Clone, Copy, Debug)]
 pub struct CatalogChange<'a> {
     /// The command.
@@ -63,7 +63,7 @@ pub fn shown_call(call: &OwnedCall) -> String {
     call.iter().map(shown).collect::<Vec<_>>().join(" ")
 }
 
-/// All indexes of a server.
+/// All search indexes of a server, by name, alias and key prefix.
 #[derive(Debug, Default)]
 pub struct Catalog {
     indexes: BTreeMap<String, Arc<SearchIndex>>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// A value of a field in a result.
+/// The value of one field in a search or aggregation result: missing, null, a number, a text or a list of texts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Datum {
     /// The document has no such field.

@@ -19,7 +19,7 @@ pub trait HashFields {
     fn all(&self) -> Vec<(Vec<u8>, Vec<u8>)>;
 }
 
-/// The value of a key that can be indexed.
+/// A borrowed document that can be indexed: the hash or JSON value of a key.
 #[derive(Clone, Copy)]
 pub enum DocumentRef<'a> {
     /// A hash.
@@ -34,7 +34,7 @@ pub(crate) fn find<'a>(root: Node<'a>, path: &str) -> Vec<Node<'a>> {
     path.and_then(|path| path.find(root).ok()).into_iter().flatten().map(|place| root.other(place)).collect()
 }
 
-/// A field or JSON path that a search loads from each document.
+/// The description of a hash field or JSON path that a search loads from each document: the path, and how to convert values.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedField {
     path: String,

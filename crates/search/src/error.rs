@@ -17,6 +17,7 @@ pub enum SearchError {
     OverBudget,
 }
 
+/// Result with a `SearchError` on failure.
 pub(crate) type Result<T> = std::result::Result<T, SearchError>;
 
 /// Formats a `SearchError::Refused`.

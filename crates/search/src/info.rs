@@ -8,7 +8,7 @@ use InfoValue::{Bulk, Count, List, Map, Name, Number};
 use redoubt_resp::Reply;
 use rust_stemmers::Algorithm;
 
-/// A part of the reply.
+/// A value in the tree from which the reply of FT.INFO is written: a string, number, list or map.
 enum InfoValue<'a> {
     Name(&'a [u8]),
     Bulk(&'a [u8]),

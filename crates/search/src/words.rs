@@ -4,7 +4,7 @@ use crate::error::{Result, refusal};
 use std::borrow::Cow;
 use std::str::FromStr;
 
-/// A command with its arguments.
+/// The words of a command call, as owned byte strings.
 pub type OwnedCall = Vec<Vec<u8>>;
 
 /// Returns bytes as text for a message.
@@ -27,7 +27,8 @@ pub(crate) fn name_of<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &
     table.iter().find(|(_, known)| known == value).expect("the table has every value").0
 }
 
-/// The arguments that have yet to be read. Each method takes the name of the option that its errors are to mention.
+/// A cursor over the arguments of a search command that have yet to be read. Each method takes the name of the option
+/// that its errors are to mention.
 #[derive(Clone, Copy)]
 pub(crate) struct ArgumentReader<'a>(pub(crate) &'a [&'a [u8]]);
 

@@ -6,7 +6,7 @@ use crate::{Refusal, within};
 /// Most rows of a new sketch. More add nothing, and each takes time with every item.
 const ROWS_MAX: u64 = 1100;
 
-/// A count-min sketch.
+/// A count-min sketch: rows of counters that estimate how often each item was counted, never too low.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CountMin {
     width: u32,
@@ -17,7 +17,7 @@ pub struct CountMin {
     counters: Box<[[u8; 4]]>,
 }
 
-/// Reason why sketches are not merged.
+/// Reason why count-min sketches cannot be merged: different sizes, or a counter out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeError {
     /// Their sizes differ.

@@ -27,7 +27,7 @@ pub enum Refusal {
     TooLarge,
 }
 
-/// Sketch of any family.
+/// A probabilistic data structure of any type: Bloom filter, cuckoo filter, count-min sketch, top-k list or t-digest.
 #[derive(Clone, Debug)]
 pub enum Sketch {
     /// Bloom filter.

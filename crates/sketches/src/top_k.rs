@@ -12,7 +12,7 @@ const ROWS_MAX: u64 = 1100;
 /// Counts whose chance to be lowered is kept ready.
 const READY: usize = 256;
 
-/// Settings of a top-k list.
+/// Parameters of a top-k list: k, the width and depth of its table of counters, and the decay.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Shape {
     /// Number of items that are listed.
@@ -61,7 +61,7 @@ pub struct Listed {
     pub item: Option<Box<[u8]>>,
 }
 
-/// A top-k list.
+/// A top-k sketch (HeavyKeeper): a table of decaying counters, and a heap of the k items that were counted most often.
 #[derive(Clone, Debug)]
 pub struct TopK {
     shape: Shape,

@@ -15,7 +15,7 @@ const SLACK: f32 = 1e-3;
 /// Standard deviations of the rounding error by which an unlikely vector is too far.
 const DEVIATIONS: f32 = 4.0;
 
-/// The relation of rounded numbers to their vector.
+/// The quantization data of one coarse vector: the step between codes, the vector's length, and the rounding error.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rounding {
     /// Difference between two successive codes.
@@ -44,7 +44,7 @@ fn round(numbers: &[f32], most: f32, offset: f32) -> (Vec<i16>, Rounding) {
     (codes, Rounding { step, length: square.sqrt(), error: dot(&rounded, &rounded).sqrt() })
 }
 
-/// A query vector with eight bits for each number.
+/// A query vector quantized to eight bits for each number, for comparison with `CoarseVectors`.
 #[derive(Debug)]
 pub(crate) struct CoarseQuery {
     codes: Vec<i16>,
@@ -59,7 +59,8 @@ impl CoarseQuery {
     }
 }
 
-/// The coarse copies of the vectors of a field, by document number.
+/// Copies of the vectors of a field with four bits for each number, by document number. Searches use them to rule out
+/// distant vectors cheaply.
 #[derive(Debug)]
 pub(crate) struct CoarseVectors {
     format: VectorFormat,

@@ -16,10 +16,10 @@ pub struct GraphOptions {
     pub effort: usize,
 }
 
-/// The nodes that a new vector is to be linked to, for each level from the lowest.
+/// The numbers of the HNSW nodes that a vector is linked to, or is to be linked to, for each level from the lowest.
 pub type Neighbours = Vec<Vec<u32>>;
 
-/// A node of the graph as it is saved in a snapshot.
+/// A node of a search index's HNSW graph as it is saved in a snapshot: its links, entry flag and vector checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedNode {
     /// Checksum of the node's vector.
@@ -44,7 +44,7 @@ impl QueryVector {
     }
 }
 
-/// Vectors by document number.
+/// The full-precision vectors of one field of a search index by document number, and their format.
 #[derive(Debug)]
 struct VectorTable {
     format: VectorFormat,

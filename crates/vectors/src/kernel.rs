@@ -10,10 +10,10 @@ const LANES: usize = 32;
 /// Numbers in a block of `dot_nibbles`.
 pub(crate) const NIBBLE_BLOCK: usize = 64;
 
-/// A function of two vectors in the form that clients send.
+/// A function that computes the dot product or squared distance of two vectors given as little-endian bytes.
 pub(crate) type RawKernel = fn(&[u8], &[u8]) -> f32;
 
-/// Dot product and Hamming distance functions for one CPU instruction set.
+/// Dot product, Euclidean and Hamming distance functions for one CPU instruction set.
 #[derive(Clone, Copy)]
 pub(crate) struct Kernels {
     /// Scalar product.

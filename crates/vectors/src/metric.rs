@@ -3,7 +3,7 @@
 use crate::kernel::{RawKernel, kernels, narrow, widen};
 use bytes::Bytes;
 
-/// Type of the numbers of a vector.
+/// Type of the numbers of a vector in a search index: 32-bit or 16-bit floats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FloatType {
     /// FLOAT32.

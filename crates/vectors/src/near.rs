@@ -3,7 +3,8 @@
 /// Sign bit of a float.
 const SIGN: u32 = 1 << 31;
 
-/// An element and its distance from something. Nearer ones come first; of equally near ones, the older.
+/// An element's number and its distance from a vector, packed into one `u64`. Nearer ones sort first; of equally near
+/// ones, the older.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Near(u64);
 

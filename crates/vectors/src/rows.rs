@@ -7,7 +7,7 @@ const BLOCK_ROWS: usize = 256;
 /// Rows that a new block has room for.
 const FIRST_ROWS: usize = 4;
 
-/// Rows of equal length under consecutive numbers. A clone shares each block until one side changes it.
+/// A copy-on-write table of rows of equal length, by row number. A clone shares each block until one side changes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Rows<T> {
     blocks: Vec<Arc<Vec<T>>>,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
-/// Properties that all vectors of a set have in common.
+/// The fixed parameters of a vector set: dimensions, quantization, and graph links per element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Numbers of a vector, behind the projection if there is one.
@@ -39,7 +39,7 @@ pub struct Mismatch {
 /// A query vector, normalized and quantized like those of the set.
 pub type Query = Packed;
 
-/// Parameters of a nearest-neighbour search.
+/// Parameters of a nearest-neighbour search in a vector set: count, effort and filter.
 #[derive(Debug)]
 pub struct Search<'f> {
     /// Elements wanted.
@@ -50,7 +50,7 @@ pub struct Search<'f> {
     pub filter: Option<(&'f Filter, usize)>,
 }
 
-/// Named vectors, with a graph that finds near ones.
+/// A vector set: named vectors with optional attributes, and an HNSW graph that finds near ones.
 #[derive(Clone, Debug)]
 pub struct VectorSet {
     elements: SearchableSet,

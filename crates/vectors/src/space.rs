@@ -48,6 +48,7 @@ pub struct Packed {
     pub range: f32,
 }
 
+/// The components of one vector in its quantization: floats, bytes or sign bits.
 #[derive(Clone, Debug, PartialEq)]
 enum Numbers {
     Floats(Vec<f32>),
@@ -124,7 +125,7 @@ impl Packed {
     }
 }
 
-/// The vectors of a set, under the numbers of its elements.
+/// The quantized vectors of a set with their norms, by element number, and the functions that compute their distances.
 #[derive(Clone, Debug)]
 pub(crate) struct Space {
     rows: QuantizedRows,
@@ -135,6 +136,7 @@ pub(crate) struct Space {
     kernels: &'static Kernels,
 }
 
+/// The components of all vectors of a set, one row for each element: floats, bytes or sign bits.
 #[derive(Clone, Debug)]
 enum QuantizedRows {
     Floats(Rows<f32>),

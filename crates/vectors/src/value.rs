@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// A value that an expression works with. Booleans are 1 and 0.
+/// A value in a VSIM FILTER expression: null, a number, a text or a list. Booleans are 1 and 0.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum FilterValue<'a> {
     Null,

@@ -38,7 +38,7 @@ const REPEATED_BYTES_MAX: usize = 512 << 20;
 /// Fewest bytes an element takes in a reply.
 const ELEMENT_BYTES: u64 = 6;
 
-/// Size limit for the reply to a negative count, with which a client can ask for any number of elements.
+/// Limit on the bytes of a reply with random members. With a negative count they repeat, so a client can ask for any number.
 pub(crate) struct RepeatLimit {
     end: usize,
     limited: bool,

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 /// Latest expiry of a part, Unix ms.
 const LATEST_MS: i64 = (1 << 46) - 1;
 
-/// Time format of an expiry command: seconds or milliseconds, relative or absolute.
+/// Time format of a command on the expiry of hash fields or set members: seconds or milliseconds, relative or absolute.
 #[derive(Clone, Copy)]
 pub(crate) struct FieldTtlUnit {
     /// Milliseconds per unit.
@@ -57,7 +57,7 @@ impl FieldTtlUnit {
     }
 }
 
-/// The condition on the existing expiry for setting a new one. No expiry counts as infinite.
+/// The NX, XX, GT or LT condition for setting the expiry of a hash field or set member. No expiry counts as infinite.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FieldTtlCondition {
     Always,
@@ -150,7 +150,7 @@ pub(crate) fn ttl_reply(expiry: Option<Option<i64>>, now_ms: i64, show: impl Fn(
     }
 }
 
-/// The words in which HSETEX and SADDEX differ.
+/// The command name, keywords and error in which HSETEX and SADDEX differ, for the option parser that they share.
 pub(crate) struct SetexSyntax {
     pub(crate) command: &'static str,
     /// The keyword that ends the options: FIELDS or MEMBERS.
@@ -163,7 +163,7 @@ pub(crate) struct SetexSyntax {
     pub(crate) two_conditions: CommandError,
 }
 
-/// Options of HSETEX and SADDEX.
+/// Parsed options of HSETEX and SADDEX: the condition that fields or members exist or are new, and their expiry.
 #[derive(Default)]
 pub(crate) struct SetexOptions {
     /// True if all parts must exist, false if all must be new.

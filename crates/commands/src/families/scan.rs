@@ -87,7 +87,7 @@ pub(crate) enum ExtraScanOption {
     Type,
 }
 
-/// Options of a scan.
+/// Parsed options of SCAN, HSCAN, SSCAN or ZSCAN: MATCH, COUNT, TYPE, and NOVALUES or NOSCORES.
 pub(crate) struct ScanOptions<'a> {
     /// MATCH, unless it lets everything through.
     pub(crate) pattern: Option<&'a [u8]>,

@@ -286,7 +286,7 @@ pub fn sscan(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> H
     Ok(())
 }
 
-/// An operation on several sets.
+/// An operation on several sets: intersection, union or difference.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SetOperation {
     Inter,

@@ -97,7 +97,7 @@ fn vector(cursor: &mut Cursor<'_>) -> Result<Vec<f32>, CommandError> {
     if fits { Ok(vector) } else { Err(BAD_VECTOR) }
 }
 
-/// Arguments of VADD behind the vector.
+/// Parsed options of VADD, which follow the vector: quantization, M, EF and attributes.
 struct AddOptions<'a> {
     quantization: Quantization,
     links: Option<usize>,
@@ -427,7 +427,7 @@ pub fn range(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> H
     Ok(())
 }
 
-/// Arguments of VSIM behind the vector.
+/// Parsed options of VSIM, which follow the vector: count, search effort, minimum score, filter and parts of the reply.
 struct SimOptions {
     count: usize,
     effort: usize,

@@ -5,7 +5,7 @@ use crate::spec::{Arg, ArgKind};
 use crate::table::Command;
 use redoubt_resp::Reply;
 
-/// A map whose fields are left out when they are empty; counts the pairs it wrote.
+/// Writer of a map in the reply to COMMAND DOCS. It leaves out empty fields and counts the pairs it wrote.
 struct DocsMapWriter<'r, 'o> {
     reply: &'r mut Reply<'o>,
     pairs: usize,

@@ -21,7 +21,7 @@ mod valkey;
 use super::value::{Value, ValueKind};
 use std::sync::LazyLock;
 
-/// Definition of one setting: its name, aliases, type and default.
+/// Definition of one setting, a row of the table: its name, aliases, type, default, mutability and effect.
 #[derive(Debug)]
 pub struct Setting {
     /// The name CONFIG GET prints and files use, lower case.
@@ -54,7 +54,7 @@ pub struct Setting {
     pub about: &'static str,
 }
 
-/// Validator that returns the reason why a text is not a valid value.
+/// A function that validates the text of a setting's value, and returns the reason if it is invalid.
 pub type Verify = fn(&str) -> Result<(), String>;
 
 /// Scope of a CONFIG SET in a deployment: all nodes, or one.
@@ -66,7 +66,7 @@ pub enum Scope {
     Node,
 }
 
-/// Mutability of a setting.
+/// Mutability of a setting: changeable by CONFIG SET, only at the start, or protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// By CONFIG SET.
@@ -77,7 +77,7 @@ pub enum Change {
     Protected,
 }
 
-/// Effect of a setting: applied, ignored or refused.
+/// The server's support for a setting: applied, accepted but ignored, or refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The server acts on it.

@@ -10,7 +10,7 @@ use crate::packer::write_number;
 use crate::{Document, Object};
 use std::cmp::Ordering;
 
-/// Result of evaluating an expression.
+/// Result of evaluating a JSONPath expression: nothing, a boolean, one value or a list of values.
 #[derive(Clone, Debug)]
 pub(super) enum ExpressionValue<'e> {
     /// The expression has no value, for example because a member is missing.

@@ -24,6 +24,7 @@ pub type Places = SmallVec<[Place; 4]>;
 #[error("the path visits too many values")]
 pub struct Endless;
 
+/// The selectors of a JSONPath, in the order in which they are followed.
 type PathSteps<'p> = SmallVec<[PathStep<'p>; 4]>;
 
 /// One selector of a JSONPath, such as a member name, index or slice.
@@ -54,7 +55,8 @@ pub struct Path<'p> {
     legacy: bool,
 }
 
-/// Value that a path names and that does not exist yet.
+/// The kind of value that a path without a match names, which tells JSON.SET if it can create it: a new member of an
+/// existing object, a member without such a parent, an array element, or no definite value.
 #[derive(Clone, Copy, Debug)]
 pub enum Missing<'p> {
     /// A member of an object that is there.

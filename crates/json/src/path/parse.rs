@@ -45,6 +45,7 @@ impl std::error::Error for PathError {}
 /// Syntax error: the token that was expected here.
 struct ExpectedToken(&'static str);
 
+/// Result of a step of the JSONPath parser, with the expected token on failure.
 type PathResult<T> = std::result::Result<T, ExpectedToken>;
 
 pub(super) fn parse(text: &[u8]) -> std::result::Result<Path<'_>, PathError> {
@@ -100,6 +101,7 @@ fn is_name(byte: u8) -> bool {
     matches!(byte, b'#' | b'$' | b'%' | b'+' | b'-' | b'/' | b'0'..=b':' | b'A'..=b'Z' | b'^'..=b'z')
 }
 
+/// Parser of a JSONPath and its expressions: the text, the position in it, and counts of nesting, filters and operators.
 struct PathParser<'p> {
     text: &'p [u8],
     at: usize,

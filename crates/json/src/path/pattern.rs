@@ -4,7 +4,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-/// Patterns that an evaluation has met: each is compiled once.
+/// Cache of the regular expressions that one evaluation of a path has met, so that each is compiled once.
 #[derive(Default)]
 pub(super) struct Patterns {
     compiled: RefCell<HashMap<Vec<u8>, Option<Regex>>>,

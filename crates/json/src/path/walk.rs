@@ -34,7 +34,8 @@ pub(super) fn position(number: i64, len: usize) -> usize {
     }
 }
 
-/// One evaluation of a path.
+/// The state of one evaluation of a JSONPath: the document's root, counters that limit visited and matched values, and
+/// the compiled regular expressions.
 pub(super) struct PathEvaluator<'d> {
     pub(super) root: Node<'d>,
     /// Number of values that the evaluation may still visit.

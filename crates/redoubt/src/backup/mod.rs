@@ -121,7 +121,7 @@ fn info(client: &mut Client, section: &str) -> Result<BTreeMap<String, String>, 
     client.call(&["INFO", section]).map(|reply| fields(&reply)).map_err(|error| error.to_string())
 }
 
-/// A line on standard error that says how far it is: again and again on a terminal, now and then in a log.
+/// Prints the progress of a backup or restore to standard error: in place on a terminal, every ten seconds otherwise.
 struct ProgressLine {
     told: Instant,
     is_terminal: bool,

@@ -37,7 +37,7 @@ enum ExpectedReply {
     Key,
 }
 
-/// Result of restoring one key.
+/// Result of restoring one key: sent to the server, or skipped because it has expired.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RestoreOutcome {
     Restored,
@@ -45,6 +45,7 @@ pub(super) enum RestoreOutcome {
     Expired,
 }
 
+/// A pipelined connection that sends the keys of a restore to one server, with its unsent commands and awaited replies.
 pub(super) struct KeySender {
     client: Client,
     existing: ExistingKeyPolicy,

@@ -54,7 +54,7 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
     checked.inspect_err(|error| eprintln!("{error}")).is_ok()
 }
 
-/// Result of a check. The error tells the operator why the files are invalid.
+/// Result of checking append-only files. The error tells the operator why the files are invalid.
 type AofCheckResult = Result<(), String>;
 
 fn cannot_open(path: &Path) -> impl Fn(io::Error) -> String {
@@ -124,7 +124,7 @@ fn begins_as_rdb(file: File) -> bool {
     file.take(6).read_to_end(&mut magic).is_ok() && format::begins(&magic)
 }
 
-/// One base or incremental file to check.
+/// One base or incremental append-only file to check: its path, its name in messages, and a flag for the last file.
 struct AofFileCheck<'o> {
     path: &'o Path,
     /// Name of the file in messages.
@@ -133,7 +133,7 @@ struct AofFileCheck<'o> {
     last: bool,
 }
 
-/// Result of scanning one file.
+/// Result of scanning one append-only file: its size, the end of its intact part, any damage, and where to cut it by time.
 struct AofScan {
     size: u64,
     /// Place after the last whole command outside of MULTI.

@@ -28,7 +28,7 @@ pub(crate) fn asked(program: &str, args: &[String]) -> Option<ExitCode> {
     Some(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Output of a check, and input for the operator's answers.
+/// The output stream of a file check, and the input stream for the operator's answers.
 pub(crate) struct Console<'c> {
     pub(crate) out: &'c mut dyn Write,
     pub(crate) answers: &'c mut dyn BufRead,

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// The option that skips keys of unknown types.
 pub(crate) const SKIP_UNKNOWN: &str = "--skip-unknown";
 
-/// Key counts of an RDB file.
+/// Counts that the check of an RDB file reports: keys by type and state, and function libraries.
 #[derive(Debug, Default)]
 pub(super) struct Statistics {
     keys: u64,

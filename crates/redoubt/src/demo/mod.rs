@@ -62,7 +62,7 @@ pub(crate) fn parse(args: &[String]) -> Result<DemoOptions, String> {
     }
 }
 
-/// Temporary folder, removed when the demo ends.
+/// The temporary folder of the demo. Dropping it removes the folder.
 struct DemoDir(PathBuf);
 
 impl DemoDir {

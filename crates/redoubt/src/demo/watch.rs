@@ -9,7 +9,8 @@ use std::time::Duration;
 /// A node that does not answer within this time does not answer.
 const TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The status that one node reports.
+/// The failover status that one demo node reports: serving or not, epoch, in-sync count, and the last failover's cause
+/// and duration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct DemoNodeStatus {
     serving: bool,
@@ -19,7 +20,7 @@ struct DemoNodeStatus {
     took_ms: Option<u64>,
 }
 
-/// The status of all nodes that answer, by name.
+/// One poll of the demo: the status of all nodes that answer, and their ports and process IDs, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DemoSnapshot {
     nodes: BTreeMap<String, DemoNodeStatus>,

@@ -15,7 +15,7 @@ const LONG: Duration = Duration::from_millis(250);
 
 const KEY: &str = "demo:writes";
 
-/// Time without acknowledged writes, reported when they go on.
+/// A gap in the demo's acknowledged writes, reported when they go on: its duration, and the number of writes lost.
 pub(super) struct Interruption {
     /// From the last acknowledged write to the next one.
     pub(super) lasted: Duration,
@@ -76,7 +76,7 @@ impl Drop for DemoWriter {
     }
 }
 
-/// Counts a number in the deployment up by one with each write: what was acknowledged is in the next reply.
+/// The state of the demo's writer thread, which sends INCR in a loop and detects gaps and lost writes from the replies.
 struct IncrementLoop {
     ports: Vec<u16>,
     count: Arc<AtomicU64>,

@@ -37,7 +37,7 @@ const UNKNOWN_NAMED: usize = 100;
 /// Database number and name of a key on the server that is migrated from.
 type SourceKey = (u32, Vec<u8>);
 
-/// Keys that have changed since they were copied.
+/// The keys that have changed on the old server since a migration copied them, shared with the listener that collects them.
 #[derive(Default)]
 struct ChangedKeys {
     keys: Mutex<BTreeSet<SourceKey>>,

@@ -17,7 +17,7 @@ use redoubt_server::remote::Encryption;
 use server::RemoteServer;
 use steps::{CutoverStage, ServerMigration};
 
-/// Policy for switching over to the new server.
+/// Policy for switching a migration over to the new server: after confirmation, automatically, or never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Cutover {
     /// After the operator confirms.

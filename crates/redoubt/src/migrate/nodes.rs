@@ -14,7 +14,7 @@ pub(crate) fn primaries(server: &mut RemoteServer) -> Result<Vec<RemoteServer>, 
     Ok(shards(server)?.into_iter().map(|(primary, _)| primary).collect())
 }
 
-/// A primary, and the ranges of its slots.
+/// The primary of one shard of a cluster in a migration, and the ranges of its slots.
 type RemoteShard = (RemoteServer, Vec<(u16, u16)>);
 
 /// Returns the shards of a cluster with their ranges of slots.

@@ -38,7 +38,8 @@ const KEYS_WITHIN: Duration = Duration::from_secs(5);
 const VALUES_PER_CALL: usize = 100;
 const VALUE_BYTES_MAX: i64 = 8192;
 
-/// Results of inspecting a server. Anything that it does not report is absent.
+/// Facts about a server that is inspected before a migration: INFO, settings, modules, key types, users and
+/// replication. Anything that it does not report is absent.
 #[derive(Debug, Default)]
 pub(super) struct ServerProfile {
     /// All fields of INFO.

@@ -18,7 +18,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The setting by which a replica encrypts the connection to its primary.
 pub(super) const ENCRYPTS: &str = "tls-replication";
 
-/// The old or the new server of a migration, reconnected to as needed.
+/// The address of the old or the new server of a migration, and a connection to it that is reopened as needed.
 pub(crate) struct RemoteServer {
     pub(crate) address: Source,
     client: Option<Client>,

@@ -56,7 +56,7 @@ pub(super) fn has_moved(from: &Source, to: &Source, facts: &ServerProfile) -> Re
     Ok(follows)
 }
 
-/// Replication progress of the new server.
+/// Replication progress of the new server in a migration: the key counts of both servers, and the bytes it lags behind.
 struct CatchUpProgress {
     keys: u64,
     of: u64,
@@ -76,7 +76,8 @@ pub(super) enum CutoverStage {
     TakenOver,
 }
 
-/// A migration from the old server to the new one.
+/// A migration by replication in progress: the old and the new server, the stage reached, and the new server's former
+/// settings.
 pub(super) struct ServerMigration {
     pub(super) from: RemoteServer,
     pub(super) to: RemoteServer,

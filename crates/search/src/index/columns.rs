@@ -22,7 +22,7 @@ pub(super) fn row_mut<T>(rows: &mut Vec<T>, document: u32, empty: impl FnMut() -
     &mut rows[at]
 }
 
-/// The values of a NUMERIC or GEO field.
+/// The values of a NUMERIC or GEO field of an index: by document number, and sorted for range queries.
 #[derive(Debug, Default)]
 pub(crate) struct NumberColumn {
     /// First number of each document; NaN if it has none.
@@ -90,7 +90,7 @@ impl NumberColumn {
     }
 }
 
-/// The values of one field by document number.
+/// The values of one field of an index by document number: numbers, texts for sorting, or vectors.
 #[derive(Debug)]
 pub(crate) enum FieldColumn {
     /// The field has only terms.

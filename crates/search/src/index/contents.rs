@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Number of changes whose documents an index remembers, for the searches that run meanwhile.
 const RECENT_CHANGES: usize = 1024;
 
-/// The key of a document, with the facts that decide if a search may return it.
+/// The key of a document, with its hash slot and expiry, which decide if a search may return it.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexedKey<'a> {
     /// Name of the key.
@@ -25,7 +25,8 @@ pub struct IndexedKey<'a> {
     pub expire_ms: Option<i64>,
 }
 
-/// The record of a document. A key keeps its document number for as long as it is in the index.
+/// An index's record of one document: its key, term occurrences, length, slot, expiry and last change. A key keeps its
+/// document number for as long as it is in the index.
 #[derive(Debug, Default)]
 pub(crate) struct DocumentRecord {
     pub(crate) key: Box<[u8]>,
@@ -40,7 +41,7 @@ pub(crate) struct DocumentRecord {
     pub(crate) slot: u16,
 }
 
-/// The data of an index, under its lock.
+/// The data of a search index, under its lock: schema, document records, term dictionary, field columns and recent changes.
 #[derive(Debug)]
 pub(crate) struct IndexContents {
     pub(crate) schema: Arc<Schema>,

@@ -13,7 +13,7 @@ use redoubt_vectors::{Neighbours, RawVector, VectorFormat};
 /// Positions between two texts of a JSON array, so that no phrase spans them.
 const ARRAY_GAP: u32 = 100;
 
-/// The part of a field's value that is kept by document number.
+/// One document's entry for a field's column: its numbers, its text for sorting, or its vector with graph neighbours.
 pub(super) enum ColumnValue {
     None,
     Numbers(Vec<f64>),
@@ -21,7 +21,7 @@ pub(super) enum ColumnValue {
     Vector(RawVector, Neighbours),
 }
 
-/// Everything that an index keeps of one document.
+/// The terms, column values and length extracted from one document, ready to be put into the index.
 pub(super) struct Extraction<'s> {
     schema: &'s Schema,
     /// Dictionary keys with their fields and positions, sorted.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Documents in one piece.
 const PIECE_DOCUMENTS: usize = 1024;
 
-/// The saved form of a document.
+/// A document in the image of an index that a snapshot stores: its number, key, sequence number and HNSW links.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SavedDocument {
     /// Number that links know it by. Numbers rise through the image.
@@ -26,7 +26,7 @@ pub(crate) struct SavedDocument {
     nodes: Vec<(usize, u32, bool, Neighbours)>,
 }
 
-/// A piece of an image: the name of the index, and some documents.
+/// A piece of the image of an index that a snapshot stores: the name of the index, and some of its documents.
 pub(crate) type ImagePiece = (String, Vec<SavedDocument>);
 
 fn save(contents: &IndexContents, number: u32) -> SavedDocument {

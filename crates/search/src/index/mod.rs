@@ -68,7 +68,8 @@ impl IndexStatistics {
     }
 }
 
-/// A search index. The caller of a method that names a key holds that key's partition.
+/// A search index that all threads share: its locked contents, the progress of its scan of existing keys, and its
+/// counters. The caller of a method that names a key holds that key's partition.
 #[derive(Debug)]
 pub struct SearchIndex {
     contents: RwLock<IndexContents>,

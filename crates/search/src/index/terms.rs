@@ -14,7 +14,7 @@ pub(super) const POSITIONS: u32 = ((1 << 32) / FIELDS_MAX) as u32;
 const TERM_BYTES: usize = 56;
 const BITMAP_BYTES: usize = 96;
 
-/// One occurrence of a term in a document. Occurrences are ordered by term, then by position.
+/// One occurrence of a term in a document: term number, position and field. Ordered by term, then by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Occurrence {
     pub(crate) term: u32,
@@ -41,14 +41,15 @@ impl Occurrence {
     }
 }
 
-/// The documents that have a term. Identifiers and rare words have only one.
+/// The numbers of the documents that have a term: a single one, as for identifiers and rare words, or a bitmap.
 #[derive(Debug)]
 enum Postings {
     One(u32),
     Many(Box<RoaringBitmap>),
 }
 
-/// Terms by key and by number. A term goes with its last document, and its number is used again.
+/// The inverted index: terms by key and by number, each with the documents that have it. A term goes with its last
+/// document, and its number is used again.
 #[derive(Debug, Default)]
 pub(crate) struct Dictionary {
     numbers: BTreeMap<Arc<[u8]>, u32>,

@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 32;
 const LEVELS: &[&[&str]] =
     &[&["||"], &["&&"], &["==", "!=", "<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"], &["^"]];
 
-/// An expression over the columns of a row.
+/// A parsed APPLY or FILTER expression over the columns of a row.
 #[derive(Debug)]
 pub(super) enum RowExpression {
     Constant(Datum),
@@ -86,7 +86,7 @@ fn binary(operator: &str, left: &Datum, right: &Datum) -> Result<Datum> {
     }
 }
 
-/// State of the parser of expressions.
+/// Parser of an APPLY or FILTER expression: the unread text, the nesting depth, and a lookup of columns by name.
 struct ExpressionParser<'p> {
     len: usize,
     rest: &'p [u8],

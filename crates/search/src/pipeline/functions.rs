@@ -7,7 +7,7 @@ use crate::words::lossy;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
-/// A function of an expression.
+/// A built-in function that APPLY and FILTER expressions can call: it computes one value from its arguments.
 pub(super) type ScalarFunction = fn(&[Datum]) -> Result<Datum>;
 
 /// Name, number of arguments and code of each function.

@@ -6,7 +6,7 @@ use crate::select::ResultSize;
 use crate::words::{ArgumentReader, lossy};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A function of all rows of a group. Each number is that of a column.
+/// A REDUCE function of GROUPBY, which computes one value from all rows of a group. Each number is that of a column.
 #[derive(Debug)]
 pub(super) enum Reducer {
     Count,

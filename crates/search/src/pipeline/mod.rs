@@ -21,10 +21,10 @@ const SORTED_ROWS: usize = 10;
 /// Most columns of a row.
 const COLUMNS_MAX: usize = 4096;
 
-/// Names and values of a result, in the order of the reply.
+/// One row of a search or aggregation result: its field names and values, in the order of the reply.
 pub(crate) type NamedValues = Vec<(Vec<u8>, Datum)>;
 
-/// Source of the values of a column before the first GROUPBY.
+/// Source of the values of an aggregation's column before the first GROUPBY: key, score, distance, loaded field or APPLY.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ColumnSource {
     Key,
@@ -37,7 +37,7 @@ pub(crate) enum ColumnSource {
     Computed,
 }
 
-/// A step of a pipeline. Numbers are those of columns.
+/// A step of an aggregation pipeline: APPLY, FILTER, GROUPBY, or SORTBY and LIMIT. Numbers are those of columns.
 #[derive(Debug)]
 enum PipelineStep {
     Apply(RowExpression, usize),

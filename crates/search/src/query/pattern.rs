@@ -5,7 +5,7 @@ use crate::words::lossy;
 /// Bytes of the shortest prefix, suffix or infix that finds anything, as in Redis.
 const AFFIX_MIN: usize = 2;
 
-/// A pattern for words or tags.
+/// A query pattern that matches several words or tags: by prefix, suffix, infix, wildcards or fuzzy match.
 #[derive(Debug)]
 pub(crate) enum TermPattern {
     Prefix(Vec<u8>),

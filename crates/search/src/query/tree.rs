@@ -8,7 +8,7 @@ use redoubt_vectors::QueryVector;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A query whose fields and parameters are resolved.
+/// A parsed search query whose fields and parameters are resolved: its tree of clauses, term groups, vectors and KNN count.
 #[derive(Debug, Default)]
 pub(crate) struct SearchQuery {
     pub(crate) root: Clause,
@@ -20,7 +20,7 @@ pub(crate) struct SearchQuery {
     pub(crate) nearest: Option<usize>,
 }
 
-/// A condition on documents.
+/// A node in the tree of a parsed query: a condition on documents, or a combination of other clauses.
 #[derive(Debug, Default)]
 pub(crate) enum Clause {
     #[default]
@@ -54,7 +54,7 @@ pub(crate) enum Clause {
     Weighted(f64, Box<Clause>),
 }
 
-/// Condition on the positions of the words of an intersection.
+/// The SLOP and INORDER condition on the positions of the words of an intersection or phrase.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Proximity {
     /// Most other words between the first and the last one.

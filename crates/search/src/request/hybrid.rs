@@ -11,7 +11,7 @@ use crate::words::ArgumentReader;
 use redoubt_vectors::Metric;
 use std::collections::BTreeMap;
 
-/// The way in which two rankings become one.
+/// The method by which FT.HYBRID merges its text and vector rankings: reciprocal rank fusion or a weighted sum.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fusion {
     /// Reciprocal rank fusion with this constant.
@@ -20,7 +20,7 @@ pub(super) enum Fusion {
     Linear([f64; 2]),
 }
 
-/// The arguments of FT.HYBRID before its pipeline.
+/// The parsed options of FT.HYBRID before its pipeline: those of the vector search, the fusion method and the score aliases.
 struct HybridArguments<'a> {
     filter: &'a [u8],
     nearest: usize,

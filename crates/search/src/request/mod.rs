@@ -15,7 +15,7 @@ use options::{CommonOptions, label, reply_rows, reply_values};
 use redoubt_resp::Reply;
 use search::SearchLayout;
 
-/// A command that queries an index.
+/// The command that queries an index: FT.SEARCH, FT.AGGREGATE or FT.HYBRID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the commands of these names")]
 pub enum SearchKind {
@@ -24,7 +24,8 @@ pub enum SearchKind {
     Hybrid,
 }
 
-/// The way from hits to the reply.
+/// The processing that turns hits into the reply: the layout of FT.SEARCH, the pipeline of FT.AGGREGATE, or the fusion
+/// and pipeline of FT.HYBRID.
 #[derive(Debug)]
 enum ReplyForm {
     Search(SearchLayout),
@@ -32,7 +33,7 @@ enum ReplyForm {
     Hybrid(Fusion, AggregatePipeline),
 }
 
-/// A parsed FT.SEARCH, FT.AGGREGATE or FT.HYBRID.
+/// A parsed FT.SEARCH, FT.AGGREGATE or FT.HYBRID: the queries to run on each shard, and how their hits become the reply.
 #[derive(Debug)]
 pub struct SearchRequest<'a> {
     selections: Vec<HitSelection>,

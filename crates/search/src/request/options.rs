@@ -25,7 +25,7 @@ const UNSUPPORTED: &[&str] = &[
     "WITHPAYLOADS",
 ];
 
-/// The options that all search commands have.
+/// The options that all search commands have: those of the query, the scorer and the timeout.
 #[derive(Debug, Default)]
 pub(super) struct CommonOptions<'a> {
     pub(super) query: QueryOptions<'a>,

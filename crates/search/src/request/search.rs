@@ -13,7 +13,7 @@ use redoubt_resp::{Reply, general};
 /// Most results of a call, as in Redis.
 const RESULTS_MAX: usize = 1_000_000;
 
-/// The parts of each result of FT.SEARCH.
+/// The layout of the reply to FT.SEARCH: which of score, sort key, distances and fields each result shows, and their names.
 #[derive(Debug, Default)]
 pub(super) struct SearchLayout {
     has_scores: bool,

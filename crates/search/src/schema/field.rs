@@ -14,7 +14,7 @@ pub(crate) const METRICS: &[(&str, Metric)] =
 const LINKS_MAX: usize = 512;
 const EFFORT_MAX: usize = 4096;
 
-/// Options of a VECTOR field.
+/// Options of a VECTOR field: the format of its vectors, FLAT or HNSW with its parameters, and the defaults for searches.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct VectorOptions {
     pub(crate) format: VectorFormat,
@@ -36,7 +36,7 @@ pub(crate) enum FieldKind {
     Vector(VectorOptions),
 }
 
-/// A field of an index.
+/// The definition of one field of an index: its path, name, type and options.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SchemaField {
     /// Field of a hash, or JSON path.

@@ -12,10 +12,10 @@ use rust_stemmers::Algorithm;
 /// Most fields of an index, as in Redis.
 pub(crate) const FIELDS_MAX: usize = 1024;
 
-/// A field, and the arguments that it was parsed from.
+/// The definition of a schema field, and the command arguments that it was parsed from.
 type ParsedField<'a> = (SchemaField, &'a [&'a [u8]]);
 
-/// The definition of an index, as FT.CREATE and FT.ALTER give it.
+/// The definition of an index, as FT.CREATE and FT.ALTER give it: name, key prefixes, language, stop words and fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schema {
     pub(crate) name: String,

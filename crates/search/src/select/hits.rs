@@ -4,7 +4,7 @@ use crate::datum::Datum;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
-/// A document that a search has found, as it was at one moment.
+/// A document that a search has found, as it was at one moment: its key, score, sort value, distances and loaded fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Hit {
     pub(crate) key: Vec<u8>,
@@ -37,7 +37,7 @@ impl Hit {
     }
 }
 
-/// The result of a query on one shard, or on all.
+/// The result of a query on one shard, or on all: the total number of matches, and the wanted page of hits.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Hits {
     /// Number of all matching documents.

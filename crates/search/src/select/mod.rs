@@ -33,7 +33,7 @@ const ATTEMPTS: usize = 4;
 /// Estimated time for loading a document, and for each field, nanoseconds.
 const LOAD_NS: u64 = 500;
 
-/// Bytes of the values that a command has loaded or computed.
+/// A running count of the bytes that a search command has loaded or computed, which enforces the limit on a result's size.
 #[derive(Default)]
 pub(crate) struct ResultSize(usize);
 
@@ -49,7 +49,7 @@ impl ResultSize {
     }
 }
 
-/// A query, and the hits that are wanted of it.
+/// A query to run on an index, with the scorer, order, page, fields to load and timeout for its hits.
 #[derive(Debug, Default)]
 pub(crate) struct HitSelection {
     pub(crate) query: SearchQuery,
@@ -116,7 +116,7 @@ struct BestHits {
     changed: Vec<u32>,
 }
 
-/// The state of a selection while it runs.
+/// Runs one `HitSelection` on an index: it finds, ranks and loads the hits of a page.
 struct HitFinder<'f> {
     selection: &'f HitSelection,
     run: SearchRun<'f>,

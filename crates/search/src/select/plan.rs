@@ -42,7 +42,7 @@ fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
     Ok(found)
 }
 
-/// A term of a query, with its inverse document frequencies.
+/// A term of a query as found in the index: its number, its document count and its inverse document frequencies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlannedTerm {
     pub(super) term: u32,
@@ -67,7 +67,8 @@ impl PlannedTerm {
     }
 }
 
-/// A query as it applies to an index at one moment. It is valid for all documents that have not changed since.
+/// A query with its terms looked up in an index, and the index's statistics for scoring, at one moment. It is valid for
+/// all documents that have not changed since.
 pub(super) struct QueryPlan<'q> {
     pub(super) query: &'q SearchQuery,
     /// The terms of each group that the dictionary has, sorted by number.
@@ -208,7 +209,7 @@ pub(super) fn is_numeric(clause: &Clause) -> bool {
     matches!(clause, Clause::Range { .. } | Clause::Circle { .. })
 }
 
-/// One document, to be tested against a plan.
+/// Tests one document against a query plan. It holds the document's number, the plan and the contents of the index.
 #[derive(Clone, Copy)]
 pub(super) struct DocumentMatcher<'m> {
     pub(super) plan: &'m QueryPlan<'m>,

@@ -17,7 +17,8 @@ pub trait DocumentReader {
     fn read(&mut self, key: &[u8], visit: &mut dyn FnMut(DocumentRef<'_>));
 }
 
-/// The conditions under which a search runs.
+/// The limits that the server gives a search: the time and hidden slots that decide which documents are visible, a
+/// clock, the work budget and the number of threads.
 #[derive(Clone, Copy)]
 pub struct SearchScope<'a> {
     /// Unix ms. Documents that have expired by then are not found.
@@ -42,7 +43,7 @@ impl SearchScope<'_> {
     }
 }
 
-/// One run of a search on an index.
+/// The context of one running search: its index, scope and timeout, and the work spent so far against the budget.
 pub(super) struct SearchRun<'a> {
     pub(super) index: &'a SearchIndex,
     pub(super) scope: &'a SearchScope<'a>,

@@ -8,7 +8,7 @@ use crate::text::TermKind;
 const SATURATION: f64 = 1.2f32 as f64;
 const LENGTH_SHARE: f64 = 0.5;
 
-/// A scoring function.
+/// The function that scores the relevance of a document (SCORER), such as TF-IDF or BM25.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Scorer {
     #[default]

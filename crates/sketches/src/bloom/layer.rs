@@ -13,7 +13,7 @@ const HASHES_MAX: u32 = 1100;
 /// Largest number of bits.
 const BITS_MAX: u64 = 1 << 62;
 
-/// A layer of a Bloom filter.
+/// One fixed-size sub-filter of a scalable Bloom filter: its bits, capacity, error rate and item count.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layer {
     /// Number of items that it is made for.
@@ -34,7 +34,7 @@ pub struct Layer {
     pub bits: Box<[u8]>,
 }
 
-/// Hashes of an item that its bits follow from.
+/// The two hashes of an item from which its bit positions in a Bloom filter follow, by the scheme of Redis or of Valkey.
 #[derive(Clone, Copy)]
 pub(super) enum ItemHashes {
     /// Bit i is at `first + i * step`.

@@ -23,7 +23,7 @@ const SEED: u64 = 0xc6a4_a793_5bd1_e995;
 /// Error rate of a layer as a part of the one before, and of the first as a part of what was asked for.
 const TIGHTENING: f64 = 0.5;
 
-/// A Bloom filter.
+/// A scalable Bloom filter: layers of bits that tell if an item was probably added, or certainly not.
 #[derive(Clone, Debug)]
 pub struct Bloom {
     /// From the first to the newest; there is at least one.

@@ -19,7 +19,7 @@ fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     take(bytes).map(u64::from_le_bytes)
 }
 
-/// Hashing of a filter that Valkey made, and what its further layers need.
+/// The extra parameters of a Bloom filter that Valkey made: its hash seed, and the error rates for further layers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValkeyHashing {
     /// Keys of the two hashes.

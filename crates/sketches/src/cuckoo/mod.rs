@@ -12,7 +12,7 @@ const OTHER: u64 = 0x5bd1_e995;
 /// Removed items per item there is, beyond which layers are joined.
 const REMOVED_MAX: f64 = 0.1;
 
-/// Settings of a cuckoo filter.
+/// Parameters of a cuckoo filter: number and size of buckets, the limit on relocations, and the growth factor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Number of buckets of the first layer: a power of two.
@@ -47,7 +47,7 @@ impl Shape {
     }
 }
 
-/// A cuckoo filter.
+/// A cuckoo filter: layers of fingerprint buckets that tell if an item was probably added. Items can be removed.
 #[derive(Clone, Debug)]
 pub struct Cuckoo {
     shape: Shape,

@@ -18,10 +18,10 @@ pub struct Centroid {
     pub weight: f64,
 }
 
-/// A t-digest.
+/// A t-digest: centroids that summarize many numbers, for estimating their quantiles.
 ///
-/// Numbers are gathered, and joined when there is no room for more. Whoever reads sees them joined, but nothing that is kept
-/// changes by that: copies that get the same numbers stay alike whether they are read or not.
+/// Numbers are gathered, and joined when there is no room for more. Whoever reads sees them joined, but nothing that is
+/// kept changes by that: copies that get the same numbers stay alike whether they are read or not.
 #[derive(Clone, Debug)]
 pub struct TDigest {
     compression: u64,

@@ -31,6 +31,7 @@ const WORDS: [(&[u8], FilterOperator); 4] = [
     (b"in", FilterOperator::In),
 ];
 
+/// A token of a VSIM FILTER expression: an operand, an operator or a parenthesis.
 enum FilterToken {
     Operand(FilterStep),
     Operator(FilterOperator),

@@ -7,7 +7,7 @@ use crate::attributes::member;
 use crate::value::{FilterValue, is_equal, is_in};
 use std::fmt;
 
-/// A compiled filter expression over attributes, in postfix order.
+/// A compiled VSIM FILTER expression over the attributes of an element, in postfix order.
 #[derive(Clone, Debug)]
 pub struct Filter(Vec<FilterStep>);
 
@@ -26,6 +26,7 @@ impl fmt::Display for SyntaxError {
 
 impl std::error::Error for SyntaxError {}
 
+/// One step of a compiled filter in postfix order: push a constant or an attribute, or apply an operator.
 #[derive(Clone, Debug)]
 enum FilterStep {
     Constant(FilterValue<'static>),
@@ -34,6 +35,7 @@ enum FilterStep {
     Apply(FilterOperator),
 }
 
+/// A logical, comparison or arithmetic operator of a VSIM FILTER expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FilterOperator {
     Or,

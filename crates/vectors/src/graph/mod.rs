@@ -22,13 +22,13 @@ pub const LINKS_MAX: usize = 4096;
 /// Highest level.
 pub(crate) const LEVEL_MAX: usize = 15;
 
-/// The vectors that the elements of a graph stand for.
+/// Access to the vectors behind the elements of an HNSW graph, for the distance between two elements.
 pub(crate) trait Points {
     /// Returns the distance between two elements.
     fn between(&self, a: u32, b: u32) -> f32;
 }
 
-/// A query vector together with the vectors that it is compared with.
+/// A query vector together with the stored vectors, which gives a graph search the distance of each element from the query.
 pub(crate) trait Probe {
     /// Returns the distance of an element from the query vector.
     fn distance(&self, element: u32) -> f32;
@@ -40,7 +40,7 @@ pub(crate) trait Probe {
     fn screen(&self, _elements: &mut Vec<u32>, _limit: f32) {}
 }
 
-/// The HNSW graph of a vector set.
+/// The HNSW graph of a vector set or of a vector field: the links of each element on each level, and the entry point.
 #[derive(Clone, Debug)]
 pub(crate) struct Graph {
     /// Links that a new element gets on each level. It may have twice as many on the lowest one.

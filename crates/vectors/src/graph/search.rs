@@ -27,7 +27,7 @@ impl SearchFilter for AcceptAll {
     }
 }
 
-/// Accepts some elements, and looks at no more than `left`.
+/// A filter for graph searches that accepts elements by a predicate, and ends the search after `left` tests.
 pub(crate) struct Filtered<F> {
     pub(crate) filter: F,
     pub(crate) left: usize,

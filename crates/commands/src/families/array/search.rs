@@ -13,7 +13,7 @@ use regex::bytes::{Regex, RegexBuilder};
 /// Most bytes of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// Kind of an ARGREP predicate.
+/// The keyword of an ARGREP predicate: EXACT, MATCH, GLOB or RE.
 #[derive(Clone, Copy)]
 enum PredicateKind {
     Exact,
@@ -29,7 +29,7 @@ const KINDS: [(&str, PredicateKind); 4] = [
     ("RE", PredicateKind::Re),
 ];
 
-/// Condition on the text of an element in ARGREP.
+/// A compiled ARGREP condition on the text of an element: an exact text, a glob or a regular expression.
 enum GrepPredicate<'a> {
     Exact(&'a [u8]),
     Glob(&'a [u8]),

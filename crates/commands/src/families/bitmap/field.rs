@@ -9,7 +9,7 @@ use redoubt_resp::Reply;
 use redoubt_store::types::bitmap::{FieldType, Overflow};
 use redoubt_store::{Class, Str};
 
-/// One GET, SET or INCRBY of a BITFIELD call.
+/// One GET, SET or INCRBY of a BITFIELD call, with the integer type and bit offset of its field.
 #[derive(Clone, Copy)]
 struct BitfieldOp {
     action: BitfieldAction,
@@ -18,6 +18,7 @@ struct BitfieldOp {
     offset: usize,
 }
 
+/// The action of one BITFIELD operation: GET, or SET or INCRBY with its operand and overflow mode.
 #[derive(Clone, Copy)]
 enum BitfieldAction {
     Get,

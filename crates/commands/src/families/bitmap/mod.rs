@@ -87,7 +87,8 @@ struct BitRange {
     bits: bool,
 }
 
-/// The order in which the end and the unit of a range are parsed.
+/// The error that is reported if both the end and the unit of a bit range are invalid: BITCOUNT checks the end first,
+/// BITPOS the unit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RangeParseOrder {
     EndFirst,

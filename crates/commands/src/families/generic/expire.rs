@@ -7,7 +7,7 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, Key, Lazy};
 
-/// Time format of an EXPIRE variant: seconds or milliseconds, relative or absolute.
+/// Time format of an EXPIRE variant (seconds or milliseconds, relative or absolute), and its name for error replies.
 #[derive(Clone, Copy)]
 struct ExpireUnit {
     /// The command, for its error.

@@ -31,6 +31,7 @@ pub fn sort_ro(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
+/// Parsed options of SORT and SORT_RO: BY, GET, LIMIT, DESC, ALPHA and STORE.
 #[derive(Default)]
 struct SortOptions<'a> {
     by: Option<&'a [u8]>,
@@ -92,7 +93,7 @@ impl<'a> SortOptions<'a> {
     }
 }
 
-/// The sort key of an element.
+/// The value by which SORT compares an element: a number, a text, or the element itself.
 enum Weight {
     Number(f64),
     /// Text; a missing one comes first.
@@ -101,7 +102,7 @@ enum Weight {
     Own,
 }
 
-/// The sorted, cut and looked-up values; a missing one is `None`.
+/// The output of SORT: the values in order, after LIMIT and the GET lookups. A missing one is `None`.
 type SortedValues = Vec<Option<Vec<u8>>>;
 
 /// True if a pattern may form keys in other slots than that of `key`, and so on other servers.

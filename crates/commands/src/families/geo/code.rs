@@ -25,7 +25,7 @@ pub(super) fn degrees(radians: f64) -> f64 {
     radians / RADIANS_PER_DEGREE
 }
 
-/// A place on earth, degrees.
+/// A place on earth: longitude and latitude in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Point {
     pub(super) longitude: f64,
@@ -56,7 +56,8 @@ impl Point {
     }
 }
 
-/// Leading bits of a geohash: `step` bits per coordinate, latitude in the even ones.
+/// A cell of the geohash grid, given by the leading bits of a geohash: `step` bits per coordinate, latitude in the even
+/// ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GeohashCell {
     pub(super) bits: u64,
@@ -146,7 +147,7 @@ pub(super) fn latitude_distance(a: f64, b: f64) -> f64 {
     EARTH_RADIUS * (radians(b) - radians(a)).abs()
 }
 
-/// Distances from one point, whose trigonometry is done once.
+/// A point from which many distances are measured, with the cosine of its latitude computed once.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DistanceOrigin {
     longitude: f64,

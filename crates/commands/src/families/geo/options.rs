@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use crate::number::parse_f64;
 use redoubt_store::{Key, SortedSet};
 
-/// The geo search command being parsed.
+/// The geo search command being parsed: GEOSEARCH, GEOSEARCHSTORE or one of the GEORADIUS variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GeoSearchKind {
     Search,
@@ -46,7 +46,7 @@ pub(super) enum GeoOrder {
     Descending,
 }
 
-/// Parsed arguments of a geo search.
+/// Parsed arguments of a geo search: the area, unit, order, count, WITH options and destination key.
 #[derive(Debug)]
 pub(super) struct GeoQuery<'a> {
     /// Nothing when the key is missing.
@@ -66,7 +66,7 @@ pub(super) struct GeoQuery<'a> {
     pub(super) store_distance: bool,
 }
 
-/// The arguments of the search area that have been parsed so far.
+/// The arguments for the area of a geo search that have been parsed so far: centre, radius or box, or polygon.
 #[derive(Default)]
 struct ShapeArgs {
     centre: Option<Point>,

@@ -24,7 +24,7 @@ pub(super) enum Extent {
     Box(f64, f64),
 }
 
-/// The area of a geo search: a circle or box around a centre.
+/// The area of a geo search: a circle or box around a centre, or a polygon.
 #[derive(Clone, Debug)]
 pub(super) struct GeoShape {
     centre: Point,

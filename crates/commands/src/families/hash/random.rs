@@ -97,7 +97,7 @@ fn distinct(hash: &Hash, wanted: usize, rng: &mut fastrand::Rng, writer: &mut Pa
     }
 }
 
-/// Writes fields, with their values as pairs (RESP3) or one after the other (RESP2).
+/// Writer of the fields in a reply to HRANDFIELD. Values, if asked for, come in pairs (RESP3) or after each field (RESP2).
 struct PairWriter<'w, 'r> {
     values: bool,
     reply: &'w mut Reply<'r>,

@@ -58,7 +58,7 @@ fn take(ctx: &mut Context<'_>, key: &Key<'_>, fields: &[&[u8]], reply: &mut Repl
     Ok(())
 }
 
-/// The change that HGETEX makes to the expiry.
+/// The change that HGETEX makes to the expiry of hash fields: none, removal, or a new time.
 enum HgetexExpiry {
     Nothing,
     Persist,

@@ -14,7 +14,7 @@ use redoubt_store::json::{Change, Kind, Node, Path, View};
 use redoubt_store::{Class, Key};
 use std::borrow::Cow;
 
-/// Result of applying a change to all values that a path matches.
+/// The reply values of a JSON write command, one for each value that its path matches.
 pub(super) struct PathResults<T> {
     /// For each value that the path finds, what the command answers; `None` where it does not fit.
     pub(super) values: Vec<Option<T>>,
@@ -43,7 +43,7 @@ impl<T> PathResults<T> {
     }
 }
 
-/// A call that changes the JSON values that its path matches.
+/// The target of a JSON write command: its key and path, with its keyspace event and the form in which it is logged.
 pub(super) struct PathUpdate<'a, 'p> {
     pub(super) key: Key<'a>,
     pub(super) path: &'a Path<'p>,

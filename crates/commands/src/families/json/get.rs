@@ -7,7 +7,7 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::json::{Document, Format, Node, Path, Printer, View, write_string};
 
-/// Form of the reply to JSON.GET and JSON.MGET.
+/// Form of the reply to JSON.GET and JSON.MGET: one JSON text, or RESP3 values for the top level or for all levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonReplyFormat {
     /// As one text.

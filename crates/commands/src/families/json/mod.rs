@@ -83,7 +83,7 @@ fn whole_value(word: &[u8]) -> Result<Document, CommandError> {
     Document::parse_whole(word).map_err(|error| CommandError::owned(format!("ERR {error}")))
 }
 
-/// The error that prevents a change to a document.
+/// The error reply of a failed change to a JSON document. It wraps `CommandError` so that `?` also converts `TooLarge`.
 #[derive(Debug)]
 struct JsonUpdateError(CommandError);
 

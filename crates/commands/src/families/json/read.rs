@@ -8,7 +8,7 @@ use crate::error::CommandError;
 use redoubt_resp::Reply;
 use redoubt_store::json::{Kind, Node, View};
 
-/// Errors of a read command whose path matches no usable value.
+/// The replies that a JSON read command gives for a missing key, a path without a match, and a value of the wrong type.
 pub(super) struct PathErrors<'e> {
     /// The error for a missing key.
     pub(super) no_key: CommandError,

@@ -46,7 +46,7 @@ pub(crate) fn lrange(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'
     Ok(())
 }
 
-/// Options of LPOS: <https://redis.io/docs/latest/commands/lpos/>
+/// The RANK, COUNT and MAXLEN options of LPOS: <https://redis.io/docs/latest/commands/lpos/>
 struct LposOptions {
     /// Rank of the first match to return; negative counts from the end.
     rank: i64,

@@ -43,7 +43,7 @@ pub(super) fn shards(ctx: &Context<'_>) -> Result<Option<Arc<dyn ShardCaller>>, 
     }
 }
 
-/// The hash slots for which another node asks this one.
+/// The ranges of hash slots that another node asks this shard to cover in a cluster-wide search command.
 pub(super) struct AskedSlots(Vec<RangeInclusive<u16>>);
 
 impl AskedSlots {

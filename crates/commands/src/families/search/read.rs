@@ -26,7 +26,7 @@ const SCANNED_IN_TRANSACTION_MAX: usize = 10_000;
 /// The answer of a shard about an index: its definition, the hits of a query, and its statistics. `None` without such an index.
 type ShardAnswer = Option<(OwnedCall, Vec<Hits>, IndexStatistics)>;
 
-/// Loads the documents of a search from the keyspace.
+/// The `DocumentReader` that loads the documents of a search from the keyspace, through the call's transaction.
 struct KeyspaceReader<'r, 't>(&'r mut Txn<'t>);
 
 impl DocumentReader for KeyspaceReader<'_, '_> {
@@ -114,7 +114,7 @@ fn query_here<'a>(
     }
 }
 
-/// The answers of all shards about an index.
+/// The combined answers of all shards about a search index: its schema, the hits of each shard, and summed statistics.
 pub(super) struct ClusterAnswer {
     schema: Schema,
     hits: Vec<Vec<Hits>>,

@@ -22,7 +22,7 @@ const FIELDS: [(&str, &str); 5] = [
 /// An option of BF.INSERT with a value that cannot be.
 const BAD_VALUE: CommandError = CommandError::text("Bad argument received");
 
-/// Parameters for creating a Bloom filter.
+/// Parameters for creating a Bloom filter: capacity, error rate, and if and by how much it grows.
 struct BloomOptions {
     capacity: u64,
     error: f64,

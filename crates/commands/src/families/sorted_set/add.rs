@@ -8,7 +8,7 @@ use crate::number::parse_f64;
 use redoubt_resp::Reply;
 use redoubt_store::{Class, EncodingLimits, SortedSet};
 
-/// Conditions and ways of ZADD. <https://redis.io/docs/latest/commands/zadd/>
+/// The NX, XX, GT, LT, CH and INCR options of ZADD. <https://redis.io/docs/latest/commands/zadd/>
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ZaddOptions {
     pub(crate) only_new: bool,
@@ -61,7 +61,7 @@ impl ZaddOptions {
     }
 }
 
-/// The result of ZADD for one score and member.
+/// The result of ZADD for one member: refused by a condition, or added, changed or unchanged, with its score.
 enum ZaddOutcome {
     /// A condition of the options did not hold.
     Refused,

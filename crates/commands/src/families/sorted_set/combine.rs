@@ -93,7 +93,7 @@ struct CombineArgs<'a> {
     limit: usize,
 }
 
-/// The output of a command (reply, stored key or count), which determines its options.
+/// The kind of output of a ZUNION, ZINTER or ZDIFF variant (reply, stored key or count), which determines its options.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CombineOutput {
     Answers,
@@ -199,7 +199,7 @@ impl<'a> CombineArgs<'a> {
     }
 }
 
-/// Order of scores, in which 0 and -0 are equal.
+/// Extension trait that compares sorted set scores so that 0 and -0 are equal.
 trait ScoreOrder {
     fn compare_score(self, other: Self) -> std::cmp::Ordering;
 }

@@ -10,7 +10,7 @@ use redoubt_resp::Reply;
 use redoubt_store::types::sorted_set::ScoreRange;
 use redoubt_store::{Class, Key, SortedSet};
 
-/// The members to move to another sorted set.
+/// The choice of members to move to another sorted set: the lowest, the highest, or those in a range of scores.
 enum Selection {
     Lowest,
     Highest,

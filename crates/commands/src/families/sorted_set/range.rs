@@ -10,6 +10,7 @@ use redoubt_store::SortedSet;
 use redoubt_store::types::sorted_set::{LexRange, ScoreRange};
 use std::ops::Range;
 
+/// The kind of range that ZRANGE takes: by rank, by score (BYSCORE) or lexicographic (BYLEX).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RangeBy {
     Rank,
@@ -39,6 +40,7 @@ struct RangeQuery<'a> {
     limit: i64,
 }
 
+/// Both ends of a ZRANGE range, as ranks, scores or lexicographic bounds.
 enum Bound<'a> {
     Rank((i64, i64)),
     Score(ScoreRange),

@@ -116,7 +116,7 @@ fn choose(new_id: NewId, last: StreamId, now_ms: i64) -> Result<StreamId, Comman
     id.filter(|id| *id > last).ok_or(NOT_ABOVE)
 }
 
-/// The result of a trim, for the replication log.
+/// The result of trimming a stream, for the replication log: the numbers of entries removed and left, and what was removed.
 #[derive(Default)]
 struct Trimmed {
     count: u64,

@@ -91,7 +91,7 @@ fn consumer(
     Ok(Some(consumer))
 }
 
-/// The result of trying to claim one entry.
+/// The result of trying to claim one pending stream entry: not claimed, claimed, or found to be deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ClaimOutcome {
     /// The entry stays with its owner.

@@ -29,7 +29,8 @@ struct XreadArgs<'a> {
     ids: &'a [&'a [u8]],
 }
 
-/// The position from which a stream is read.
+/// The position from which XREAD or XREADGROUP reads a stream: after an ID, at the group's undelivered entries, or in
+/// the consumer's pending ones.
 #[derive(Clone, Copy)]
 enum ReadStart {
     /// Entries above this id.

@@ -74,7 +74,7 @@ fn log_ids(ctx: &mut Context<'_>, head: &[&[u8]], ids: &[StreamId]) {
     ctx.txn.effect(&words);
 }
 
-/// The entries and references that a call deleted, for the replication log.
+/// The stream entries, and the consumer groups' references to entries, that a call deleted, for the replication log.
 #[derive(Default)]
 struct StreamDeletions {
     deleted: Vec<StreamId>,

@@ -13,7 +13,7 @@ const KEY_MISSING: CommandError = CommandError::text(
      option to create an empty stream automatically.",
 );
 
-/// Options of XGROUP CREATE and XGROUP SETID.
+/// The MKSTREAM and ENTRIESREAD options of XGROUP CREATE and XGROUP SETID.
 #[derive(Default)]
 struct XgroupOptions {
     make: bool,
@@ -42,7 +42,7 @@ impl XgroupOptions {
     }
 }
 
-/// Parser of a stream ID. The number is used if the ID has no sequence part.
+/// A function that parses a stream ID. Its second argument is the sequence number for an ID that has none.
 type ReadId = fn(&[u8], u64) -> Result<StreamId, CommandError>;
 
 /// The id of argument 4, as `parse` reads it; `$` is the stream's last one.

@@ -9,7 +9,7 @@ use redoubt_resp::Reply;
 use redoubt_store::StreamId;
 use redoubt_store::types::stream::{Group, Pending};
 
-/// The filter of XPENDING's extended form.
+/// The filter of XPENDING's extended form: minimum idle time, range of IDs, count and consumer.
 struct PendingFilter<'a> {
     idle_min_ms: i64,
     from: StreamId,

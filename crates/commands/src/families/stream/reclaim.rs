@@ -10,7 +10,7 @@ use redoubt_resp::Reply;
 use redoubt_store::types::stream::{ConsumerId, Pending};
 use redoubt_store::{Key, Stream, StreamId};
 
-/// Entries that XREADGROUP CLAIM has taken over from other consumers.
+/// IDs of the pending entries that XREADGROUP CLAIM has taken over from other consumers, and of those it found deleted.
 #[derive(Default)]
 pub(super) struct Reclaimed {
     pub(super) claimed: Vec<StreamId>,

@@ -166,7 +166,7 @@ impl IncrexNumber for LongDouble {
     }
 }
 
-/// Increment and bounds of a call, as numbers.
+/// The increment and the lower and upper bounds of an INCREX call, parsed as numbers.
 struct BoundedIncrement<N> {
     increment: N,
     lower: Option<N>,

@@ -100,7 +100,7 @@ fn reply_matches(reply: &mut Reply<'_>, options: &LcsOptions, matches: &[Match],
     reply.int(i64::from(total));
 }
 
-/// Lengths of the longest common subsequence of every pair of prefixes.
+/// The dynamic programming table of LCS: the length of the longest common subsequence of every pair of prefixes.
 struct Lengths {
     cells: Vec<u32>,
     width: usize,

@@ -53,7 +53,7 @@ pub(super) enum TtlOption<'a> {
     Expire(TtlUnit, &'a [u8]),
 }
 
-/// The condition that a key must meet to be written.
+/// The condition that a string key must meet to be written: NX, XX, or a comparison of its value or digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SetCondition<'a> {
     /// Nothing was said.
@@ -70,7 +70,7 @@ pub(super) enum SetCondition<'a> {
     Digest(bool, &'a [u8]),
 }
 
-/// The string command whose options are parsed.
+/// The string command whose options are parsed: SET, MSETEX, GETEX or INCREX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StringCommand {
     Set,

@@ -21,7 +21,7 @@ const DEPTH_MAX: usize = 200;
 /// Most bytes that the uses of parameters may add to a query.
 const SUBSTITUTED_MAX: usize = 64 << 20;
 
-/// The arguments of a command that change the meaning of its query.
+/// The options of a search command that change the meaning of its query, such as DIALECT, PARAMS, LANGUAGE and INFIELDS.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryOptions<'a> {
     /// 0 stands for 1.
@@ -41,7 +41,8 @@ impl<'a> QueryOptions<'a> {
     }
 }
 
-/// State of the parser. Its methods return `None` for a clause that has only stop words.
+/// Parser that builds a `SearchQuery` from the tokens of a query and the schema of its index. Its methods return `None`
+/// for a clause that has only stop words.
 struct QueryParser<'p> {
     schema: &'p Schema,
     options: &'p QueryOptions<'p>,
