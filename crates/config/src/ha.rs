@@ -44,7 +44,7 @@ pub struct HaValues {
     /// `host:port`; empty: found out.
     pub announce_peers: String,
     pub zone: String,
-    /// The deployment has several shards.
+    /// Settings of a deployment with several shards.
     pub cluster: ClusterValues,
 }
 
