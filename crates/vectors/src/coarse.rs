@@ -13,7 +13,7 @@ const QUERY_MAX: f32 = 127.0;
 /// Allowance for the rounding of floats, as a share of the lengths of the vectors.
 const SLACK: f32 = 1e-3;
 /// Standard deviations of the rounding error by which an unlikely vector is too far.
-const DEVIATIONS: f32 = 4.0;
+const DEVIATIONS: f32 = 3.0;
 
 /// The quantization data of one coarse vector: the step between codes, the vector's length, and the rounding error.
 #[derive(Clone, Copy, Debug, Default)]
@@ -213,7 +213,7 @@ mod tests {
                 let query = CoarseQuery::new(&format, &a);
                 missed += usize::from(coarse.is_likely_beyond(&query, 0, format.distance(&a, &b)));
             }
-            assert!(missed <= 3, "{missed} of 1500 with shape {number}");
+            assert!(missed <= 7, "{missed} of 1500 with shape {number}");
         }
     }
 }

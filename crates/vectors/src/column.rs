@@ -96,7 +96,10 @@ impl Probe for (&VectorColumn, &QueryVector) {
     #[inline]
     fn screen(&self, documents: &mut Vec<u32>, limit: f32) {
         let Some(coarse) = &self.0.coarse else { return };
-        documents.iter().for_each(|document| coarse.prefetch(*document));
+        for document in documents.iter() {
+            coarse.prefetch(*document);
+            prefetch(&self.0.table.rows[*document as usize..], size_of::<RawVector>());
+        }
         documents.retain(|document| !coarse.is_likely_beyond(&self.1.coarse, *document, limit));
     }
 }

@@ -72,7 +72,7 @@ impl QueryPlan<'_> {
         };
         let (mut any, mut terms) = (RoaringBitmap::new(), terms.iter());
         while terms.len() > 0 {
-            let (contents, mut copies, mut spent_ns) = (run.index.read(), Vec::new(), 0);
+            let (contents, mut copies, mut spent_ns) = (run.slice(), Vec::new(), 0);
             while let Some(term) = (spent_ns < SLICE_NS).then(|| terms.next()).flatten() {
                 copies.push(contents.dictionary.documents(term.term));
                 spent_ns += copy_ns(term);
@@ -92,7 +92,7 @@ fn by_number(run: &SearchRun<'_>, clause: &Clause, most: usize) -> Option<Roarin
         Clause::Circle { field, center, radius, unit } => (*field, center.band(radius * unit)),
         _ => return None,
     };
-    let mut documents = run.index.read().columns[field].numbers().within(&range, most)?;
+    let mut documents = run.slice().columns[field].numbers().within(&range, most)?;
     documents.sort_unstable();
     documents.dedup();
     Some(RoaringBitmap::from_sorted_iter(documents).expect("they are sorted"))

@@ -27,7 +27,7 @@ fn explore(
     let mut search = None;
     for _ in 0..most.div_ceil(distances) {
         run.spend(SLICE_NS / 2)?;
-        let contents = run.index.read();
+        let contents = run.slice();
         let (column, filter) =
             (contents.columns[vector.field].vectors(), |document| filter(&contents, document));
         let Some(mut running) = search.or_else(|| column.explore(&vector.vector, count, filter)) else {

@@ -22,7 +22,7 @@ fn expand(run: &SearchRun<'_>, group: &TermGroup) -> Result<Vec<Vec<u8>>> {
         let (prefix, most) = (group.kind.key(pattern.prefix()), found.len() + EXPANSIONS_MAX);
         let mut next = Some(prefix.clone());
         while let Some(from) = next.filter(|_| found.len() < most) {
-            let contents = run.index.read();
+            let contents = run.slice();
             let mut keys = contents
                 .dictionary
                 .keys_from(Bound::Included(&from))
@@ -90,7 +90,7 @@ impl<'q> QueryPlan<'q> {
             let each_slice = (SLICE_NS / FIND_NS) as usize;
             for keys in group.keys.chunks(each_slice).chain(expansions.chunks(each_slice)) {
                 run.spend(FIND_NS * keys.len() as u64)?;
-                let contents = run.index.read();
+                let contents = run.slice();
                 let found = keys.iter().filter_map(|key| contents.dictionary.find(key));
                 terms.extend(found.map(|term| PlannedTerm::new(&contents, term, plan.documents)));
             }

@@ -3,6 +3,7 @@
 use crate::document::DocumentRef;
 use crate::error::{Result, SearchError, refusal};
 use crate::index::{DocumentRecord, IndexContents, SearchIndex};
+use parking_lot::RwLockReadGuard;
 use roaring::RoaringBitmap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -31,6 +32,8 @@ pub struct SearchScope<'a> {
     pub budget_ns: u64,
     /// Threads that may share a long scan.
     pub threads: usize,
+    /// True if the search runs on a thread of its own and holds no keys, so that workers may have its core between slices.
+    pub yields: bool,
 }
 
 impl SearchScope<'_> {
@@ -56,6 +59,15 @@ impl SearchRun<'_> {
     #[inline]
     pub(super) fn shows(&self, record: &DocumentRecord) -> bool {
         record.sequence != 0 && record.expire_ms > self.scope.now_ms && !(self.scope.is_hidden)(record.slot)
+    }
+
+    /// Locks the index for a slice of work.
+    pub(super) fn slice(&self) -> RwLockReadGuard<'_, IndexContents> {
+        if self.scope.yields {
+            // The kernel would let a worker on the same core wait for milliseconds.
+            std::thread::yield_now();
+        }
+        self.index.read()
     }
 
     /// Accounts for work that is about to be done, and checks the limits.
@@ -85,7 +97,7 @@ impl SearchRun<'_> {
                     return Ok(state);
                 }
                 self.spend(0)?;
-                visit(&mut state, &self.index.read(), &slice);
+                visit(&mut state, &self.slice(), &slice);
                 slice.clear();
             }
         };

@@ -23,8 +23,14 @@ impl HashFields for MapHash {
     }
 }
 
-pub(super) const SCOPE: SearchScope<'static> =
-    SearchScope { now_ms: 0, is_hidden: &|_| false, elapsed_ms: &|| 0.0, budget_ns: u64::MAX, threads: 2 };
+pub(super) const SCOPE: SearchScope<'static> = SearchScope {
+    now_ms: 0,
+    is_hidden: &|_| false,
+    elapsed_ms: &|| 0.0,
+    budget_ns: u64::MAX,
+    threads: 2,
+    yields: false,
+};
 
 pub(super) fn split(line: &str) -> Vec<&[u8]> {
     line.split_whitespace().map(str::as_bytes).collect()

@@ -133,7 +133,9 @@ impl Exploration {
             if let Some(last) = self.found.peek().filter(|_| self.found.len() >= self.count) {
                 probe.screen(&mut unseen, last.distance());
             }
-            unseen.iter().for_each(|other| probe.prefetch(*other, FIRST_BYTES));
+            for (at, other) in unseen.iter().enumerate() {
+                probe.prefetch(*other, if at == 0 { NEXT_BYTES } else { FIRST_BYTES });
+            }
             for (at, other) in unseen.iter().enumerate() {
                 if let Some(next) = unseen.get(at + 1) {
                     probe.prefetch(*next, NEXT_BYTES);

@@ -71,6 +71,7 @@ fn run(
         elapsed_ms: &|| services.as_ref().map_or(0.0, |services| services.elapsed_ms()),
         budget_ns: if may_move { WORKER_BUDGET_NS } else { u64::MAX },
         threads: services.as_ref().map_or(1, |services| services.threads()),
+        yields: !may_move && ctx.txn.held().is_empty(),
     };
     // An answer from half an index would be wrong, so the search helps to complete it.
     while ctx.txn.scan_for_index(index) {
