@@ -62,7 +62,9 @@ fn run(shared: &Arc<Shared>) {
         if !is_quiet {
             shared.memory.calibrate();
         }
-        redoubt_store::free_replaced_arrays();
+        if redoubt_store::free_replaced_arrays() {
+            redoubt_engine::memory::flush_thread_cache();
+        }
         redoubt_system::process::grown_to(shared.memory.used());
         // Roles change. What the system refuses has been logged.
         let _ = redoubt_system::process::keep_oom_score(&values, shared.follows());

@@ -28,19 +28,22 @@ const LARGE_ARRAY: u64 = 64;
 static REPLACED: AtomicUsize = AtomicUsize::new(0);
 
 /// Frees replaced hash table arrays that no thread can still read. Lookups do this too, but without them most arrays
-/// would stay after a large load.
-pub fn free_replaced_arrays() {
+/// would stay after a large load. Returns true if it has freed some.
+pub fn free_replaced_arrays() -> bool {
     // An array can go once the epoch has moved on twice.
     const ROUNDS: usize = 3;
-    let mut before = usize::MAX;
-    loop {
-        let left = REPLACED.load(Relaxed);
-        if left == 0 || left >= before {
-            return;
+    let flush = |times| (0..times).for_each(|_| epoch::pin().flush());
+    let (mut left, mut fruitful) = (REPLACED.load(Relaxed), 0);
+    while left > 0 {
+        flush(ROUNDS);
+        if std::mem::replace(&mut left, REPLACED.load(Relaxed)) <= left {
+            break;
         }
-        before = left;
-        (0..ROUNDS).for_each(|_| epoch::pin().flush());
+        fruitful += ROUNDS;
     }
+    // Each list that was collected has become garbage itself, of 2 KB.
+    flush(fruitful);
+    fruitful > 0
 }
 
 /// The position of an entry in a `KeyTable`: its bucket and its way (index) there. Valid until the table is next changed.
@@ -67,7 +70,7 @@ pub(crate) struct DetachedTable {
 unsafe impl Send for DetachedTable {}
 
 /// True if two keys are equal. Short keys, the usual case, are compared inline as two overlapping words.
-#[inline]
+#[inline(always)]
 fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len()
         && match b.len() {

@@ -60,6 +60,7 @@ pub(crate) fn at_start(shared: &Arc<Replicated>) -> Result<(), LoadError> {
         begun.map_err(|error| LoadError::Append(error.to_string()))?;
     }
     shared.loading.end();
+    redoubt_engine::memory::flush_thread_cache();
     shared.memory.recalibrate();
     Ok(())
 }
