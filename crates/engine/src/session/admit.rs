@@ -60,7 +60,9 @@ impl Session {
         if self.multi().is_some() && flags.has(Flags::NO_MULTI) {
             return Err(NO_MULTI);
         }
-        if let Some(admission) = self.admit_unserved(command, plan, batch)? {
+        if self.core.gate.is_some()
+            && let Some(admission) = self.admit_unserved(command, plan, batch)?
+        {
             return Ok(admission);
         }
         if self.core.memory.limit.load(Relaxed) != 0 {
@@ -98,7 +100,7 @@ impl Session {
     }
 
     /// Returns the admission conditions that hold for the client's next call.
-    #[inline]
+    #[inline(always)]
     pub(super) fn situation(&self, values: &Values) -> Situation {
         let core = &self.core;
         let mut now = core.situation.now();

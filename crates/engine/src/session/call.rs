@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// Runs a data command over the held partitions and commits it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn run_data(
         &mut self,
         command: &'static Command,
@@ -116,11 +116,16 @@ impl Session {
 
     /// The words of a call under the command's own name, where `rename-command` has changed some: the log says what a
     /// handler does in these words, and who reads it may have renamed others.
+    #[inline]
     pub fn own_words<'a>(&self, args: &Args<'a>) -> Option<Vec<&'a [u8]>> {
-        self.core.renamed.as_ref()?;
+        self.core.renamed.is_some().then(|| self.with_own_name(args))
+    }
+
+    #[cold]
+    fn with_own_name<'a>(&self, args: &Args<'a>) -> Vec<&'a [u8]> {
         let mut words = args.words().to_vec();
         words[0] = self.lookup(words[0]).map_or(words[0], |command| command.spec.name.as_bytes());
-        Some(words)
+        words
     }
 
     /// Removes what a scan has found expired, each key under the lock of its partition, as if somebody had asked for it.

@@ -386,7 +386,7 @@ impl<'k> Txn<'k> {
 
     // --- inner look-ups ------------------------------------------------------------------------------------------
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn database(&self, slot: u16) -> Option<&'k Database> {
         let partition = self.space.partition_of(slot);
         assert!(self.holds(partition), "a command touched a key whose partition it does not hold");

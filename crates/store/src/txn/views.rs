@@ -38,10 +38,15 @@ impl ViewArena {
     #[inline]
     pub(super) fn forget(&mut self) {
         if self.used.get() > 0 {
-            self.used.set(0);
-            self.first.take();
-            self.more.take();
+            self.clear();
         }
+    }
+
+    #[inline(never)]
+    fn clear(&mut self) {
+        self.used.set(0);
+        self.first.take();
+        self.more.take();
     }
 }
 
