@@ -87,6 +87,18 @@ fn unlink_and_flush_say_themselves_how_they_free() {
 }
 
 #[test]
+fn many_scripts_are_flushed_in_the_background_if_asked() {
+    on_both(&[], |server| {
+        let mut client = server.client();
+        for (mode, is_lazy) in [("ASYNC", true), ("SYNC", false)] {
+            (0..100).for_each(|number| drop(client.call(&["SCRIPT", "LOAD", &format!("return {number}")])));
+            let freed = freed_lazily(&mut client, |client| drop(client.call(&["SCRIPT", "FLUSH", mode])));
+            assert_eq!((freed > 0, number(&mut client, "memory", "number_of_cached_scripts")), (is_lazy, 0));
+        }
+    });
+}
+
+#[test]
 fn a_synchronous_flush_has_freed_when_it_answers() {
     on_both(&[], |server| {
         let mut client = server.client();

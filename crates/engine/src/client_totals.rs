@@ -45,3 +45,27 @@ impl Core {
         totals
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Client;
+    use redoubt_config::Config;
+    use std::sync::Arc;
+
+    #[test]
+    fn few_clients_are_counted_at_once_and_many_periodically() {
+        let core = Core::new(Config::new(), std::sync::mpsc::channel().0, 1, None);
+        let connect = |id| {
+            let client = Client::new(id, String::new(), String::new(), -1, 0);
+            client.watch.store(1, Relaxed);
+            core.clients.insert(id, Arc::new(client));
+        };
+        (0..COUNTED_BY_INFO_MAX as u64).for_each(connect);
+        assert_eq!(core.client_totals().watching, COUNTED_BY_INFO_MAX);
+        connect(u64::MAX);
+        assert_eq!(core.client_totals().watching, COUNTED_BY_INFO_MAX);
+        core.count_clients();
+        assert_eq!(core.client_totals().watching, COUNTED_BY_INFO_MAX + 1);
+    }
+}

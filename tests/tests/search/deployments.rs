@@ -7,6 +7,7 @@ use redoubt_tests::TestServer;
 use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::wait::until;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 
 #[test]
 fn the_first_search_after_a_failover_finds_every_acknowledged_document() {
@@ -35,6 +36,36 @@ fn the_first_search_after_a_failover_finds_every_acknowledged_document() {
         ),
     );
     assert_eq!(found.list()[0].int(), i64::from(all));
+}
+
+/// A failover could take back a write that a replica lacks, so no search may show it before its writer gets the reply.
+#[test]
+fn no_search_shows_a_write_that_is_not_on_all_replicas() {
+    let deployment =
+        LoopbackDeployment::start(3, &[("ha-replica-timeout", "60000"), ("ha-node-timeout", "2000")]);
+    let primary = deployment.wait_ready();
+    let replica = (0..3).find(|node| *node != primary && Some(*node) != deployment.leader()).unwrap();
+    let [mut writer, mut plain, mut transaction, mut script] =
+        [(); 4].map(|()| deployment.nodes[primary].client());
+    let count = "return redis.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 0)[1]";
+    run(&mut writer, "FT.CREATE i SCHEMA n NUMERIC");
+    assert_eq!(script.call(&["EVAL", count, "0"]).int(), 0);
+    ["MULTI", "FT.SEARCH i * LIMIT 0 0"].into_iter().for_each(|line| drop(run(&mut transaction, line)));
+    deployment.nodes[replica].signal("STOP");
+    writer.send(&["HSET", "key", "n", "1"]).unwrap();
+    until("it is indexed", || {
+        deployment.nodes[primary].field("search", "search_index0").contains("documents=1")
+    });
+    plain.send(&["FT.SEARCH", "i", "*", "LIMIT", "0", "0"]).unwrap();
+    transaction.send(&["EXEC"]).unwrap();
+    script.send(&["EVAL", count, "0"]).unwrap();
+    for client in [&mut plain, &mut transaction, &mut script, &mut writer] {
+        assert!(!client.has_data(Duration::from_millis(100)).unwrap());
+    }
+    deployment.nodes[replica].signal("CONT");
+    assert_eq!(plain.read().unwrap().list()[0].int(), 1);
+    assert_eq!(transaction.read().unwrap().list()[0].list()[0].int(), 1);
+    assert_eq!(script.read().unwrap().int(), 1);
 }
 
 #[test]
