@@ -502,7 +502,8 @@ impl CommandSpec {
         CommandSpec { flags: Flags::READONLY, categories, keys: KEY_READ, ..CommandSpec::EMPTY }
     }
 
-    /// Base of the rows of commands that change one key, and are logged as they came.
+    /// Returns the default row for a write command that changes one key, is refused when memory is full, and is
+    /// propagated verbatim to replicas and the append-only file.
     pub const fn writer(categories: Categories) -> CommandSpec {
         let flags = Flags::WRITE.with(Flags::DENYOOM);
         CommandSpec {

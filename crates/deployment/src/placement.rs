@@ -4,7 +4,8 @@ use super::ha::{Endpoint, Route};
 use redoubt_commands::needs::Needs;
 use redoubt_config::Routing;
 
-/// Properties of a call that the choice of its node depends on.
+/// The properties of a call that decide which node runs it: its preconditions (`Needs`) and its role in a transaction
+/// (WATCH, queued after MULTI, or EXEC).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CallTraits {
     /// Preconditions of the call; for EXEC, those of the queued commands too.

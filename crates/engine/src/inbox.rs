@@ -167,7 +167,8 @@ impl Inbox {
         self.drain(output, |output, bytes| output.append_shared(bytes))
     }
 
-    /// As `take`, for the middle of a batch: what `Output::buffer` holds stays where it is.
+    /// Moves all queued messages to the output, copying shared messages into `Output::buffer`. Unlike `take`, this
+    /// leaves the bytes that are already in that buffer in place, so it can be called in the middle of a batch.
     pub fn copy(&self, output: &mut Output) -> Taken {
         self.drain(output, |output, bytes| output.buffer.extend_from_slice(&bytes))
     }

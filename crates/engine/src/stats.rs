@@ -221,7 +221,7 @@ impl Stats {
         self.connections.fetch_add(1, Relaxed);
     }
 
-    /// A connection was turned away.
+    /// Increments the `rejected_connections` counter.
     pub fn rejected_connection(&self) {
         self.rejected_connections.fetch_add(1, Relaxed);
     }

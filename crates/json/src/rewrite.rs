@@ -90,7 +90,8 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         }
     }
 
-    /// The changes, if all of them can be written over what is there.
+    /// Returns the pending changes as pairs of place and new number, if each of them is a number that fits in place of
+    /// the old value. Returns `None` if any change is of another kind or does not fit.
     pub(crate) fn numbers(&self) -> Option<Vec<(Place, Number)>> {
         let number = |(place, change): &(Place, Change<'_>)| match change {
             Change::Number(number) if has_room(self.root.other(*place), *number) => Some((*place, *number)),

@@ -125,7 +125,8 @@ impl ReplicationTimers {
 }
 
 impl Replication {
-    /// Appends a command that is for replicas only. Not on a replica: its stream is its primary's.
+    /// Appends a command that is meant only for replicas to the replication stream. Does nothing if no replica is
+    /// attached, or if this server is itself a replica, since it then passes on its primary's stream unchanged.
     fn send_to_replicas(&self, shared: &Replicated, words: &[&[u8]]) {
         if self.follows() || self.feeds.read().is_empty() {
             return;

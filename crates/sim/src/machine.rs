@@ -156,7 +156,8 @@ impl SimMachine {
         self.crash(rng);
     }
 
-    /// All records in memory, if they are complete, and whose they are.
+    /// Returns a copy of the write records in this machine's memory, and the shard that they belong to, if any. Returns
+    /// `None` if the machine is down or has not loaded its data.
     pub(crate) fn held(&self) -> Option<(Vec<WriteRecord>, Option<ShardId>)> {
         let data = &self.running.as_ref()?.data;
         data.loaded.then(|| (data.log.clone(), data.holds))

@@ -29,7 +29,7 @@ pub(crate) enum SimMessage {
     Move(MoveMessage),
 }
 
-/// The destination of a message: a node or a machine.
+/// The destination of a simulated message: a node by its id, or whichever node runs on the machine at an address.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Recipient {
     Node(NodeId),

@@ -102,10 +102,11 @@ impl Client {
         self.stream.write_all(calls)
     }
 
-    /// Appends what comes next, as it comes.
+    /// Appends unparsed bytes from the server to `out`: those already buffered, or else those of one read from the
+    /// socket.
     ///
     /// # Errors
-    /// Also when the server closes the connection.
+    /// Fails if the read fails or the server has closed the connection.
     pub fn receive_bytes(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
         if !self.input.is_empty() {
             out.append(&mut self.input);
@@ -200,10 +201,10 @@ impl Remote {
         Err(io::Error::other(format!("no Sentinel says where {name} is ({})", reasons.join("; "))))
     }
 
-    /// Connects to a host and a port with the login and the encryption of the address.
+    /// Connects to `host` and `port` with this remote's TLS settings, and authenticates if it has a password.
     ///
     /// # Errors
-    /// Also when the password is refused.
+    /// Fails if the connection cannot be made or the server refuses the password.
     pub fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Client> {
         let mut client = Client::connect_over(self.tls.clone(), host, port, timeout)?;
         if let Some(password) = &self.source.password {

@@ -173,7 +173,8 @@ fn reply_registers(ctx: &mut Context<'_>, key: &Key<'_>, reply: &mut Reply<'_>) 
     Ok(())
 }
 
-/// PFSELFTEST: estimates of known cardinalities, in both representations, must stay within four standard errors.
+/// Runs PFSELFTEST. Replies OK if the sparse and dense HyperLogLog encodings give the same estimates for known
+/// cardinalities and these are within four standard errors, and with an error otherwise.
 pub fn pfselftest(
     ctx: &mut Context<'_>,
     _args: &Args<'_>,

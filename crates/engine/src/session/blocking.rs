@@ -198,7 +198,8 @@ impl Session {
         true
     }
 
-    /// CLIENT UNBLOCK.
+    /// Ends this session's blocked command, if it has one, after CLIENT UNBLOCK was called for it. Writes the UNBLOCKED
+    /// error to `output` if `with_error` is set, and the timeout reply otherwise.
     pub fn unblock(&mut self, local: &mut WorkerLocal, with_error: bool, output: &mut Output) {
         let error = with_error.then_some(UNBLOCKED);
         self.give_up(local, error, output);

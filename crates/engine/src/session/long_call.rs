@@ -147,8 +147,9 @@ impl Session {
         status
     }
 
-    /// Locks the keys of a call. False if they are held for long, or if the call runs on its own thread and this server has lost them
-    /// since it was admitted: nobody waits for such a thread.
+    /// Locks the partitions of a call's keys and returns true if the call may run. Returns false if a long call holds
+    /// one of them, or if the call runs on its own thread and this server has stopped serving its keys since admission.
+    /// The second check is needed because nothing waits for such a thread.
     pub(super) fn acquire_if_served(
         &self,
         command: &Command,

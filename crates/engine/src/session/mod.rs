@@ -77,7 +77,8 @@ pub enum RunStatus {
     Elsewhere,
 }
 
-/// Result of an engine or server operation.
+/// The result of running an engine or server command: its `RunStatus` (done, close the connection, blocked, retry
+/// later, or run on another node), or the error to reply with.
 pub type OpResult = Result<RunStatus, CommandError>;
 
 /// Next action of a connection after a batch.
@@ -132,7 +133,8 @@ pub trait Host {
         false
     }
 
-    /// A message was published here. In a cluster, others may have subscribers for it.
+    /// Notifies the host of a PUBLISH on this node in cluster mode, so that it can forward the message to the other
+    /// nodes. SPUBLISH does not call this. The default does nothing.
     fn published(&mut self, _channel: &[u8], _message: &[u8]) {}
 
     /// True if a server command accesses keys, which a long script may have locked.

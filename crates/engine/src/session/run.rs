@@ -350,8 +350,8 @@ impl Session {
     }
 }
 
-/// Keeps the time of a batch's transaction within a millisecond: requests may take long, and the next one must not find
-/// what has expired meanwhile.
+/// A timer that refreshes the transaction's current time between the requests of a batch, once a millisecond has
+/// passed. A request that follows a slow one therefore does not see keys that have expired meanwhile.
 struct BatchClock {
     /// Time of the last clock reading, in raw ticks.
     since: u64,

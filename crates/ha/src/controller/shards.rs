@@ -192,7 +192,8 @@ impl Controller {
         others.filter_map(|process| self.candidate(process))
     }
 
-    /// Rule 5: the best of the members of the set that can be reached.
+    /// Returns the replica to promote to primary: the best-ranked in-sync replica that is reachable and not stalled
+    /// (Rule 5). Returns `None` if no replica qualifies.
     fn successor(&self, now: Time, shard: &Shard) -> Option<FailoverCandidate> {
         if !self.rules.hold(SafetyRule::PromoteInSync) {
             let anyone = |process: &Process| process.node != shard.primary.node && self.is_fit(now, *process);

@@ -34,7 +34,8 @@ pub(super) struct CommonOptions<'a> {
 }
 
 impl<'a> CommonOptions<'a> {
-    /// Parses the option that begins with this keyword.
+    /// Parses the option that begins with `keyword`, such as DIALECT, PARAMS or TIMEOUT, and stores it in `self`.
+    /// Returns an error if the keyword is unknown or unsupported, or if its arguments are invalid.
     pub(super) fn read(
         &mut self,
         keyword: &str,

@@ -192,7 +192,7 @@ fn reply(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// A pause that is in force is only ever made longer and stricter.
+/// Runs CLIENT PAUSE timeout [WRITE | ALL]. A pause that is already in force is never shortened or relaxed.
 fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let (shared, args) = (call.shared, call.args);
     let writes_only = match args.len() {

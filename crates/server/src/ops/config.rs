@@ -90,7 +90,7 @@ fn rewrite(config: &Config) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// True if the client is on this machine.
+/// Returns true if the client uses a loopback address or a Unix socket, or is embedded in this process.
 pub(super) fn is_local(call: &ServerCall<'_, '_>) -> bool {
     let ip = call.client().addr.parse::<std::net::SocketAddr>().map(|addr| addr.ip().to_canonical());
     call.client().has(flag::UNIX) || call.client().has(flag::EMBEDDING) || ip.is_ok_and(|ip| ip.is_loopback())

@@ -45,7 +45,7 @@ pub(crate) struct ServerCall<'r, 'b> {
 }
 
 impl ServerCall<'_, '_> {
-    /// The writer of the answer.
+    /// Returns the RESP writer for this call's reply.
     fn reply(&mut self) -> Reply<'_> {
         self.session.reply(self.batch)
     }

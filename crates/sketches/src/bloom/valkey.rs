@@ -49,7 +49,8 @@ impl ValkeyHashing {
         self.error * self.tightening.powi(i32::try_from(number).unwrap_or(i32::MAX))
     }
 
-    /// An empty layer.
+    /// Returns an empty Bloom filter layer for `capacity` items, sized as in Valkey for the error rate of layer
+    /// `number`. Fails if the layer would need more than `limit` bytes.
     pub(super) fn layer(&self, capacity: u64, number: usize, limit: usize) -> Result<Layer, Refusal> {
         let error = self.error_of(number);
         let bytes = (capacity as f64 * error.ln() / (-8.0 * LN_2 * LN_2)).ceil() as u64;

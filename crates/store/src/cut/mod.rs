@@ -109,7 +109,8 @@ impl<'k> Txn<'k> {
         None
     }
 
-    /// Two databases are about to be exchanged. All partitions are held.
+    /// Tells the running snapshot, if there is one, that databases `a` and `b` are about to be swapped (SWAPDB), so
+    /// that it saves their keys under their original database numbers. The caller must hold all partitions.
     pub(crate) fn swap_in_cut(&self, a: usize, b: usize) {
         if let Some(running) = self.space.cuts.running() {
             let (first, second) = (&running.origins[a], &running.origins[b]);

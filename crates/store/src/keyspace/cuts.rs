@@ -34,7 +34,8 @@ pub trait CutSink: Send + Sync {
     /// scanning thread and on writing threads, mostly under the partition's lock, so it must be quick and never block.
     fn save(&self, key: &CutKey<'_>) -> usize;
 
-    /// Collections with as many elements are saved in parts. None are unless this says so.
+    /// Returns the number of elements at or above which a collection is saved in parts with `save_part`. The default,
+    /// `usize::MAX`, means that no collection is saved in parts.
     fn parts_from(&self) -> usize {
         usize::MAX
     }

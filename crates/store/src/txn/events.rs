@@ -49,7 +49,8 @@ impl Txn<'_> {
         self.event(key, Class::Changed, "");
     }
 
-    /// All keys of a database have gone, or are others.
+    /// Records an event that invalidates the caches of tracking clients (CLIENT TRACKING) after a database was flushed
+    /// or swapped. Does nothing unless `Class::Changed` events are enabled.
     pub(crate) fn note_emptied(&mut self, db: usize) {
         if self.space.events.load(Relaxed) & Class::Changed.bit() != 0 {
             self.events.push(Event { db, class: Class::Changed, name: Event::EMPTIED, key: Box::default() });

@@ -319,7 +319,8 @@ impl<'k> Txn<'k> {
         self.now_ms
     }
 
-    /// Moves the time.
+    /// Sets the transaction's current time, in Unix milliseconds, which is used for expiry checks and LRU or LFU
+    /// updates.
     #[inline]
     pub fn set_now_ms(&mut self, now_ms: i64) {
         self.now_ms = now_ms;

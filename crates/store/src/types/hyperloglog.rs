@@ -266,7 +266,8 @@ fn for_each_run(value: &[u8], mut visit: impl FnMut(usize, SparseRun)) -> Result
     if first == REGISTERS { Ok(()) } else { Err(Corrupted) }
 }
 
-/// Raises a register of a value of either representation.
+/// Sets register `index` of a sparse or dense HyperLogLog to `pattern` if that is greater, and returns true if it
+/// changed. Converts a sparse value to the dense encoding if the result does not fit the sparse one.
 fn raise(value: &mut Vec<u8>, index: usize, pattern: u8, sparse_max: usize) -> Result<bool, Corrupted> {
     if !is_dense(value) {
         if let Some(raised) = raise_sparse(value, index, pattern, sparse_max)? {
@@ -322,7 +323,8 @@ fn raise_sparse(
     Ok(Some(true))
 }
 
-/// Joins neighbouring runs of the same value where one run can hold both, in five steps from `at`.
+/// Merges adjacent runs of equal value in a sparse HyperLogLog where one run can hold both. Takes at most five steps
+/// from the byte offset `at`; each step merges two runs or skips one.
 fn join_values(value: &mut Vec<u8>, mut at: usize) {
     for _ in 0..5 {
         let Some((run, bytes)) = SparseRun::read(value, at) else { return };

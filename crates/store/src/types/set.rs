@@ -81,7 +81,7 @@ impl Set {
         }
     }
 
-    /// The packed members for change.
+    /// Returns mutable access to the packed members, or `None` if the set has another encoding.
     pub(crate) fn packed_mut(&mut self) -> Option<&mut ForwardPacked> {
         match &mut self.repr {
             SetRepr::Packed(packed) => Some(packed),

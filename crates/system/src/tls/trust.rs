@@ -176,7 +176,8 @@ pub(super) fn roots(authorities: &CertificateList) -> Result<Arc<RootCertStore>,
     Ok(Arc::new(roots))
 }
 
-/// Verifier of servers' certificates. It accepts every name, as Redis does, because servers are known by their addresses.
+/// A verifier of the TLS certificates of servers. The chain is checked if `chain` is set; otherwise every certificate
+/// is accepted. Host names are never checked, as in Redis, because servers are known by their addresses.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     /// Checks that an authority has signed the certificate; without it every certificate is accepted.

@@ -54,7 +54,8 @@ const SHAPES: &[MemoryCase] = &[
     ),
 ];
 
-/// A hash with as many fields, each of 6 bytes or so, with a value of 8.
+/// Returns the HSET command that creates test key `number` with `count` fields. Field names have about 6 bytes and
+/// values have 8.
 fn fields(number: u64, count: u64) -> Vec<String> {
     let mut call = words(&["HSET", &key(number)]);
     for field in 0..count {

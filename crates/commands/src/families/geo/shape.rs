@@ -130,7 +130,8 @@ impl GeoShape {
         radians(east_west.min(360.0 - east_west)) > self.longitude_reach
     }
 
-    /// The rectangle around the shape: as wide as on its side towards the pole.
+    /// Returns the shape's bounding box in degrees. The span of longitude is computed at the edge nearer to the pole,
+    /// where it is widest.
     fn bounds(&self) -> Area {
         let Point { longitude, latitude } = self.centre;
         let (width, height) = match self.extent {

@@ -43,7 +43,7 @@ impl<'m> SlotChanges<'m> {
         Ok(SlotChanges { shared, cursor, input, parser, spans, limits, db: 0, is_emptied: false })
     }
 
-    /// Bytes that are not read yet.
+    /// Returns the number of bytes of the replication log that this reader has not read yet.
     pub(super) fn lag(&self) -> u64 {
         self.cursor.lag()
     }

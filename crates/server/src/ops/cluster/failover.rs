@@ -14,7 +14,8 @@ use std::time::Duration;
 /// Timeout for the surviving nodes to find each other and agree on primaries.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(60);
 
-/// Mode of CLUSTER FAILOVER: planned, FORCE (gives up nodes of the shard), or TAKEOVER (gives up the majority).
+/// The mode of CLUSTER FAILOVER. `No` is a planned failover without an option. `Shard` is FORCE, which goes on without
+/// the shard's unreachable in-sync nodes. `Deployment` is TAKEOVER, which also goes on without a Raft majority.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FailoverMode {
     No,

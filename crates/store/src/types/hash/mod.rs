@@ -419,7 +419,7 @@ impl Hash {
         due && self.remove(field)
     }
 
-    /// Takes out a field that is due by `now_ms`, the soonest first.
+    /// Removes the field with the earliest expiry time and returns its name, if it has expired by `now_ms`.
     pub fn pop_due(&mut self, now_ms: i64) -> Option<Vec<u8>> {
         match &mut self.repr {
             HashRepr::Timed(timed) => timed.pop_due(now_ms),
