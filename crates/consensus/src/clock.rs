@@ -26,7 +26,7 @@ impl ClockConverter {
         ClockConverter { origin, bases: Mutex::new([(origin, since_boot())].into()) }
     }
 
-    /// To be called often: notices that the machine has slept.
+    /// Compares the monotonic clock with the time since boot, to detect that the machine has slept. Call it often.
     pub(super) fn observe(&self) {
         let instant = Instant::now();
         self.observe_at(instant, since_boot());

@@ -278,7 +278,8 @@ impl Node {
         self.net.set_secret(secret);
     }
 
-    /// The members of the deployment have agreed on this secret: they know each other by it whatever becomes of passwords.
+    /// Sets the secret that the members of the deployment have agreed on. They authenticate with it whatever happens to
+    /// passwords.
     pub fn set_agreed_secret(&self, secret: Secret) {
         self.net.set_agreed_secret(secret);
     }

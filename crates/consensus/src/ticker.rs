@@ -46,7 +46,8 @@ impl RaftTicker {
         self.timer.tick(if self.is_idle.load(Relaxed) { self.idle_heartbeat } else { self.heartbeat }).await;
     }
 
-    /// To be called once in a heartbeat.
+    /// Sends a heartbeat if this node leads, and lets openraft's election timer run only while no leader is heard. Call it
+    /// once per heartbeat period.
     pub(super) async fn beat(&self, leads: bool) {
         // No candidacy comes sooner than a lease after that, which is nine heartbeats.
         let is_led = self.promise.heard().is_some_and(|heard| heard < self.heartbeat * 3);

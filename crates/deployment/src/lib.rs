@@ -128,7 +128,7 @@ impl Shared {
         }
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the server's statistics, for CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
         let (net_in, net_out) = self.live_bytes();
         self.stats.reset(net_in, net_out);

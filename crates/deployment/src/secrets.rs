@@ -140,7 +140,7 @@ enum UsersReloadError {
     Later,
 }
 
-/// Changes the users whose lines are others than this node has read before. Returns their names.
+/// Applies the users in `text` whose lines differ from those that this node read last. Returns their names.
 fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadError> {
     let all_channels = shared.config.read().all_channels_by_default();
     let wanted = parse(text, all_channels).map_err(UsersReloadError::File)?;

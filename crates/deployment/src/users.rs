@@ -90,7 +90,8 @@ impl AgreedUsers {
         known.facts.clone_from(facts);
     }
 
-    /// Users of this node's files that the deployment has never heard of: it is to know them. They are told again until it does.
+    /// Returns Raft entries that add the users of this node's files that the deployment does not know yet. They are returned
+    /// again at intervals until it does.
     pub(crate) fn unknown(&self, shared: &Shared) -> Vec<TopologyEntry> {
         let mut known = self.0.lock();
         let AgreedUsersState { facts, own, told } = &mut *known;

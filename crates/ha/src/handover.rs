@@ -43,7 +43,8 @@ impl HandoverState {
         now.since(*since) > timing.handover
     }
 
-    /// The next step, once one of `complete` (in-sync members that have everything) fits and nothing is unacknowledged.
+    /// Returns the `Surrendered` state that follows draining, once all writes are committed and one of `complete` (in-sync
+    /// members that have everything) is an acceptable successor; `None` until then.
     #[must_use]
     pub fn surrender_to(
         &self,

@@ -196,7 +196,7 @@ pub fn replica_for_orphan(
     spare.into_iter().min().map(|node| (node, *orphan))
 }
 
-/// The shard of the node whose address this one has now.
+/// Returns the shard of another member that has the same peer address as `node`, if any.
 fn shard_at_address(topology: &Topology, node: NodeId) -> Option<ShardId> {
     let address = |node: &NodeId| &topology.members[node].announcement.peers;
     let mut others =

@@ -30,19 +30,19 @@ impl Time {
 }
 
 impl TimeSpan {
-    /// `count` milliseconds.
+    /// Returns a span of `count` milliseconds.
     #[must_use]
     pub const fn millis(count: u64) -> TimeSpan {
         TimeSpan(count * 1000)
     }
 
-    /// This length `factor` times.
+    /// Returns this span multiplied by `factor`.
     #[must_use]
     pub const fn times(self, factor: u64) -> TimeSpan {
         TimeSpan(self.0 * factor)
     }
 
-    /// `numerator / denominator` of this length.
+    /// Returns this span multiplied by `numerator / denominator`.
     #[must_use]
     pub const fn part(self, numerator: u64, denominator: u64) -> TimeSpan {
         TimeSpan(self.0 * numerator / denominator)
@@ -113,8 +113,8 @@ impl Timing {
         self.heartbeat.times(2)
     }
 
-    /// The longest time for which writes wait for a silent member of the in-sync set: no longer than a silent primary leads,
-    /// unless `ha-replica-timeout` was set.
+    /// Returns the longest time that writes wait for a silent in-sync member: one lease, as long as a silent primary leads,
+    /// or `ha-replica-timeout` if that was set.
     #[must_use]
     pub fn silence(&self) -> TimeSpan {
         let is_derived = self.replica_timeout == Timing::new(self.node_timeout).replica_timeout;

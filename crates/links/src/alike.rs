@@ -14,7 +14,7 @@ const SETTINGS: &str = "redoubt-settings:";
 const COMMON: [&str; 6] =
     ["ha-node-timeout", "ha-replica-timeout", "ha-stall-timeout", "ha-name", "maxmemory", "maxmemory-policy"];
 
-/// A number that differs where other commands are renamed.
+/// Returns a hash of the configured command renames, for comparison between servers.
 fn renamed(config: &Config) -> u64 {
     let mut renames: Vec<(&str, &str)> =
         config.renames().iter().map(|rename| (rename.from.as_str(), rename.to.as_str())).collect();
@@ -39,7 +39,7 @@ fn say(config: &Config, databases: usize) -> [String; 2] {
     ]
 }
 
-/// Names the settings that a replica with these capabilities has otherwise.
+/// Returns a description of each setting in which a replica with these capabilities differs from `config`.
 fn compare(config: &Config, words: &[&[u8]]) -> Vec<String> {
     let after = |prefix: &str| {
         let word = words.iter().find_map(|word| word.strip_prefix(prefix.as_bytes()));

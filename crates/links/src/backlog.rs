@@ -64,7 +64,7 @@ impl Backlog {
         goes_on
     }
 
-    /// Keeps from now on what comes from this offset on, whoever is connected.
+    /// Makes the backlog keep all bytes from this offset on, even with no replica connected; `None` cancels that.
     pub(crate) fn need(&self, from: Option<u64>) {
         self.needed.store(from.unwrap_or(u64::MAX), Relaxed);
     }
@@ -81,7 +81,7 @@ impl Backlog {
         result
     }
 
-    /// Begins at an offset, unless it has begun already.
+    /// Creates the backlog at offset `start`. If it exists already, only sets its size.
     pub(crate) fn open(&self, start: u64, size: u64) {
         self.change(|ring| ring.get_or_insert_with(|| BacklogRing::new(start, size)).resize(size));
     }
@@ -91,7 +91,7 @@ impl Backlog {
         self.change(|ring| *ring = None);
     }
 
-    /// Forgets everything and goes on at another offset. Replicas that were fed from it find that out.
+    /// Empties the backlog and continues at offset `start`. Replicas that were reading from it notice that.
     pub(crate) fn restart(&self, start: u64) {
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.restart(start)));
     }
@@ -123,7 +123,8 @@ impl Backlog {
         self.change(|ring| ring.iter_mut().for_each(|ring| ring.close(cursor)));
     }
 
-    /// See `BacklogRing::read`.
+    /// Appends up to `most` bytes after the cursor to `out`, advances the cursor, and returns their number. See
+    /// `BacklogRing::read`.
     pub(crate) fn read(
         &self,
         cursor: BacklogCursor,

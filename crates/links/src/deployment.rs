@@ -35,14 +35,14 @@ pub struct Membership {
 /// Callbacks for events of the replication streams. They are called from any thread and while locks are held, so they
 /// must return at once.
 pub trait Watcher: Send + Sync {
-    /// A follower has everything up to the offset, as safe as its `appendfsync` makes it.
+    /// Reports that a replica has acknowledged the log up to `offset`, as durably as its `appendfsync` makes it.
     fn acked(&self, from: Process, epoch: Epoch, offset: u64);
-    /// A follower has got more of a command that is too long to be acknowledged yet.
+    /// Reports that a replica has received more of a command that is too long to be acknowledged yet.
     fn receives(&self, _from: Process, _epoch: Epoch) {}
-    /// `position` may have changed.
+    /// Reports that this node's replication `position` may have changed.
     fn moved(&self);
-    /// The primary of the epoch cannot continue from the data of this node. The node waits for `discard`, or for another
-    /// epoch.
+    /// Reports that the primary of the epoch cannot continue from this node's data, so that a full resync is needed. The
+    /// node waits for `discard`, or for another epoch.
     fn resync_needed(&self, epoch: Epoch);
 }
 
@@ -201,7 +201,7 @@ impl ManagedReplication {
         self.belong();
     }
 
-    /// The data are those of the shard that is led or followed.
+    /// Records that the local data now belong to the shard that this node leads or follows.
     pub(super) fn belong(&self) {
         self.own_keys.store(0, Relaxed);
         if let StreamRole::Leads(membership) | StreamRole::Follows(membership) = self.role() {
@@ -218,7 +218,7 @@ impl ManagedReplication {
         self.in_sync.lock().len()
     }
 
-    /// Notes whose data are here.
+    /// Records the deployment and shard that the local data belong to.
     pub(super) fn hold(&self, shard: Option<(u128, ShardId)>) {
         *self.held.lock() = shard;
     }
@@ -228,19 +228,20 @@ impl ManagedReplication {
         *self.held.lock()
     }
 
-    /// The record being applied says this epoch; it is not in the log yet.
+    /// Stores the epoch named by the record that is being applied and is not in the log yet, for `take_said`.
     pub(super) fn say(&self, epoch: u64) {
         self.said.store(epoch, Relaxed);
     }
 
-    /// The epoch said since this was last asked.
+    /// Returns and clears the epoch stored by `say`; `None` if none was stored since the last call.
     pub(super) fn take_said(&self) -> Option<u64> {
         Some(self.said.swap(0, Relaxed)).filter(|epoch| *epoch != 0)
     }
 }
 
 impl Replication {
-    /// The message of a PING of a stream may be a record.
+    /// Handles the message of a PING in the replication stream: if it is a record of an epoch or of an external stream,
+    /// notes that.
     pub fn note_record(&self, message: &[u8]) {
         let (epoch, outside) = (said_epoch(message), OutsideStream::said(message));
         if (epoch.is_some() || outside.is_some()) && self.deployment.role().leads() {
@@ -318,7 +319,8 @@ impl Replication {
         self.deployment.protocol.load(Relaxed)
     }
 
-    /// Other nodes may ask for the stream from this offset on, whoever leads next; nothing: nobody.
+    /// Makes the backlog keep the stream from this offset on, for nodes that may ask for it under any primary; `None`
+    /// cancels that.
     pub fn keep_for_others(&self, from: Option<u64>) {
         self.backlog.need(from);
     }
@@ -363,9 +365,10 @@ impl Replication {
         self.moved();
     }
 
-    /// Begins a history of our own with the record of its epoch, between two commands: no cut of the data sees half of it.
+    /// Switches to a new replication id and appends the epoch's record, between two commands, so that no snapshot sees only
+    /// one of the two.
     ///
-    /// Whoever follows a primary outside of the deployment goes on where the primary before has got.
+    /// With `follows`, the stream of an external primary continues from the position that the previous primary reached.
     fn begin_epoch(&self, shared: &Replicated, epoch: u64, follows: bool) {
         let mut record = Vec::new();
         epoch_record(&mut record, epoch);
@@ -404,21 +407,23 @@ impl Replication {
         })
     }
 
-    /// A member has acknowledged.
+    /// Reports to the watcher that a member has acknowledged the log up to `offset`.
     pub(super) fn confirmed(&self, member: &MemberIdentity, offset: u64) {
         if let Some(watcher) = self.deployment.watcher() {
             watcher.acked(process(member), Epoch(member.epoch), offset);
         }
     }
 
-    /// A replica gets on with what it cannot acknowledge before it has all of it: it says so, or has taken much at once.
+    /// Reports to the watcher that a replica is making progress on something that it cannot acknowledge until it is
+    /// complete: it has said so, or has read much at once.
     pub fn receives(&self, feed: &Feed) {
         if let (Some(watcher), Some(member)) = (self.deployment.watcher(), &feed.peer().member) {
             watcher.receives(process(member), Epoch(member.epoch));
         }
     }
 
-    /// The primary cannot go on from what is held here, which is not thrown away before all know of it.
+    /// Pauses the link and tells the watcher that a full resync is needed. The local data is kept until all nodes know of
+    /// it.
     pub(super) fn need_resync(&self, state: &PrimaryLinkState, member: &MemberIdentity, why: &str) {
         let why = why.strip_prefix(redoubt_replication::RESYNC).unwrap_or(why).trim_start();
         tracing::warn!("This node has to copy all data from its primary: {why}");
@@ -453,7 +458,7 @@ impl Replication {
         self.start_link(shared, PrimaryAddress::Server(host.to_owned(), port), db)
     }
 
-    /// The primary of this shard's epoch is reached here from now on. A session that is up goes on.
+    /// Records the address at which the primary of this shard and epoch is reached from now on. An open session continues.
     pub fn primary_is_at(&self, leads: (ShardId, Epoch), host: String, port: u16) {
         *self.deployment.primary.lock() = Some(EpochPrimary { leads, host, port });
     }
@@ -499,8 +504,8 @@ impl Replication {
         self.moved();
     }
 
-    /// The primary's stream says what cannot be done here. Said once; nothing more is asked for until another is followed, or
-    /// the data are taken over anew.
+    /// Logs and records that the primary's stream cannot be applied here, and why. The stream is not requested again until
+    /// another primary is followed or the data is copied anew.
     pub(super) fn refuse(&self, why: &str) {
         tracing::error!("This node does not follow its primary: {why}");
         *self.deployment.refusal.lock() = Some(why.to_owned());
@@ -508,7 +513,8 @@ impl Replication {
         self.moved();
     }
 
-    /// Gives up the data that came with this node's files for those of the deployment. False if there are none.
+    /// Allows the data from this node's own files to be replaced by the deployment's. Returns false if there is no such
+    /// data.
     pub fn give_up_own_data(&self) -> bool {
         let had_some = self.deployment.own_keys.swap(0, Relaxed) > 0;
         if had_some {
@@ -543,13 +549,14 @@ impl Replication {
         self.deployment.is_void() && !shared.is_loading()
     }
 
-    /// The shard of this cluster whose data are here. Where there is one shard, there is nothing to tell apart.
+    /// Returns the shard whose data this node holds, if it belongs to `cluster`. Always `None` outside cluster mode, where
+    /// there is only one shard.
     pub fn held_shard(&self, shared: &Replicated, cluster: Option<u128>) -> Option<ShardId> {
         let held = self.deployment.held().filter(|_| shared.slots.is_some());
         held.filter(|(owner, _)| Some(*owner) == cluster).map(|(_, shard)| shard)
     }
 
-    /// A record of the stream says the epoch of what follows it.
+    /// Stores the epoch that a record in the stream names for what follows it, for `take_said`.
     pub(crate) fn note_epoch(&self, epoch: u64) {
         self.deployment.say(epoch);
     }

@@ -82,7 +82,8 @@ impl Replication {
         self.outside.stream()
     }
 
-    /// The deployment has agreed on whom to follow. Its primary does so when this returns.
+    /// Sets the external primary that the deployment has agreed to follow, or none. If this node is the primary, it has
+    /// switched when this returns.
     pub fn follow_outside(&self, shared: &Arc<Replicated>, wanted: Option<Source>) {
         let before = std::mem::replace(&mut *self.outside.wanted.lock(), wanted.clone());
         if before == wanted || !self.deployment.role().leads() {
@@ -127,7 +128,7 @@ impl Replication {
         shared.renew();
     }
 
-    /// Clients may write here.
+    /// Clears the replica conditions, so that clients may write again, and resumes the append-only file.
     pub(super) fn take_writes(&self, shared: &Arc<Replicated>) {
         // At once: whoever sees that this server follows nobody may write.
         self.situation.set(Situation::FOLLOWS | OF_REPLICAS, false);
@@ -135,7 +136,8 @@ impl Replication {
         redoubt_files::aof::rewrite::resume(shared);
     }
 
-    /// Makes the data the deployment's own. A part of another server's data is worse than none. All partitions are held.
+    /// Ends the log's relation to an external stream, so that the data is the deployment's own. Removes a partly imported
+    /// snapshot, which is worse than no data. All partitions must be held.
     pub(super) fn own_outside_data(&self, shared: &Replicated, txn: &mut Txn<'_>) {
         match self.outside.stream() {
             OutsideStream::None => {}
@@ -158,7 +160,8 @@ impl Replication {
         redoubt_engine::post_rechecks(txn);
     }
 
-    /// Appends a record of what the log is from now on, behind `frames`. All partitions are held.
+    /// Appends `frames` to the log, then a record of the log's new relation to the external stream. All partitions must be
+    /// held.
     fn record_external_stream(
         &self,
         shared: &Replicated,
@@ -173,8 +176,8 @@ impl Replication {
         self.note_outside(stream);
     }
 
-    /// The bytes that follow in the log are those of this outside stream from `offset` on, which is at database `db`. All
-    /// partitions are held, and nobody else appends.
+    /// Appends a record which says that the log continues with this external stream, from `offset` on and at database `db`.
+    /// All partitions must be held, and nobody else may append.
     pub(super) fn begin_outside_stream(
         &self,
         shared: &Replicated,
@@ -194,7 +197,7 @@ impl Replication {
         debug_assert_eq!(self.outside.stream().at(shared.log.end()), Some((id, offset)));
     }
 
-    /// The outside primary and we do not agree on the data any more: they have to be fetched anew.
+    /// Forgets the position in the external primary's stream, which forces a full resync. Used when the data has diverged.
     pub(super) fn distrust_outside(&self, shared: &Replicated) {
         shared.while_all_held(|txn| {
             self.record_external_stream(shared, txn, Vec::new(), None, OutsideStream::None)

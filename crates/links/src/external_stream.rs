@@ -78,7 +78,8 @@ impl OutsideStream {
     }
 }
 
-/// Bytes of an outside primary's stream without the records of its own deployment, at the same length. Complete requests.
+/// Returns a copy of complete requests from an external primary's stream, with the records of its own deployment made void.
+/// The length stays the same.
 pub(super) fn without_records(bytes: &[u8]) -> Vec<u8> {
     let mut out = bytes.to_vec();
     let (mut parser, mut spans) = (RequestParser::new(), Vec::new());

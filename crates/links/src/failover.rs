@@ -54,7 +54,7 @@ pub(crate) struct ManualFailover {
 }
 
 impl ManualFailover {
-    /// `master_failover_state`.
+    /// Returns the value of `master_failover_state` for INFO.
     pub(crate) fn state(&self) -> &'static str {
         match self.running.lock().as_ref().map(|running| running.stage) {
             None => "no-failover",
@@ -72,7 +72,7 @@ impl ManualFailover {
         self.takes_over.load(Acquire)
     }
 
-    /// The other side did not take over.
+    /// Records that the target replica has refused to take over, if it was being asked to.
     pub(crate) fn refuse(&self) {
         self.refused.store(self.takes_over(), Release);
     }
@@ -113,7 +113,7 @@ impl Replication {
         Ok(())
     }
 
-    /// FAILOVER ABORT.
+    /// Cancels the running FAILOVER, for FAILOVER ABORT.
     ///
     /// # Errors
     /// When there is none to abort.

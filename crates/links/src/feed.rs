@@ -158,8 +158,8 @@ impl Feed {
         self.inner.lock().standing
     }
 
-    /// The offset up to which it has everything, or will have with its snapshot, and the bytes that have gone to it; nothing
-    /// while it waits for a snapshot.
+    /// Returns the offset that the replica has reached, or will have with its snapshot, and the number of bytes sent to it;
+    /// `None` while it waits for a snapshot.
     pub(super) fn reached(&self) -> Option<(u64, u64)> {
         let inner = self.inner.lock();
         inner.cursor?;
@@ -243,7 +243,8 @@ impl Feed {
         self.client.mailbox.wake();
     }
 
-    /// Puts what comes next into an empty output.
+    /// Fills an empty output with the next part of the snapshot or the stream. Returns whether something was added, there is
+    /// nothing to send, or the connection must close.
     pub fn refill(&self, output: &mut Output, now_ms: u64) -> Refill {
         let mut inner = self.inner.lock();
         if inner.gone {
@@ -285,7 +286,7 @@ impl Feed {
         }
     }
 
-    /// The backlog has grown.
+    /// Wakes the replica's connection, if it is idle, because the backlog has grown.
     #[inline]
     pub(crate) fn wake(&self) {
         if self.idle.load(Acquire) && self.idle.swap(false, AcqRel) {
@@ -330,8 +331,8 @@ impl Feed {
         late || (hard != 0 && lag > hard)
     }
 
-    /// Milliseconds since it gave a sign of life: anything it sent, or room for more of the snapshot. Who asked with SYNC
-    /// sends nothing.
+    /// Returns the milliseconds since the replica's last sign of life: anything it sent, or room for more of the snapshot.
+    /// An online replica that used SYNC sends nothing and never counts as silent.
     pub(crate) fn silent_ms(&self, now_ms: u64) -> u64 {
         let mut inner = self.inner.lock();
         let sent = self.client.net_in.load(Relaxed);

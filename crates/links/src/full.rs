@@ -36,7 +36,7 @@ pub(crate) fn start(shared: &Arc<Replicated>) {
     }
 }
 
-/// Answers one that wants the libraries of functions and no data (`redis-cli --functions-rdb`).
+/// Sends a snapshot with only the function libraries and no keys (`redis-cli --functions-rdb`).
 fn send_functions(shared: &Replicated, feed: &Feed) {
     let file = || {
         let options = rdb::Options { version: rdb::VERSION_MIN_WRITTEN, ..rdb::Options::default() };

@@ -72,7 +72,7 @@ impl Replication {
         }
     }
 
-    /// Full syncs, partial ones, and partial ones that were refused.
+    /// Returns the numbers of full syncs, accepted partial syncs, and refused partial syncs.
     pub fn syncs(&self) -> (u64, u64, u64) {
         (self.full.load(Relaxed), self.partial.load(Relaxed), self.refused.load(Relaxed))
     }

@@ -275,7 +275,7 @@ impl Replication {
         self.feeds.read().clone()
     }
 
-    /// Makes sure that there is a backlog. A new one begins a new history, unless the history is a primary's.
+    /// Creates the backlog if there is none. A new backlog gets a new replication id, unless this server follows a primary.
     fn open_backlog(&self, shared: &Replicated, values: &Values) {
         let mut history = self.history.lock();
         if self.active.load(Acquire) {
@@ -291,7 +291,7 @@ impl Replication {
         shared.log.set_read(true);
     }
 
-    /// Gives the backlog up: nobody has wanted it for long.
+    /// Frees the backlog and takes a new replication id. Used when no replica has needed it for long.
     fn close_backlog(&self, shared: &Replicated) {
         let mut history = self.history.lock();
         let consumer: Arc<dyn Consumer> = Arc::clone(&self.backlog) as _;
@@ -303,8 +303,8 @@ impl Replication {
         history.restart(new_id());
     }
 
-    /// Takes a connection as replica that asks for what follows `wanted` (the next byte, counted from 1) of the stream
-    /// of `id`.
+    /// Registers a connection as a replica, starts its partial or full resync, and returns its feed. `psync` has the
+    /// replication id and the next byte wanted, counted from 1.
     ///
     /// # Errors
     /// When it is a member that cannot be fed.
@@ -368,7 +368,7 @@ impl Replication {
         }
     }
 
-    /// A replica's connection is gone.
+    /// Removes a replica whose connection has ended.
     pub(crate) fn leave(&self, shared: &Replicated, feed: &Arc<Feed>) {
         let name = feed.name();
         tracing::info!("Connection with replica {name} lost.");
@@ -424,7 +424,8 @@ impl Replication {
         self.wake_waiting();
     }
 
-    /// Waits until the log is safe up to `offset`, or is not to be, or `enough` says so, or for as long as this.
+    /// Blocks until the append-only file is synced up to `offset`, or is off, or `enough` returns true; at most for
+    /// `within`.
     fn await_sync(&self, shared: &Replicated, offset: u64, within: Duration, enough: impl Fn() -> bool) {
         const LOOK_EVERY: Duration = Duration::from_millis(50);
         let until = Instant::now() + within;
@@ -443,7 +444,7 @@ impl Replication {
         self.waiting.lock().iter().for_each(|client| client.mailbox.wake());
     }
 
-    /// `min_slaves_good_slaves`, and whether they are enough.
+    /// Returns the number of good replicas (`min_slaves_good_slaves`), and updates the condition `FEW_REPLICAS` from it.
     fn count_replicas(&self, values: &Values) -> usize {
         let now = self.now_ms();
         let feeds = self.feeds.read();
@@ -459,7 +460,7 @@ impl Replication {
         good
     }
 
-    /// Takes over settings.
+    /// Applies changed settings: the size of the backlog, and the conditions that depend on replication.
     pub(crate) fn configure(&self, values: &Values) {
         self.backlog.resize(values.replication.repl_backlog_size);
         self.set_replica_gates(values);

@@ -492,7 +492,7 @@ impl Replication {
         self.history.lock().id().as_str().as_bytes() == id
     }
 
-    /// The thread's session is over.
+    /// Updates the condition `STALE` and clears the receiving state after a session with the primary has ended.
     fn link_lost(&self, shared: &Replicated, state: &PrimaryLinkState) {
         self.note_receiving(false);
         if !state.is_stopped() {
@@ -524,14 +524,14 @@ impl Replication {
         }
     }
 
-    /// The primary has asked for the offset of this replica.
+    /// Makes the link acknowledge this replica's offset, because the primary has asked for it.
     pub fn want_ack(&self) {
         if let Some(link) = &*self.link.lock() {
             link.state.ack_wanted.store(true, Release);
         }
     }
 
-    /// The server ends: so does the link.
+    /// Stops the link to the primary, if there is one, when the server ends.
     pub fn end(&self) {
         if let Some(link) = &*self.link.lock() {
             link.state.stop();

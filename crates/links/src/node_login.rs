@@ -28,7 +28,7 @@ pub struct NodeLogin {
 }
 
 impl NodeLogin {
-    /// The deployment has agreed on this key.
+    /// Derives the nodes' login password from the key that the deployment has agreed on, and stores it.
     pub fn agree(&self, key: &str) {
         let digest = Sha256::digest(format!("redoubt login {key}"));
         *self.password.write() = Some(digest.iter().map(|byte| format!("{byte:02x}")).collect());

@@ -57,7 +57,7 @@ impl Origin {
         (self.id, self.offset) = (ReplId::parse(stream), Some(offset));
     }
 
-    /// A record that followed said the epoch.
+    /// Sets the epoch to the one that a later record named; `None` leaves it unchanged.
     pub fn said(&mut self, epoch: Option<u64>) {
         self.epoch = epoch.unwrap_or(self.epoch);
     }
@@ -67,7 +67,7 @@ impl Origin {
         &mut self.outside
     }
 
-    /// The stream is at this database now.
+    /// Records the database that the stream has selected.
     pub fn select(&mut self, db: usize) {
         self.db = db;
     }
@@ -78,7 +78,7 @@ impl Origin {
     }
 }
 
-/// `cluster/shard`, as `describe` writes it.
+/// Parses `cluster/shard`, as `describe` writes it.
 fn read_shard(value: &[u8]) -> Option<(u128, ShardId)> {
     let (cluster, shard) = std::str::from_utf8(value).ok()?.split_once('/')?;
     Some((u128::from_str_radix(cluster, 16).ok()?, ShardId(shard.parse().ok()?)))
@@ -125,9 +125,9 @@ impl Replication {
         }
     }
 
-    /// A node of a deployment has loaded data that no deployment wrote: those of a server that was none before. They count for more
-    /// than nothing, and more of them for more than less, when the deployment decides who leads first. Copies of one file are
-    /// the same data on each node, and other data than the primary's are not given up for them.
+    /// Gives a replication position to loaded data that no deployment wrote, such as that of a former standalone server.
+    /// When the deployment chooses its first primary, such data ranks above none, and more of it above less. Copies of one
+    /// file count as the same data on each node, and data that differs from the primary's is not discarded.
     pub fn claim_data(&self, shared: &Replicated, origin: &Origin) {
         if !self.is_watched() || origin.epoch != 0 {
             return;
@@ -166,8 +166,8 @@ impl Replication {
         self.deployment.own_keys.store(keys as u64, Relaxed);
     }
 
-    /// The data are those of a snapshot that said this, and nothing was written since. A replica goes on from there; the
-    /// replicas of a primary may, if they have not got further.
+    /// Restores the replication id and offset from a snapshot that was just loaded, with no writes since. A replica resumes
+    /// from there; the replicas of a primary may too, if they have not got further.
     pub fn restore(&self, shared: &Replicated, origin: &Origin, will_follow: bool) {
         let Some((id, offset)) = origin.id.zip(origin.offset) else { return };
         shared.log.restart(offset, origin.epoch);
@@ -206,12 +206,12 @@ impl ReplicationMetadata for Replication {
         if self.is_watched() { self.describe_saved(core, offset) } else { Aux::new() }
     }
 
-    /// The id of the stream, if files are to say their places in it.
+    /// Returns the replication id if files should record their positions in the stream, which they do only in a deployment.
     fn stream_for_files(&self) -> Option<ReplId> {
         self.is_watched().then(|| *self.history.lock().id())
     }
 
-    /// More of the log is safe on the disk here.
+    /// Wakes all clients and threads that wait for the append-only file, after more of the log was synced to disk.
     fn synced(&self) {
         self.wake_waiting();
         drop(self.syncs.lock());

@@ -29,7 +29,8 @@ impl Replication {
         }
     }
 
-    /// The replicas that have not confirmed an offset, and how many there are; whoever only takes a snapshot is none.
+    /// Returns the replicas that have not acknowledged `offset`, and the total number of replicas. Clients that only fetch a
+    /// snapshot are not counted.
     pub fn lagging(&self, offset: u64) -> (Vec<Arc<Feed>>, usize) {
         let mut feeds = self.feeds();
         feeds.retain(|feed| !feed.peer().rdb_only);
@@ -99,7 +100,8 @@ impl ReplicaState {
         self.look_at_wait(shared, session, output, false, None)
     }
 
-    /// Answers a waiting client whose wish is fulfilled, or whose time is over.
+    /// Answers a client in WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set. Returns
+    /// `Demoted`, without a reply, if this server has become a replica.
     pub fn look_at_wait(
         &mut self,
         shared: &Replicated,

@@ -72,7 +72,7 @@ impl ReplIdHistory {
         &self.id
     }
 
-    /// The id before, as INFO prints it.
+    /// Returns the previous replication id, as INFO prints it.
     pub fn second_id(&self) -> &str {
         self.former[0].as_ref().map_or(NO_ID, |(id, _)| id.as_str())
     }
@@ -89,7 +89,8 @@ impl ReplIdHistory {
         (self.id, self.branches_later) = (id, false);
     }
 
-    /// The primary goes on under another id (`+CONTINUE <id>`): replicas of ours that know the old one may stay.
+    /// Switches to the primary's new replication id (`+CONTINUE <id>`) at offset `end`. This server's replicas that know the
+    /// old id can still resync partially.
     pub fn rename(&mut self, id: ReplId, end: u64) {
         if self.id != id {
             self.branch(id, end);
@@ -110,8 +111,8 @@ impl ReplIdHistory {
         *self = ReplIdHistory::new(id);
     }
 
-    /// Decides about `PSYNC id wanted`, `wanted` being the next byte counted from 1. `kept` is the range of offsets
-    /// whose bytes are still there; none: nothing is kept.
+    /// Returns whether `PSYNC id wanted` gets a partial or a full resync. `wanted` is the next byte, counted from 1. `kept`
+    /// is the range of offsets in the backlog; `None` if there is no backlog.
     pub fn start(&self, id: &[u8], wanted: i64, kept: Option<(u64, u64)>) -> PsyncDecision {
         let known = ReplId::parse(id);
         let ours = known == Some(self.id);

@@ -100,7 +100,7 @@ impl MemberIdentity {
         }
     }
 
-    /// A primary's answer to a replica it feeds.
+    /// Returns the reply line with which a primary confirms this identity to a replica.
     pub fn confirmation(&self) -> String {
         format!("{CONFIRMED} {self}\r\n")
     }

@@ -50,11 +50,11 @@ pub struct WritePacer {
 }
 
 impl WritePacer {
-    /// The offset that the log, which ends at `end`, is not to pass before this is asked again; none: any. No replica that moves
-    /// comes to lack more than `limit` bytes.
+    /// Returns the offset that the log, now at `end`, must not pass before the next call, so that no replica that makes
+    /// progress lags by more than `limit` bytes; `None` if there is no limit.
     ///
-    /// While a replica copies the data it may lack more in the same measure as it has more of them. Then writes are half as fast as it
-    /// takes them, until it has caught up.
+    /// A replica in a full sync may lag by more, in proportion to the data it has received. Writes then run at half the
+    /// speed at which it takes them, until it has caught up.
     pub fn ceiling(&mut self, now_ms: u64, end: u64, limit: u64, followers: &[PacedReplica]) -> Option<u64> {
         let before = std::mem::take(&mut self.seen);
         let look = |follower: &PacedReplica| {

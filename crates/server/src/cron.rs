@@ -19,7 +19,7 @@ const EXPIRE_SHARE: f64 = 0.25;
 /// Time between two looks at idle connections.
 const SHRINK_EVERY: Duration = Duration::from_secs(1);
 
-/// Starts the thread. It ends with the server, at once if it is unparked then.
+/// Starts the cron thread. It ends when the server stops, at once if it is unparked then.
 pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
     let vital = VitalThread::new(&shared, "the thread of periodic work");
     std::thread::Builder::new().name("cron".into()).spawn(move || {
@@ -115,7 +115,8 @@ fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// Removes due keys, partition by partition, within the time given. Says whether there may be more that will be due.
+/// Removes expired keys, partition by partition, within `budget`. Returns true if the time ran out or more keys may become
+/// due.
 fn expire_cycle(shared: &Shared, values: &Values, budget: Duration) -> bool {
     let started = Instant::now();
     let (mut removed, mut volatile, mut waits) = (0, 0, false);
@@ -152,8 +153,8 @@ fn note_expiry(shared: &Shared, started: Instant, removed: usize, volatile: usiz
     stats.expired_stale.store((now * 5 + before * 95) / 100, Relaxed);
 }
 
-/// Removes keys that a replica's own clients have given an expiry, and that are due, within the time given. Of what its
-/// primary wrote nothing expires but by the primary.
+/// On a replica, removes expired keys whose expiry was set by the replica's own clients, within `budget`. Keys that the
+/// primary wrote expire only on the primary's command.
 fn expire_own(shared: &Shared, values: &Values, budget: Duration) {
     let started = Instant::now();
     while expire_own_key(shared, values) && started.elapsed() <= budget {}

@@ -132,7 +132,7 @@ impl Builder {
     }
 }
 
-/// Becomes the replica that the configuration says.
+/// Starts following the primary that the `replicaof` setting names, if any.
 fn follow_configured(shared: &Arc<Shared>) -> std::io::Result<()> {
     let values = shared.values();
     if let Some((host, port)) = values.replication.replicaof.split_once(' ')
@@ -217,7 +217,7 @@ impl Handle {
         self.client()?.execute(words)
     }
 
-    /// A client of its own, for many commands, transactions and async programs.
+    /// Returns a new in-process client, for many commands, transactions and async programs.
     ///
     /// # Errors
     /// When there are as many clients as `maxclients` allows.
@@ -368,7 +368,7 @@ impl Drop for Handle {
     }
 }
 
-/// The control thread accepts connections. Commands never run on it, and it never waits for a partition.
+/// Starts the control thread, which accepts connections. Commands never run on it, and it never waits for a partition.
 fn start_control(
     workers: Workers,
     threads: Vec<JoinHandle<()>>,
@@ -473,7 +473,7 @@ fn announced_port(sockets: [&[std::net::TcpListener]; 2]) -> usize {
     sockets.into_iter().flatten().find_map(port).map_or(0, usize::from)
 }
 
-/// Listens on these TCP addresses, on all or none.
+/// Opens listeners on these TCP addresses and starts accepting. If one cannot be opened, none is used.
 fn listen_on(tasks: &mut JoinSet<()>, addresses: &ListenAddresses, workers: &Workers) -> std::io::Result<()> {
     let BoundListeners { clients, sentinel, tls } = addresses.open()?;
     workers.shared().port.store(announced_port([&clients, &tls]), Relaxed);

@@ -130,8 +130,8 @@ fn save(shared: &Arc<Shared>) -> bool {
     }
 }
 
-/// Lets replicas take what they lack, for as long as `shutdown-timeout` says. Where failover is built in, leaving has
-/// seen to that.
+/// Waits up to `shutdown-timeout` for the replicas to catch up. Returns at once where failover is built in, since leaving
+/// the deployment has already done that.
 fn await_replicas(shared: &Shared, how: Shutdown) {
     let (state, replication) = (&shared.snapshots.ending, &shared.replication);
     // Writes that are under way belong to it.
@@ -164,8 +164,9 @@ fn await_replicas(shared: &Shared, how: Shutdown) {
     tracing::info!("{} of {all} replicas are in sync when shutting down.", all - lagging.len());
 }
 
-/// Waits until another node of the deployment has all data, if some are about to copy them: for as long as they get on, and for
-/// `shutdown-timeout` otherwise. Clients are served meanwhile. Says whether it was not given up.
+/// If this node has the only complete copy and others are about to copy it, waits until one has: as long as they make
+/// progress, and otherwise for `shutdown-timeout`. Clients are served meanwhile. Returns false if the wait timed out or
+/// was called off.
 fn await_copies(shared: &Shared, how: Shutdown) -> bool {
     let (state, timeout) = (&shared.snapshots.ending, shared.values().shutdown_timeout);
     let is_last = || shared.ha.as_ref().is_some_and(|ha| ha.view().holds_last_copy());

@@ -227,7 +227,8 @@ impl ActiveProcess<'_> {
         self.send(to, SimMessage::Node(from, message));
     }
 
-    /// The commit offset moves by what is asked for now, whenever the data plane is told.
+    /// Records an advance of the node's commit offset with the number of copies required now, however late the data plane is
+    /// told.
     fn note_commit(&mut self) {
         let node = &self.running.node;
         let Some(offset) = node.committed() else {
@@ -332,7 +333,7 @@ impl ActiveProcess<'_> {
         }
     }
 
-    /// Now and then a snapshot of what is applied takes the place of the log.
+    /// Replaces the applied part of the Raft log with a snapshot, once enough entries have been applied since the last one.
     fn compact(&mut self) {
         let applied = self.running.applied;
         let every = self.setup.compact;
@@ -396,7 +397,7 @@ impl ActiveProcess<'_> {
         self.news();
     }
 
-    /// The data plane has something to tell.
+    /// Reports the data plane's events to the node, at once or after a simulated thread delay.
     pub(crate) fn news(&mut self) {
         if self.setup.thread_lag == 0 {
             self.report_data_events();

@@ -36,7 +36,7 @@ impl SimClient {
         SimClient { targets: vec![target; groups], grouped, open: None, next_op: 0, writes: vec![0; groups] }
     }
 
-    /// The next request: where to, its number, and what it asks.
+    /// Starts a random read or write. Returns the target machine, the request's number, and the request.
     pub(crate) fn invoke(&mut self, now: u64, values: &mut u32, rng: &mut Rng) -> (usize, u64, SimRequest) {
         let group = if self.targets.len() > 1 { rng.usize(0..self.targets.len()) } else { 0 };
         let key = rng.u8(0..self.grouped as u8) + (group * self.grouped) as u8;
@@ -51,13 +51,13 @@ impl SimClient {
         (self.targets[group], self.next_op, ask)
     }
 
-    /// A write that is still under way may have happened.
+    /// Returns the open write as a history entry without an end, since it may have happened; `None` if no write is open.
     pub(crate) fn unfinished(&self) -> Option<RegisterOp> {
         let OpenRequest { ask: SimRequest::Write(key, value), invoked, .. } = self.open? else { return None };
         Some(RegisterOp { key: u32::from(key), write: true, value, invoked, returned: None })
     }
 
-    /// Takes an answer; says what goes into the history, and whether the request is over.
+    /// Handles a reply. Returns the entry for the history, if any, and true if the reply ends the open request.
     pub(crate) fn answered(
         &mut self,
         now: u64,

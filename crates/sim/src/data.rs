@@ -266,7 +266,7 @@ impl DataPlane {
         }
     }
 
-    /// Brings the disk up to the log. A log that was begun anew replaces the old one as a whole.
+    /// Writes the log to the simulated disk. A log that was restarted replaces the old one as a whole.
     pub(crate) fn sync(&mut self) {
         if self.fsync == Fsync::Off || !self.loaded {
             return;
@@ -357,7 +357,7 @@ impl DataPlane {
         }
     }
 
-    /// Everything up to here is committed, when so many copies were asked for.
+    /// Releases replies up to `offset`, and records how many copies were required for that commit.
     pub(crate) fn commit(&mut self, offset: u64, copies: usize) {
         self.ledger.release(ReleaseSource::Copies, self.held_run, offset);
         self.copies = copies;
@@ -367,7 +367,7 @@ impl DataPlane {
         self.writes = writes;
     }
 
-    /// Replies that may leave now, and those that never will.
+    /// Removes and returns the held replies that may be sent now, and those that never can.
     pub(crate) fn release(&mut self) -> (Vec<SimHeldReply>, Vec<SimHeldReply>) {
         if self.pending.is_empty() {
             return Default::default();
@@ -378,7 +378,7 @@ impl DataPlane {
         (freed, void)
     }
 
-    /// Executes a request on a key that is served here; its reply waits, unless it is refused.
+    /// Executes a request on a key that is served here, and holds its reply. Returns false if the request is refused.
     pub(crate) fn request(
         &mut self,
         now: Time,
@@ -449,7 +449,8 @@ impl DataPlane {
         }
     }
 
-    /// Asks for the stream, or sends again what was not acknowledged.
+    /// On a follower, requests the stream after a timeout. On a primary, resends unacknowledged records and sends
+    /// keep-alives.
     pub(crate) fn tick(&mut self, now: Time, out: &mut DataOutbox) {
         match self.role {
             DataRole::Rest => {}
@@ -516,7 +517,8 @@ impl DataPlane {
         self.feed(now, out);
     }
 
-    /// On a follower: something of the stream. Gives what to acknowledge, and in which epoch.
+    /// Applies records or a snapshot from the primary on a follower. Returns the primary and epoch to acknowledge to, if
+    /// any.
     pub(crate) fn on_stream(&mut self, now: Time, message: DataMessage) -> Option<(Process, Epoch)> {
         let DataRole::Follow { primary, epoch } = self.role else { return self.on_former(&message) };
         let session = match &message {
@@ -543,7 +545,8 @@ impl DataPlane {
         self.loaded.then_some((primary, epoch))
     }
 
-    /// Rule 5 broken: a stream of an older epoch is still taken.
+    /// Applies records from an older epoch's stream, only if Rule 5 is disabled. Returns the primary and epoch to
+    /// acknowledge to.
     fn on_former(&mut self, message: &DataMessage) -> Option<(Process, Epoch)> {
         let (former, epoch, primary) = self.former?;
         let DataMessage::Records { session, start, records } = message else { return None };

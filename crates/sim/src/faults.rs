@@ -161,8 +161,8 @@ impl SimPlan {
         SimPlan { machines, expect: machines, late: 0, readers, ..SimPlan::new(rng) }
     }
 
-    /// A healthy deployment in which, every few seconds, the Raft leader is cut off step by step: what depends on one lease
-    /// and one election shows only where nothing else is wrong.
+    /// Returns a plan for a healthy deployment whose Raft leader is cut off step by step every few seconds. Bugs that depend
+    /// on one lease and one election show only when nothing else is wrong.
     fn patient(rng: &mut Rng) -> SimPlan {
         let machines = [3, 3, 5][rng.usize(0..3)];
         SimPlan {
@@ -256,7 +256,7 @@ impl SimPlan {
         }
     }
 
-    /// Faults whose parts come within one lease of each other.
+    /// Returns a random fault whose steps come within one lease of each other.
     fn sly(&self, machine: usize, other: usize, rng: &mut Rng) -> SimFault {
         let third = rng.usize(0..self.machines);
         let by_third = rng.bool();

@@ -137,7 +137,7 @@ impl SimMachine {
         });
     }
 
-    /// The process is gone; its memory with it.
+    /// Kills the process: its memory is lost, and only the disk's content remains.
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         if let Some(running) = self.running.take() {
             self.disk.raft = Some(running.raft);
@@ -223,7 +223,7 @@ impl SimMachine {
         self.with(now, rng, step, |active| active.transfer(to));
     }
 
-    /// A key is to move to another shard, if it is served here.
+    /// Starts migrating a key to shard `to`, if it is served here.
     pub(crate) fn begin_move(
         &mut self,
         now: u64,
@@ -234,17 +234,17 @@ impl SimMachine {
         self.with(now, rng, step, |active| active.begin_move(key, to));
     }
 
-    /// Tells what the group had agreed on when this was asked.
+    /// Tells the process that `agreed` Raft entries were committed when it asked, so that it can settle its imports.
     pub(crate) fn settle_fills(&mut self, now: u64, agreed: usize, rng: &mut Rng, step: &mut StepResult) {
         self.with(now, rng, step, |active| active.settle_fills(agreed));
     }
 
-    /// An operator has an entry proposed.
+    /// Proposes a topology entry through this machine on behalf of an operator.
     pub(crate) fn propose(&mut self, now: u64, entry: TopologyEntry, rng: &mut Rng, step: &mut StepResult) {
         self.with(now, rng, step, |active| active.propose(PayloadKind::Entry(entry)));
     }
 
-    /// An operator wants something of the deployment, and asks this node.
+    /// Passes an operator's request, to change a setting or forget a node, to this machine's node.
     pub(crate) fn ask(
         &mut self,
         now: u64,
@@ -261,7 +261,7 @@ impl SimMachine {
         });
     }
 
-    /// SIGTERM: a primary hands over if it can, a replica leaves the in-sync set.
+    /// Starts a graceful stop, as on SIGTERM: a primary hands over if it can, and a replica leaves the in-sync set.
     pub(crate) fn leave(&mut self, now: u64, rng: &mut Rng, step: &mut StepResult) {
         self.with(now, rng, step, |active| {
             let leads = active.running.node.agent().leads().is_some();

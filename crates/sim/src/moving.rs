@@ -28,7 +28,7 @@ impl ActiveProcess<'_> {
         self.send(Recipient::Node(to), SimMessage::Move(message));
     }
 
-    /// The key is to go to another shard, if this node serves it.
+    /// Starts migrating the key to shard `to`, if this node serves it and no other migration is running.
     pub(crate) fn begin_move(&mut self, key: u8, to: ShardId) {
         let (facts, me) = (Arc::clone(&self.running.topology), self.running.node.me());
         let from = self.running.data.shard;
@@ -87,7 +87,8 @@ impl ActiveProcess<'_> {
         self.fill(key, is_heard.then_some(value), (source, token, number));
     }
 
-    /// Gives a key its value; without one: refuses to.
+    /// Stores a migrating key's value, and confirms that to the source once it is replicated. Without a value, sends a
+    /// refusal.
     fn fill(&mut self, key: u8, value: Option<u32>, (source, token, number): (NodeId, u64, u32)) {
         let mut out = Vec::new();
         let held = value.and_then(|value| self.running.data.fill(self.local, key, value, &mut out));

@@ -52,7 +52,8 @@ impl Simulation {
         self.machines.len() != 2 || self.machines.iter().all(|machine| machine.running.is_some())
     }
 
-    /// SIGTERM. What follows is what the server does on it, step by step.
+    /// Starts a graceful stop of a machine, as on SIGTERM, if it may stop. The steps that follow are those of the real
+    /// server.
     pub(crate) fn leave(&mut self, index: usize, length: u64, stays: bool) {
         let machine = &self.machines[index];
         let is_busy = machine.leaving.is_some() || machine.paused_until > self.now;
@@ -103,7 +104,7 @@ impl Simulation {
         self.gone(machine, start_after);
     }
 
-    /// CLUSTER FORGET, asked of all nodes: the one that decides does it.
+    /// Sends CLUSTER FORGET for this machine's node to all nodes, if it is safe to lose. The controller carries it out.
     pub(crate) fn forget(&mut self, machine: usize) {
         let Some(node) = self.machines[machine].id() else { return };
         let is_busy = self.machines.iter().any(|other| self.is_forgotten(other));
@@ -114,7 +115,7 @@ impl Simulation {
         self.ask(&ControllerRequest::Forget(node));
     }
 
-    /// CLUSTER REPLICATE: the node is to hold a copy of another shard.
+    /// Proposes to move this machine's node to another shard, as CLUSTER REPLICATE does.
     fn resettle(&mut self, machine: usize, shard: ShardId) {
         let Some(process) = self.machines[machine].process() else { return };
         let entry = TopologyEntry::Resettle { process, shard };
@@ -135,7 +136,7 @@ impl Simulation {
         }
     }
 
-    /// Once the faults are over the settings are what they were.
+    /// Unsets all settings that operators have changed, and schedules itself again. Used once the faults are over.
     pub(crate) fn reset(&mut self) {
         let names: Vec<String> = self.settings().cloned().collect();
         for name in &names {

@@ -99,7 +99,8 @@ impl Oracle {
         }
     }
 
-    /// A reply leaves machine `from`. One that waited for nobody promises nothing.
+    /// Checks a reply that machine `from` sends: no other primary could acknowledge, and the write is safely stored. A reply
+    /// that waited for nobody promises nothing about the write.
     pub(crate) fn on_acknowledged(
         &mut self,
         now: u64,
@@ -157,8 +158,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// The committed part gets longer. It must agree with what was committed, every member of the set must have it, and so
-    /// many machines as the minimum asks for must have had it.
+    /// Extends the shard's committed records from `log`. Fails if `log` contradicts them or an in-sync member lacks some.
     fn extend(&mut self, id: ShardId, log: &[WriteRecord], machines: &[SimMachine]) -> Result<(), String> {
         let judged = self.shards.entry(id).or_default();
         let known = judged.committed.len();
@@ -181,7 +181,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// So many machines as the minimum asks for must have had what is acknowledged, the acknowledging one among them.
+    /// Checks that at least the minimum number of machines, the acknowledging one included, have held the acknowledged
+    /// write.
     fn check_copies(&self, primary: &SimMachine) -> Result<(), String> {
         let Some(running) = &primary.running else { return Ok(()) };
         let needed = running.data.copies;
@@ -198,7 +199,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Notes what the machine has come to hold, committed or not.
+    /// Records which writes this machine holds, committed or not.
     pub(crate) fn note_holder(&mut self, machine: &SimMachine) {
         self.noted.resize(self.noted.len().max(machine.index + 1), 0);
         let noted = &mut self.noted[machine.index];
@@ -212,7 +213,7 @@ impl Oracle {
         *noted = log.len();
     }
 
-    /// A process takes the lead.
+    /// Records that a machine's process leads a shard in an epoch. Fails if another process has led in the same epoch.
     pub(crate) fn on_lead(
         &mut self,
         (shard, epoch): (ShardId, Epoch),
@@ -248,7 +249,7 @@ impl Oracle {
         !self.topology.shards.is_empty() && self.topology.shards.values().all(is_sound)
     }
 
-    /// New committed entries of the group's log.
+    /// Records the Raft entries that machine `from` has newly committed. Fails if they contradict those of other machines.
     pub(crate) fn on_committed(
         &mut self,
         machines: &[SimMachine],
@@ -324,8 +325,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Copies were destroyed. If no member of the in-sync set has everything any more, neither in memory nor on
-    /// its disk, the rules promise nothing for what is missing.
+    /// After copies were destroyed, marks a shard as lossy and drops the missing records if no in-sync member has everything
+    /// any more, in memory or on disk. The rules promise nothing for those records.
     pub(crate) fn on_loss(&mut self, machines: &[SimMachine]) {
         for (id, shard) in &self.topology.shards {
             let Some(judged) = self.shards.get_mut(id) else { continue };
@@ -351,7 +352,8 @@ impl Oracle {
         }
     }
 
-    /// Operators may give up the last copy; silence alone may not, as long as the disk is there.
+    /// Fails if a node with the only copy of acknowledged writes was forgotten while its disk still exists. Operators may
+    /// give up the last copy; silence alone may not.
     fn on_forgotten(&mut self, entry: &TopologyEntry, machines: &[SimMachine]) -> Result<(), String> {
         let TopologyEntry::Forget { process, .. } = entry else { return Ok(()) };
         let was_lossy = self.is_lossy();

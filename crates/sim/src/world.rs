@@ -508,7 +508,7 @@ impl Simulation {
         self.gone(machine, start_after);
     }
 
-    /// A process has ended: what it held may be lost.
+    /// Tells the oracle that a process has ended and its data may be lost, and schedules its restart.
     pub(crate) fn gone(&mut self, machine: usize, start_after: u64) {
         self.oracle.note_holder(&self.machines[machine]);
         self.oracle.on_loss(&self.machines);
@@ -596,7 +596,7 @@ impl Simulation {
         }
     }
 
-    /// The machine that a fault is about.
+    /// Returns the index of the machine that a fault targets, resolving the placeholders `LEADER` and `PRIMARY`.
     fn named(&self, machine: usize) -> usize {
         match machine {
             LEADER => self.raft_leader(),
@@ -614,7 +614,7 @@ impl Simulation {
         self.machines.iter().max_by_key(|machine| term(machine)).map_or(0, |machine| machine.index)
     }
 
-    /// A disk may be lost as long as most voters keep theirs: more is beyond what any rule covers.
+    /// True if this machine's disk may be wiped: most voters must keep theirs, since no rule covers a greater loss.
     pub(crate) fn may_wipe(&self, machine: usize) -> bool {
         let Some(id) = self.machines[machine].id() else { return false };
         let groups = self.groups_without(machine);
@@ -641,8 +641,7 @@ impl Simulation {
         left.filter(|group| group.voters().next().is_some()).all(|group| group.has_quorum(lives))
     }
 
-    /// All machines but one that have a disk: their nodes, and the group as they know it. What the forgotten know is of no
-    /// account any more.
+    /// Returns the node id and known Raft membership of every other machine that has one. Forgotten nodes are left out.
     fn groups_without(&self, machine: usize) -> Vec<(NodeId, Rc<SimMembership>)> {
         let group = |other: &SimMachine| {
             let running = other.running.as_ref().map(|running| running.raft.members());
@@ -654,7 +653,7 @@ impl Simulation {
         others.filter_map(group).collect()
     }
 
-    /// All faults end; what is down comes up. What is hung for good stays so.
+    /// Ends all faults: heals the network, and resumes or restarts all machines. Processes that hang for good stay hung.
     fn calm(&mut self) {
         self.note(|| "calm".into());
         self.network.heal();

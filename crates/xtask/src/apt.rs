@@ -50,7 +50,7 @@ impl Apt {
         command
     }
 
-    /// Downloads packages; their files.
+    /// Downloads packages and returns the paths of their files.
     ///
     /// # Errors
     /// When the release has none of that name.

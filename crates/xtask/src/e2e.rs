@@ -19,7 +19,7 @@ pub(crate) fn torture(arguments: &[String]) -> Result<()> {
     harness("torture", &[server, rest].concat(), needs::libraries())
 }
 
-/// Measures failover, of this program.
+/// Runs the end-to-end harness to measure the failover time of the `server` program.
 pub(crate) fn failover(server: &str, rounds: usize) -> Result<()> {
     harness(
         "failover",

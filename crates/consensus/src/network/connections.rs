@@ -21,7 +21,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Bytes that wait to be written.
+    /// Returns the number of bytes queued for writing.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.load(Relaxed)

@@ -160,7 +160,7 @@ impl RaftTransport {
         self.me.lock().incarnation = incarnation;
     }
 
-    /// The password has changed. Until this process ends, nodes that have a former one are let in, too.
+    /// Sets the secret after a change of password. Recent former secrets are still accepted until this process ends.
     pub(super) fn set_secret(&self, secret: Secret) {
         let mut secrets = self.secrets.lock();
         secrets.retain(|former| *former != secret);

@@ -58,7 +58,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 }
 
-/// `BTreeMap::range` panics on ranges that end before they start.
+/// True if the range has no index. Needed because `BTreeMap::range` panics on ranges that end before they start.
 fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
     let first = match start {
         Bound::Included(index) => index,

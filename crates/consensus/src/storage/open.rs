@@ -45,7 +45,7 @@ pub(crate) struct IdentityStore {
 }
 
 impl IdentityStore {
-    /// The identity as it is.
+    /// Returns a copy of the current identity.
     pub(crate) async fn now(&self) -> NodeIdentity {
         self.identity.lock().await.clone()
     }

@@ -27,7 +27,7 @@ pub(super) trait ErasedState: Debug + Send + Sync {
     /// Applies entry `index` and returns its outcome.
     fn apply(&mut self, proposal: &Proposal, index: u64) -> io::Result<EncodedOutcome>;
 
-    /// The facts as they are now, for a snapshot.
+    /// Returns the current state, for a snapshot.
     fn now(&self) -> Arc<dyn Encode>;
 }
 

@@ -57,7 +57,7 @@ fn begin(shared: &Arc<Shared>) -> UnboundedSender<Bytes> {
     queue
 }
 
-/// Gives each message to the links of all nodes that there are, until the server stops.
+/// Passes each published message to the link of every other node, until the server stops.
 async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
     let mut stop = shared.stop.subscribe();
     let mut links: BTreeMap<NodeId, BroadcastLink> = BTreeMap::new();
@@ -105,7 +105,7 @@ impl BroadcastLink {
     }
 }
 
-/// Sends what comes, and connects when there is something to send.
+/// Sends queued messages to the node at `address`, connecting whenever there is one to send.
 async fn deliver(
     shared: Arc<Shared>,
     address: String,

@@ -144,7 +144,7 @@ impl<'v> ClusterDescription<'v> {
         line
     }
 
-    /// CLUSTER NODES.
+    /// Returns the text of CLUSTER NODES.
     pub fn nodes(&self) -> String {
         let View { me, own, topology, .. } = self.view;
         // Before there is a cluster, a node is one by itself.

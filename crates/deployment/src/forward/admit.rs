@@ -110,22 +110,22 @@ impl ForwardingState {
         next > 0 || tried.is_none()
     }
 
-    /// Another node relays a client on this connection from now on.
+    /// Marks this connection as one on which another node relays a client, and counts it in `figures`.
     pub fn relay(&mut self, figures: &Figures) {
         if !std::mem::replace(&mut self.relays, true) {
             figures.serves.fetch_add(1, Relaxed);
         }
     }
 
-    /// The connection ends.
+    /// Removes a closing connection from the count of relayed clients, if it was one.
     pub fn leave(&self, figures: &Figures) {
         if self.relays {
             figures.serves.fetch_sub(1, Relaxed);
         }
     }
 
-    /// Answers a client that waits for something only a primary can do, because this server has become a replica. A node
-    /// that relays the client asks the next primary.
+    /// Returns the error for a client that waits for something only a primary can do, after this server has become a
+    /// replica. A relayed client is also cut off, and the relaying node asks the next primary.
     #[inline]
     pub fn demoted(&self, session: &mut Session) -> CommandError {
         if self.relays {

@@ -203,8 +203,8 @@ impl RelayQueue {
         self.passing
     }
 
-    /// Takes whole requests from the front of `input`: the lengths and natures of all of them. Copies nothing where
-    /// that is all there is.
+    /// Moves whole requests from the front of `input` into the queue; `requests` has the length and traits of each. Copies
+    /// nothing if the queue is empty and they are all of `input`.
     #[inline]
     pub fn carry_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
         let end = requests.iter().map(|(len, _)| len).sum();
@@ -222,7 +222,7 @@ impl RelayQueue {
         self.entries.extend(requests.iter().map(entry));
     }
 
-    /// Takes one request.
+    /// Appends one request to the queue.
     pub(crate) fn carry(&mut self, request: &[u8], traits: RequestTraits) {
         self.queue.extend_from_slice(request);
         self.entries.push_back(RelayedRequest { len: request.len(), traits, error: None });
@@ -237,7 +237,8 @@ impl RelayQueue {
         self.begin(setup, replies);
     }
 
-    /// Changes the connection's state before anything else is sent. Nothing is in flight.
+    /// Queues `setup` commands, which change the connection's state and get `replies` replies, ahead of all requests. No
+    /// request may be in flight.
     pub(crate) fn begin(&mut self, setup: Vec<u8>, replies: usize) {
         debug_assert!(self.phase == UpstreamPhase::Ready && !self.is_in_flight());
         self.setup = setup;
@@ -266,7 +267,7 @@ impl RelayQueue {
         self.phase == UpstreamPhase::Ready && (self.interruption_sent > 0 || self.sent == self.queue.len())
     }
 
-    /// `n` bytes of what is unsent were written.
+    /// Marks the first `n` unsent bytes as written.
     #[inline]
     pub(crate) fn wrote(&mut self, n: usize) {
         if self.setup_sent < self.setup.len() {
@@ -296,12 +297,13 @@ impl RelayQueue {
         unsent.sum()
     }
 
-    /// The last `n` bytes that were given to the connection never left, and will not.
+    /// Marks the last `n` written bytes as unsent again, because they never left the connection and never will.
     pub(crate) fn unwrote(&mut self, n: usize) {
         self.sent = self.sent.saturating_sub(n).max(self.front);
     }
 
-    /// Takes what the primary has sent: replies go to `out`, the rest of `buf` stays for next time.
+    /// Processes bytes from the primary: moves replies to `out` and leaves an incomplete rest in `buf`. Returns whether the
+    /// exchange can continue.
     pub fn received(&mut self, buf: &mut Vec<u8>, out: &mut Output) -> ReceiveStatus {
         // What stands before has been dealt with.
         let mut from = 0;
@@ -331,7 +333,8 @@ impl RelayQueue {
         outcome
     }
 
-    /// Hands on what stands between `from` and the reply being read, and of that what is too large to be kept.
+    /// Moves the complete replies in `buf`, starting at `from`, to `out`, and also the start of a reply that is too large to
+    /// buffer.
     fn pass(&mut self, buf: &mut Vec<u8>, from: usize, out: &mut Output) {
         let large = buf.len() - self.frame >= WHOLE_BYTES_MAX && self.may_pass(buf[self.frame]);
         self.passing |= large;
@@ -387,7 +390,7 @@ impl RelayQueue {
         if muted { ReplyDisposition::Swallow } else { ReplyDisposition::Pass }
     }
 
-    /// The first request is answered.
+    /// Removes the oldest request from the queue, after its reply has arrived.
     #[inline]
     fn answered(&mut self) {
         let Some(entry) = self.entries.pop_front() else { return };
@@ -409,8 +412,8 @@ impl RelayQueue {
         self.front = 0;
     }
 
-    /// The connection is gone. Answers requests whose outcome is unknown; the others stay. How many were answered so, or
-    /// nothing if the client's connection must end because it has part of a reply.
+    /// Handles the loss of the connection: answers requests whose outcome is unknown with an error, and keeps the others.
+    /// Returns how many got an error, or `None` if the client's connection must end because it has part of a reply.
     pub fn lost(&mut self, out: &mut Output) -> Option<usize> {
         self.phase = UpstreamPhase::Away;
         self.setup = Vec::new();
@@ -449,7 +452,7 @@ impl RelayQueue {
         Some(unknown)
     }
 
-    /// The last request that may have been executed, and changes something.
+    /// Returns the queue index of the last write request that was fully sent, and so may have been executed.
     fn last_sent_write(&self) -> Option<usize> {
         let mut end = self.front;
         let writes = self.entries.iter().enumerate().filter(|(_, entry)| {
@@ -459,7 +462,7 @@ impl RelayQueue {
         writes.map(|(number, _)| number).last()
     }
 
-    /// The node executes nothing of the queue. Everything is to be sent to another.
+    /// Marks all queued requests as unsent after the node has refused them, so that they go to another node.
     #[inline]
     pub fn refused(&mut self) {
         self.phase = UpstreamPhase::Away;
@@ -487,7 +490,7 @@ impl RelayQueue {
         }
     }
 
-    /// Answers everything with an error. There is no connection.
+    /// Answers all queued requests with an error and empties the queue. There must be no connection.
     #[inline]
     pub fn fail(&mut self, text: &str, out: &mut Output) {
         for entry in self.entries.drain(..).filter(|entry| !entry.traits.muted) {
@@ -497,7 +500,8 @@ impl RelayQueue {
         self.rewind(0);
     }
 
-    /// Gives back the requests, to be executed here. There is no connection.
+    /// Empties the queue and returns the unanswered requests, to run on this node. Those that have failed are answered in
+    /// `out` instead. There must be no connection.
     pub fn take_back(&mut self, out: &mut Output) -> Vec<u8> {
         // Reads that are to be repeated before an error go with it: their answers could not come in order.
         let failed = self.entries.iter().rposition(|entry| entry.error.is_some()).map_or(0, |last| last + 1);
@@ -516,7 +520,7 @@ impl RelayQueue {
     }
 }
 
-/// An error's text.
+/// Returns the text of an error reply, without its type byte and line end.
 fn line(frame: &[u8]) -> String {
     String::from_utf8_lossy(&frame[1..]).trim_end().to_owned()
 }

@@ -37,8 +37,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// This node leads no more and is about to end: other nodes are given a moment to hear that it has not executed what
-/// they have sent last.
+/// Before a node that no longer leads stops, waits briefly until no other node relays clients to it, so that they learn that
+/// their last requests were not executed.
 pub fn linger(shared: &Shared) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| !ha.gate.is_serving()) else { return };
     let end = Instant::now() + Duration::from_micros(ha.view().timing.reachable.0);

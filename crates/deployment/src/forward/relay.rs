@@ -141,7 +141,7 @@ impl Forwarder {
         }))
     }
 
-    /// The counts of all relays.
+    /// Returns the server's forwarding counters, which all relays share.
     #[inline]
     pub fn figures(&self) -> &Figures {
         &self.shared.forward
@@ -200,7 +200,7 @@ impl Forwarder {
         }
     }
 
-    /// Keys are watched on this connection.
+    /// Records that keys are watched on the current forwarding connection.
     #[inline]
     pub fn note_watch(&mut self) {
         if let Some(upstream) = &mut self.upstream {
@@ -214,7 +214,7 @@ impl Forwarder {
         self.upstream.as_ref().is_some_and(|upstream| upstream.watches)
     }
 
-    /// A connection to this node that was used before.
+    /// Removes and returns an earlier connection to `endpoint`, if there is one that is still usable.
     fn take_other(&mut self, endpoint: &Endpoint) -> Option<Upstream> {
         let at = self.others.iter().position(|other| other.endpoint == *endpoint)?;
         let other = self.others.swap_remove(at);
@@ -369,7 +369,8 @@ impl Forwarder {
         self.moves && !self.machine.is_in_flight()
     }
 
-    /// A transaction was executed: what it has changed of the connection's state.
+    /// Updates the recorded state of the connection after a transaction: no keys are watched, and `db`, if given, is
+    /// selected.
     #[inline]
     pub fn note_transaction(&mut self, db: Option<usize>) {
         if let Some(upstream) = &mut self.upstream {
@@ -378,7 +379,7 @@ impl Forwarder {
         }
     }
 
-    /// The client is to wait no longer (CLIENT UNBLOCK): has the primary told.
+    /// Queues a request to the primary to unblock this client's blocked command (CLIENT UNBLOCK).
     #[inline]
     pub fn unblock(&mut self, with_error: bool) {
         let protocol = self.shared.replication.node_protocol();
@@ -407,13 +408,13 @@ impl Forwarder {
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
-    /// The client logs in differently from now on, so nothing speaks against another attempt.
+    /// Cancels the backoff, so that the next attempt is made at once. Used when the client's login has changed.
     #[inline]
     pub fn rest_no_more(&mut self) {
         self.backoff_until = None;
     }
 
-    /// A node said that it is not the primary.
+    /// Records that the node has refused requests because it is not the primary, and retires a shared connection to it.
     #[inline]
     pub fn note_refusal(&mut self, now: Instant) {
         if let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream {
@@ -423,7 +424,7 @@ impl Forwarder {
         self.figures().rerouted.fetch_add(1, Relaxed);
     }
 
-    /// A request was answered, or part of it.
+    /// Resets the refusal timer and the backoff, because a reply or part of one has arrived.
     #[inline]
     pub fn note_progress(&mut self) {
         self.refused_since = None;
@@ -431,7 +432,8 @@ impl Forwarder {
         self.spare();
     }
 
-    /// Notes whether the client takes nothing of what comes. Meanwhile nothing is read, and nobody can be called silent.
+    /// Records whether the client has stopped reading replies. Meanwhile nothing is read from the other node, so it does not
+    /// count as silent.
     #[inline]
     pub fn note_held_up(&mut self, is_held_up: bool) {
         if std::mem::replace(&mut self.is_held_up, is_held_up) || is_held_up {
@@ -439,7 +441,8 @@ impl Forwarder {
         }
     }
 
-    /// A node that leads no more may end the reply that it is in, however long that is, unless it falls silent.
+    /// Restarts the timer for leaving a node that no longer leads, if it is in the middle of a reply. The node may finish
+    /// that reply, however long it is, unless it falls silent.
     #[inline]
     fn spare(&mut self) {
         if self.misrouted_since.is_some() && self.machine.is_within_reply() {
@@ -601,7 +604,8 @@ impl Forwarder {
             Some(ExclusiveRequest { transaction: None, muted: traits.muted, split: None, watches: false });
     }
 
-    /// Takes the next parts of a call that is done in parts. Gives it back if there are none.
+    /// Queues the parts of a split call that go to the next shard, and returns `None`. Returns the call if no parts are
+    /// left.
     pub fn carry_parts(&mut self, mut split: Box<SplitCall>, muted: bool) -> Option<Box<SplitCall>> {
         let Some(slot) = split.next_slot() else { return Some(split) };
         self.aim(Some(slot));
@@ -616,7 +620,7 @@ impl Forwarder {
         None
     }
 
-    /// The requests under way, and where their replies go: to the client, or to the call that they are parts of.
+    /// Returns the request queue and the output for its replies: the client's, or the buffer of the split call in progress.
     pub fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut RelayQueue, &'r mut Output) {
         let split = self.special.as_mut().and_then(|special| special.split.as_mut());
         (&mut self.machine, split.map_or(client, |split| &mut split.replies))

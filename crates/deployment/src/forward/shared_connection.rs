@@ -247,7 +247,7 @@ impl SharedConnHandle {
         self.connection.phase.get() == SharedPhase::Lost
     }
 
-    /// The node does not take requests on this connection any more.
+    /// Marks the shared connection as not to be used for new requests, because the node refuses them.
     pub(super) fn retire(&self) {
         self.connection.retired.set(true);
     }

@@ -87,7 +87,7 @@ pub(super) struct SharedQueue {
 }
 
 impl SharedQueue {
-    /// Takes requests to be written, which `replies` replies will answer.
+    /// Queues a client's requests for writing; `replies` replies will answer them.
     pub(super) fn push(&mut self, client: &Rc<ClientReplies>, requests: &[u8], replies: usize) {
         self.out.extend_from_slice(requests);
         match self.loads.back_mut().filter(|load| Rc::ptr_eq(&load.client, client)) {
@@ -105,7 +105,7 @@ impl SharedQueue {
         &self.out[self.written..]
     }
 
-    /// `n` bytes of what is unsent were written.
+    /// Marks the first `n` unsent bytes as written.
     pub(super) fn wrote(&mut self, n: usize) {
         self.written += n;
         if self.written == self.out.len() {

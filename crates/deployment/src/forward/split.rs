@@ -165,7 +165,7 @@ impl SplitCall {
         }
     }
 
-    /// The reply to the whole call.
+    /// Writes the combined reply of all parts, or their error.
     #[inline]
     pub fn answer(&self, reply: &mut Reply<'_>) {
         match (&self.error, self.join) {
@@ -180,7 +180,7 @@ impl SplitCall {
     }
 }
 
-/// Takes the first frame.
+/// Removes and returns the first complete RESP frame of `rest`, if there is one.
 fn next_frame<'f>(rest: &mut &'f [u8]) -> Option<&'f [u8]> {
     let end = ReplyScanner::default().next(rest).ok().flatten()?;
     let (frame, behind) = rest.split_at(end);

@@ -58,13 +58,14 @@ impl DataPlaneEvents {
         self.resync.swap(0, Acquire).checked_sub(1).map(Epoch)
     }
 
-    /// The data is loaded: orders are carried out from now on.
+    /// Records that the data is loaded and wakes the driver. Orders are carried out from now on.
     pub(super) fn loaded(&self) {
         self.loaded.store(true, Release);
         self.arrived.notify_one();
     }
 
-    /// Every thread that serves clients has been between two batches since this drain began.
+    /// Records that drain `number` is complete, and wakes the driver: every worker has been between two batches since it
+    /// began.
     pub(super) fn drained(&self, number: u64) {
         self.drained.fetch_max(number, Release);
         self.arrived.notify_one();

@@ -106,7 +106,7 @@ pub(crate) struct PreviousNode {
 }
 
 impl PreviousNode {
-    /// Ready when the data threads have done all that this node wanted.
+    /// Returns a future that is ready once the data threads have carried out all orders of this node.
     pub(super) fn settled(&self) -> impl Future<Output = ()> + use<> {
         let (data_events, asked) = (Arc::clone(&self.data_events), self.asked);
         async move {
@@ -236,7 +236,7 @@ impl HaDriver {
         })
     }
 
-    /// A leader of the group that stops hands over, so that nobody has to wait for its lease to end.
+    /// Transfers Raft leadership to another voter before this node stops, so that nobody has to wait for its lease to end.
     async fn give_up_leadership(&mut self, inbox: &mut Inbox<Topology>) {
         let standing = inbox.standing.borrow_and_update().clone();
         let Some(to) = standing.heir(self.node.me().node) else { return };
@@ -335,7 +335,7 @@ impl HaDriver {
         }
     }
 
-    /// An entry of the log, or a snapshot of it, was applied.
+    /// Updates this node's state (users, node key, addresses and more) after a Raft entry or snapshot was applied.
     async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
         self.applied = applied.index;
         if matches!(applied.outcome, Some(Err(_))) {
@@ -403,7 +403,7 @@ impl HaDriver {
         self.tell(NodeInput::News(report)).await;
     }
 
-    /// A node as people know it, or where other nodes find it while the deployment does not know it yet.
+    /// Returns a node's name for log messages: its usual name, or its Raft address while it is not a member yet.
     fn name(&self, node: NodeId) -> String {
         let topology = self.node.topology();
         let other = self.group.address_of(node).filter(|_| !topology.members.contains_key(&node));
@@ -673,7 +673,7 @@ impl HaDriver {
         self.orders.give(OrderTask { number, order, cluster, address });
     }
 
-    /// Commands on data and their replies wait for the next lease.
+    /// Closes the gate after the lease has expired, so that commands on data and their replies wait for the next lease.
     fn lapse(&self) {
         // First, as in `fence`.
         self.shared.situation.set(Situation::GATED, true);
@@ -681,7 +681,7 @@ impl HaDriver {
         self.refresh_gate();
     }
 
-    /// No reply leaves any more that has not been released.
+    /// Stops serving commands on data, and voids all replies that have not been released.
     fn fence(&self) {
         // First: a batch that begins after the fence is to see that it has to look more closely.
         self.shared.situation.set(Situation::GATED, true);
@@ -698,7 +698,8 @@ impl HaDriver {
         }
     }
 
-    /// Every thread that serves clients is asked, and answers between two batches: what it had admitted has ended then.
+    /// Starts drain `number`: asks every worker to answer between two batches, and reports to `DataPlaneEvents` once all
+    /// have. All commands admitted before have ended by then.
     fn drain(&self, number: u64) {
         let (workers, data_events) = (self.shared.ask_workers(), Arc::clone(&self.data_events));
         tokio::spawn(async move {

@@ -28,7 +28,7 @@ pub(crate) fn is_key(fact: &str) -> bool {
 }
 
 impl NodeKey {
-    /// The entry that gives a deployment a key which has none.
+    /// Returns the Raft entry that sets a new random node key; `None` if the deployment has a key or one was just proposed.
     pub(super) fn missing(&mut self, topology: &Topology) -> Option<TopologyEntry> {
         if topology.settings.contains_key(&*NAME) || self.proposed.is_some_and(|at| at.elapsed() < AGAIN) {
             return None;

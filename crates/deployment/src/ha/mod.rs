@@ -366,8 +366,8 @@ impl Ha {
         }
     }
 
-    /// This node is about to stop: where it is the primary, another takes over first; where it is a replica, it leaves the
-    /// in-sync set, so that no write waits for it. Returns when that has happened, or when it was not to be had in time.
+    /// Prepares this node to stop: a primary hands over first, and a replica leaves the in-sync set, so that no write waits
+    /// for it. Blocks until that has happened or has timed out.
     pub fn leave(&self) {
         let view = self.view();
         let outcome = match view.role {
@@ -407,14 +407,14 @@ impl Ha {
         }
     }
 
-    /// This node does not stop after all.
+    /// Tells the driver that this node is not stopping after all, which undoes `leave`.
     pub fn stay(&self) {
         // Without a driver there is nothing to come back to.
         let _ = self.request_blocking(|done| Request::Leave { stops: false, done });
     }
 
-    /// Takes in the data that a node of a cluster has loaded without its record of the cluster. Where people make the cluster, it
-    /// answers for the slots of these keys, as in Redis.
+    /// Checks keys that a cluster node has loaded without its Raft record. In a manually managed cluster the node claims the
+    /// slots of these keys, as in Redis; in other clusters this fails.
     ///
     /// # Errors
     /// Why it must not start with them: elsewhere nobody knows whose they are, and whatever does not belong to the shard that it would

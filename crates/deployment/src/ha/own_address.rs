@@ -81,7 +81,8 @@ pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Anno
     }
 }
 
-/// The address others reach this machine at: the one listened on, or the one from which the peers are reached.
+/// Returns the IP address at which others reach this machine: the one listened on, or the one from which the peers are
+/// reached.
 fn own_host(values: &Values) -> String {
     let bound = values.bind.iter().map(|bind| bind.trim_start_matches('-'));
     let mut bound = bound.filter_map(|bind| bind.parse::<IpAddr>().ok());
@@ -94,7 +95,7 @@ fn own_host(values: &Values) -> String {
     peers.find_map(source).map_or_else(|| "127.0.0.1".into(), |ip| ip.to_string())
 }
 
-/// The address this machine sends from to get there. Nothing is sent.
+/// Returns the local IP address that this machine would send from to reach `to`. Nothing is sent.
 fn source(to: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = if to.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
     let socket = UdpSocket::bind(any).ok()?;

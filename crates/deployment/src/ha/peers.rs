@@ -142,14 +142,14 @@ impl Invitation {
     }
 }
 
-/// A name that no other deployment has.
+/// Returns a random id for a new deployment.
 pub fn new_name() -> std::io::Result<u128> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(std::io::Error::other)?;
     Ok(u128::from_le_bytes(id))
 }
 
-/// Begins a deployment of these nodes. Says whether it has begun.
+/// Initialises the Raft group of a new deployment with these nodes. Returns true on success.
 pub(super) async fn initialise(group: &HaRaftGroup, addresses: BTreeMap<NodeId, String>) -> bool {
     let name = match new_name() {
         Ok(name) => name,

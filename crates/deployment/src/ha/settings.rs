@@ -59,14 +59,14 @@ fn holds(config: &Config, name: &str, value: &str) -> bool {
     config.get(&[name]).iter().any(|(_, found)| found == value)
 }
 
-/// Waits until everything has come to the other nodes that a primary outside of the deployment had sent. Nobody fetches it again
-/// once the deployment follows nobody.
+/// On the primary, waits for a limited time until the other nodes have everything that an external primary has sent. It is
+/// not fetched again once the deployment stops following.
 fn await_copies(shared: &Shared) {
     let held = shared.log.held(shared.log.end());
     await_primary(shared, || shared.log.released().frees(held));
 }
 
-/// Waits for something on the primary; on other nodes not at all.
+/// Blocks until `done` is true, for a limited time and only while this node is the serving primary.
 fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
     let is_primary = || shared.gate.as_ref().is_some_and(|gate| gate.is_serving());
     let end = Instant::now() + TAKE_OVER;

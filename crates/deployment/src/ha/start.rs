@@ -47,8 +47,8 @@ impl ReadyNode {
 /// Longest time for which clients of a node wait until it knows itself: who looks for what is wrong must get an answer.
 const UNKNOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Returns when this node can say who it is. One that is a deployment by itself takes writes then: `redis-cli --cluster create` looks
-/// at nodes as soon as they answer a PING.
+/// Waits, for a limited time, until this node appears in its own view. A node without peers also waits until it has a
+/// primary, because `redis-cli --cluster create` inspects nodes as soon as they answer a PING.
 pub async fn know_oneself(shared: &Shared) {
     let Some(ha) = &shared.ha else { return };
     let values = shared.values();

@@ -153,7 +153,7 @@ impl View {
         }
     }
 
-    /// The shard this node holds a copy of, or is about to: where there is one, it is that.
+    /// Returns this node's shard. For a node without one, returns the deployment's only shard if there is exactly one.
     #[must_use]
     pub fn shard(&self) -> Option<&Shard> {
         let own = self.topology.shard_of(self.me.node).map(|(_, shard)| shard);

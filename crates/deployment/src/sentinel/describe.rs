@@ -126,7 +126,7 @@ impl SentinelView<'_> {
         !self.view.is_down(node, self.at.now) && position.map(|position| position.epoch) == epoch
     }
 
-    /// SENTINEL MASTER.
+    /// Returns the fields of SENTINEL MASTER.
     pub fn master(&self) -> SentinelFields {
         let primary = self.primary();
         let down = self.is_primary_down();
@@ -162,7 +162,7 @@ impl SentinelView<'_> {
         fields
     }
 
-    /// SENTINEL REPLICAS.
+    /// Returns the fields of each replica, for SENTINEL REPLICAS.
     pub fn replicas(&self) -> Vec<SentinelFields> {
         self.replica_nodes().map(|(endpoint, member)| self.replica(&endpoint, member)).collect()
     }
@@ -190,7 +190,8 @@ impl SentinelView<'_> {
         fields
     }
 
-    /// SENTINEL SENTINELS. Nodes are named by their clients' port, where they answer SENTINEL as well as at any other.
+    /// Returns the fields of each other node, for SENTINEL SENTINELS. Nodes are named by their client port, where they
+    /// answer SENTINEL as well as at any other.
     pub fn others(&self) -> Vec<SentinelFields> {
         self.other_nodes().map(|endpoint| self.other(&endpoint)).collect()
     }

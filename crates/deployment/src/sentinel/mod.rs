@@ -42,7 +42,7 @@ impl Sentinel {
         self.reset.notify_one();
     }
 
-    /// A failover that was asked for here was accepted.
+    /// Records that a failover requested on this node was accepted, so that it is reported as in progress.
     pub fn accepted(&self, view: &View, now: Time) {
         if let Some(shard) = view.shard() {
             *self.failover.lock() = Some((shard.epoch, now.plus(view.timing.handover)));

@@ -51,7 +51,7 @@ pub(crate) fn heard(process: Process, epoch: u64, offset: u64) -> Heard {
     Heard { at: Time(NOW.0 - 20_000), process, position }
 }
 
-/// Node N is at 10.0.0.N.
+/// Returns a sample member: node N is at 10.0.0.N.
 pub(crate) fn member(node: u64, incarnation: Incarnation) -> TopologyMember {
     let announcement = Announcement {
         clients: join_host_port(&format!("10.0.0.{node}"), 6379),
@@ -62,7 +62,7 @@ pub(crate) fn member(node: u64, incarnation: Incarnation) -> TopologyMember {
     TopologyMember { incarnation, announcement }
 }
 
-/// The view after a change of the facts.
+/// Returns a copy of the view with `change` applied to its topology.
 #[cfg(test)]
 pub(crate) fn changed(view: &View, change: impl FnOnce(&mut Topology)) -> View {
     let mut topology = (*view.topology).clone();

@@ -314,7 +314,7 @@ impl Controller {
         self.seen.retain(|node, _| !topology.forgotten.contains(node));
     }
 
-    /// Notes the heartbeat; gives the node if it may get a lease.
+    /// Records a heartbeat. Returns its sender if the heartbeat is new and comes from a primary, which may then get a lease.
     fn on_heartbeat(&mut self, now: Time, heartbeat: Box<Heartbeat>) -> Option<NodeId> {
         let from = heartbeat.from;
         if self.topology.forgotten.contains(&from.node) {

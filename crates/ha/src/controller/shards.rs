@@ -137,7 +137,8 @@ impl Controller {
         })
     }
 
-    /// The members that a planned change of primary would wait for in vain.
+    /// Returns the healthy in-sync members that receive nothing from their primary, so that a planned failover would wait
+    /// for them in vain.
     #[must_use]
     pub fn cannot_follow(&self, now: Time) -> BTreeSet<NodeId> {
         let limit = self.timing.reachable;
@@ -349,7 +350,8 @@ impl Controller {
         self.candidate(process).is_some_and(|candidate| candidate.position.is_some())
     }
 
-    /// Rule 4: the next change of the in-sync set.
+    /// Returns the next change of the in-sync set, if any: adding an offered replica, or removing a silent or lagging one
+    /// (Rule 4).
     fn set_change(&self, now: Time, shard: &Shard) -> Option<ShardChange> {
         let report = self.report(shard).filter(|report| report.version == shard.version);
         let offer =

@@ -377,13 +377,13 @@ impl HaNode {
         &self.standing
     }
 
-    /// The last that was heard of each node, this one included.
+    /// Returns the last that was heard from each node, this one included.
     #[must_use]
     pub fn heard(&self) -> &BTreeMap<NodeId, Heard> {
         &self.heard
     }
 
-    /// In-sync members that do not get what the primary writes, as far as this node has heard.
+    /// Returns the in-sync members that do not receive the primary's writes, as far as this node has heard.
     #[must_use]
     pub fn cannot_follow(&self, now: Time) -> BTreeSet<NodeId> {
         self.controller.cannot_follow(now)
@@ -395,7 +395,7 @@ impl HaNode {
         self.controller.awaits_work(now)
     }
 
-    /// The last number that an order or a drain has had.
+    /// Returns the number of the latest order or drain given to the data threads.
     #[must_use]
     pub fn asked(&self) -> u64 {
         self.asked

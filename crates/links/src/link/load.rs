@@ -27,7 +27,7 @@ const PACE_BYTES: usize = 1 << 20;
 /// Time between two looks while they do not.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Begins with the stream of a primary outside of the deployment, and with its snapshot where it wants to send one.
+/// Starts following an external primary's stream after the handshake. On a full resync, imports its snapshot first.
 pub(super) fn begin_outside(
     shared: &Arc<Replicated>,
     state: &Arc<PrimaryLinkState>,
@@ -99,7 +99,8 @@ struct SnapshotImporter<'a> {
 }
 
 impl SnapshotImporter<'_> {
-    /// The command that makes a key. Most keys are strings: SET needs no payload with a checksum.
+    /// Returns the encoded command that creates a key: SET for plain strings, which needs no checksummed payload, else
+    /// RESTORE.
     fn command(record: &KeyRecord) -> Result<Vec<u8>, SessionError> {
         match record.value.as_ref() {
             ValueRef::Str(text) if record.idle_s.is_none() && record.frequency.is_none() => {
@@ -132,7 +133,7 @@ impl SnapshotImporter<'_> {
         Ok(out)
     }
 
-    /// Appends commands for this database. Returns the end of the log.
+    /// Appends encoded commands for database `db` to the log. Returns the log's new end offset.
     fn tell(&self, frames: &[u8], db: usize) -> u64 {
         self.told.set(self.told.get() + frames.len());
         let log = &self.shared.log;
@@ -164,7 +165,8 @@ impl SnapshotImporter<'_> {
     }
 }
 
-/// Receives a snapshot of the stream of this id at this offset; of a primary that knows neither, of a history of ours.
+/// Replaces all data with the primary's snapshot. `position` is its replication id and offset; if the primary gave none, a
+/// new id is used with offset 0.
 pub(super) fn take_over(
     shared: &Arc<Replicated>,
     state: &Arc<PrimaryLinkState>,
@@ -241,7 +243,7 @@ fn await_header(state: &PrimaryLinkState, wire: &mut PrimarySocket) -> Result<Pa
     }
 }
 
-/// Empties this server, as if it had never been part of a deployment. Nobody is led or followed.
+/// Removes all data and functions, as if this server had never been part of a deployment. It must neither lead nor follow.
 pub(crate) fn begin_empty(shared: &Arc<Replicated>) {
     let replication = &shared.replication;
     redoubt_files::aof::rewrite::disable(shared);

@@ -288,9 +288,9 @@ impl PrimarySocket {
         Ok(true)
     }
 
-    /// Decides whether the disk has to catch up, whose file lacks so many bytes, before more is read: what comes would only
-    /// gather in memory. The primary keeps it as long as its buffer may grow, and sees from what is acknowledged how far
-    /// behind this is.
+    /// Pauses reading from the primary while the append-only file lags too far, since the stream would only gather in
+    /// memory, and resumes once the disk has caught up. The primary keeps the stream as long as its buffer may grow, and
+    /// sees the lag from the acknowledgements.
     fn check_disk_backlog(&mut self, shared: &Replicated) {
         let lacks = shared.aof.gathered_bytes();
         if self.waits_for_disk {
@@ -429,7 +429,7 @@ impl crate::Replication {
         }
     }
 
-    /// The stream is being followed again.
+    /// Updates the condition `STALE` once the primary's stream is being followed again.
     fn link_found(&self, shared: &Replicated) {
         self.refresh_stale(&shared.values());
     }

@@ -64,7 +64,7 @@ impl LocalClient {
         Ok(LocalClient { stream, input: Vec::new(), scanner: ReplyScanner::default(), is_behind: false })
     }
 
-    /// Runs a command and waits for its reply. Do not call it where a thread must not block: there is `call`.
+    /// Runs a command and blocks until it can return the reply. Use `call` on threads that must not block.
     ///
     /// # Errors
     /// The error that the server answers with, or that it has ended.
@@ -75,7 +75,7 @@ impl LocalClient {
         block_on(self.call(words))
     }
 
-    /// Runs a command. Whoever drops the future before it is ready can use the client no more.
+    /// Runs a command and returns its reply. If the future is dropped before it is ready, the client cannot be used again.
     ///
     /// # Errors
     /// As of `execute`.

@@ -67,7 +67,8 @@ impl StatusHistory {
         }
     }
 
-    /// Waits until everything written by now is on all in-sync nodes.
+    /// Waits, up to a limit, until everything written so far is on all in-sync nodes, and stores that time as the commit
+    /// latency.
     async fn measure_commit(&self, shared: &Shared) {
         let (begun, held) = (Instant::now(), shared.log.held(shared.log.end()));
         while !shared.log.released().frees(held) {

@@ -29,7 +29,7 @@ impl Metrics {
         self.add_part(kind, name, "", labels, value);
     }
 
-    /// A line of a metric whose lines have names that end differently.
+    /// Adds a sample named `name` plus the suffix `end` to the metric `name`.
     fn add_part(&mut self, kind: MetricType, name: &str, end: &str, labels: Labels<'_>, value: f64) {
         let mut line = format!("{name}{end}");
         for (at, (label, text)) in labels.iter().enumerate() {
@@ -240,7 +240,7 @@ fn replication(status: &StatusData, metrics: &mut Metrics) {
     }
 }
 
-/// The nodes of the deployment, as this one sees them.
+/// Adds the metrics of each node of the deployment, as this node sees them.
 fn nodes(status: &StatusData, metrics: &mut Metrics) {
     for (name, value) in status.section("Ha") {
         let Some(rest) = name.strip_prefix("ha_node") else { continue };

@@ -139,7 +139,7 @@ pub(super) fn error_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-/// Percentiles of the time each command took, those that `latency-tracking-info-percentiles` names.
+/// Prints the latency percentiles of each called command, those that `latency-tracking-info-percentiles` names.
 pub(super) fn latency_stats(context: &InfoContext<'_>, page: &mut InfoPage) {
     if !context.values.latency_tracking {
         return;

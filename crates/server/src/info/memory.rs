@@ -52,7 +52,7 @@ pub(super) fn memory(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("lazyfreed_objects", lazy.done.load(Relaxed));
 }
 
-/// The interpreters' own memory is part of `used_memory`.
+/// Prints the INFO memory fields of Lua scripts and functions. The interpreters' own memory is part of `used_memory`.
 fn scripts(context: &InfoContext<'_>, page: &mut InfoPage) {
     let shared = context.shared;
     let (count, bytes, _) = shared.scripts.figures();
@@ -87,7 +87,7 @@ fn fragmentation(page: &mut InfoPage, allocator: &AllocatorStats, used: u64, rss
     pair(["mem_fragmentation_ratio", "mem_fragmentation_bytes"], rss, used);
 }
 
-/// `part` of `whole`; 0 of nothing.
+/// Returns `part / whole`, or 0 if `whole` is 0.
 pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
@@ -133,7 +133,7 @@ fn print_size(page: &mut InfoPage, name: &str, bytes: u64) {
     page.field(&format!("{name}_human"), human(bytes));
 }
 
-/// `710.41K`, `13.88M`; whole bytes below 1024.
+/// Formats a byte count for people: `710.41K`, `13.88M`, or whole bytes below 1024.
 fn human(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "K", "M", "G", "T", "P"] {

@@ -62,7 +62,7 @@ pub(super) fn modules(_: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-/// A line for each search index, with the documents of this node.
+/// Prints the number of search indexes and a line for each, counting only this node's documents.
 pub(super) fn search(context: &InfoContext<'_>, page: &mut InfoPage) {
     let indexes = redoubt_engine::indexes::all(context.shared);
     page.field("search_number_of_indexes", indexes.len());
@@ -131,7 +131,8 @@ pub(super) fn persistence(context: &InfoContext<'_>, page: &mut InfoPage) {
     }
 }
 
-/// Nothing is copied on write here; `cow` fields say what was saved before it was written to the file.
+/// Prints the INFO fields about snapshots. Nothing is copied on write here: the `cow` fields report the bytes that were
+/// saved for the snapshot and are not yet written to the file.
 fn snapshots(context: &InfoContext<'_>, page: &mut InfoPage) {
     let snapshots = &context.shared.snapshots;
     let running = snapshots.running();
@@ -172,7 +173,7 @@ fn append_only(context: &InfoContext<'_>, page: &mut InfoPage) {
     page.field("aof_last_cow_size", 0);
 }
 
-/// Printed only while there is such a file, as in Redis.
+/// Prints the sizes and backlog of the append-only file; nothing while it is off, as in Redis.
 fn append_only_sizes(context: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &context.shared.aof;
     if !aof.is_on() {

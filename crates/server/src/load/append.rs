@@ -16,8 +16,8 @@ use std::time::Instant;
 /// Bytes that tell an RDB file.
 const MAGIC_BYTES: u64 = 6;
 
-/// Loads what the folder of the append-only file has. A single file of versions before 7 is moved into it first. Returns
-/// where in which stream the data are, as far as the files say so.
+/// Loads all files in the append-only directory. A single file of Redis before version 7 is moved into it first. Returns the
+/// replication id and offset of the data, as far as the files record them.
 ///
 /// # Errors
 /// When something of it cannot be loaded.
@@ -77,7 +77,8 @@ impl AofFileLoader<'_> {
         LoadError::Io { file: self.name(), error }
     }
 
-    /// Loads it; notes in `traced` where in which stream its end stands, as far as it says so.
+    /// Loads this file, in RDB or command format, and updates `traced` to the replication position at its end, if it records
+    /// one.
     fn load(&self, traced: &mut Origin) -> Result<(), LoadError> {
         let started = Instant::now();
         let mut source = self.directory.read(self.entry).map_err(|error| self.io(error))?;
@@ -95,7 +96,7 @@ impl AofFileLoader<'_> {
         Ok(())
     }
 
-    /// An RDB file, behind which commands may follow.
+    /// Loads a file that begins with an RDB snapshot, then replays any commands that follow it.
     fn snapshot(&self, source: Box<dyn Source>, traced: &mut Origin) -> Result<(), LoadError> {
         let options = Options {
             verify: self.shared.values().load.rdbchecksum,
@@ -116,7 +117,7 @@ impl AofFileLoader<'_> {
         self.commands(Cursor::new(rest).chain(source), bytes, traced)
     }
 
-    /// Commands from byte `offset` of the file on.
+    /// Replays the commands in `source`, which begins at byte `offset` of the file.
     fn commands(&self, source: impl Read, offset: u64, traced: &mut Origin) -> Result<(), LoadError> {
         let mut reader = CommandReader::new(source, offset, self.size);
         let mut applier = Applier::new(self.shared, apply::Origin::Loading);
@@ -156,7 +157,8 @@ impl AofFileLoader<'_> {
         }
     }
 
-    /// The file lacks its end; `intact` is where it may be cut.
+    /// Handles a file that ends early: cuts it to `intact` bytes if it is the last file and `aof-load-truncated` is on, and
+    /// returns an error otherwise.
     fn truncated(&self, offset: u64, intact: u64) -> Result<(), LoadError> {
         if !self.last || !self.shared.values().load.aof_load_truncated {
             return Err(LoadError::Truncated { file: self.name(), offset });

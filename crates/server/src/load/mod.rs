@@ -82,13 +82,13 @@ fn snapshot(shared: &Arc<Replicated>, options: &Options) -> Result<Loaded, LoadE
     Ok(loaded)
 }
 
-/// Scripts that the nodes of a deployment know.
+/// Adds the Lua scripts in a snapshot's auxiliary fields, which the nodes of a deployment share, to the script cache.
 fn remember_scripts(shared: &Replicated, loaded: &Loaded) {
     let scripts = loaded.aux.iter().filter(|(name, _)| name == b"lua");
     scripts.for_each(|(_, body)| redoubt_engine::interpreter::remember_script(shared, body));
 }
 
-/// Takes over what the file says beside its keys.
+/// Restores what a loaded snapshot holds besides keys, such as scripts and the replication position. Returns that position.
 fn adopt(shared: &Arc<Replicated>, loaded: Loaded) -> redoubt_links::Origin {
     let replica = !shared.values().replication.replicaof.is_empty();
     let mut origin = redoubt_links::Origin::default();

@@ -128,7 +128,8 @@ fn save(shared: &Arc<Replicated>) -> Result<(), CommandError> {
     }
 }
 
-/// Loads while no snapshot is taken of what is half there. Clients that wait for keys look again afterwards only.
+/// Runs `load` with snapshots held off, so that none sees half-loaded data. With `flush`, removes all data first. Clients
+/// blocked on keys check them again only afterwards.
 fn in_place_of<T>(
     shared: &Replicated,
     flush: bool,

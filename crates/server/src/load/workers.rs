@@ -186,7 +186,7 @@ impl<'p> DecodePool<'p> {
         Ok(DecodePool { insert, workers, failed })
     }
 
-    /// A key of the block that will be sent next.
+    /// Assigns a key of the next block to the thread that handles its partition.
     pub(super) fn add(&mut self, placed: HashedRawKey) {
         let partition = self.insert.shared.keyspace.partition_of(placed.slot);
         let number = partition % self.workers.len();
@@ -210,7 +210,7 @@ impl<'p> DecodePool<'p> {
         self.failed.load(Relaxed)
     }
 
-    /// Waits for the threads.
+    /// Waits for the decoding threads, and returns their total counts with the error at the lowest offset, if any.
     pub(super) fn finish(self) -> LoadCounts {
         let mut sum = LoadCounts::default();
         let threads: Vec<_> = self.workers.into_iter().map(|worker| worker.thread).collect();

@@ -47,7 +47,7 @@ pub(crate) async fn accept_unix(listener: UnixListener, path: String, entrance: 
     }
 }
 
-/// Out of descriptors: accepting again at once would spin.
+/// Logs a failed accept and sleeps briefly. Without free file descriptors, accepting again at once would spin.
 async fn back_off(error: &io::Error) {
     tracing::warn!("Accepting client connection: {error}");
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
@@ -94,7 +94,7 @@ fn admit_tcp(
     }
 }
 
-/// Protected mode: without a password only loopback is served.
+/// True if protected mode refuses this client: the mode is on, no password is set, and `ip` is not a loopback address.
 fn is_protected(values: &Values, is_open: bool, ip: IpAddr) -> bool {
     values.protected_mode && is_open && !ip.to_canonical().is_loopback()
 }

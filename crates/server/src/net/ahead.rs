@@ -53,7 +53,7 @@ impl ReadAhead {
         }
     }
 
-    /// Moves its first piece behind what is in `input`. False if there is none.
+    /// Moves the first buffered piece to the end of `input`. Returns false if the buffer is empty.
     pub(crate) fn take(&mut self, input: &mut Vec<u8>) -> bool {
         if self.is_empty() {
             return false;

@@ -23,7 +23,7 @@ pub(crate) struct WorkerTurn {
 }
 
 impl WorkerTurn {
-    /// A connection's replies wait for the end of the turn.
+    /// Records that one more connection defers its replies to the end of the turn.
     pub(crate) fn wait(&mut self, clock: &Clock) {
         if self.waiting == 0 {
             self.since = clock.raw();
@@ -47,7 +47,8 @@ impl WorkerTurn {
     }
 }
 
-/// Has all other tasks that are ready go first. Unlike `yield_now`, does not wait until the sockets have been looked at.
+/// Yields once, so that all other ready tasks run first. Unlike `yield_now`, does not wait until the sockets have been
+/// polled.
 pub(crate) async fn give_way() {
     let mut gave_way = false;
     poll_fn(|cx| {

@@ -240,7 +240,7 @@ fn remove_users(call: &mut ServerCall<'_, '_>, users: Arc<Users>) -> OpResult {
     change(call, names.into_iter().map(|name| UserChange::Remove(name.to_vec())).collect(), Some(count))
 }
 
-/// Changes users at a client's wish, and answers `count`, or OK.
+/// Applies a client's changes to ACL users, through Raft in a deployment, and replies with `count`, or else OK.
 fn change(call: &mut ServerCall<'_, '_>, changes: Vec<UserChange>, count: Option<usize>) -> OpResult {
     let shared = Arc::clone(call.shared);
     if shared.ha.is_none() {

@@ -112,7 +112,7 @@ fn client_by_id(call: &ServerCall<'_, '_>, id: i64) -> Option<Arc<Client>> {
     client.filter(|client| uses_same_api(call, client))
 }
 
-/// Clients that a filter lets through, by id.
+/// Returns the clients that pass the filter, sorted by id.
 fn filtered(call: &ServerCall<'_, '_>, filter: &ClientFilter<'_>) -> Vec<Arc<Client>> {
     let (shared, own, now_ms) = (call.shared, call.client().id, call.batch.ctx.now_ms());
     let fits = |client: &Client| {
@@ -180,7 +180,7 @@ fn set_flag(call: &mut ServerCall<'_, '_>, flag: u32) -> Result<(), CommandError
     Ok(())
 }
 
-/// The reply is written in any case: the mode decides afterwards whether it stays.
+/// Runs CLIENT REPLY ON | OFF | SKIP. OK is always written; the new mode decides afterwards whether it is sent.
 fn reply(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let args = call.args;
     if args.is(2, "SKIP") {

@@ -67,8 +67,7 @@ impl<'a> ClientFilter<'a> {
         ClientFilter { traits: vec![(ClientCriterion::Addr(addr), true)], skip_me: false }
     }
 
-    /// Reads filters up to the end of a call. With `bad_id` come the least id that may be asked for, and what is answered
-    /// for others.
+    /// Parses the remaining arguments as client filters. `bad_id` holds the lowest valid id and the error for invalid ones.
     pub(super) fn parse(
         mut words: Cursor<'a>,
         users: &Users,
@@ -97,7 +96,7 @@ impl<'a> ClientFilter<'a> {
         if words.is_done() { Ok(filter) } else { Err(CommandError::Syntax) }
     }
 
-    /// The ids, if nothing else is asked for: CLIENT LIST keeps their order.
+    /// Returns the ids if they are the filter's only criterion, so that CLIENT LIST can keep their order.
     pub(super) fn only_ids(&self) -> Option<&[i64]> {
         match &self.traits[..] {
             [(ClientCriterion::Ids(ids), true)] if !self.skip_me => Some(ids),
@@ -111,7 +110,7 @@ impl<'a> ClientFilter<'a> {
     }
 }
 
-/// One id or more.
+/// Parses one or more client ids, up to the next word that is not a number.
 fn ids(words: &mut Cursor<'_>, (least, bad_id): &(i64, CommandError)) -> Result<Vec<i64>, CommandError> {
     let mut ids = Vec::new();
     while let Some(word) = words.peek() {

@@ -90,7 +90,7 @@ impl TrackingOptions {
     }
 }
 
-/// A key may not begin with two prefixes of a client: it would be told twice.
+/// Fails if a new tracking prefix overlaps another of the client's prefixes, since a key would then be reported twice.
 fn check_prefixes(known: &[Vec<u8>], new: &[Vec<u8>]) -> Result<(), CommandError> {
     let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
     let error = |one: &[u8], other: &[u8], what: &str| {

@@ -206,7 +206,7 @@ fn read_here(call: &mut ServerCall<'_, '_>, on: bool) -> Result<(), CommandError
     Ok(())
 }
 
-/// RESET: back to the state of a new connection, save for what other nodes have to do with it.
+/// Runs RESET: returns the connection to the state of a new one, except for its role in relaying between nodes.
 fn reset(call: &mut ServerCall<'_, '_>) {
     let is_known = call.client().has(flag::EMBEDDING);
     let is_surplus = call.client().has(flag::SURPLUS);

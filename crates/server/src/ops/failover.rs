@@ -6,8 +6,8 @@ use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;
 
-/// A planned change of primary where failover is built in: any node may be asked. OK says that another leads, and in a transaction, which
-/// cannot wait, that it has begun.
+/// Runs a planned failover where failover is built in; any node may be asked. Replies OK once another node leads, or, in a
+/// transaction, which cannot wait, once the failover has begun.
 pub(super) fn fail_over_to(call: &mut ServerCall<'_, '_>, to: Option<NodeId>) -> OpResult {
     let Some(ha) = &call.shared.ha else { return Err(CommandError::NO_CLUSTER) };
     let refused = |why: String| CommandError::owned(format!("ERR {why}"));

@@ -45,7 +45,7 @@ fn cpu_ms() -> [u64; 2] {
     [used.user, used.system].map(|seconds| (seconds * 1000.0) as u64)
 }
 
-/// METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]]
+/// Parses the options METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot [slot ...]].
 fn parse(args: &Args<'_>, in_cluster: bool) -> Result<HotKeysOptions, CommandError> {
     let mut words = args.cursor(2);
     if !words.token("metrics") {
@@ -107,7 +107,7 @@ fn parse(args: &Args<'_>, in_cluster: bool) -> Result<HotKeysOptions, CommandErr
     Ok(options)
 }
 
-/// Slots as ranges of one number or two.
+/// Replies with the slots as ranges, each an array of one slot or of the first and the last.
 fn ranges(slots: &[u16], reply: &mut Reply<'_>) {
     let ranges: Vec<&[u16]> = slots.chunk_by(|a, b| a + 1 == *b).collect();
     reply.array(ranges.len());

@@ -28,7 +28,7 @@ pub(super) fn text(call: &mut ServerCall<'_, '_>, sections: &[&[u8]], sentinel: 
     report(&context, sections)
 }
 
-/// Keys by database. Holding nothing, it looks at one partition after the other; a transaction holds them all.
+/// Returns the key counts of each database. Locks one partition at a time, unless a transaction already holds them all.
 pub(super) fn count_keys(txn: &mut Txn<'_>, core: &Core) -> Vec<KeyCount> {
     let mut counts = vec![KeyCount::default(); core.keyspace.databases()];
     let mut add = |txn: &Txn<'_>| {

@@ -5,7 +5,7 @@ use redoubt_commands::table::Index;
 use redoubt_commands::{Args, CommandError, introspect};
 use redoubt_resp::Reply;
 
-/// `seen`: the commands that are there for the client.
+/// Runs COMMAND or one of its subcommands. `seen` holds the commands that are visible to the client.
 pub(super) fn run(
     seen: &Index,
     op: CommandOp,

@@ -63,7 +63,7 @@ fn latest(monitor: &LatencyMonitor, reply: &mut Reply<'_>) {
     }
 }
 
-/// Commands that were never called are left out; a container stands for all its subcommands.
+/// Replies to LATENCY HISTOGRAM. Commands that were never called are left out; a container stands for all its subcommands.
 fn histograms(stats: &Stats, args: &Args<'_>, reply: &mut Reply<'_>) {
     let table = table::table();
     let mut chosen: Vec<&Command> = Vec::new();

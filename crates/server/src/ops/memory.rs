@@ -71,8 +71,8 @@ impl MemoryStats {
     }
 }
 
-/// The fields of Redis that mean something here. Tables of the keyspace count as data, so there are no sections of single
-/// databases.
+/// Replies to MEMORY STATS with those of Redis's fields that apply here. The keyspace's tables count as data, so there are
+/// no sections for single databases.
 fn write_stats(figures: &MemoryStats, reply: &mut Reply<'_>) {
     let dataset = figures.used - figures.overhead();
     let net = figures.used - figures.startup;
@@ -123,7 +123,7 @@ fn write_stats(figures: &MemoryStats, reply: &mut Reply<'_>) {
     }
 }
 
-/// Advice in words; the limits are those Redis's doctor uses.
+/// Returns the text of MEMORY DOCTOR, using the same thresholds as Redis.
 fn diagnosis(figures: &MemoryStats) -> String {
     if figures.used < DOCTOR_BYTES_MIN {
         return "Too little memory is in use to judge. Ask again when there is data.\n".to_owned();
@@ -155,7 +155,7 @@ fn diagnosis(figures: &MemoryStats) -> String {
     text
 }
 
-/// jemalloc's figures in its words.
+/// Returns jemalloc's own statistics report as text.
 fn malloc_stats() -> String {
     let mut text = Vec::new();
     match tikv_jemalloc_ctl::stats_print::stats_print(&mut text, Default::default()) {

@@ -106,8 +106,8 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>) -> OpResult {
     Ok(call.session.wait_for("migrate", move || send_all(&shared, db, &request)))
 }
 
-/// Tools that move a slot key by key have said so before. The whole slot moves with the first of them, so that no client ever meets
-/// half of one.
+/// Returns the slot and target node if this MIGRATE is part of a slot move that a tool has announced. The whole slot then
+/// moves with the first key, so that no client ever sees half of one.
 fn whole_slot(shared: &Shared, request: &MigrateArgs) -> Option<(u16, NodeId)> {
     let view = shared.ha.as_ref()?.view();
     let slot = slot_of(request.keys.first()?);

@@ -55,7 +55,7 @@ impl ServerCall<'_, '_> {
         self.session.client()
     }
 
-    /// For commands that wait for another thread: the answer, once that thread has finished its work.
+    /// Returns the result of this command's background job, and replies OK if it succeeded; `None` if no job has finished.
     fn job_answered(&mut self) -> Option<OpResult> {
         let outcome = self.session.job_done()?;
         Some(outcome.map(|()| {

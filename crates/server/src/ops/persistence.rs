@@ -37,7 +37,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PersistenceOp) -> OpResult 
     Ok(RunStatus::Done)
 }
 
-/// SAVE: the client waits, others go on.
+/// Runs SAVE on another thread. Only the calling client waits.
 fn save(call: &mut ServerCall<'_, '_>) -> OpResult {
     let shared = Arc::clone(call.shared);
     if let Some(outcome) = call.job_answered() {
@@ -80,7 +80,7 @@ fn bgsave(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// BGSAVE CANCEL: <https://valkey.io/commands/bgsave/>
+/// Runs BGSAVE CANCEL: cancels a running or scheduled save, or fails if there is none. <https://valkey.io/commands/bgsave/>
 fn cancel(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let snapshots = &call.shared.snapshots;
     if snapshots.cancel_save() {
@@ -149,7 +149,7 @@ fn serves_slots(call: &ServerCall<'_, '_>) -> bool {
     home.is_some_and(|(id, _)| view.topology.slots.iter().any(|range| range.shard == id))
 }
 
-/// BGREWRITEAOF: begins a rewrite; after another snapshot, or the transaction it is part of.
+/// Runs BGREWRITEAOF: starts a rewrite, or schedules it for after a running snapshot or the enclosing transaction.
 fn bgrewriteaof(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let shared = call.shared;
     let running = shared.snapshots.running().map(|running| running.purpose);

@@ -83,7 +83,7 @@ fn numsub(call: &mut ServerCall<'_, '_>, kind: ChannelKind) {
     }
 }
 
-/// A client that monitors already is not answered, as in Redis.
+/// Runs MONITOR. A client that is already monitoring gets no reply, as in Redis.
 fn monitor(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let shared = call.shared;
     if !call.batch.ctx.may_block {

@@ -135,7 +135,8 @@ fn check_deployment(call: &ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), Com
     if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node is of another deployment")) }
 }
 
-/// Another node has logged in a client as this user. Who may do everything may also speak for others.
+/// Switches the connection to the user `name`, as whom another node has logged in a client. Only a user with all permissions
+/// may act for others.
 fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
     let may_do_all = call.session.user().is_none_or(|user| user.may_do_all());
     if !may_do_all && !call.forwarding.speaks_for_others {
@@ -154,7 +155,8 @@ fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandEr
     Ok(())
 }
 
-/// Another node relays a client on this connection: what cannot be executed here is not carried further.
+/// Marks this connection as one on which another node relays a client. Commands that cannot run here are not forwarded
+/// again.
 fn become_relay(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     check_deployment(call, cluster)?;
@@ -195,7 +197,7 @@ fn psync(call: &mut ServerCall<'_, '_>, psync: Option<(&[u8], i64)>) -> Result<(
     Ok(())
 }
 
-/// Our primary hands its role over to us: it asks with our common id.
+/// Promotes this replica to primary on PSYNC FAILOVER from its primary. Fails unless `id` is their common replication id.
 fn take_over(call: &mut ServerCall<'_, '_>, id: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     if shared.replication.is_watched() {
@@ -274,8 +276,8 @@ fn successor(ha: &Ha, request: &FailoverRequest, abort: bool) -> Result<Option<N
     found.copied().map(Some).ok_or(CommandError::text(NOT_A_REPLICA))
 }
 
-/// REPLICAOF. It waits for others who may need partitions that a transaction holds: what that has done so far is told
-/// first, and the rest comes after.
+/// Runs REPLICAOF. Inside a transaction, first publishes the changes so far and releases the partitions, because the change
+/// of role waits for others that may need them. Locks them again afterwards.
 fn change_role(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let held = call.batch.ctx.txn.held();
     if !held.is_empty() {
@@ -290,7 +292,7 @@ fn change_role(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     outcome
 }
 
-/// REPLICAOF where failover is built in: the whole deployment follows a primary outside of it, or nobody.
+/// Runs REPLICAOF where failover is built in: makes the whole deployment follow an external primary, or stop following one.
 fn follow_outside(call: &mut ServerCall<'_, '_>) -> OpResult {
     if let Some(outcome) = call.job_answered() {
         return outcome;

@@ -54,7 +54,7 @@ fn takes_answer_for_sentinel(call: &ServerCall<'_, '_>) -> bool {
     !call.session.is_sentinel() && call.client().name.lock().starts_with(b"redisinsight")
 }
 
-/// Answers what the view alone has the answer to.
+/// Replies to the SENTINEL subcommands that need only the current view of the deployment.
 fn answer(
     sentinels: &SentinelView<'_>,
     values: &Values,
@@ -125,7 +125,7 @@ fn failover(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) -> OpRe
     Ok(call.session.wait_for_job(job))
 }
 
-/// SENTINEL INFO-CACHE. Nodes do not show their INFO to each other: only this one's is known.
+/// Replies to SENTINEL INFO-CACHE. Only this node's INFO text is included, since nodes do not exchange theirs.
 fn info_cache(call: &mut ServerCall<'_, '_>, sentinels: &SentinelView<'_>) {
     let args = call.args;
     let view = sentinels.view;
@@ -178,7 +178,7 @@ fn write_all(instances: &[SentinelFields], reply: &mut Reply<'_>) {
     instances.iter().for_each(|fields| write(fields, reply));
 }
 
-/// A failover needs a majority of the voters, which is what the quorum is.
+/// Replies to SENTINEL CKQUORUM: OK if a majority of the voters, which a failover needs, is usable, and NOQUORUM otherwise.
 fn check_quorum(sentinels: &SentinelView<'_>, reply: &mut Reply<'_>) -> Result<(), CommandError> {
     let usable = sentinels.usable();
     if usable >= sentinels.quorum() {

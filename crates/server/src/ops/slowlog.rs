@@ -28,7 +28,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// COMMANDLOG: the last word says which log.
+/// Runs COMMANDLOG GET, LEN or RESET on the log that the last argument names: slow, large-request or large-reply.
 pub(super) fn run_kinds(
     core: &Core,
     op: CommandLogOp,

@@ -52,7 +52,7 @@ impl SimMembership {
         SimMembership { learners, ..self.clone() }
     }
 
-    /// The group once these have gone.
+    /// Returns the membership without the `leaving` nodes.
     pub(crate) fn without(&self, leaving: &BTreeSet<NodeId>) -> SimMembership {
         let rest = |nodes: &BTreeSet<NodeId>| nodes.difference(leaving).copied().collect();
         SimMembership {
@@ -62,7 +62,7 @@ impl SimMembership {
         }
     }
 
-    /// The most that a quorum has reached.
+    /// Returns the highest value of `reached` that a quorum of the voters has reached.
     pub(crate) fn agreed<T: Ord + Copy + Default>(&self, reached: impl Fn(NodeId) -> T) -> T {
         let of = |voters: &BTreeSet<NodeId>| {
             let mut all: Vec<T> = voters.iter().map(|node| reached(*node)).collect();
@@ -78,7 +78,8 @@ impl SimMembership {
         SimMembership { voters: self.voters.clone(), next: Some(next), learners }
     }
 
-    /// See [`SimMembership::change`]; nothing if no change is under way.
+    /// Returns the membership that completes the joint configuration of [`SimMembership::change`]; `None` if no change is
+    /// under way.
     pub(crate) fn changed(&self) -> Option<SimMembership> {
         let next = self.next.clone()?;
         let gone = self.voters.difference(&next);

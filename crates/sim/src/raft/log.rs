@@ -82,7 +82,7 @@ impl SimRaftLog {
         self.entries[start..].iter().take(most).cloned().collect()
     }
 
-    /// The newest group before this index, and where it stands, if an entry here says so.
+    /// Returns the last membership entry before `index`, and its own index, if the log has one.
     pub(crate) fn group_before(&self, index: usize) -> Option<(Rc<SimMembership>, usize)> {
         let entries = self.entries[..index.saturating_sub(self.base).min(self.entries.len())].iter();
         entries.enumerate().rev().find_map(|(at, logged)| match &logged.kind {
@@ -91,7 +91,7 @@ impl SimRaftLog {
         })
     }
 
-    /// Forgets what is before this index.
+    /// Removes the entries before `index`.
     pub(crate) fn compact(&mut self, index: usize) {
         if index > self.base && index <= self.len() {
             self.base_term = self.term_before(index).unwrap_or(self.base_term);
@@ -100,7 +100,7 @@ impl SimRaftLog {
         }
     }
 
-    /// Begins anew after a snapshot.
+    /// Empties the log and continues at `index`, after a snapshot whose last entry has `term`.
     pub(crate) fn begin_at(&mut self, index: usize, term: u64) {
         *self = SimRaftLog { base: index, base_term: term, entries: Vec::new() };
     }

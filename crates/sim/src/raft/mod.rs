@@ -145,7 +145,7 @@ impl Raft {
         self.newest_group.0.clone()
     }
 
-    /// Membership counts from the moment it is in the log.
+    /// Sets the current membership from the newest one in the log or the snapshot. It counts as soon as it is in the log.
     fn find_group(&mut self) {
         let of_snapshot = || self.snapshot.as_ref().map(|snapshot| (snapshot.group.clone(), 0));
         self.newest_group = self.log.group_before(self.log.len()).or_else(of_snapshot).unwrap_or_default();
@@ -349,7 +349,7 @@ impl Raft {
         }
     }
 
-    /// Hears the leader of the term.
+    /// Becomes or stays a follower of `leader`, renews the promise not to vote, and restarts the election timeout.
     fn follow(&mut self, now: Time, leader: NodeId, rng: &mut Rng, effects: &mut Vec<RaftEffect>) {
         self.promised_until = self.promised_until.max(now.plus(self.promise_length()));
         if self.role != SimRaftRole::Follower {
@@ -363,7 +363,7 @@ impl Raft {
         self.schedule_election(now, true, rng);
     }
 
-    /// A node without a group takes part in the first that lists or feeds it.
+    /// True if the message is an append, a snapshot or a vote request, which makes a node without a group join the sender's.
     fn accepts_group(&self, message: &RaftMessage) -> bool {
         matches!(message.body, Body::Append { .. } | Body::Install { .. } | Body::Vote { .. })
     }

@@ -57,7 +57,8 @@ impl Raft {
         self.members_committed() && is_settled
     }
 
-    /// The second step of a change of the voters, once the first is committed. A new leader finishes what it finds.
+    /// Proposes the second step of a change of voters, if one is under way; call it once the first is committed. A new
+    /// leader finishes a change that it finds.
     pub(super) fn change_on(&mut self, now: Time, effects: &mut Vec<RaftEffect>) {
         let Some(changed) = self.members().changed() else { return };
         self.propose(PayloadKind::Group(changed), now, effects);

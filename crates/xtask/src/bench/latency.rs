@@ -134,7 +134,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     Ok(())
 }
 
-/// The times of the readers' batches.
+/// Runs readers beside a background load, and returns the latency of each of their batches.
 fn watch(server: &BenchServer, beside: BackgroundLoad, pipeline: u64) -> Result<Vec<f64>> {
     BenchClient::open(server.port)?.call(&["SET", "key", "value"])?;
     let readers = (0..READERS).map(|_| Looper::open(server, READ, pipeline));

@@ -51,7 +51,7 @@ impl BenchClient {
         self.reply(&mut Vec::new())
     }
 
-    /// `count` calls, the words of each by its number.
+    /// Sends `count` pipelined calls, each built by `words` from its number, and reads their replies.
     pub(super) fn fill(&mut self, count: u64, words: impl Fn(u64) -> Vec<String>) -> Result<()> {
         let (mut bytes, mut bulks) = (Vec::new(), Vec::new());
         let mut next = 0;

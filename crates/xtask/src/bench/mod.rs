@@ -144,7 +144,7 @@ fn run_from_here(options: &BenchOptions, contenders: &[Contender]) -> Result<()>
     Ok(())
 }
 
-/// Ours first, then the peers that are there.
+/// Returns the servers to measure: Redoubt first, built if necessary, then the peers that are installed.
 fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
     let ours = match &options.server {
         Some(path) => path.clone(),

@@ -153,7 +153,7 @@ pub(super) fn value(number: u64) -> String {
     (0..VALUE_BYTES).map(next).collect()
 }
 
-/// Writes random keys at the pace given. The number of calls answered while saving.
+/// Writes random keys at a fixed rate until `stop`. Returns the number of calls answered while saving.
 fn write(port: u16, keys: u64, writer: u64, stop: &AtomicBool, saving: &AtomicBool) -> Result<u64> {
     let mut link = BenchClient::open(port)?;
     let pace = Duration::from_secs_f64(WRITERS as f64 * PIPELINE as f64 / WRITES_PER_SECOND);
@@ -180,7 +180,7 @@ fn write(port: u16, keys: u64, writer: u64, stop: &AtomicBool, saving: &AtomicBo
     Ok(answered)
 }
 
-/// Reads a key at a time; the longest wait before and while saving, milliseconds.
+/// Reads one key at a time until `stop`. Returns the longest wait before and while saving, in milliseconds.
 pub(super) fn probe(port: u16, keys: u64, stop: &AtomicBool, saving: &AtomicBool) -> Result<(f64, f64)> {
     let mut link = BenchClient::open(port)?;
     let (mut before, mut meanwhile, mut state) = (Duration::ZERO, Duration::ZERO, 7u64);
@@ -196,7 +196,7 @@ pub(super) fn probe(port: u16, keys: u64, stop: &AtomicBool, saving: &AtomicBool
     Ok((before.as_secs_f64() * 1e3, meanwhile.as_secs_f64() * 1e3))
 }
 
-/// Memory before saving and at most meanwhile, bytes.
+/// Samples the server's memory until `stop`. Returns the bytes used before saving and the peak while saving.
 pub(super) fn watch(server: &BenchServer, stop: &AtomicBool, saving: &AtomicBool) -> Result<(f64, f64)> {
     let (mut before, mut most) = (0.0, 0.0f64);
     while !stop.load(Relaxed) {

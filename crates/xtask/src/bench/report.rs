@@ -27,7 +27,7 @@ impl fmt::Display for MarkdownTable {
     }
 }
 
-/// A measurement, and what ours is relative to it: below 1 is better.
+/// Formats a table cell: a measurement and, if given, the ratio of Redoubt's to it. Below 1 is better.
 pub(super) fn cell(text: &str, ratio: Option<f64>) -> String {
     match ratio {
         Some(ratio) => format!("{text} (**{ratio:.2}x**)"),

@@ -36,17 +36,19 @@ const fn test(name: &'static str, command: &'static str) -> Test {
     Test { name, command, line: &[], weight: 1.0, script: None, after: None }
 }
 
-/// Each repeat takes from what as many pushes left, as in a default run, and not from what the repeats before have emptied.
+/// Returns a pop test. Each repeat first runs the push test `after`, as a default run does, so that it does not pop from
+/// what earlier repeats have emptied.
 const fn pop(name: &'static str, after: &'static str) -> Test {
     Test { name, command: name, line: &[], weight: 1.0, script: None, after: Some(after) }
 }
 
-/// `-t lrange_*` fills the list first, which would count.
+/// Returns an LRANGE test with its own command line, because `-t lrange_*` fills the list first, which would be measured
+/// too.
 const fn range(name: &'static str, last: &'static [&'static str], weight: f64) -> Test {
     Test { name, command: "lrange", line: last, weight, script: None, after: None }
 }
 
-/// Not in redis-benchmark's run: what applications do most with scripts.
+/// Returns an EVALSHA test of a script that is typical for applications. redis-benchmark's own run has none.
 const fn script(name: &'static str, script: &'static str, line: &'static [&'static str]) -> Test {
     Test { name, command: "evalsha", line, weight: 0.5, script: Some(script), after: None }
 }
@@ -120,7 +122,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     Ok(())
 }
 
-/// Sizes other than the first matter to the tests that carry values.
+/// True if the test is selected for this value size. Sizes other than the first apply only to SET and GET.
 fn chosen(options: &BenchOptions, test: &Test, size: u64) -> bool {
     let wanted = options.only.as_ref().is_none_or(|only| only.iter().any(|name| name == test.name));
     wanted && (size == options.sizes[0] || matches!(test.name, "set" | "get"))
@@ -201,14 +203,14 @@ fn load(
     rate.parse().with_context(|| format!("redis-benchmark printed {line}"))
 }
 
-/// The keys that SET and GET meet.
+/// Creates the string keys that the SET and GET tests use.
 pub(super) fn prefill_texts(server: &BenchServer, keys: u64, size: u64) -> Result<()> {
     let value = "x".repeat(size as usize);
     BenchClient::open(server.port)?
         .fill(keys, |number| vec!["SET".into(), format!("key:{number:012}"), value.clone()])
 }
 
-/// The keys that SET, GET and INCR meet, so that they work on a full keyspace from the first request.
+/// Creates the keys that SET, GET, INCR and LRANGE use, so that they work on a full keyspace from the first request.
 fn prefill(server: &BenchServer, keys: u64, size: u64) -> Result<()> {
     prefill_texts(server, keys, size)?;
     let mut link = BenchClient::open(server.port)?;
@@ -217,7 +219,7 @@ fn prefill(server: &BenchServer, keys: u64, size: u64) -> Result<()> {
     link.fill(LIST_LENGTH, |_| vec!["RPUSH".into(), "range".into(), element.clone()])
 }
 
-/// Called bare, a known command answers or complains about its arguments.
+/// True if the server knows the command: called without arguments, it does not reply "unknown command".
 pub(super) fn knows(server: &BenchServer, command: &str) -> Result<bool> {
     let answer = BenchClient::open(server.port)?.call(&[command]);
     Ok(answer.map_or_else(|error| !error.to_string().contains("unknown command"), |_| true))

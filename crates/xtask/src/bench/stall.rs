@@ -72,7 +72,7 @@ pub(super) fn run(options: &BenchOptions, ours: &Contender) -> Result<()> {
     Ok(())
 }
 
-/// Probes both while `work` runs.
+/// Runs `work` and returns the latencies measured meanwhile: of PING, and of the control thread's refusal of connections.
 fn watched(
     server: &BenchServer,
     ping: &mut BenchClient,

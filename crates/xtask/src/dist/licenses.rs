@@ -20,7 +20,7 @@ struct Dependency {
     terms: Option<String>,
 }
 
-/// Each text once, under the names of all libraries that have it.
+/// Returns the licence texts of all dependencies, each text once, under the names of all libraries that have it.
 ///
 /// # Errors
 /// When cargo does not know the dependencies.

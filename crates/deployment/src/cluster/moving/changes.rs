@@ -29,7 +29,7 @@ pub(super) struct SlotChanges<'m> {
 }
 
 impl<'m> SlotChanges<'m> {
-    /// The changes that come from now on.
+    /// Creates a reader of the changes that are logged from now on.
     ///
     /// # Errors
     /// If this node leads no shard.
@@ -119,7 +119,7 @@ impl<'m> SlotChanges<'m> {
     }
 }
 
-/// The keys that a command is about, in every database that it may be about.
+/// Returns the keys that a command reads or writes, in every database that it may affect.
 fn touched<'a>(
     shared: &Shared,
     db: usize,

@@ -32,7 +32,7 @@ pub(super) struct SlotCopy<'m> {
 }
 
 impl<'m> SlotCopy<'m> {
-    /// A copy that begins now.
+    /// Creates a copy of these slots that follows their changes from now on. No key is sent yet.
     ///
     /// # Errors
     /// If this node leads no shard.

@@ -47,7 +47,7 @@ impl CopyCoverage {
         }
     }
 
-    /// The place where the walk goes on; none at its end.
+    /// Returns the database, slot and cursor at which the scan continues; `None` once it has ended.
     pub(super) fn next(&self) -> Option<(usize, u16, u64)> {
         (self.next.0 < self.databases).then_some(self.next)
     }
@@ -62,7 +62,7 @@ impl CopyCoverage {
         };
     }
 
-    /// The walk has met a key whose value is copied later.
+    /// Marks a long key that the scan has met, so that its value is copied later.
     pub(super) fn put_off(&mut self, db: usize, key: &[u8]) {
         self.lacking.insert((db, key.into()));
         self.long.insert((db, key.into()));
@@ -73,7 +73,8 @@ impl CopyCoverage {
         self.next().is_none() && self.lacking.is_empty()
     }
 
-    /// The keys to copy beside the walk, all at one moment. The other side has them then.
+    /// Removes and returns the keys that must be copied now apart from the scan, all as of one moment. They count as copied
+    /// afterwards.
     pub(super) fn take_lacking(&mut self) -> Vec<MigratingKey> {
         let is_walked = self.next().is_none();
         let (mut wait, mut due): (HashSet<MigratingKey>, Vec<MigratingKey>) = (HashSet::new(), Vec::new());

@@ -120,7 +120,7 @@ impl SlotImports {
         self.abandon(client);
     }
 
-    /// Takes nothing more for this move.
+    /// Cancels this import and cuts off the clients that send its data.
     pub(super) fn refuse(&self, task: &Arc<MigrationTask>) {
         for import in self.all.lock().iter().filter(|import| Arc::ptr_eq(&import.task, task)) {
             import.client.set(flag::CUT_OFF, true);
@@ -133,7 +133,7 @@ impl SlotImports {
         self.all.lock().iter().any(|import| import.is_due() || import.is_over(topology))
     }
 
-    /// Forgets those whose source has gone, once it is certain what became of them.
+    /// Removes the imports whose source has disconnected, once their outcome is certain.
     fn settle(&self, shared: &Shared) {
         let Some(ha) = &shared.ha else { return };
         let due: Vec<u64> =
@@ -199,7 +199,7 @@ fn clean_slot(shared: &Shared, slot: u16) {
     }
 }
 
-/// Removes everything from slots that are about to be filled.
+/// Removes all keys from these slots before they are imported.
 pub fn empty(shared: &Shared, slots: SlotBounds) {
     for slot in filled_slots(shared, |slot| (slots.0..=slots.1).contains(&slot)) {
         while remove_slice(shared, slot) {}

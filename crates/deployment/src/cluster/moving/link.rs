@@ -130,7 +130,8 @@ impl MigrationLink {
         self.settle()
     }
 
-    /// Reads the reply to the only command that was sent. Asks `goes_on` ten times a second while nothing comes.
+    /// Reads and returns the reply to the only command that was sent. While nothing arrives, calls `goes_on` ten times a
+    /// second and fails if it returns false.
     pub(crate) fn receive(&mut self, goes_on: impl Fn() -> bool) -> io::Result<Vec<u8>> {
         let (mut buffer, mut reply, mut scanner) = ([0; 16 * 1024], Vec::new(), ReplyScanner::default());
         self.stream.socket().set_read_timeout(Some(Duration::from_millis(100)))?;

@@ -104,7 +104,7 @@ impl Migrations {
         std::thread::Builder::new().name("slots".into()).spawn(work).map(|_| name)
     }
 
-    /// The move of this name to this node, which may have been asked for here.
+    /// Returns the import task of this name and marks it as moving. Creates it unless it was requested on this node.
     ///
     /// # Errors
     /// If it was cancelled here.
@@ -159,7 +159,7 @@ impl Migrations {
         moves.len()
     }
 
-    /// CLUSTER GETSLOTMIGRATIONS.
+    /// Writes the reply of CLUSTER GETSLOTMIGRATIONS.
     pub fn describe(&self, reply: &mut Reply<'_>) {
         let moves = self.moves.lock();
         reply.array(moves.len());

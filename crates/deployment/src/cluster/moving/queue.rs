@@ -91,7 +91,7 @@ impl SlotLaneState {
         self.failure.is_none() && self.pace * ahead < AHEAD
     }
 
-    /// True if there is no reason to wait for more.
+    /// True if the waiting slots should move now: they fill a group, or a tool would have to wait for them.
     fn is_due(&self) -> bool {
         self.waiting.len() >= GROUP || !self.may_go_on()
     }
@@ -106,7 +106,7 @@ impl SlotMoveQueue {
         if ownership == SlotOwnership::Own { &self.own } else { &self.others }
     }
 
-    /// Notes where a tool is about to move a slot; nothing: nowhere any more.
+    /// Records the node that a tool is about to move a slot to; `None` withdraws the announcement.
     pub fn announce(&self, shared: &Shared, slot: u16, to: Option<NodeId>) {
         match to {
             Some(to) => drop(self.announced.lock().insert(slot, to)),
@@ -155,7 +155,7 @@ impl SlotMoveQueue {
         Ok((!may_go_on).then_some(ownership))
     }
 
-    /// Returns when the slot has moved, or the tool may go on before.
+    /// Blocks until the slot has moved, or until the tool may continue ahead of the move.
     ///
     /// # Errors
     /// Returns why slots have not moved.
@@ -182,7 +182,7 @@ impl SlotMoveQueue {
         }
     }
 
-    /// Shows tools no keys of the slots that leave this node.
+    /// Tells the keyspace which slots are leaving this node, so that tools are shown no keys in them.
     fn show(&self, shared: &Shared) {
         let state = self.own.state.lock();
         shared.keyspace.leaving().set(state.slots());
@@ -190,7 +190,8 @@ impl SlotMoveQueue {
 }
 
 impl SlotLane {
-    /// The slots that move next, and whether a tool waits for them; nothing if there are none for a while.
+    /// Waits for the next batch of slots to move, and returns it with true if a tool waits for it; `None` if none come for a
+    /// while.
     fn next(&self) -> Option<(PendingSlots, bool)> {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, |state| state.waiting.is_empty(), PAUSE);

@@ -32,7 +32,7 @@ pub fn rebalance(shared: &Arc<Shared>) {
     }
 }
 
-/// Hands over where another is to lead the shard because nodes are to leave.
+/// Starts a planned failover of this node's shard if the drain plan wants another node to lead it.
 fn hand_over_if_draining(ha: &Ha, view: &View, draining: &DrainPlan) {
     let Some((own_shard, _)) = view.topology.shard_of(view.me.node) else { return };
     let successors = draining.successors(&view.topology, own_shard);

@@ -55,8 +55,8 @@ pub fn use_spares(shared: &Shared) {
     let _ = ha.ask(|done| Request::Decide { entry: TopologyEntry::Resettle { process, shard }, done });
 }
 
-/// Only the node that leads the group decides. Where people have made the cluster, and no nodes are to leave, a primary that has lost its
-/// replicas gets one.
+/// Returns a spare replica and the shard that it should move to, if any; always `None` unless this node is the Raft leader.
+/// In a manually managed cluster with no draining nodes, only a primary that has lost its replicas gets one.
 fn best(view: &View, cluster: &ClusterValues, draining: &DrainPlan) -> Option<(NodeId, ShardId)> {
     let topology = &view.topology;
     let now = redoubt_consensus::now();

@@ -125,7 +125,7 @@ impl MigrationTask {
         &self.name
     }
 
-    /// A key was sent, of so many bytes.
+    /// Counts one sent key and its bytes.
     pub(super) fn count(&self, bytes: usize) {
         self.keys.fetch_add(1, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
@@ -135,7 +135,7 @@ impl MigrationTask {
         self.lag.store(bytes, Relaxed);
     }
 
-    /// Clients had to wait for the slots for so long.
+    /// Records how long clients had to wait for the slots, keeping the longest time.
     pub(super) fn note_held(&self, time: Duration) {
         self.held.fetch_max(time.as_millis() as u64, Relaxed);
     }
@@ -172,7 +172,7 @@ impl MigrationTask {
         )
     }
 
-    /// The slots as words, with this between two ranges.
+    /// Returns the slot ranges as text, each as `first-last`, separated by `between`.
     pub(super) fn ranges(&self, between: &str) -> String {
         let ranges = self.slots.iter().map(|(first, last)| format!("{first}-{last}"));
         ranges.collect::<Vec<_>>().join(between)

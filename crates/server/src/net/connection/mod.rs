@@ -304,12 +304,13 @@ impl ClientConnection {
         within
     }
 
-    /// Takes more of what was read ahead, where what is there lacks its end. False if there is none or it is not wanted.
+    /// Moves the next read-ahead piece into the request buffer, to complete a partial request. Returns false if there is
+    /// none or forwarding is paused.
     fn read_on(&mut self) -> bool {
         !self.is_choked() && self.requests.read_on()
     }
 
-    /// Has others run what they have read, before the replies are written.
+    /// Yields, so that the worker's other connections run their requests before this one writes its replies.
     async fn wait_for_turn(&self) {
         {
             let local = self.worker.local.borrow();
@@ -325,7 +326,7 @@ impl ClientConnection {
         self.worker.turn.borrow().is_overdue(&self.worker.local.borrow().clock)
     }
 
-    /// One attempt to write; what does not fit stays for `poll_event`.
+    /// Tries once to write the replies; what does not fit stays for `poll_event`. Returns false if the write fails.
     async fn flush_now(&mut self) -> bool {
         if self.replies.output.waits_for().is_some() {
             self.state.shared.aof.write_through(&self.state.shared);
@@ -490,13 +491,14 @@ impl ClientConnection {
         }
     }
 
-    /// CLIENT UNBLOCK.
+    /// Ends this client's blocked command or WAIT after CLIENT UNBLOCK: with the UNBLOCKED error if `with_error` is set, and
+    /// as on a timeout otherwise.
     pub(super) fn unblock(&mut self, with_error: bool) {
         self.session.unblock(&mut self.worker.local.borrow_mut(), with_error, &mut self.replies.output);
         self.look_at_wait(true, with_error.then_some(UNBLOCKED));
     }
 
-    /// Answers a client in WAIT that has waited for long enough, or is to wait no longer.
+    /// Answers a pending WAIT or WAITAOF if its condition is met, its time is over, or `give_up` is set.
     fn look_at_wait(&mut self, give_up: bool, error: Option<&str>) {
         let ClientState { shared, replica, forwarding } = &mut self.state;
         let outcome =
@@ -508,7 +510,8 @@ impl ClientConnection {
         }
     }
 
-    /// The replicas do not confirm what the next reply tells of: the client is told, and no more can follow.
+    /// Marks the connection for closing if its next reply is still held for the replicas' confirmation. If no earlier reply
+    /// is left to send, replaces the held replies with an error.
     fn give_up_replies(&mut self) {
         let released = self.state.shared.log.released();
         if self.replies.output.waits_for().is_none_or(|held| released.frees(held)) {
@@ -580,7 +583,7 @@ impl ClientConnection {
         limit.is_none_or(|limit| exempt || !is_quiet || since.elapsed() < limit)
     }
 
-    /// Bytes read and written.
+    /// Returns the total number of bytes read from and written to this client.
     fn traffic(&self) -> u64 {
         self.client.net_in.load(Relaxed) + self.client.net_out.load(Relaxed)
     }

@@ -67,8 +67,8 @@ impl ClientConnection {
         false
     }
 
-    /// The slot of a request's keys, and the script that it names by its hash: each shard knows its own scripts, so that
-    /// another is told the text.
+    /// Returns the slot of a request's keys and the script that it names by hash; neither outside cluster mode. Each shard
+    /// has its own script cache, so another shard must be sent the script's text.
     pub(super) fn place_of(
         &self,
         command: &Command,

@@ -58,8 +58,8 @@ impl RequestBuffer {
         }
     }
 
-    /// Reads what the socket has, straight behind what is there. 0 bytes are the end. `memory`: the server's limit, 0 if
-    /// it has none.
+    /// Appends what the socket has to the input and returns the number of bytes; 0 at the end of the stream. `memory`
+    /// returns the server's memory limit, 0 if it has none.
     pub(super) fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
@@ -81,14 +81,15 @@ impl RequestBuffer {
         filled
     }
 
-    /// Leaves an empty buffer to the connection of this worker that reads next.
+    /// Moves the read buffer to `spare` if it is empty and not too large, for reuse by the connection of this worker that
+    /// reads next.
     fn lend_empty(&mut self, spare: &Cell<Vec<u8>>) {
         if self.input.is_empty() && (1..=LENT_BYTES_MAX).contains(&self.input.capacity()) {
             spare.set(std::mem::take(&mut self.input));
         }
     }
 
-    /// Reads what is not to be run yet.
+    /// Reads from the socket into the read-ahead buffer, whose requests do not run yet. Returns the number of bytes read.
     #[cold]
     pub(super) fn poll_read_ahead(
         &mut self,
@@ -103,7 +104,8 @@ impl RequestBuffer {
         read.map_or_else(|other| other, |filled| Poll::Ready(Ok(filled)))
     }
 
-    /// A read that was filled had more to give: large requests in a pipeline would be read, run and answered one by one.
+    /// Doubles the read size after a read that filled it, and halves it after a small read. Otherwise large requests in a
+    /// pipeline would be read, run and answered one by one.
     #[inline]
     fn adapt_read(&mut self, filled: usize, memory: impl FnOnce() -> u64) {
         if filled >= self.read_bytes {
@@ -127,7 +129,7 @@ impl RequestBuffer {
         self.ahead.len()
     }
 
-    /// Goes on to what was read ahead. False if there is nothing.
+    /// Moves the next read-ahead piece to the end of the input. Returns false if there is none.
     pub(super) fn read_on(&mut self) -> bool {
         self.ahead.take(&mut self.input)
     }
@@ -146,7 +148,7 @@ impl RequestBuffer {
         }
     }
 
-    /// Gives back what the words of an uncommonly long request took, and an empty buffer.
+    /// Frees the memory used for the words of an unusually long request, and moves an empty read buffer to `spare`.
     pub(super) fn give_back(&mut self, spare: &Cell<Vec<u8>>) {
         output::empty(&mut self.spans);
         self.lend_empty(spare);
@@ -195,7 +197,8 @@ impl RequestBuffer {
         rest.iter().find(|byte| matches!(byte, b'"' | b'\'' | b'\n')).is_some_and(|byte| *byte != b'\n')
     }
 
-    /// A copy of everything if a quoted line comes next: should it have to wait, it must be found as it came.
+    /// Returns a copy of the input if an inline request with quotes comes next. Parsing modifies such a request, and it must
+    /// be restored if it has to wait.
     pub(super) fn copy_of_quoted(&self) -> Option<Vec<u8>> {
         self.is_quoted_line().then(|| self.input.clone())
     }
@@ -206,7 +209,8 @@ impl RequestBuffer {
         self.spans.iter().map(|span| span.of(input))
     }
 
-    /// The buffer, if it is a long request's alone: a value that came with it may stay there. `take_back` follows.
+    /// Takes the read buffer out if it holds exactly one long request, so that a value in it can be stored without a copy.
+    /// Returns `None` otherwise. Call `take_back` afterwards.
     #[inline]
     pub(super) fn lend(&mut self) -> Option<Bytes> {
         let is_long = self.input.len() >= LONG_REQUEST_BYTES
@@ -215,7 +219,7 @@ impl RequestBuffer {
         is_long.then(|| Bytes::from(std::mem::take(&mut self.input)))
     }
 
-    /// Ends `lend`. A request that `has_run` is dropped.
+    /// Ends `lend`: drops the lent buffer if its request `has_run`, and otherwise makes it the input again.
     pub(super) fn take_back(&mut self, lent: Bytes, has_run: bool) {
         if has_run {
             self.rewind();
@@ -263,14 +267,14 @@ impl RequestBuffer {
         self.parser = RequestParser::new();
     }
 
-    /// These requests come before all others.
+    /// Inserts these requests at the front of the input and resets the parser.
     pub(super) fn put_first(&mut self, mut requests: Vec<u8>) {
         requests.append(&mut self.input);
         self.input = requests;
         self.rewind();
     }
 
-    /// Takes out the first request that is, byte by byte, one of these. Returns which.
+    /// Removes from the input the first request that equals one of `sought` byte for byte. Returns its index in `sought`.
     pub(super) fn take_out(&mut self, sought: &[Vec<u8>], limits: &RequestLimits) -> Option<usize> {
         while self.read_on() {}
         let mut spans = Vec::new();

@@ -34,7 +34,7 @@ const UNDER_WAY_BYTES_MAX: usize = 1024 * 1024;
 const BOUND: &str = "EXECABORT Transaction discarded because of: cannot be carried to the primary: ";
 
 impl ClientConnection {
-    /// From now on the client is relayed. False if that is not possible.
+    /// Starts forwarding this client's requests to other nodes. Returns false if forwarding is not available.
     pub(super) fn enter_relay(&mut self) -> bool {
         if self.relay.is_none() {
             // In a cluster, other keys may still be served here.
@@ -122,7 +122,8 @@ impl ClientConnection {
         self.end_special(false);
     }
 
-    /// The connection to the primary is gone. False when the client's must go with it.
+    /// Closes the forwarding connection to the primary, and answers requests whose outcome is unknown with an error. Returns
+    /// false if the client's connection must end too.
     fn leave_upstream(&mut self) -> bool {
         let Some(relay) = &mut self.relay else { return true };
         let (machine, output) = relay.answering(&mut self.replies.output);
@@ -151,7 +152,7 @@ impl ClientConnection {
         }
     }
 
-    /// This node is the primary: what has not been answered is executed here.
+    /// Stops forwarding because this node is the primary, and puts the unanswered requests back into the input to run here.
     fn go_home(&mut self) {
         let Some(mut relay) = self.relay.take() else { return };
         self.client.set(flag::BLOCKED, false);
@@ -220,8 +221,8 @@ impl ClientConnection {
         }
     }
 
-    /// Another node does not accept how the client logs in, because a password has changed since. As in Redis, who is connected
-    /// stays logged in: this node vouches for the client.
+    /// Switches to logging in to other nodes with this node's credentials on the client's behalf. Used when another node
+    /// rejects the client's login because a password has changed: as in Redis, a connected client stays logged in.
     fn vouch(&mut self) {
         let Some(user) = self.session.user().filter(|_| self.session.is_authenticated()) else { return };
         let values = self.state.shared.values();
@@ -377,7 +378,8 @@ impl ClientConnection {
         self.client.commands.store(self.client.commands.load(Relaxed) + count as u64, Relaxed);
     }
 
-    /// Has the session decide about the first request; nothing is under way.
+    /// Passes the first request alone to the session, and forwards it if it belongs to another node. No request may be in
+    /// flight. Returns false if the request has to wait or the connection is closing.
     fn run_special(&mut self, as_it_came: Option<Vec<u8>>) -> bool {
         self.requests.batch.truncate(1);
         let request = self.requests.batch[0];
@@ -398,8 +400,8 @@ impl ClientConnection {
         !self.closing && flow != Flow::Wait
     }
 
-    /// This node was fenced while the first `ran` requests of the batch ran, or its lease ended, whose replies begin at `end`. If they only
-    /// read, their replies are taken back: they run again, elsewhere.
+    /// Revokes the replies of the batch's first `ran` requests, which begin at `end`, if these only read, so that they can
+    /// run again on another node. Returns true if it did. Used when this node was fenced or lost its lease while they ran.
     pub(super) fn takes_back(&mut self, ran: usize, end: u64) -> bool {
         let reads = |request: &ParsedRequest| {
             self.command_of(*request)
@@ -464,7 +466,7 @@ impl ClientConnection {
         self.note_carried(1);
     }
 
-    /// Shows whether the primary has the client wait, or this node does.
+    /// Updates the client's `BLOCKED` flag: set while its command is blocked on the primary or on this node.
     pub(super) fn show_blocked(&self) {
         let Some(relay) = &self.relay else { return };
         let here = self.session.is_parked() || self.session.waits_for_word();
@@ -492,7 +494,8 @@ impl ClientConnection {
         found.is_some()
     }
 
-    /// A call that waits for a key here, where nobody writes any more, is run again by the primary.
+    /// Forwards a blocked command to the primary once this node no longer serves its keys. A client whose commands are not
+    /// forwarded gets an error instead.
     pub(super) fn move_parked(&mut self) {
         if !self.session.is_parked() {
             return;
@@ -526,7 +529,8 @@ fn is_same_everywhere(command: &Command) -> bool {
     matches!(command.spec.run, Run::Server(ServerOp::Connection(ConnectionOp::Ping | ConnectionOp::Echo)))
 }
 
-/// The nature of a request that may go to the primary without a second look; WATCH changes the connection's state.
+/// Returns the traits of a data command that can be forwarded without further checks. `None` for other commands, and for
+/// WATCH, which changes the connection's state.
 fn plain_nature(command: &'static Command) -> Option<RequestTraits> {
     let is_watch = matches!(command.spec.run, Run::Engine(EngineOp::Watch));
     (!is_watch && concerns_data(command)).then(|| traits_of(command))

@@ -72,7 +72,7 @@ fn plan(call: &mut ServerCall<'_, '_>, ha: &Ha, view: &View) -> OpResult {
     Ok(RunStatus::Done)
 }
 
-/// The shard of this node has no primary, because those that have everything are silent: they are given up.
+/// Forgets the silent in-sync members of this node's shard, which has no primary without them, and waits until it has one.
 fn go_on_without_members(ha: &Ha) -> Result<(), String> {
     let (view, now) = (ha.view(), redoubt_consensus::now());
     let shard = view.shard().ok_or("there is no primary yet")?;
@@ -86,7 +86,8 @@ fn leads(view: &View, shard: &Shard) -> bool {
     view.topology.is_current(shard.primary) && !view.is_down(shard.primary.node, redoubt_consensus::now())
 }
 
-/// The deployment goes on as another, with the nodes that are left. Says what may be missing.
+/// Refounds the deployment under a new id with the surviving nodes, after the loss of a majority. Logs the data that may be
+/// missing and stores that text for the reply.
 fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
     let view = ha.view();
     if view.topology.is_large() {

@@ -60,7 +60,8 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     }))
 }
 
-/// The name of the move, and all its slots. Earlier versions do not say them.
+/// Parses the name of a migration and all its slot ranges. Earlier versions send neither: then returns a new name and
+/// `group`.
 fn task(words: &[&[u8]], group: SlotBounds) -> Result<(String, Vec<SlotBounds>), CommandError> {
     let [name, all] = words else { return Ok((new_name(), vec![group])) };
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();

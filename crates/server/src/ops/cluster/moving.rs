@@ -19,7 +19,7 @@ fn each(ranges: &[SlotBounds]) -> impl Iterator<Item = u16> + '_ {
     ranges.iter().flat_map(|(first, last)| *first..=*last)
 }
 
-/// True if this word stands there. valkey-cli 9.1 sends the zero byte at its end, too.
+/// True if argument `at` is `word`, ignoring case and a trailing zero byte, which valkey-cli 9.1 sends.
 fn is(args: &Args<'_>, at: usize, word: &str) -> bool {
     let said = args.get(at);
     said.strip_suffix(b"\0").unwrap_or(said).eq_ignore_ascii_case(word.as_bytes())
@@ -29,8 +29,8 @@ fn no_thread(error: io::Error) -> CommandError {
     CommandError::owned(format!("ERR no thread for it: {error}"))
 }
 
-/// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: begins, and answers at once. A primary that wants slots adds
-/// `NAME` and what it calls the move.
+/// Runs CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [...]: starts the migrations and replies at
+/// once. A primary that asks for slots adds `NAME` and its name for the migration.
 pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), CommandError> {
     let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
     if own_shard.is_none_or(|own_shard| view.topology.shards[&own_shard].primary != view.me) {
@@ -76,7 +76,7 @@ fn plans(args: &Args<'_>, view: &View) -> Result<(Vec<MigrationPlan>, Option<Str
     Ok((plans, None))
 }
 
-/// The ranges that stand there, first and last slot of each.
+/// Parses the arguments from `from` up to `end` as slot ranges, each a first and a last slot.
 fn ranges(args: &Args<'_>, from: usize, end: usize) -> Result<Vec<SlotBounds>, CommandError> {
     let mut seen = BTreeSet::new();
     for at in (from..end).step_by(2) {
@@ -99,7 +99,7 @@ fn add((first, last): SlotBounds, seen: &mut BTreeSet<SlotBounds>) -> Result<(),
     Ok(())
 }
 
-/// The primary that is to get slots.
+/// Returns the node with this id as the target of a migration. Fails if it is unknown, this node, or not a primary.
 fn target(id: &[u8], view: &View) -> Result<NodeId, CommandError> {
     let is_it = |node: &&NodeId| run_id(**node).as_bytes().eq_ignore_ascii_case(id);
     let node = view.topology.members.keys().find(is_it).copied();
@@ -141,7 +141,7 @@ pub(super) fn migration(call: &mut ServerCall<'_, '_>, view: &View) -> Result<()
     Ok(())
 }
 
-/// The slots that this node is to get, and who has them.
+/// Parses the slot ranges that this node is asked to import, and returns them with the primary that owns them.
 fn wanted(args: &Args<'_>, view: &View) -> Result<(Vec<SlotBounds>, NodeId), CommandError> {
     if args.len().is_multiple_of(2) {
         return Err(CommandError::WrongArity("cluster|migration".into()));

@@ -9,7 +9,7 @@ use redoubt_deployment::ha::View;
 use redoubt_store::{SLOTS, glob, slot_of};
 use std::sync::OnceLock;
 
-/// A number whose digits are in each slot.
+/// Returns a table that has, for each slot, a number whose decimal digits hash to that slot, for use as a hash tag.
 fn tags() -> &'static [u32] {
     static TAGS: OnceLock<Vec<u32>> = OnceLock::new();
     TAGS.get_or_init(|| {
@@ -46,7 +46,7 @@ impl ClusterCursor {
         Some(ClusterCursor { slot: slot_of(word).into(), at: if mark == fingerprint { at } else { 0 } })
     }
 
-    /// The cursor, unless nothing is left.
+    /// Formats the cursor for the reply; "0" once all slots are scanned.
     fn cursor(self, fingerprint: u32) -> String {
         match tags().get(self.slot) {
             Some(tag) => format!("{fingerprint:08x}-{{{tag}}}-{}", self.at),

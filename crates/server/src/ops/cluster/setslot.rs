@@ -51,7 +51,7 @@ fn known(view: &View, id: &[u8]) -> Result<NodeId, CommandError> {
     named(view, id).map_err(|_| CommandError::owned(unknown()))
 }
 
-/// The slot belongs to this node from now on.
+/// Assigns the slot to the primary `to`, migrating it there unless that node's shard owns it already.
 fn give(call: &mut ServerCall<'_, '_>, view: &View, slot: u16, to: NodeId) -> OpResult {
     let shard = view.topology.shard_of(to).filter(|(_, shard)| shard.primary.node == to);
     let Some((shard, _)) = shard else {

@@ -74,7 +74,8 @@ enum ClusterAction {
     Leave,
 }
 
-/// Checks what is asked, in Redis's order and words. None: there is nothing to do.
+/// Validates a command that changes the cluster, with Redis's order of checks and error texts. Returns the action to carry
+/// out, or `None` if there is nothing to do.
 fn plan(
     call: &mut ServerCall<'_, '_>,
     view: &View,
@@ -103,8 +104,9 @@ fn plan(
     }
 }
 
-/// A slot is free if nobody has it, or if its shard has no nodes any more. `is_queued`: in a transaction tools say first that a slot whose
-/// shard is lost has no owner.
+/// Returns the action that assigns these slots to this node's shard. Fails unless each is free: it has no owner, or its
+/// shard has no nodes any more. With `is_queued`, slots of lost shards are free too: in a transaction, tools unassign them
+/// first.
 fn add_slots(
     view: &View,
     own_shard: Option<ShardId>,
@@ -127,7 +129,8 @@ fn add_slots(
     })
 }
 
-/// Slots of this node's shard, and those of shards that are lost.
+/// Returns the action that unassigns these slots, if one is needed. Fails unless each belongs to this node's shard or to a
+/// lost shard.
 fn remove_slots(
     view: &View,
     own_shard: Option<ShardId>,
@@ -158,14 +161,14 @@ fn is_lost(view: &View) -> impl Fn(&Shard) -> bool + '_ {
     move |shard| view.is_lost(shard, now)
 }
 
-/// All slots of this node's shard.
+/// Returns the action that unassigns all slots of this node's shard; `None` if it has none.
 fn give_up_slots(topology: &Topology, own_shard: Option<ShardId>) -> Option<ClusterAction> {
     let own: Vec<(u16, u16)> = own_slots(topology, own_shard).collect();
     let entry = TopologyEntry::MoveSlots { ranges: own, from: own_shard, to: None, epochs: Vec::new() };
     own_slots(topology, own_shard).next().is_some().then(|| ClusterAction::Decide(vec![entry]))
 }
 
-/// Epochs are counted by the deployment that the node will join.
+/// Validates CLUSTER SET-CONFIG-EPOCH. The value is not used: the deployment that the node will join counts the epochs.
 fn check_epoch(args: &Args<'_>, topology: &Topology) -> Result<(), CommandError> {
     if args.int(2)? < 0 {
         let epoch = String::from_utf8_lossy(args.get(2));
@@ -334,7 +337,7 @@ fn be_forgotten(ha: &Ha, node: NodeId, is_gone: impl Fn(&View) -> bool) -> Resul
     }
 }
 
-/// A primary that is about to go has a replica lead its shard, if one can.
+/// If this node is a primary that is about to leave, fails over to a replica, if one can take over, and waits for that.
 fn pass_shard_on(ha: &Ha) {
     let leads = |view: &View| matches!(view.role, Role::Primary { .. });
     if leads(&ha.view()) && ha.fail_over(None).is_ok() {
@@ -399,7 +402,7 @@ impl RemoteClusterInfo {
     }
 }
 
-/// `5` or `5-9`.
+/// Parses `5` or `5-9` into the first and last slot.
 fn range_of(text: &str) -> Option<(u16, u16)> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     Some((first.parse().ok()?, last.parse().ok()?))
@@ -458,7 +461,7 @@ fn meet(shared: &Shared, ha: &Ha, host: &str, port: u16, bus_port: Option<u16>) 
     Ok(())
 }
 
-/// The other node is by itself: it comes to this one.
+/// Sends CLUSTER MEET to a node that is on its own, so that it joins this node's deployment.
 fn invite(shared: &Shared, view: &View, host: &str, port: u16) -> Result<(), String> {
     let own = view.topology.members.get(&view.me.node).ok_or("this node is no member yet")?;
     let (own_host, own_port) = host_and_port(&own.announcement.clients).unwrap_or_default();
