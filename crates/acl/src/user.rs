@@ -28,7 +28,7 @@ pub struct User {
 }
 
 impl User {
-    /// Changes what later rules begin with: all channels, or none (`acl-pubsub-default`).
+    /// Sets whether later rules begin with all channels allowed, or with none (`acl-pubsub-default`).
     pub fn set_channels_by_default(&mut self, all: bool) {
         self.channels_by_default = all;
     }
@@ -233,7 +233,7 @@ fn hash_of(digits: &[u8]) -> Result<Sha256Hash, RuleError> {
     Ok(hash)
 }
 
-/// Joins words that belong to one selector: `(+get`, `~a*)`.
+/// Returns the rules with the words of each parenthesized selector, such as `(+get` and `~a*)`, joined into one.
 ///
 /// # Errors
 /// The word whose parenthesis is never closed.

@@ -100,8 +100,8 @@ impl Users {
         Ok(user)
     }
 
-    /// The users of an `aclfile`: lines like `user alice on >secret ~cached:* +get`. Without a line of his own the default user is
-    /// the one of `self`.
+    /// Parses the text of an `aclfile`, with lines like `user alice on >secret ~cached:* +get`, and returns its users.
+    /// If no line defines the default user, that of `self` is taken.
     ///
     /// # Errors
     /// All lines that make no sense.

@@ -29,7 +29,7 @@ impl WorkBudget {
         WorkBudget { limit_ns: if may_move { WORKER_NS } else { u64::MAX }, spent_ns: Cell::new(0) }
     }
 
-    /// Announces work on `count` elements.
+    /// Charges the budget for work on `count` elements at `each_ns` each, then checks it against the limit.
     ///
     /// # Errors
     /// As `check`.
@@ -44,8 +44,8 @@ impl WorkBudget {
         (count as u64).saturating_mul(each_ns) <= self.limit_ns
     }
 
-    /// Announces work on each element as it comes, for loops whose length is not known. The elements end early once the budget is spent,
-    /// so the caller must `check` it afterwards.
+    /// Returns an iterator that charges the budget for each element, for loops of unknown length. It ends early once
+    /// the budget is spent, so the caller must `check` the budget afterwards.
     #[inline]
     pub(crate) fn meter<T>(
         &self,
@@ -55,7 +55,7 @@ impl WorkBudget {
         elements.take_while(move |_| self.spend(1, each_ns).is_ok())
     }
 
-    /// Compares the announced work with the limit.
+    /// Fails if the work charged so far exceeds the limit.
     ///
     /// # Errors
     /// `OverBudget`, which the handler returns.

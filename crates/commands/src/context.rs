@@ -137,7 +137,7 @@ impl Context<'_> {
         self.settings.in_cluster && self.txn.keyspace().databases() == 1
     }
 
-    /// Hash and slot of a key.
+    /// Returns a `Key` for these bytes, with its hash and slot computed.
     #[inline]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         self.txn.key(bytes)
@@ -163,8 +163,8 @@ impl Context<'_> {
         budget
     }
 
-    /// Parks the call: nothing was written to the reply; the handler runs again when one of its keys is signalled,
-    /// and the client gets the row's timeout reply at `deadline`.
+    /// Marks the call as blocked; nothing may have been written to the reply. The handler runs again when one of its
+    /// keys is signalled, and the client gets the row's timeout reply at `deadline`.
     pub fn block(&mut self, deadline: Deadline) {
         self.parked = Some(Park { deadline, words: None, needs_keys: false, again_ms: None });
     }

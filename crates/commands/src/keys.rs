@@ -90,7 +90,7 @@ fn begin(begin: BeginSearch, args: &Args<'_>) -> Option<usize> {
     }
 }
 
-/// Position of the last key of a range; past the end when the words do not suffice.
+/// Returns the argument index of the last key of a range; it is past the end if the call has too few arguments.
 fn range_end(begin: usize, last: i32, limit: i32, argc: usize) -> usize {
     if last >= 0 {
         return begin + last as usize;
@@ -102,8 +102,8 @@ fn range_end(begin: usize, last: i32, limit: i32, argc: usize) -> usize {
     begin + (argc - begin) / limit as usize - from_end
 }
 
-/// GEORADIUS's destination: the word after the last STORE or STOREDIST among the options, which is not always the
-/// first that key specs find.
+/// Sets GEORADIUS's destination in `keys`: the word after the last STORE or STOREDIST among the options. Key specs
+/// would find the first one.
 fn radius_store(args: &Args<'_>, options: usize, keys: &mut KeyList) {
     keys.truncate(1);
     let mut at = options;
@@ -139,7 +139,7 @@ fn sort_store(args: &Args<'_>, keys: &mut KeyList) {
     keys.extend(destination.map(|index| KeyAt { index, flags: KeyFlags::OW.with(KeyFlags::UPDATE) }));
 }
 
-/// SET reads the key only when GET is among its options.
+/// Sets the access flags of SET's key: read and write if the call has the GET option, and overwrite only otherwise.
 fn set_flags(args: &Args<'_>, keys: &mut KeyList) {
     let gets = (3..args.len()).any(|at| args.is(at, "GET"));
     let flags = if gets {
@@ -150,7 +150,7 @@ fn set_flags(args: &Args<'_>, keys: &mut KeyList) {
     keys.iter_mut().for_each(|key| key.flags = flags);
 }
 
-/// BITFIELD only reads when all its operations are GET.
+/// Sets the access flags of BITFIELD's key: read-only if all operations are GET, and read and write otherwise.
 fn bitfield_flags(args: &Args<'_>, keys: &mut KeyList) {
     let mut reads_only = true;
     let mut at = 2;

@@ -258,7 +258,8 @@ impl Digits {
     }
 }
 
-/// Exponent digits with an optional sign, held within what cannot matter any more.
+/// Parses the digits of an exponent, with an optional sign. The magnitude is capped at a million, far beyond any finite
+/// value.
 fn read_exponent(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
         [b'-', digits @ ..] => (-1, digits),
@@ -275,7 +276,7 @@ fn read_exponent(text: &[u8]) -> Option<i64> {
     Some(sign * value)
 }
 
-/// None if a value that is not zero became zero or infinite.
+/// Returns `value`, or `None` if it has overflowed to infinity, or underflowed to zero although `mantissa` is not zero.
 fn in_range(value: LongDouble, mantissa: u128) -> Option<LongDouble> {
     match value {
         LongDouble::Infinite(_) => None,

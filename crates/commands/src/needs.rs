@@ -38,7 +38,7 @@ impl Needs {
     /// Calls on data. In a deployment it matters which node runs them.
     pub const DATA: Needs = Needs::PRIMARY.union(Needs::READ);
 
-    /// The set of a command.
+    /// Returns the preconditions of a command, derived from its row.
     pub(crate) fn of(spec: &CommandSpec) -> Needs {
         let flags = spec.flags;
         let is_for_primary = matches!(
@@ -73,7 +73,8 @@ impl Needs {
         .collect()
     }
 
-    /// The set of a call of a script that declares flags. They are more exact than the command that runs the script.
+    /// Returns these preconditions adjusted by the flags that a script declares, which are more exact than the row of
+    /// the command that runs the script.
     #[must_use]
     pub fn of_script(self, may_write: bool, allows_oom: bool, allows_stale: bool) -> Needs {
         let mut needs = self;

@@ -231,7 +231,7 @@ impl KeySpec {
             notes: "",
         }
     }
-    /// Keys that cannot be told from the arguments, and why.
+    /// Returns a key spec for keys that cannot be found from the arguments; `notes` says why.
     pub const fn unknown(flags: KeyFlags, notes: &'static str) -> KeySpec {
         KeySpec { flags, begin: BeginSearch::Unknown, find: FindKeys::Unknown, notes }
     }
@@ -240,7 +240,7 @@ impl KeySpec {
         self.notes = notes;
         self
     }
-    /// A key count at argument `at`, the keys right after it.
+    /// Returns a key spec for a key count at argument `at`, directly followed by the keys.
     pub const fn keynum(flags: KeyFlags, at: i32) -> KeySpec {
         KeySpec {
             flags,
@@ -349,38 +349,38 @@ impl Arg {
         arg.args = args;
         arg
     }
-    /// Preceded by this literal.
+    /// Sets the literal token that precedes the argument.
     pub const fn token(mut self, token: &'static str) -> Arg {
         self.token = token;
         self
     }
-    /// Belongs to key spec `spec`, without being a key itself (a pattern of keys).
+    /// Ties the argument to key spec `spec`, although it is no key itself (a pattern of keys).
     pub const fn of_keys(mut self, spec: u8) -> Arg {
         self.key_spec = Some(spec);
         self
     }
-    /// May be left out.
+    /// Marks the argument as optional.
     pub const fn optional(mut self) -> Arg {
         self.optional = true;
         self
     }
-    /// May be repeated.
+    /// Marks the argument as repeatable.
     pub const fn multiple(mut self) -> Arg {
         self.multiple = true;
         self
     }
-    /// Repeated together with its token.
+    /// Marks the argument as repeatable, with its token repeated each time.
     pub const fn multiple_token(mut self) -> Arg {
         self.multiple = true;
         self.multiple_token = true;
         self
     }
-    /// Came with this version.
+    /// Sets the version that introduced the argument.
     pub const fn since(mut self, version: &'static str) -> Arg {
         self.since = version;
         self
     }
-    /// Shown to a person under this name.
+    /// Sets the name under which the argument is displayed.
     pub const fn display(mut self, text: &'static str) -> Arg {
         self.display = text;
         self
@@ -409,7 +409,7 @@ pub struct Doc {
 }
 
 impl Doc {
-    /// A command that is neither deprecated nor changed since it came, without arguments.
+    /// Creates the documentation of a command, without arguments, history or deprecation.
     pub const fn new(summary: &'static str, since: &'static str, complexity: &'static str) -> Doc {
         Doc {
             summary,
@@ -422,7 +422,7 @@ impl Doc {
             args: &[],
         }
     }
-    /// Deprecated since a version in favour of something else.
+    /// Marks the command as deprecated since a version, and names its replacement.
     pub const fn deprecated(mut self, since: &'static str, replaced_by: &'static str) -> Doc {
         self.deprecated_since = since;
         self.replaced_by = replaced_by;
@@ -433,12 +433,12 @@ impl Doc {
         self.system = true;
         self
     }
-    /// With (version, what changed) pairs.
+    /// Sets the command's history: pairs of a version and what changed in it.
     pub const fn history(mut self, history: &'static [(&'static str, &'static str)]) -> Doc {
         self.history = history;
         self
     }
-    /// With an argument tree.
+    /// Sets the tree of the command's arguments.
     pub const fn args(mut self, args: &'static [Arg]) -> Doc {
         self.args = args;
         self
@@ -497,7 +497,7 @@ const KEY_CHANGED: &[KeySpec] =
     &[KeySpec::range(KeyFlags::RW.with(KeyFlags::ACCESS).with(KeyFlags::UPDATE), 1, 0, 1)];
 
 impl CommandSpec {
-    /// Base of the rows of commands that read one key.
+    /// Returns the default row for a read-only command on one key.
     pub const fn reader(categories: Categories) -> CommandSpec {
         CommandSpec { flags: Flags::READONLY, categories, keys: KEY_READ, ..CommandSpec::EMPTY }
     }

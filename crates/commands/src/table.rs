@@ -194,7 +194,7 @@ fn single_key(spec: &CommandSpec) -> usize {
     }
 }
 
-/// Joins adjacent groups of keys that begin at fixed positions, as far as they form one row.
+/// Returns the first key, last key and step of a command, by joining adjacent key specs that begin at fixed positions.
 fn key_range(spec: &CommandSpec) -> KeyRange {
     let mut range = KeyRange::default();
     for key in spec.keys {
@@ -453,7 +453,7 @@ impl Table {
 
 static TABLE: LazyLock<Table> = LazyLock::new(Table::build);
 
-/// The table. Keep the reference where lookups are frequent.
+/// Returns the global command table. Keep the reference where lookups are frequent.
 #[inline]
 pub fn table() -> &'static Table {
     &TABLE
@@ -493,7 +493,7 @@ pub fn unknown_command(args: &Args<'_>) -> CommandError {
     CommandError::owned(format!("ERR unknown command '{name}', with args beginning with: {quoted}"))
 }
 
-/// Names the subcommand a container does not have.
+/// Returns the "unknown subcommand" error for a call of a container command.
 #[cold]
 pub fn unknown_subcommand(command: &Command, args: &Args<'_>) -> CommandError {
     let word = String::from_utf8_lossy(printable(args.get(1), QUOTED_LEN_MAX));
@@ -501,7 +501,7 @@ pub fn unknown_subcommand(command: &Command, args: &Args<'_>) -> CommandError {
     CommandError::owned(format!("ERR unknown subcommand '{word}'. Try {container} HELP."))
 }
 
-/// The beginning of `word` up to `limit` bytes, ended by a NUL byte as in Redis.
+/// Returns `word` cut at its first NUL byte, as in Redis, and to at most `limit` bytes.
 fn printable(word: &[u8], limit: usize) -> &[u8] {
     let end = word.iter().position(|byte| *byte == 0).unwrap_or(word.len());
     &word[..end.min(limit)]

@@ -36,7 +36,7 @@ impl HandlerFixture {
         }
     }
 
-    /// Works on a transaction that holds everything.
+    /// Runs `work` in a transaction that holds all partitions, and returns its result.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Txn<'_>) -> T) -> T {
         let mut txn = Txn::new(&self.space, self.now_ms, fastrand::Rng::with_seed(1));
         txn.set_db(self.db);

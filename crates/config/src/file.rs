@@ -78,7 +78,7 @@ pub struct Reader<'c> {
 }
 
 impl Config {
-    /// A reader that changes this configuration; the lines it reads belong together.
+    /// Returns a reader that applies configuration lines to this configuration. All lines that it reads belong together.
     pub fn reader(&mut self) -> Reader<'_> {
         let seen = vec![false; SETTINGS.len()];
         Reader {
@@ -92,7 +92,7 @@ impl Config {
         }
     }
 
-    /// Defaults, changed by the file at `path`, which CONFIG REWRITE will write.
+    /// Returns the default configuration with the file at `path` applied. CONFIG REWRITE will write to that file.
     pub fn from_file(path: &Path) -> Result<Config, LoadError> {
         let mut config = Config::new();
         config.reader().file(path)?;
@@ -155,7 +155,7 @@ impl Reader<'_> {
         self.end_of_source()
     }
 
-    /// Ends what `in_parts` began.
+    /// Ends the reading that `in_parts` began, and runs the checks that need all sources.
     ///
     /// # Errors
     /// The first line that cannot be held to, all sources taken together.
@@ -164,7 +164,7 @@ impl Reader<'_> {
         self.end_of_source()
     }
 
-    /// Reads lines; `place` says where a line, counted from 1, stands.
+    /// Parses and applies each line of a text. `place` maps a line number, counted from 1, to its location for errors.
     fn lines(&mut self, text: &str, place: impl Fn(usize) -> Place) -> Result<(), FileError> {
         for (at, line) in text::lines(text).enumerate() {
             // Files that were put together have byte-order marks within.

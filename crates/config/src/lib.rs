@@ -76,7 +76,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    /// A refusal, for values that turn out not to work when the server applies them (an address it cannot bind).
+    /// Creates the error for a value that fails when the server applies it, such as an address that it cannot bind.
     pub fn refused(name: &str, reason: impl Into<String>) -> ConfigError {
         ConfigError::Refused { name: name.into(), reason: reason.into() }
     }
@@ -254,7 +254,7 @@ impl Config {
         Ok(found)
     }
 
-    /// Settings that ask for something this server does not do, each with what it does instead.
+    /// Returns the names of the settings whose values have no effect in this server, each with what the server does instead.
     pub fn in_vain(&self) -> Vec<(&'static str, &'static str)> {
         let settings =
             SETTINGS.iter().zip(&self.values).filter(|(setting, value)| setting.has_no_effect(value));
@@ -265,7 +265,8 @@ impl Config {
         explained.collect()
     }
 
-    /// Records a value that was changed by a command other than CONFIG SET (REPLICAOF).
+    /// Sets a setting after a command other than CONFIG SET (REPLICAOF) has changed it. Ignores an unknown name or
+    /// invalid text.
     pub fn note(&mut self, name: &str, text: &str) {
         if let Some((index, _)) = table::find(name)
             && let Ok(value) = self.parse_text(index, text)
@@ -274,7 +275,7 @@ impl Config {
         }
     }
 
-    /// Takes over what `set` has changed in a copy of this configuration.
+    /// Copies the `changed` settings into this configuration from `copy`, on which `set` was called.
     pub fn take(&mut self, copy: &Config, changed: &Changed) {
         for (index, _) in &changed.before {
             self.values[*index] = copy.values[*index].clone();
@@ -301,8 +302,8 @@ impl Config {
         &self.values[index]
     }
 
-    /// CONFIG SET's reading: one text; kinds of several words are split at blanks, and give a whole new value but for
-    /// the classes `client-output-buffer-limit` does not mention.
+    /// Parses and checks a setting's value from the single text that CONFIG SET gives. A list is split at blanks and
+    /// replaces the whole value, except for the classes that `client-output-buffer-limit` does not mention.
     fn parse_text(&self, index: usize, text: &str) -> Result<Value, String> {
         let kind = SETTINGS[index].kind;
         let value = self.parse_kind(index, kind, text)?;

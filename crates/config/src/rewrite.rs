@@ -81,7 +81,7 @@ impl Config {
             .collect()
     }
 
-    /// Replaces the lines of one setting; those it has no line for go to `added`.
+    /// Writes one setting's current value over its lines in `lines`. If it has none there, the new lines go to `added`.
     fn put(&self, index: usize, lines: &mut Vec<String>, added: &mut Vec<String>) {
         let sets = |line: &String| setting_of(line) == Some(index);
         let positions: Vec<usize> = (0..lines.len()).filter(|at| sets(&lines[*at])).collect();
@@ -162,7 +162,7 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     std::fs::File::open(folder)?.sync_all()
 }
 
-/// True if an error is about the folder, so that the file itself may still be written.
+/// True if this error from replacing a file may be due to its folder or mount, so that writing it in place may still work.
 fn may_be_written(error: &std::io::Error) -> bool {
     use std::io::ErrorKind::{CrossesDevices, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
     matches!(error.kind(), CrossesDevices | PermissionDenied | ReadOnlyFilesystem | ResourceBusy)

@@ -99,7 +99,7 @@ impl FromStr for Source {
     }
 }
 
-/// Writes characters that mean something in an address as `%40`.
+/// Percent-encodes a text for use in a URL: `@` becomes `%40`.
 fn encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

@@ -63,7 +63,7 @@ fn one_word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     }
 }
 
-/// Appends what stands before the closing `quote`; answers with what follows it.
+/// Appends the unescaped text up to the closing `quote` to `word`, and returns the rest; `None` if the quote is not closed.
 fn quoted<'l>(mut rest: &'l [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'l [u8]> {
     loop {
         match *rest {

@@ -461,7 +461,7 @@ impl Config {
         }
     }
 
-    /// The log level alone, for changing it while running.
+    /// Returns the `loglevel` setting, for applying a change while the server runs.
     pub fn log_level(&self) -> LogLevel {
         match self.choice("loglevel") {
             "debug" => LogLevel::Debug,
@@ -483,7 +483,7 @@ impl Config {
         }
     }
 
-    /// A number whose bounds in the table fit `T`.
+    /// Returns an integer setting as `T`. Its bounds in the table must fit `T`.
     pub fn number<T: TryFrom<i64>>(&self, name: &str) -> T {
         T::try_from(self.integer(name)).ok().expect("bounds in the table fit the type")
     }
@@ -495,7 +495,7 @@ impl Config {
         }
     }
 
-    /// Bytes, or a share of `whole`.
+    /// Returns a size setting in bytes. A percentage is taken of `whole`.
     fn share(&self, name: &str, whole: u64) -> u64 {
         match self.value(name) {
             Value::Bytes(bytes) => *bytes,

@@ -79,7 +79,7 @@ impl Config {
         })
     }
 
-    /// `requirepass` is the only password of the default user from now on, if a line defines him.
+    /// Makes `requirepass` the only password of the default user, if a `user` line defines that user.
     pub(super) fn set_default_password(&mut self) {
         let mut users = Users::new("");
         let password = self.text("requirepass");
@@ -117,7 +117,7 @@ fn included(text: &str) -> Vec<Arc<User>> {
     read.users
 }
 
-/// The name of a user that cannot be written into the file `text`, because an included file says something else of him.
+/// Returns the name of a user whom a file included by `text` defines differently from now, so that a rewrite cannot save it.
 pub(super) fn changed_elsewhere(config: &Config, text: &str) -> Option<String> {
     let present = config.acl_file().is_none().then(|| config.users().ok()).flatten()?;
     let differs = |user: &&Arc<User>| {

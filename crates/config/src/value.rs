@@ -286,20 +286,20 @@ fn within<T: PartialOrd + std::fmt::Display>(value: T, min: T, max: T) -> Result
     Ok(value)
 }
 
-/// Digits with an optional minus: no plus, no blanks, no leading zeros.
+/// Parses a decimal integer with an optional minus: no plus, no blanks, no leading zeros.
 fn integer(word: &str) -> Option<i64> {
     let digits = word.strip_prefix('-').unwrap_or(word);
     let plain = digits == "0" && word != "-0" || digits.starts_with(|first: char| matches!(first, '1'..='9'));
     if plain { word.parse().ok() } else { None }
 }
 
-/// A share of the memory that this process may use, or bytes.
+/// Parses a percentage from `1%` to `100%`, and returns that share of the memory that this process may use, in bytes.
 fn share_of_memory(word: &str) -> Option<u64> {
     let percent: u64 = word.strip_suffix('%')?.parse().ok().filter(|percent| (1..=100).contains(percent))?;
     Some(crate::machine::memory()? / 100 * percent)
 }
 
-/// Bytes with an optional unit: `b`, `k` and `kb` and so on to `g`, in either case.
+/// Parses a size into bytes. The unit is optional: `b`, `k`, `kb` and so on to `gb`, in either case.
 fn memory(word: &str) -> Option<u64> {
     let end = word.find(|c: char| !c.is_ascii_digit()).unwrap_or(word.len());
     let (digits, unit) = word.split_at(end);
@@ -316,7 +316,7 @@ fn memory(word: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// The largest unit that prints `bytes` without loss.
+/// Formats a size with the largest unit (`gb`, `mb`, `kb`) that divides it exactly, or else as plain bytes.
 fn with_unit(bytes: u64) -> String {
     for (unit, factor) in [("gb", 1u64 << 30), ("mb", 1 << 20), ("kb", 1 << 10)] {
         if bytes != 0 && bytes.is_multiple_of(factor) {
@@ -347,7 +347,7 @@ fn unknown(known: &[&str]) -> String {
     format!("argument(s) must be one of the following: {}", known.join(", "))
 }
 
-/// Flags, in the order of `known`.
+/// Parses words as a set of flags, returned in the order of `known`. Fails for none, an unknown one, or SAVE with NOSAVE.
 fn flags(known: &'static [&'static str], words: &[&str]) -> Result<Value, String> {
     let chosen = words.iter().map(|word| one_of(known, word)).collect::<Result<Vec<_>, _>>()?;
     if chosen.is_empty() {
@@ -382,7 +382,7 @@ pub fn os_reason(error: &std::io::Error) -> String {
     }
 }
 
-/// A path from the root, links resolved where it exists.
+/// Returns the absolute form of a path, with symbolic links resolved if it exists.
 fn absolute(path: &str) -> String {
     let found = std::fs::canonicalize(path).or_else(|_| std::path::absolute(path));
     found.unwrap_or_else(|_| PathBuf::from(path)).to_string_lossy().into_owned()

@@ -17,7 +17,7 @@ pub(crate) struct Ancestor {
 }
 
 impl Ancestor {
-    /// Into the value at this place, to no element or member that is there already.
+    /// Creates an ancestor for the container at offset `at` that points at none of its existing elements or members.
     pub(crate) fn into_value(at: usize) -> Ancestor {
         Ancestor { at, start: at, index: 0 }
     }

@@ -152,7 +152,7 @@ impl Document {
         self.splice(&ancestors, range, &packed, added.len() as isize - removed as isize)
     }
 
-    /// Packs an array anew, with a change at or below it.
+    /// Applies a change at or below an array by packing the whole array anew.
     fn rebuild(&mut self, array: Place, place: Place, change: Change<'_>) -> Result<(), TooLarge> {
         let packed = {
             let mut rewrite = Rewrite::new(self.root());
@@ -162,7 +162,8 @@ impl Document {
         self.put(array, Cow::Owned(packed))
     }
 
-    /// Puts bytes where others are, below all on the way.
+    /// Replaces a range of the document's bytes with `added`, and adjusts the sizes of all `ancestors`. `count` is the
+    /// change in the number of children of the innermost one.
     fn splice(
         &mut self,
         ancestors: &[Ancestor],

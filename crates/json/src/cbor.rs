@@ -43,7 +43,7 @@ impl<'a> CborReader<'a> {
         Some(taken)
     }
 
-    /// Type, the five lowest bits, and the number that an item begins with.
+    /// Reads the head of a CBOR item. Returns its major type, the five lowest bits of its first byte, and its argument.
     fn head(&mut self) -> Option<(u8, u8, u64)> {
         let first = self.take(1)?[0];
         let low = first & 0x1F;
@@ -109,7 +109,8 @@ impl<'a> CborReader<'a> {
         Some(())
     }
 
-    /// An array of numbers as bytes. The tag says what they are: `010`, float, signed, little-endian, and the size.
+    /// Reads a CBOR typed array and packs it as an array of numbers; `None` if it is invalid. The bits of the tag give
+    /// the type: `010`, float, signed, little-endian, and the size.
     fn numbers(&mut self, tag: u64) -> Option<()> {
         let (major::BYTES, _, len) = self.head()? else { return None };
         let bytes = self.take(len)?;
@@ -151,7 +152,7 @@ fn finite(number: f64) -> Option<Number> {
     number.is_finite().then_some(Number::Float(number))
 }
 
-/// A float of 16 bits.
+/// Converts the bits of a 16-bit float to a double.
 fn half(bits: u16) -> f64 {
     let (exponent, digits) = (i32::from(bits >> 10 & 0x1F), f64::from(bits & 0x3FF));
     let magnitude = match exponent {

@@ -99,7 +99,7 @@ impl ContainerHeader {
     }
 }
 
-/// A number of 1, 2 or 4 bytes.
+/// Reads a little-endian unsigned integer of 1, 2 or 4 bytes.
 #[inline]
 fn uint(bytes: &[u8], width: usize) -> usize {
     match width {
@@ -109,7 +109,7 @@ fn uint(bytes: &[u8], width: usize) -> usize {
     }
 }
 
-/// Numbers of a packed array, if there is one at this place.
+/// Returns the number format and the length of the packed array of numbers at this offset; `None` for any other value.
 #[inline]
 pub(crate) fn numbers(bytes: &[u8], at: usize) -> Option<(NumberFormat, usize)> {
     let byte = bytes[at];

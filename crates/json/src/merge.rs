@@ -5,8 +5,8 @@ use crate::node::Node;
 use crate::packer::Packer;
 use std::collections::HashMap;
 
-/// The value that `patch` makes of `target`: members that are `null` in it go, all others are merged or added. What is no object
-/// takes the place of what was there.
+/// Returns `target` with a JSON merge patch applied: members that are `null` in `patch` are removed, and all others are
+/// merged or added. A patch that is no object replaces the target.
 pub fn merge(target: Option<Node<'_>>, patch: Node<'_>) -> Document {
     let mut packer = Packer::default();
     write(&mut packer, target, patch);

@@ -112,12 +112,12 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The packed bytes of a value that is no number in a packed array.
+    /// Returns the packed bytes of the value, which must not be an element of a packed array of numbers.
     pub(crate) fn raw(self) -> &'a [u8] {
         &self.bytes[self.place.at()..][..self.size()]
     }
 
-    /// The value by type.
+    /// Returns the value as a `View`, an enum with one variant for each JSON type.
     #[inline]
     pub fn view(self) -> View<'a> {
         let at = self.place.at();
@@ -254,7 +254,7 @@ pub struct Array<'a> {
 }
 
 impl<'a> Array<'a> {
-    /// Values that lie one after the other.
+    /// Creates an array view of `len` ordinary packed values that lie one after the other from offset `at` on.
     pub(crate) fn plain(bytes: &'a [u8], at: usize, len: usize) -> Array<'a> {
         Array { bytes, at, len, lane: None }
     }

@@ -35,33 +35,34 @@ impl Number {
         }
     }
 
-    /// The sum: an integer if both are and it has room, otherwise a double.
+    /// Returns the sum: an integer if both are and it fits, otherwise a double; `None` if that is not finite.
     pub fn plus(self, other: Number) -> Option<Number> {
         self.calculate(other, i64::checked_add, |a, b| a + b)
     }
 
-    /// The difference, as `plus` has the sum.
+    /// Returns the difference: an integer if both are and it fits, otherwise a double; `None` if that is not finite.
     pub fn minus(self, other: Number) -> Option<Number> {
         self.calculate(other, i64::checked_sub, |a, b| a - b)
     }
 
-    /// The product, as `plus` has the sum.
+    /// Returns the product: an integer if both are and it fits, otherwise a double; `None` if that is not finite.
     pub fn times(self, other: Number) -> Option<Number> {
         self.calculate(other, i64::checked_mul, |a, b| a * b)
     }
 
-    /// The power, as `plus` has the sum.
+    /// Raises the number to a power: an integer if both are and the result is one that fits, otherwise a double; `None`
+    /// if that is not finite.
     pub fn power(self, other: Number) -> Option<Number> {
         let whole = |base: i64, exponent: i64| base.checked_pow(u32::try_from(exponent).ok()?);
         self.calculate(other, whole, f64::powf)
     }
 
-    /// The quotient, always a double.
+    /// Returns the quotient, always a double; `None` if it is not finite.
     pub fn over(self, other: Number) -> Option<Number> {
         finite(self.as_f64() / other.as_f64())
     }
 
-    /// The remainder, with the sign of the dividend.
+    /// Returns the remainder, with the sign of the dividend; `None` for a divisor of zero.
     pub fn modulo(self, other: Number) -> Option<Number> {
         self.calculate(other, i64::checked_rem, |a, b| a % b)
     }

@@ -42,7 +42,7 @@ impl NumberFormat {
         }
     }
 
-    /// The narrowest that has exactly this number.
+    /// Returns the narrowest format that holds this number exactly; `None` for an integer above `i64::MAX`.
     fn of(number: Number) -> Option<NumberFormat> {
         Some(match number {
             Number::Large(_) => return None,
@@ -59,7 +59,8 @@ impl NumberFormat {
         })
     }
 
-    /// The narrowest that has the numbers of both.
+    /// Returns the narrowest format that holds all numbers of both formats; `None` if one is for integers and one for
+    /// floats.
     fn join(self, other: NumberFormat) -> Option<NumberFormat> {
         let (low, high) = (self.min(other), self.max(other));
         match (low, high) {
@@ -106,7 +107,7 @@ impl NumberFormat {
         }
     }
 
-    /// The number that the text begins with.
+    /// Decodes a number in this format from the beginning of `bytes`.
     #[inline]
     pub(crate) fn read(self, bytes: &[u8]) -> Number {
         match self {
@@ -124,7 +125,7 @@ impl NumberFormat {
     }
 }
 
-/// The first bytes, which are there.
+/// Returns the first `N` bytes, which must exist.
 #[inline]
 pub(crate) fn first<const N: usize>(bytes: &[u8]) -> [u8; N] {
     *bytes.first_chunk().expect("a packed value is whole")

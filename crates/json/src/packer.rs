@@ -60,7 +60,7 @@ impl Packer {
         write_number(&mut self.out, number);
     }
 
-    /// A value of another document.
+    /// Appends a copy of a value of another document.
     pub(crate) fn node(&mut self, node: Node<'_>) {
         match node.number() {
             Some(number) if node.place.lane.is_some() => self.number(number),
@@ -75,7 +75,7 @@ impl Packer {
         OpenContainer { at, count: 0, names: self.names.len(), seen: 0, doubtful: false }
     }
 
-    /// The name of the next member, which the object may have already.
+    /// Appends the name of the next member. It may be a duplicate, which `close_object` resolves.
     pub(crate) fn name(&mut self, open: &mut OpenContainer, name: &[u8]) {
         let hash = hash(name);
         let bit = 1 << (hash >> 26);
@@ -85,7 +85,7 @@ impl Packer {
         self.new_name(name);
     }
 
-    /// The name of the next member, which the object does not have.
+    /// Appends the name of the next member, which the caller knows to be no duplicate.
     pub(crate) fn new_name(&mut self, name: &[u8]) {
         form::write_name(&mut self.out, name);
     }
@@ -158,7 +158,8 @@ impl Packer {
         head.write(&mut self.out[at..]);
     }
 
-    /// Makes floats of the elements that begin here, if all are numbers.
+    /// Rounds the `count` elements at offset `from` to this float type, if all are numbers. `None` if one is too large
+    /// for it.
     fn round(&mut self, from: usize, count: usize, float: Float) -> Option<()> {
         let elements = Array::plain(&self.out, from, count).iter();
         let Some(numbers) = elements.map(Node::number).collect::<Option<Vec<_>>>() else { return Some(()) };
@@ -171,7 +172,7 @@ impl Packer {
 }
 
 impl Node<'_> {
-    /// A document of its own.
+    /// Copies the value into a new document.
     pub fn to_document(self) -> Document {
         let mut packer = Packer::new(self.size() + 9, None);
         packer.node(self);

@@ -74,7 +74,8 @@ fn read(text: &[u8], float: Option<Float>, whole: bool) -> std::result::Result<D
     }
 }
 
-/// The value that a text begins with, and how long it is in it.
+/// Parses the JSON value at the beginning of a text. Returns it with the number of bytes that it took; `None` if it is
+/// invalid.
 pub(crate) fn parse_first(text: &[u8]) -> Option<(Document, usize)> {
     std::str::from_utf8(text).ok()?;
     let mut parser = JsonParser::new(text, None);
@@ -105,7 +106,7 @@ impl<'t> JsonParser<'t> {
         self.text.get(self.at).copied()
     }
 
-    /// The next byte that is not blank.
+    /// Skips white space, and returns the next byte without consuming it.
     #[inline]
     fn token(&mut self) -> Option<u8> {
         while let Some(b' ' | b'\n' | b'\t' | b'\r') = self.peek() {
@@ -114,7 +115,7 @@ impl<'t> JsonParser<'t> {
         self.peek()
     }
 
-    /// An error about the next byte.
+    /// Returns a syntax error located at the next byte.
     fn fail<T>(&self, what: &'static str) -> JsonResult<T> {
         Err(RawParseError::Syntax(what, self.at + 1))
     }
@@ -281,7 +282,7 @@ impl<'t> JsonParser<'t> {
         Ok(())
     }
 
-    /// A letter of four hexadecimal digits, or of two times four.
+    /// Parses the four hexadecimal digits of a `\u` escape into a character, and a second escape for a surrogate pair.
     fn letter(&mut self) -> JsonResult<char> {
         const LONE: &str = "lone leading surrogate in hex escape";
         let first = self.digits()?;
@@ -401,7 +402,7 @@ impl<'t> JsonParser<'t> {
     }
 }
 
-/// The integer, if 64 bits have it. There is no negative zero among them.
+/// Returns the integer with this sign and magnitude; `None` for negative zero, or if it does not fit 64 bits.
 fn integer(negative: bool, magnitude: u64) -> Option<Number> {
     if negative {
         (1..=1 << 63).contains(&magnitude).then(|| Number::Int((magnitude as i64).wrapping_neg()))

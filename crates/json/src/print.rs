@@ -61,8 +61,8 @@ impl Printer {
         Printer { first: Some(place), levels: SmallVec::new(), text: None, outer }
     }
 
-    /// Continues printing until `out` has about `limit` bytes. Returns whether there is more. `document` is any of its
-    /// values.
+    /// Continues printing until `out` has about `limit` bytes. Returns true if there is more to print. `document` is
+    /// any value of the document being printed.
     pub fn write(
         &mut self,
         document: Node<'_>,

@@ -48,7 +48,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         }
     }
 
-    /// Adds a change to a value that is still there.
+    /// Records a pending change of the value at `place`, which no earlier change may have removed.
     pub(crate) fn note(&mut self, place: Place, change: Change<'v>) -> Result<(), TooLarge> {
         let old = self.root.other(place);
         let end = place.at + old.size() as u32;
@@ -100,7 +100,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         self.changes.values().map(number).collect()
     }
 
-    /// The value at a place with all changes.
+    /// Returns the packed bytes of the value at `place`, with all pending changes applied.
     pub(crate) fn pack(&self, place: Place) -> Result<Vec<u8>, TooLarge> {
         let node = self.root.other(place);
         let mut packer = Packer::new(node.size(), None);
@@ -108,7 +108,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         Ok(packer.out)
     }
 
-    /// `level` is that of the value below what is packed.
+    /// Packs a value with its pending changes applied. `level` is its depth below the outermost value being packed.
     fn write(&self, packer: &mut Packer, node: Node<'_>, level: usize) -> Result<(), TooLarge> {
         if packer.out.len() > BYTES_MAX {
             return Err(TooLarge::Bytes);
@@ -150,7 +150,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         Ok(())
     }
 
-    /// A value that has come new.
+    /// Packs a new value at depth `level`. Fails if the result is nested too deeply or too large.
     fn value(&self, packer: &mut Packer, value: Node<'_>, level: usize) -> Result<(), TooLarge> {
         if level + value.nesting() > NESTING_MAX {
             return Err(TooLarge::Nesting);
@@ -159,7 +159,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
         if packer.out.len() > BYTES_MAX { Err(TooLarge::Bytes) } else { Ok(()) }
     }
 
-    /// A value that has not changed itself.
+    /// Packs a value that has no change of its own, with the changes of the values inside it applied.
     fn inner(&self, packer: &mut Packer, node: Node<'_>, level: usize) -> Result<(), TooLarge> {
         let end = node.place.at + node.size() as u32;
         if self.changes.range(node.place.at + 1..end.max(node.place.at + 1)).next().is_none() {
@@ -188,7 +188,7 @@ impl<'a, 'v> Rewrite<'a, 'v> {
 
 /// Extension trait for a map of byte ranges in which none may lie in another: it drops the ranges inside a given one.
 trait OuterRanges {
-    /// Drops those that lie in this one.
+    /// Removes the ranges that begin within `from..to`.
     fn retain_outside(&mut self, from: u32, to: u32);
 }
 

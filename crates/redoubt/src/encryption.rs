@@ -18,7 +18,7 @@ pub(crate) struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// Takes an option with the words that follow it. False if it is about something else.
+    /// Parses a TLS option, taking its value from `words`. Returns false if `option` is not a TLS option.
     pub(crate) fn take<'a>(
         &mut self,
         option: &str,
@@ -40,7 +40,8 @@ impl TlsArgs {
         Ok(true)
     }
 
-    /// The options that were read. `None`: no TLS.
+    /// Returns the TLS options that were parsed; `None` if there were none. Fails if only one of `--cert` and `--key`
+    /// was given.
     pub(crate) fn finish(mut self) -> Result<Option<Encryption>, String> {
         match (self.certificate, self.key) {
             (None, None) => {}
@@ -53,7 +54,7 @@ impl TlsArgs {
     }
 }
 
-/// Takes the options about TLS out of the words of a command.
+/// Splits command-line arguments into the other arguments and the parsed TLS options.
 pub(crate) fn split(args: &[String]) -> Result<(Vec<String>, Encryption), String> {
     let (mut files, mut rest) = (TlsArgs::default(), Vec::new());
     let mut words = args.iter();
@@ -75,7 +76,7 @@ pub(crate) fn use_files(files: &Encryption) {
     let _ = GIVEN.set(files.clone());
 }
 
-/// The server at an address.
+/// Returns a `Remote` for the server at an address, with the TLS files that `use_files` has set.
 pub(crate) fn remote(source: &Source) -> io::Result<Remote> {
     Remote::new(source, GIVEN.get().unwrap_or(&Encryption::default()))
 }

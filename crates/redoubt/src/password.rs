@@ -29,7 +29,8 @@ pub(crate) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<S
     Ok(password.filter(|password| !password.is_empty()))
 }
 
-/// Gives the password to the settings that have none: clients say it, and so do the nodes to each other.
+/// Returns the configuration with the environment's password, if any, as `requirepass` and `masterauth` where these are
+/// empty.
 pub(crate) fn add(mut config: Config, variable: impl Fn(&str) -> Option<String>) -> Result<Config, String> {
     let Some(password) = read(variable)? else { return Ok(config) };
     for name in ["requirepass", "masterauth"] {

@@ -95,7 +95,7 @@ fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(
     Ok(())
 }
 
-/// Tells everybody who waits for it that the server serves its data.
+/// Logs "Ready to accept connections" for each kind of listener, and notifies systemd that the server is ready.
 fn announce(server: &Handle, values: &Values) {
     if !server.addresses().is_empty() {
         tracing::info!("Ready to accept connections tcp");

@@ -47,8 +47,9 @@ impl DoubleBuffer {
         self.push(&b"00000000"[..count]);
     }
 
-    /// Plain notation while it needs few padding zeros, else exponential. Where exactly the line is drawn was observed on
-    /// Redis 8.0 (`ZADD` and `ZSCORE`): up to 6 decimals, or an exponent above -4; large numbers up to 7 trailing zeros.
+    /// Appends the shortest text of `value`: plain notation while it needs few padding zeros, else exponential. The
+    /// limits were observed on Redis 8.0 (`ZADD` and `ZSCORE`): up to 6 decimals, or an exponent above -4; large
+    /// numbers up to 7 trailing zeros.
     fn shortest(&mut self, value: f64) {
         if value < 0.0 {
             self.push(b"-");
@@ -94,7 +95,8 @@ impl DoubleBuffer {
     }
 }
 
-/// The significant digits of a positive `value`: how many there are, and the power of ten of the last one.
+/// Writes the significant digits of a positive `value` to `digits`. Returns their count and the power of ten of the
+/// last one.
 fn significant(value: f64, digits: &mut [u8; 20]) -> (usize, i32) {
     let mut buffer = ryu::Buffer::new();
     let text = buffer.format_finite(value);

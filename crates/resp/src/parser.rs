@@ -150,7 +150,7 @@ impl RequestParser {
         self.words_left != 0
     }
 
-    /// Tells that the first `n` bytes of the buffer, `n <= consumed()`, were discarded.
+    /// Shifts the parser's positions after the caller has discarded the first `n` bytes of the buffer, `n <= consumed()`.
     #[inline]
     pub fn rebase(&mut self, n: usize) {
         debug_assert!(n <= self.start, "discarded bytes of a request that is still being read");
@@ -159,8 +159,8 @@ impl RequestParser {
         self.scanned = self.scanned.saturating_sub(n);
     }
 
-    /// Buffer length at which the big word (32 KiB or more) being received will be complete, so that the caller reserves
-    /// once. None for small ones.
+    /// Returns the buffer length at which the big word (32 KiB or more) being received will be complete, so that the
+    /// caller reserves once. `None` if no such word is being received.
     pub fn wanted(&self) -> Option<usize> {
         self.bulk.filter(|len| *len >= BIG_BULK).map(|len| self.at + len + 2)
     }
@@ -230,7 +230,7 @@ impl RequestParser {
         read.map(|()| ParseStatus::Incomplete)
     }
 
-    /// Reads words until the request or the buffer ends. Positions are stored less `origin`.
+    /// Appends the positions of words to `spans`, relative to `origin`, until the request or the buffer ends.
     #[inline]
     fn words(
         &mut self,

@@ -45,26 +45,26 @@ impl<'a> Reply<'a> {
         self.out.truncate(position);
     }
 
-    /// `+OK`
+    /// Writes `+OK`.
     #[inline]
     pub fn ok(&mut self) {
         self.out.extend_from_slice(b"+OK\r\n");
     }
 
-    /// A status line; `text` holds no CR or LF.
+    /// Writes a status line; `text` holds no CR or LF.
     #[inline]
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());
     }
 
-    /// An error line, the code first ("ERR ..."). Line breaks in `text` become blanks.
+    /// Writes an error line, the code first ("ERR ..."). Line breaks in `text` become blanks.
     pub fn error(&mut self, text: &str) {
         self.out.push(b'-');
         self.out.extend(text.bytes().map(|b| if b == b'\r' || b == b'\n' { b' ' } else { b }));
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// An integer.
+    /// Writes an integer.
     #[inline]
     pub fn int(&mut self, value: i64) {
         match value {
@@ -74,7 +74,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// A byte string.
+    /// Writes a byte string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.out.reserve(bytes.len() + 24);
@@ -83,48 +83,48 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// An integer as a byte string.
+    /// Writes an integer as a byte string.
     pub fn bulk_int(&mut self, value: i64) {
         self.bulk(itoa::Buffer::new().format(value).as_bytes());
     }
 
-    /// An array of byte strings.
+    /// Writes an array of byte strings.
     #[inline]
     pub fn bulk_array(&mut self, items: &[impl AsRef<[u8]>]) {
         self.array(items.len());
         items.iter().for_each(|item| self.bulk(item.as_ref()));
     }
 
-    /// A pair of a map: a name and an integer.
+    /// Writes a pair of a map: a name and an integer.
     pub fn int_field(&mut self, name: &str, value: i64) {
         self.bulk(name.as_bytes());
         self.int(value);
     }
 
-    /// A pair of a map: a name and a byte string.
+    /// Writes a pair of a map: a name and a byte string.
     pub fn bulk_field(&mut self, name: &str, value: impl AsRef<[u8]>) {
         self.bulk(name.as_bytes());
         self.bulk(value.as_ref());
     }
 
-    /// The null of a value: `$-1` in RESP2, `_` in RESP3.
+    /// Writes the null of a value: `$-1` in RESP2, `_` in RESP3.
     #[inline]
     pub fn null(&mut self) {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
-    /// The null of an aggregate: `*-1` in RESP2, `_` in RESP3.
+    /// Writes the null of an aggregate: `*-1` in RESP2, `_` in RESP3.
     pub fn null_array(&mut self) {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
-    /// Header of an array of `len` elements.
+    /// Writes the header of an array of `len` elements.
     #[inline]
     pub fn array(&mut self, len: usize) {
         self.number(b'*', len as i64);
     }
 
-    /// Header of a map of `pairs` pairs; a flat array in RESP2.
+    /// Writes the header of a map of `pairs` pairs; a flat array in RESP2.
     pub fn map(&mut self, pairs: usize) {
         if self.resp3 {
             self.number(b'%', pairs as i64);
@@ -133,23 +133,23 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Header of a set of `len` elements; an array in RESP2.
+    /// Writes the header of a set of `len` elements; an array in RESP2.
     pub fn set(&mut self, len: usize) {
         self.number(if self.resp3 { b'~' } else { b'*' }, len as i64);
     }
 
-    /// Header of a push message of `len` elements; an array in RESP2.
+    /// Writes the header of a push message of `len` elements; an array in RESP2.
     pub fn push(&mut self, len: usize) {
         self.number(if self.resp3 { b'>' } else { b'*' }, len as i64);
     }
 
-    /// A double: `,` in RESP3, a byte string in RESP2, shortest form that reads back equal.
+    /// Writes a double: `,` in RESP3, a byte string in RESP2, shortest form that reads back equal.
     pub fn double(&mut self, value: f64) {
         let mut buffer = DoubleBuffer::new();
         self.double_text(buffer.format(value));
     }
 
-    /// A double given as text: `,` in RESP3, a byte string in RESP2.
+    /// Writes a double given as text: `,` in RESP3, a byte string in RESP2.
     pub fn double_text(&mut self, text: &str) {
         if self.resp3 {
             self.line(b',', text.as_bytes());
@@ -158,7 +158,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// A truth value: `#t`/`#f` in RESP3, 1/0 in RESP2.
+    /// Writes a truth value: `#t`/`#f` in RESP3, 1/0 in RESP2.
     pub fn boolean(&mut self, value: bool) {
         match (self.resp3, value) {
             (true, true) => self.out.extend_from_slice(b"#t\r\n"),
@@ -167,7 +167,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Text with a format of three letters ("txt"): `=` in RESP3, a byte string in RESP2.
+    /// Writes text with a format of three letters ("txt"): `=` in RESP3, a byte string in RESP2.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         debug_assert_eq!(format.len(), 3);
         if !self.resp3 {
@@ -180,7 +180,7 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// Already encoded frames, as they are.
+    /// Writes already encoded frames, as they are.
     pub fn raw(&mut self, frames: &[u8]) {
         self.out.extend_from_slice(frames);
     }

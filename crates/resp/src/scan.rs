@@ -25,7 +25,7 @@ pub struct ReplyScanner {
 }
 
 impl ReplyScanner {
-    /// Position after the reply that was being read, if all of it is there.
+    /// Scans on through the current reply. Returns the position after it once it is complete, and `None` until then.
     ///
     /// # Errors
     /// If this is not RESP.
@@ -55,7 +55,7 @@ impl ReplyScanner {
         }
     }
 
-    /// Reads a line. False if its end is not there.
+    /// Scans one RESP line, and notes the values or bytes that it announces. Returns false if the line is incomplete.
     #[inline]
     fn line(&mut self, buf: &[u8]) -> Result<bool, BrokenReply> {
         let rest = &buf[self.at..];
@@ -82,13 +82,14 @@ impl ReplyScanner {
         Ok(true)
     }
 
-    /// `more` values follow, in place of `one`.
+    /// Updates the number of values still expected after an aggregate's header: subtracts `one` and adds `more`.
     fn announce(&mut self, more: u64, one: u64) -> Result<(), BrokenReply> {
         self.missing = (self.missing - one).checked_add(more).ok_or(BrokenReply)?;
         Ok(())
     }
 
-    /// The first `n` bytes of the buffer are gone; all of them have been looked at, or belong to a string being passed.
+    /// Shifts the scanner's position after the caller has discarded the first `n` bytes of the buffer. All of them must
+    /// have been scanned, or belong to a string that is being skipped.
     pub fn rebase(&mut self, n: usize) {
         debug_assert!(n <= self.at + self.line);
         self.at -= n.min(self.at);
@@ -100,7 +101,7 @@ impl ReplyScanner {
     }
 }
 
-/// The number of a count line; none for -1, which announces nothing.
+/// Parses the length in a RESP header; `None` for -1, a null.
 #[inline]
 fn count(digits: &[u8]) -> Result<Option<u64>, BrokenReply> {
     if digits == b"-1" {

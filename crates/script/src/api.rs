@@ -20,7 +20,7 @@ fn text(value: Option<&Value>) -> Option<Vec<u8>> {
     }
 }
 
-/// An error with its code: the first word, if there are more, else the general one. With or without the mark of errors.
+/// Returns an error text as `CODE message`, without a leading `-`. The code is its first word, or ERR if it has only one.
 fn error_text(text: &[u8]) -> Vec<u8> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = text.strip_prefix(b"-").unwrap_or(text);
@@ -32,7 +32,8 @@ fn error_text(text: &[u8]) -> Vec<u8> {
     [code, b" ", &rest[from..rest.len() - breaks]].concat()
 }
 
-/// `redis.error_reply` and `redis.status_reply`.
+/// Implements `redis.error_reply` and `redis.status_reply`: returns a table with the text in the field `name` (`err` or
+/// `ok`).
 fn single(lua: &Lua, values: &MultiValue, name: &str) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let Some(text) = text(values.front()).filter(|_| values.len() == 1) else {
@@ -137,7 +138,7 @@ fn random(lua: &Lua, native: &Table, state: &Rc<ScriptState>) -> mlua::Result<()
     native.raw_set("randomseed", seed)
 }
 
-/// `os.clock`. A script that begins again on another thread gets the values that it had before.
+/// Creates the Lua function `os.clock`. A script that is restarted on another thread gets the values that it had before.
 fn clock(lua: &Lua, state: &Rc<ScriptState>) -> mlua::Result<Function> {
     let (read, state) = (lua.globals().get::<Table>("os")?.get::<Function>("clock")?, Rc::clone(state));
     lua.create_function(move |_, ()| {

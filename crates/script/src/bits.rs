@@ -11,7 +11,8 @@ fn number(arguments: &Arguments<'_>, at: usize) -> mlua::Result<i32> {
     Ok((arguments.number(at)? + SHIFTED).to_bits() as u32 as i32)
 }
 
-/// Folds all arguments; the last is looked at before those in the middle.
+/// Adds to `table` a Lua function `name` that combines all its arguments with `op`: the first, then the rest from the
+/// last on.
 fn fold(lua: &Lua, table: &Table, name: &'static str, op: fn(i32, i32) -> i32) -> mlua::Result<()> {
     let function = lua.create_function(move |lua, values: MultiValue| {
         let arguments = Arguments { lua, values: &values };

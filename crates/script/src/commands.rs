@@ -11,7 +11,7 @@ use std::rc::Rc;
 /// Largest buffer capacity kept between commands, bytes.
 const BUFFER_KEPT_MAX: usize = 64 << 10;
 
-/// The words of a command, one after the other in `text`.
+/// Converts the Lua arguments of `redis.call` to the words of a command, which are stored in `text`.
 fn words<'t>(values: &MultiValue, text: &'t mut Vec<u8>) -> Result<SmallVec<[&'t [u8]; 8]>, RaisedError> {
     if values.is_empty() {
         return Err(RaisedError::general("Please specify at least one argument for this redis lib call"));

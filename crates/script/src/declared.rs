@@ -119,7 +119,7 @@ fn depths(tokens: &[LuaToken<'_>]) -> Vec<usize> {
     tokens.iter().map(enter).collect()
 }
 
-/// Locals that are one of KEYS and never anything else: `local key = KEYS[1]`.
+/// Returns the names of the locals that hold an element of KEYS and never anything else: `local key = KEYS[1]`.
 fn aliases<'s>(tokens: &[LuaToken<'s>], depths: &[usize]) -> BTreeSet<&'s str> {
     // By name: how often it is declared.
     let mut found = BTreeMap::new();

@@ -132,7 +132,7 @@ impl Engine {
         Ok(function)
     }
 
-    /// Runs a library's code, and says what it registers. Nothing can be called yet.
+    /// Runs a library's code, and returns its name and the functions that it registers, without making them callable.
     ///
     /// # Errors
     /// With Redis's texts.

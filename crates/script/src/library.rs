@@ -136,7 +136,7 @@ fn registered(lua: &Lua, values: &MultiValue) -> Result<RegisteredFunction, Rais
     Ok(registered)
 }
 
-/// `redis.register_function`.
+/// Creates the Lua function `redis.register_function`.
 pub(crate) fn register(lua: &Lua, state: &Rc<ScriptState>) -> mlua::Result<Function> {
     let state = Rc::clone(state);
     lua.create_function(move |lua, values: MultiValue| {

@@ -89,7 +89,7 @@ fn put(lua: &Lua, out: &mut Vec<u8>, value: &Value, depth: usize) -> mlua::Resul
     Ok(())
 }
 
-/// A table whose keys are 1 to n is an array.
+/// Encodes a table as MessagePack: as an array if its keys are 1 to n, and otherwise as a map.
 fn put_table(lua: &Lua, out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua::Result<()> {
     let (mut count, mut max) = (0i64, Some(0i64));
     for pair in table.pairs::<Value, Value>() {

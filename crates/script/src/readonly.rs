@@ -9,7 +9,7 @@ unsafe extern "C-unwind" {
     fn lua_setreadonly(state: *mut lua_State, index: c_int, enabled: c_int);
 }
 
-/// A function that makes a table read-only and returns it.
+/// Creates a Lua function that makes a table read-only and returns it.
 pub(crate) fn lock(lua: &Lua) -> mlua::Result<Function> {
     // SAFETY: it is what Lua expects of a function.
     unsafe { lua.create_c_function(lock_table) }
@@ -25,7 +25,7 @@ unsafe extern "C-unwind" fn lock_table(state: *mut lua_State) -> c_int {
     }
 }
 
-/// A function that sets KEYS and ARGV in this table, which is read-only and has both already.
+/// Creates a Lua function that sets KEYS and ARGV in `globals`, which is read-only and has both already.
 pub(crate) fn give(lua: &Lua, globals: Table) -> mlua::Result<Function> {
     // SAFETY: the three values are on the stack, and the closure takes them off.
     unsafe { lua.exec_raw((globals, "KEYS", "ARGV"), |state| ffi::lua_pushcclosure(state, give_words, 3)) }

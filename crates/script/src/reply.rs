@@ -36,7 +36,7 @@ impl<'r> ReplyDecoder<'r> {
         text
     }
 
-    /// The next reply.
+    /// Decodes the next RESP reply into a Lua value.
     pub(crate) fn value(&mut self, lua: &Lua) -> mlua::Result<Value> {
         Ok(match self.take(1).first().copied().unwrap_or(b'_') {
             b'+' => named(lua, "ok", lua.create_string(self.line())?)?,

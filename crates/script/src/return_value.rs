@@ -71,7 +71,7 @@ impl ReturnValueWriter<'_, '_> {
         Ok(())
     }
 
-    /// A frame that is one line, with the bytes as they are.
+    /// Writes a one-line RESP frame: the type byte `mark`, then `text` unchanged.
     fn line(&mut self, mark: u8, text: &[u8]) {
         self.reply.raw(&[&[mark], text, b"\r\n"].concat());
     }

@@ -75,7 +75,8 @@ impl ScriptState {
         }
     }
 
-    /// Notes an error where it is raised: the stack is still there.
+    /// Records an error's text and its line in the script. Called where the error is raised, while the Lua stack still
+    /// exists.
     pub(crate) fn fail(&self, lua: &Lua, fault: &RaisedError) {
         let text = match fault {
             RaisedError::Message(text) => [&b"ERR "[..], text].concat(),
@@ -96,7 +97,8 @@ impl ScriptState {
     }
 }
 
-/// Called for each value that is converted outside Lua. `taken`: the bytes of all of them together.
+/// Counts the conversion of one value outside Lua as a step of work. Fails if the script must be aborted, or if
+/// `taken`, the bytes of all converted values, exceeds the memory limit.
 pub(crate) fn converts(lua: &Lua, taken: usize) -> mlua::Result<()> {
     if taken > MEMORY_MAX {
         return Err(RaisedError::OUT_OF_MEMORY.raised());

@@ -39,7 +39,8 @@ impl<'f> StructFormat<'f> {
         }
     }
 
-    /// The next option with the size it takes; what is no value takes none.
+    /// Parses the next format option. Returns its letter and its size in bytes, 0 for one that is no value; `None` at
+    /// the end.
     fn next(&mut self) -> mlua::Result<Option<(u8, usize)>> {
         let Some((&option, rest)) = self.text.split_first() else { return Ok(None) };
         self.text = rest;
@@ -79,7 +80,8 @@ impl<'f> StructFormat<'f> {
         Ok(())
     }
 
-    /// Bytes between `at` and where a value of this size begins. Sizes that are no power of two get what this formula makes of them.
+    /// Returns the padding that aligns a value of this size at offset `at`. The same bit mask formula is applied to
+    /// sizes that are no power of two.
     fn padding(&self, at: usize, option: u8, size: usize) -> usize {
         if size == 0 || option == b'c' {
             return 0;
@@ -147,7 +149,7 @@ fn pack(lua: &Lua, values: &MultiValue) -> mlua::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// The lowest 64 bits of a number.
+/// Reads bytes as a big-endian or little-endian integer, and returns its lowest 64 bits.
 fn whole(bytes: &[u8], big: bool) -> u64 {
     let join = |value: u64, byte: &u8| value << 8 | u64::from(*byte);
     if big { bytes.iter().fold(0, join) } else { bytes.iter().rev().fold(0, join) }

@@ -53,7 +53,7 @@ impl<'a> CatalogChange<'a> {
     }
 }
 
-/// Returns a call of a snapshot as a user would type it.
+/// Formats an index definition from a snapshot as the command line that a user would type.
 pub fn shown_call(call: &OwnedCall) -> String {
     let shown = |word: &Vec<u8>| match word.escape_ascii().to_string() {
         text if text.is_empty() || text.contains([' ', '\\']) => format!("\"{text}\""),
@@ -72,7 +72,7 @@ pub struct Catalog {
     by_prefix: BTreeMap<Vec<u8>, Vec<Arc<SearchIndex>>>,
 }
 
-/// Returns an error that is `Redundant` if the catalog is as the command wants it.
+/// Returns the error for a conflicting change: `Redundant` if the catalog already is as the command wants it, else `Taken`.
 fn conflict(is_same: bool, text: &str) -> SearchError {
     if is_same { SearchError::Redundant(text.into()) } else { SearchError::Taken(text.into()) }
 }
@@ -89,7 +89,7 @@ impl Catalog {
         self.indexes.get(name).or_else(|| self.indexes.get(self.aliases.get(name)?))
     }
 
-    /// True unless the index was dropped.
+    /// True if this very index is still in the catalog, that is, has not been dropped.
     pub fn contains(&self, index: &Arc<SearchIndex>) -> bool {
         self.indexes.get(&index.schema().name).is_some_and(|known| Arc::ptr_eq(known, index))
     }

@@ -39,7 +39,8 @@ impl CountMin {
         Ok(CountMin { width, depth, count: 0, counters: vec![[0; 4]; counters].into_boxed_slice() })
     }
 
-    /// An empty sketch whose answers are too high by more than `error` times the sum of all counts with this probability only.
+    /// Creates an empty sketch, sized so that a count is too high by more than `error` times the sum of all counts with
+    /// at most this probability.
     ///
     /// # Errors
     /// As `new`.
@@ -82,7 +83,7 @@ impl CountMin {
         size_of_val(&*self.counters)
     }
 
-    /// Counts an item so many times more. Returns its count, which stays at `u32::MAX` once it is there.
+    /// Adds `by` to an item's count. Returns the new estimate, which saturates at `u32::MAX`.
     #[inline]
     pub fn increment(&mut self, item: &[u8], by: u64) -> u32 {
         let by_32 = u32::try_from(by).unwrap_or(u32::MAX);

@@ -59,7 +59,8 @@ impl Sketch {
         }
     }
 
-    /// Visits the bytes of a large filter that these items concern, for a caller who has them fetched ahead.
+    /// Calls `visit` with the bytes that these items touch in a large Bloom or cuckoo filter, so that the caller can
+    /// prefetch them. Does nothing for other sketches.
     #[inline]
     pub fn visit_bytes_of(&self, items: &[&[u8]], visit: impl Fn(&u8) + Copy) {
         /// Smaller filters stay in the processor's cache, bytes.

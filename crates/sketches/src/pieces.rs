@@ -12,7 +12,7 @@ pub(crate) enum ChunkError {
     TooLong,
 }
 
-/// Bytes from this place on, up to the end of a layer; none behind the last one.
+/// Returns up to `CHUNK_MAX` bytes from offset `at` of the concatenated layers, within one layer; empty after the last one.
 pub(crate) fn chunk<'a>(layers: impl Iterator<Item = &'a [u8]>, mut at: u64) -> &'a [u8] {
     for layer in layers {
         let len = layer.len() as u64;
@@ -25,7 +25,7 @@ pub(crate) fn chunk<'a>(layers: impl Iterator<Item = &'a [u8]>, mut at: u64) -> 
     &[]
 }
 
-/// Puts bytes to this place.
+/// Copies `chunk` to offset `at` of the concatenated layers. Fails unless it lies within one layer.
 pub(crate) fn load<'a>(
     layers: impl Iterator<Item = &'a mut Box<[u8]>>,
     mut at: u64,

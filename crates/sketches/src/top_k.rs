@@ -88,7 +88,7 @@ fn power(mut base: f64, mut exponent: u32) -> f64 {
     result
 }
 
-/// Chance in parts of 2^32; the greatest number is certainty.
+/// Converts a probability to parts of 2^32; `u32::MAX` stands for certainty.
 fn parts(chance: f64) -> u32 {
     (chance * 4_294_967_296.0) as u32
 }
@@ -142,12 +142,12 @@ impl TopK {
         self.buckets.as_flattened()
     }
 
-    /// Places of the list as they are kept, free ones included.
+    /// Returns the entries of the top-k heap in stored order, empty ones included.
     pub fn places(&self) -> &[Listed] {
         &self.heap
     }
 
-    /// State that chances are drawn from.
+    /// Returns the state of the random number generator.
     pub fn random(&self) -> u64 {
         self.random
     }
@@ -178,7 +178,7 @@ impl TopK {
         self.place_of(murmur_32(item, FINGERPRINT_SEED), item).is_some()
     }
 
-    /// Count of an item, as far as it is known.
+    /// Returns the estimated count of an item.
     pub fn count(&self, item: &[u8]) -> u32 {
         let fingerprint = murmur_32(item, FINGERPRINT_SEED);
         // What is listed was counted at least as often as the last one of the list: a lower count is somebody else's.
@@ -302,7 +302,8 @@ impl DecaySampler<'_> {
         }
     }
 
-    /// Tries so many times to lower the count of a bucket, and takes it at zero.
+    /// Lets another item decay a bucket's count, with one random try per increment. If the count reaches zero, that
+    /// item's fingerprint takes over the bucket, with the remaining tries as its count.
     #[inline]
     fn contest(&mut self, bucket: &mut TopKBucket, fingerprint: u32, mut tries: u32) {
         while tries > 0 {
@@ -328,7 +329,8 @@ impl DecaySampler<'_> {
         (1..=most).find(|_| chance == u32::MAX || (self.draw() >> 32) < u64::from(chance))
     }
 
-    /// As above with a single draw, for many tries with a low chance.
+    /// Returns the number of tries up to the first success, or `None` if all `most` fail, like `tries_until_hit` but
+    /// from a single random draw. For many tries with a low chance.
     fn skip_misses(&mut self, chance: u32, most: u32) -> Option<u32> {
         let draw = ((self.draw() >> 11) + 1) as f64 / 9_007_199_254_740_992.0;
         // Chance that 1, 2, 4 and so on tries fail.

@@ -16,14 +16,14 @@ impl<'a> Scanner<'a> {
         self.0 = self.0.trim_ascii_start();
     }
 
-    /// Passes over this character, if it comes next behind blanks.
+    /// Skips white space and consumes the byte `wanted`; `None` if another one comes next.
     fn take(&mut self, wanted: u8) -> Option<()> {
         self.skip_blanks();
         self.0 = self.0.strip_prefix(&[wanted])?;
         Some(())
     }
 
-    /// The next value as it is written.
+    /// Consumes the next JSON value and returns its raw text; `None` if it is malformed.
     fn value(&mut self) -> Option<&'a [u8]> {
         self.skip_blanks();
         let (whole, mut depth) = (self.0, 0);
@@ -53,7 +53,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Passes over a string.
+    /// Skips a quoted JSON string; `None` if it is not closed.
     fn string(&mut self) -> Option<()> {
         let mut at = 1;
         loop {

@@ -214,7 +214,7 @@ fn choose() -> Kernels {
     }
 }
 
-/// ARM64 always has the vector instructions that the plain products are compiled to.
+/// Returns the plain kernels: ARM64 always has the vector instructions that they are compiled to.
 #[cfg(not(target_arch = "x86_64"))]
 fn choose() -> Kernels {
     PLAIN

@@ -19,7 +19,8 @@ fn next(state: &mut u64) -> u64 {
 }
 
 impl Projection {
-    /// The matrix between vectors of these lengths. It is the same each time: all nodes of a deployment need the same one.
+    /// Creates the pseudo-random matrix that projects `input` dimensions to `output`. It is the same each time, since
+    /// all nodes of a deployment need the same one.
     pub fn new(input: usize, output: usize) -> Projection {
         let mut state = (input as u64) << 32 | output as u64;
         let scale = (3.0 / output as f64).sqrt() / f64::from(1u32 << 31);
@@ -45,7 +46,7 @@ impl Projection {
         self.input
     }
 
-    /// The shorter vector.
+    /// Returns the vector projected to the smaller dimension.
     pub fn apply(&self, vector: &[f32]) -> Vec<f32> {
         let dot = crate::kernel::kernels().dot;
         self.matrix.chunks_exact(self.input).map(|row| dot(row, vector)).collect()

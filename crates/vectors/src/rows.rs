@@ -16,7 +16,7 @@ pub(crate) struct Rows<T> {
 }
 
 impl<T: Clone> Rows<T> {
-    /// No rows, of this length.
+    /// Creates an empty table whose rows have `width` items.
     pub(crate) fn new(width: usize) -> Rows<T> {
         Rows { blocks: Vec::new(), width, len: 0 }
     }

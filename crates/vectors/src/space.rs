@@ -57,7 +57,7 @@ enum Numbers {
 }
 
 impl Packed {
-    /// The vector as a set of this precision keeps it.
+    /// Normalizes and quantizes a vector into the form in which a set with this quantization stores it.
     pub fn new(vector: &[f32], quantization: Quantization) -> Packed {
         let squares: f64 = vector.iter().map(|number| f64::from(*number) * f64::from(*number)).sum();
         // Redis computes with these floats too, so that a vector comes back as it was.
@@ -110,7 +110,7 @@ impl Packed {
         }
     }
 
-    /// The original vector, as far as the precision allows. Bits are 1 and -1.
+    /// Reconstructs the original vector, as far as the quantization allows. Bits become 1 and -1.
     pub fn to_vector(&self, dimensions: usize) -> Vec<f32> {
         match &self.numbers {
             Numbers::Floats(numbers) => numbers.iter().map(|number| number * self.norm).collect(),

@@ -46,7 +46,7 @@ impl<'a> FilterValue<'a> {
     }
 }
 
-/// Reads a number as C does.
+/// Parses a text as a decimal number, or as a hexadecimal one after `0x`, skipping leading blanks as C does.
 fn text_number(text: &[u8]) -> Option<f64> {
     let text = str::from_utf8(text).ok()?.trim_start();
     match text.strip_prefix("0x") {
@@ -55,7 +55,8 @@ fn text_number(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// Texts are compared as such, all else by its number.
+/// True if two values are equal. Two texts are compared as texts, null equals only null, and all else is compared as
+/// numbers.
 pub(crate) fn is_equal(a: &FilterValue<'_>, b: &FilterValue<'_>) -> bool {
     match (a, b) {
         (FilterValue::Text(a), FilterValue::Text(b)) => a == b,

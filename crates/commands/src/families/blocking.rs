@@ -4,7 +4,7 @@ use crate::context::{Context, Deadline};
 use crate::error::CommandError;
 use crate::number;
 
-/// Reads a timeout in seconds, fractions allowed, 0 meaning for ever, as the moment it passes.
+/// Parses a timeout in seconds, fractions allowed, and returns its deadline. 0 means no deadline.
 pub(crate) fn deadline(word: &[u8], now_ms: i64) -> Result<Deadline, CommandError> {
     let seconds = number::parse_f64(word).ok_or(CommandError::BadTimeout)?;
     let milliseconds = (seconds * 1000.0).ceil();
@@ -21,7 +21,7 @@ pub(crate) fn deadline(word: &[u8], now_ms: i64) -> Result<Deadline, CommandErro
     }
 }
 
-/// Reads a timeout in whole milliseconds, 0 meaning for ever, as the moment it passes.
+/// Parses a timeout in whole milliseconds, and returns its deadline. 0 means no deadline.
 pub(crate) fn deadline_ms(word: &[u8], now_ms: i64) -> Result<Deadline, CommandError> {
     match number::parse_i64(word).ok_or(CommandError::BAD_MILLISECONDS)? {
         0 => Ok(Deadline::Forever),

@@ -13,7 +13,7 @@ impl From<Corrupted> for CommandError {
     }
 }
 
-/// The bytes of a string that is a HyperLogLog.
+/// Returns the bytes of a string, or fails if it is not a valid HyperLogLog.
 fn check(string: Str<'_>) -> Result<&[u8], CommandError> {
     match string {
         Str::Bytes(bytes) if hyperloglog::is_valid(bytes) => Ok(bytes),
@@ -21,7 +21,7 @@ fn check(string: Str<'_>) -> Result<&[u8], CommandError> {
     }
 }
 
-/// Changes the HyperLogLog at a key; none if there is no key.
+/// Runs `change` on the bytes of the HyperLogLog at a key, and returns its result; `None` if the key is missing.
 fn change<T>(
     ctx: &mut Context<'_>,
     key: &Key<'_>,

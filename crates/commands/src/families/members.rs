@@ -17,7 +17,7 @@ pub(crate) fn bulk(reply: &mut Reply<'_>, member: PackedValue<'_>) {
     }
 }
 
-/// The count of SRANDMEMBER and ZRANDMEMBER: any sign, but its magnitude fits.
+/// Parses the count of SRANDMEMBER or ZRANDMEMBER. It may be negative, but not `i64::MIN`.
 pub(crate) fn random_count(args: &Args<'_>, at: usize) -> Result<i64, CommandError> {
     let count = args.int(at)?;
     if count == i64::MIN {
@@ -45,7 +45,8 @@ pub(crate) struct RepeatLimit {
 }
 
 impl RepeatLimit {
-    /// Refuses a count that could not be answered. `reply` is where the elements will go.
+    /// Creates the size limit for a reply of `count` random elements, from the current end of `reply` on. Fails if no
+    /// reply limit is configured and `count` elements cannot fit the built-in one.
     pub(crate) fn new(
         settings: &Settings,
         count: u64,
@@ -59,7 +60,8 @@ impl RepeatLimit {
         Ok(RepeatLimit { end: reply.position().saturating_add(bytes), limited })
     }
 
-    /// False once the reply is so long that it ends the connection, as in Redis: nobody will read the rest.
+    /// True while the reply is within the limit. Beyond a configured limit it returns false, since the connection will
+    /// be closed as in Redis; beyond the built-in limit it fails.
     pub(crate) fn go_on(&self, reply: &Reply<'_>) -> Result<bool, CommandError> {
         match reply.position() <= self.end {
             false if !self.limited => Err(CommandError::OUT_OF_RANGE),
@@ -68,7 +70,7 @@ impl RepeatLimit {
     }
 }
 
-/// A count that must not be negative: anything else, no number included, is "out of range, must be positive".
+/// Parses a count of 0 or more. Anything else, a non-number too, fails with "out of range, must be positive".
 pub(crate) fn positive_count(word: &[u8]) -> Result<usize, CommandError> {
     parse_i64(word).and_then(|count| usize::try_from(count).ok()).ok_or(CommandError::NotPositive)
 }

@@ -107,7 +107,7 @@ pub(crate) struct FieldListSyntax {
     pub(crate) mismatch: CommandError,
 }
 
-/// The parts of `WORD count part [part ...]`, which begins at `at` and ends the call.
+/// Parses `WORD count part ...`, which begins at `at` and ends the call, and returns the parts (fields or members).
 pub(crate) fn listed<'a>(
     args: &Args<'a>,
     at: usize,

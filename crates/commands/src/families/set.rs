@@ -41,7 +41,7 @@ pub fn srem(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Ha
     Ok(())
 }
 
-/// Removes a key whose last member went.
+/// Removes the key, and publishes the `del` event, if its set has become empty.
 fn drop_empty(ctx: &mut Context<'_>, key: &Key<'_>) {
     if ctx.txn.remove_if_empty(key) {
         ctx.txn.changed_too(key, Class::Generic, "del");
@@ -238,7 +238,7 @@ pub fn srandmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     Ok(())
 }
 
-/// Members drawn independently of each other.
+/// Replies with `count` random members, which may repeat, as SRANDMEMBER does for a negative count.
 fn repeat_random(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
@@ -294,7 +294,7 @@ pub(super) enum SetOperation {
     Diff,
 }
 
-/// Announces the work of an operation on inputs of these sizes.
+/// Charges the work budget for a set operation on inputs of these sizes. Fails if that exceeds it.
 pub(super) fn announce(
     budget: &WorkBudget,
     how: SetOperation,
@@ -335,7 +335,7 @@ fn intersect(sets: &[Option<&Set>], budget: &WorkBudget, mut each: impl FnMut(&[
     }
 }
 
-/// A set to collect into that goes straight to the encoding `like` suggests.
+/// Returns an empty set for collecting a result. It skips the intset encoding if `like` has another one.
 fn collector(like: Option<&Set>, limits: &EncodingLimits) -> Set {
     let mut result = Set::new();
     if like.is_some_and(|set| set.encoding() != "intset") {
@@ -464,7 +464,7 @@ struct CardinalityArgs<'a> {
     approximate: bool,
 }
 
-/// Reads the arguments and looks the sets up.
+/// Parses the arguments of SINTERCARD, SUNIONCARD or SDIFFCARD, and looks up the sets.
 fn counting<'a>(
     ctx: &mut Context<'_>,
     args: &Args<'a>,

@@ -247,7 +247,7 @@ pub fn saddex(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// Members that were to expire in the past: none of them is there any more. Returns whether any was.
+/// Removes members whose new expiry is in the past, and publishes and logs that. Returns true if any of them existed.
 fn remove_at_once(ctx: &mut Context<'_>, key: &Key<'_>, names: &[&[u8]]) -> Result<bool, CommandError> {
     let Some(set) = ctx.set_mut(key)? else { return Ok(false) };
     let gone: MemberList<'_> = names.iter().copied().filter(|name| set.remove(name)).collect();

@@ -54,7 +54,7 @@ fn change<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c mut 
     }
 }
 
-/// An element of a set with its number, if both exist.
+/// Returns the vector set at a key and the number of its element with this name, if both exist.
 fn find<'c>(
     ctx: &'c mut Context<'_>,
     key: &Key<'_>,
@@ -67,7 +67,7 @@ fn mismatch(Mismatch { got, expected }: Mismatch) -> CommandError {
     CommandError::owned(format!("ERR Vector dimension mismatch - got {got} but set has {expected}"))
 }
 
-/// A number that is more than 0.
+/// Parses an integer greater than 0. Fails with `error` if the word is missing or anything else.
 fn positive(word: Option<&[u8]>, error: CommandError) -> Result<usize, CommandError> {
     let number = word.and_then(redoubt_store::number::parse_i64).filter(|number| *number > 0);
     number.and_then(|number| usize::try_from(number).ok()).ok_or(error)
@@ -397,7 +397,8 @@ pub fn randmember(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>)
     Ok(())
 }
 
-/// A bound of names. The end that is `open` bounds nothing, and no name is beyond the other one.
+/// Converts a lexicographical bound to a `Bound`. The infinite bound (`-` or `+`) that equals `open` becomes unbounded;
+/// the opposite one gives `None`, since no name lies beyond it.
 fn bound<'a>(bound: LexBound<'a>, open: LexBound<'a>) -> Option<Bound<&'a [u8]>> {
     match bound {
         LexBound::Inclusive(name) => Some(Bound::Included(name)),
@@ -484,7 +485,7 @@ impl SimOptions {
         Ok(options)
     }
 
-    /// Number of elements that the filter may look at.
+    /// Returns the maximum number of elements that the filter may test: FILTER-EF, or by default a multiple of COUNT.
     fn filtered(&self) -> usize {
         self.filter_effort.unwrap_or(self.count.saturating_mul(FILTERED_EACH))
     }

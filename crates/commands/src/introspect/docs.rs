@@ -19,14 +19,14 @@ impl<'o> DocsMapWriter<'_, 'o> {
         self.reply
     }
 
-    /// A text field, unless it is empty.
+    /// Writes a field with a text value, unless the text is empty.
     fn text(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.name(name).bulk(value.as_bytes());
         }
     }
 
-    /// A set of statuses, unless it is empty.
+    /// Writes a field with the names of the flags that are true, as a set of simple strings. Writes nothing if none is.
     fn flags(&mut self, name: &str, flags: &[(bool, &'static str)]) {
         if flags.iter().any(|(set, _)| *set) {
             let names = flags.iter().filter(|(set, _)| *set).map(|(_, name)| *name);

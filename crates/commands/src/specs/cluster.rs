@@ -17,12 +17,12 @@ const RANGES: &[Arg] = &[Arg::block("range", RANGE).multiple()];
 /// One move of slots, or all.
 const TASKS: &[Arg] = &[Arg::string("task-id").token("ID"), Arg::pure_token("all", "ALL")];
 
-/// A subcommand that changes something.
+/// Begins the row of an administrative CLUSTER subcommand, one that changes something.
 const fn change(name: &'static str, arity: i16, op: ClusterOp) -> CommandSpec {
     server(name, arity, ServerOp::Cluster(op)).flags(ADMIN)
 }
 
-/// A subcommand that tells of the cluster.
+/// Begins the row of a CLUSTER subcommand that only reports on the cluster, and may run while loading or with stale data.
 const fn view(name: &'static str, arity: i16, op: ClusterOp) -> CommandSpec {
     let flags = Flags::STALE.with(internal::WHILE_LOADING);
     change(name, arity, op).flags(flags).tips(NONDETERMINISTIC)

@@ -56,7 +56,7 @@ const BY: Arg = Arg::one_of(
 const SEARCH_COMPLEXITY: &str =
     "O(N+log(M)), N = members in the cells around the shape, M = members inside it";
 
-/// The key after a word that may stand from `start_from` on.
+/// Returns the key spec of a destination key that follows `keyword`, which is searched for from argument `start_from` on.
 const fn stored(keyword: &'static str, start_from: i32) -> KeySpec {
     KeySpec {
         flags: OW_UPDATE,

@@ -11,7 +11,7 @@ const OPTION: Arg = Arg::string("option");
 const PARAMETER: Arg = Arg::string("parameter");
 const VALUE: Arg = Arg::string("value");
 
-/// A subcommand.
+/// Begins the row of a subcommand of SENTINEL.
 const fn row(name: &'static str, arity: i16, op: SentinelOp) -> CommandSpec {
     server(name, arity, ServerOp::Sentinel(op)).flags(OF_SENTINELS)
 }

@@ -54,7 +54,7 @@ const GROUP_ID: Arg = Arg::one_of("id-selector", &[ID, Arg::pure_token("new-id",
 
 const ENTRIES_READ: Arg = Arg::integer("entriesread").display("entries-read").token("ENTRIESREAD").optional();
 
-/// Keys after the word STREAMS, as many as ids after them.
+/// Returns the key spec for the keys after STREAMS: the first half of the remaining arguments, the other half being ids.
 const fn streams(start_from: i32) -> KeySpec {
     KeySpec {
         flags: RO_ACCESS,

@@ -242,7 +242,7 @@ fn order(a: Node<'_>, b: Node<'_>) -> Option<Ordering> {
     }
 }
 
-/// Letters of a text, elements of an array, members of an object.
+/// Returns the number of characters of a string, elements of an array or members of an object; `None` for other values.
 pub(super) fn length(node: Node<'_>) -> Option<usize> {
     match node.view() {
         View::String(text) => Some(text.iter().filter(|byte| !(0x80..0xC0).contains(*byte)).count()),

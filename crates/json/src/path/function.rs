@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::number::Number;
 
 impl PathEvaluator<'_> {
-    /// The outcome of a call; nothing if it has more or fewer arguments than the function takes.
+    /// Evaluates a function call of a path expression. The result is `Nothing` if the number of arguments is wrong.
     pub(super) fn call<'e>(
         &'e self,
         function: Function,

@@ -112,7 +112,7 @@ impl<'p> Path<'p> {
         Ok(places)
     }
 
-    /// Evaluates the projection.
+    /// Evaluates the projection on a document, and returns the computed values.
     pub fn compute(&self, root: Node<'_>) -> Result<Vec<Document>, Endless> {
         evaluate::compute(&self.expression, root)
     }

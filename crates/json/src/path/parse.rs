@@ -96,7 +96,7 @@ fn is_json_path(text: &[u8]) -> bool {
     }
 }
 
-/// Letters of a name that stands without quotes.
+/// True if this byte may be part of a member name without quotes.
 fn is_name(byte: u8) -> bool {
     matches!(byte, b'#' | b'$' | b'%' | b'+' | b'-' | b'/' | b'0'..=b':' | b'A'..=b'Z' | b'^'..=b'z')
 }
@@ -115,7 +115,7 @@ impl<'p> PathParser<'p> {
         self.text.get(self.at).copied()
     }
 
-    /// The next byte that is not blank.
+    /// Skips white space, and returns the next byte without consuming it.
     fn token(&mut self) -> Option<u8> {
         while self.peek().is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n')) {
             self.at += 1;
@@ -123,7 +123,7 @@ impl<'p> PathParser<'p> {
         self.peek()
     }
 
-    /// Takes a sign if it is next, behind any blanks.
+    /// Skips white space, and consumes `sign` if it comes next. Returns true if it did.
     fn take(&mut self, sign: &str) -> bool {
         self.token();
         let found = self.text[self.at..].starts_with(sign.as_bytes());
@@ -166,7 +166,8 @@ impl<'p> PathParser<'p> {
         Ok(Expression::Query { root: true, steps })
     }
 
-    /// Reads steps as long as there are any. Returns the function if a call ends them: the parenthesis is next.
+    /// Parses path steps into `steps` as long as there are any. If a function call ends them, returns the function and
+    /// stops before its parenthesis.
     fn steps(&mut self, steps: &mut PathSteps<'p>) -> PathResult<Option<Function>> {
         loop {
             let end = self.at;
@@ -510,7 +511,7 @@ impl<'p> PathParser<'p> {
     }
 }
 
-/// The only one, or all together.
+/// Returns the expression if there is exactly one, and otherwise combines all of them with `together`.
 fn one_or<'p>(
     mut expressions: Vec<Expression<'p>>,
     together: fn(Vec<Expression<'p>>) -> Expression<'p>,

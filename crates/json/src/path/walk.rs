@@ -12,7 +12,7 @@ const VISITS_PER_BYTE: u64 = 16;
 const FOUND: u64 = 1 << 20;
 const FOUND_PER_BYTE: u64 = 2;
 
-/// The only value that these steps can lead to: they are names and numbers.
+/// Follows steps that are all member names or array indexes, and returns the value that they lead to, if it exists.
 pub(super) fn follow<'d>(root: Node<'d>, steps: &[PathStep<'_>]) -> Option<Node<'d>> {
     steps.iter().try_fold(root, |node, step| match step {
         PathStep::Member(name) => node.object()?.get(name),
@@ -61,7 +61,7 @@ impl<'d> PathEvaluator<'d> {
         Ok(())
     }
 
-    /// Counts the values that a comparison looks at.
+    /// Charges `count` visited values to the evaluation's budget, and fails if that is exhausted.
     pub(super) fn visit(&self, count: usize) -> Result<(), Endless> {
         PathEvaluator::spend(&self.visits, count as u64)
     }
@@ -95,7 +95,8 @@ impl<'d> PathEvaluator<'d> {
         }
     }
 
-    /// Takes a step that may lead to several values.
+    /// Applies a first step that may match several values, such as a wildcard, slice or filter, then the remaining
+    /// steps to each. Adds the matches to `places`.
     fn spread(&self, node: Node<'_>, steps: &[PathStep<'_>], places: &mut Places) -> Result<(), Endless> {
         let (step, rest) = steps.split_first().expect("the caller has seen it");
         match step {

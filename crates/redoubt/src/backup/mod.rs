@@ -96,7 +96,7 @@ pub(crate) fn run(options: &BackupOptions) -> Result<(), String> {
     }
 }
 
-/// The file of a shard of a cluster: the number goes before the ending.
+/// Returns the file name for a shard of a cluster: `path` with `-<number>` before its extension.
 fn of_shard(path: &str, number: usize) -> String {
     let folder = path.rfind('/').map_or(0, |at| at + 1);
     match path[folder..].rfind('.').filter(|at| *at > 0) {

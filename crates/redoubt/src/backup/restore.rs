@@ -97,7 +97,7 @@ struct RestoreTarget {
 }
 
 impl RestoreTarget {
-    /// Connects to all, which must have no data unless it is said what becomes of them.
+    /// Connects to every shard of the target. Fails if one has keys, unless the policy is to keep or replace existing keys.
     fn open(server: &Source, existing: ExistingKeyPolicy) -> Result<RestoreTarget, String> {
         // Whoever is not there is not waited for.
         connect(server)?;

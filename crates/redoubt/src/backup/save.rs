@@ -58,7 +58,7 @@ fn save(mut client: Client, file: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// A replica that has everything, so that the primary has no work with it; without one, the server itself.
+/// Connects to an in-sync replica of the server, to spare the primary the work, or to the server itself if there is none.
 fn replica_of(server: &Source) -> Result<Client, String> {
     let mut client = connect(server)?;
     let facts = info(&mut client, "ha")?;
@@ -75,7 +75,7 @@ fn replica_of(server: &Source) -> Result<Client, String> {
     Ok(client)
 }
 
-/// Requests a snapshot from the server and writes it to `out`. How many bytes they were.
+/// Requests a snapshot from the server and writes it to `out`. Returns the number of bytes written.
 fn receive(client: &mut Client, out: &mut dyn Write) -> Result<u64, String> {
     let failed = |error: io::Error| error.to_string();
     // Only the snapshot, not what is written meanwhile. Old servers do not know it.
@@ -111,7 +111,7 @@ fn receive(client: &mut Client, out: &mut dyn Write) -> Result<u64, String> {
     }
 }
 
-/// Reads the file as a server would.
+/// Checks that the file is a complete, valid RDB file by reading it as a server would.
 fn check(path: &Path) -> Result<(), String> {
     let bad = |why: &dyn std::fmt::Display| format!("what came is no good backup: {why}");
     let file = File::open(path).map_err(|error| bad(&error))?;

@@ -64,7 +64,7 @@ impl KeySender {
         KeySender { client, existing, db: 0, out, awaited, bytes: 0, kept: 0 }
     }
 
-    /// Sends a key.
+    /// Sends the commands that restore one key, unless it has expired. The result says which of the two happened.
     pub(super) fn restore(&mut self, record: &KeyRecord) -> Result<RestoreOutcome, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         if record.expire_ms.is_some_and(|at| at <= now) {
@@ -123,7 +123,7 @@ impl KeySender {
         self.sent(ExpectedReply::Key)
     }
 
-    /// Most keys are strings: SET needs no payload with a checksum.
+    /// Queues a SET that restores a string key. Most keys are strings, and SET needs no payload with a checksum.
     fn set(&mut self, record: &KeyRecord, text: &[u8]) {
         let expiry = record.expire_ms.map(|at| at.to_string());
         let mut words: Vec<&[u8]> = vec![b"SET", &record.key, text];
@@ -192,7 +192,7 @@ impl KeySender {
         self.pace()
     }
 
-    /// Sends what has gathered, and reads answers where too many are missing.
+    /// Sends the queued commands once there are enough of them, and reads replies if too many are outstanding.
     fn pace(&mut self) -> Result<(), String> {
         if self.out.len() < SEND_BYTES && self.awaited.len() < AHEAD {
             return Ok(());
@@ -215,7 +215,7 @@ impl KeySender {
         sent
     }
 
-    /// Reads answers until no more than `most` are missing.
+    /// Sends the queued commands, and reads replies until at most `most` are outstanding. Fails if the server refused one.
     pub(super) fn settle(&mut self, most: usize) -> Result<(), String> {
         self.flush()?;
         let mut refusal = None;
@@ -264,7 +264,7 @@ fn calls(mut bytes: &[u8]) -> usize {
     count
 }
 
-/// The number behind a mark, and what follows its line.
+/// Parses a RESP header line that begins with `mark`. Returns its number and the bytes after the line.
 fn number(bytes: &[u8], mark: u8) -> Option<(usize, &[u8])> {
     let end = memchr::memchr(b'\n', bytes)?;
     let digits = bytes.get(1..end.checked_sub(1)?)?;

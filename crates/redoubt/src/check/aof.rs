@@ -23,7 +23,7 @@ enum AofCheckMode {
     TruncateTo(i64),
 }
 
-/// Runs the check; whether the files are good, in the end.
+/// Runs the AOF check with these command-line arguments. Returns true if the files are valid, or have been repaired.
 pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> bool {
     if tells_version(name, args, console) {
         return true;
@@ -256,7 +256,7 @@ impl AofFileCheck<'_> {
         read.is_ok() && b"*#\r\n\0".contains(&first[0])
     }
 
-    /// Cuts the file, once what goes is safe in another one.
+    /// Truncates the file to `len` bytes, after saving the tail in a `.cut-from-<len>` file beside it.
     fn cut(&self, len: u64, console: &mut Console<'_>) -> AofCheckResult {
         let kept = self.path.with_file_name(format!(
             "{}.cut-from-{len}",

@@ -10,7 +10,8 @@ use std::io::{BufRead, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// A check by the name that the program was called by, or by its first argument; `None` if no check is asked for.
+/// Runs the RDB or AOF check if the program's name or first argument asks for one, and returns its exit code; otherwise
+/// `None`.
 pub(crate) fn asked(program: &str, args: &[String]) -> Option<ExitCode> {
     let name =
         Path::new(program).file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -40,7 +41,7 @@ impl Console<'_> {
         let _ = writeln!(self.out, "{line}");
     }
 
-    /// Asks whether to go on.
+    /// Asks the user whether to continue, and returns true if the answer begins with y.
     fn confirms(&mut self) -> bool {
         let _ = write!(self.out, "Continue? [y/N]: ");
         let _ = self.out.flush();
@@ -50,7 +51,7 @@ impl Console<'_> {
     }
 }
 
-/// Answers to "-v" and "--version"; false if the arguments are others.
+/// Prints the version and returns true if the only argument is "-v" or "--version".
 fn tells_version(name: &str, args: &[String], console: &mut Console<'_>) -> bool {
     let asked = matches!(args, [one] if one == "-v" || one == "--version");
     if asked {

@@ -73,7 +73,7 @@ fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// Runs the check; whether the file is good.
+/// Runs the RDB check with these command-line arguments. Returns true if the file is valid.
 pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> bool {
     if tells_version(name, args, console) {
         return true;
@@ -96,7 +96,8 @@ pub(super) fn run(name: &str, args: &[String], console: &mut Console<'_>) -> boo
     }
 }
 
-/// Checks what `source` has and says what it finds. `skips`: keys of types that are not known are no error. The number of bytes if they are good, and what was read beyond.
+/// Checks the RDB data in `source` and prints the findings. If it is valid, returns its length, the bytes that were
+/// read beyond it, and the source. With `skips`, keys of unknown types are no error.
 pub(super) fn check<R: Read>(source: R, skips: bool, console: &mut Console<'_>) -> Option<(u64, Vec<u8>, R)> {
     let mut statistics = Statistics::default();
     let mut last = None;

@@ -79,7 +79,7 @@ impl Drop for DemoDir {
     }
 }
 
-/// Runs until Ctrl-C.
+/// Runs the demo until Ctrl-C: starts its nodes and a writer, restarts nodes that end, and prints what happens.
 pub(crate) fn run(options: &DemoOptions) -> Result<(), String> {
     let signals = Signals::hold();
     let folder = DemoDir::new()?;

@@ -47,7 +47,8 @@ impl DemoNode {
         self.has_answered = true;
     }
 
-    /// Notices when the process has ended, and starts it again when it was down for a while.
+    /// Checks whether the process has ended, and restarts it once it has been down for `rest`. Returns a line to print
+    /// if either has just happened.
     ///
     /// # Errors
     /// Returns why the node cannot start.
@@ -79,7 +80,7 @@ impl DemoNode {
         lines[first.min(lines.len())..].join("\n")
     }
 
-    /// Asks the process to end. It does not hand over: all nodes end.
+    /// Kills the process without waiting for it. It hands nothing over, since all nodes end.
     pub(super) fn ask_to_end(&mut self) {
         // It may have ended already.
         let _ = self.process.kill();

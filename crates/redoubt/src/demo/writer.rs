@@ -24,7 +24,7 @@ pub(super) struct Interruption {
 }
 
 impl Interruption {
-    /// A line for people.
+    /// Returns a line that tells the user how long writes were interrupted, and how many were acknowledged and lost.
     pub(super) fn tell(&self, acknowledged: u64) -> String {
         let lost = match self.lost {
             0 => "none is lost".to_owned(),
@@ -46,7 +46,7 @@ pub(super) struct DemoWriter {
 }
 
 impl DemoWriter {
-    /// Writes through whichever of these nodes answers.
+    /// Starts a thread that keeps writing through whichever of the nodes at these ports answers.
     pub(super) fn start(ports: Vec<u16>) -> Result<DemoWriter, String> {
         let (acknowledged, stops) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
         let (tell, interruptions) = mpsc::channel();

@@ -56,7 +56,8 @@ impl ChangedKeys {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
     }
 
-    /// Listens until it is told to end.
+    /// Records the keys named by keyspace events until it is told to end. Sets `is_broken` and returns if the
+    /// connection fails.
     fn listen(&self, mut client: Client) {
         while !self.ends.load(Relaxed) {
             match client.receive() {
@@ -68,7 +69,7 @@ impl ChangedKeys {
     }
 }
 
-/// The key that an event is about: `pmessage`, pattern, `__keyspace@<db>__:<key>`, event.
+/// Returns the database and key of a keyspace event: `pmessage`, pattern, `__keyspace@<db>__:<key>`, event.
 fn changed(message: &OwnedFrame) -> Option<SourceKey> {
     let OwnedFrame::Array(parts) = message else { return None };
     let OwnedFrame::BulkString(channel) = parts.get(2)? else { return None };
@@ -104,7 +105,7 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// Copies keys of one database; those that are gone there go here, too.
+    /// Copies keys of one database to the target, following MOVED redirects. Keys that the source lacks are deleted there.
     fn copy(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<(), String> {
         let mut rest = self.try_copy(db, keys)?;
         for _ in 0..TRIES_MAX {
@@ -116,7 +117,8 @@ impl Copier<'_> {
         Err(format!("'{}': no node takes it", String::from_utf8_lossy(&rest[0])))
     }
 
-    /// Returns the keys that belong to another node than was known.
+    /// Makes one attempt to copy keys to the target. Returns those that were redirected to another node and must be
+    /// sent again.
     fn try_copy(&mut self, db: u32, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
         self.select(db)?;
         let connections: Vec<usize> = keys.iter().map(|key| self.to.connection_of(key)).collect();
@@ -227,7 +229,7 @@ fn copy_indexes(from: &RemoteServer, to: &mut RemoteServer) -> Result<(), String
     Ok(())
 }
 
-/// Copies everything, then changes, until `wait` has returned.
+/// Copies all functions, indexes and keys to the new server, then keeps copying changed keys until `wait` has returned.
 pub(super) fn run(
     from: &mut RemoteServer,
     to: &mut RemoteServer,
@@ -297,8 +299,8 @@ pub(super) fn run(
     outcome
 }
 
-/// Starts recording which keys change. False if the server does not tell of them. Also the setting that was changed for that, as it
-/// was.
+/// Turns on keyspace events and starts a thread that records the changed keys. Returns a flag that is false if the
+/// server is known to send no events, and the former `notify-keyspace-events` if it had to be changed.
 fn listen(from: &mut RemoteServer, changes: &Arc<ChangedKeys>) -> Result<(bool, Option<String>), String> {
     let tells = |setting: &str| EVENTS.chars().all(|class| setting.contains(class));
     // Nothing is told where CONFIG is forbidden.
@@ -343,7 +345,7 @@ fn flushes(from: &mut RemoteServer) -> Result<u64, String> {
     Ok(["cmdstat_flushdb", "cmdstat_flushall"].iter().filter_map(|name| count(name)).sum())
 }
 
-/// Copies changes until somebody has said that it is enough, and nothing more comes.
+/// Keeps copying changed keys until `wait` has returned and no more changes arrive.
 fn follow(copiers: &mut [Copier<'_>], wait: impl FnOnce() + Send + 'static) -> Result<(), String> {
     let is_enough = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&is_enough);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// Most redirections that are followed for one key.
 pub(super) const TRIES_MAX: u32 = 20;
 
-/// All primaries that have slots, or the server itself.
+/// Returns all primaries of a cluster that have slots, or the server itself if it is no cluster.
 pub(crate) fn primaries(server: &mut RemoteServer) -> Result<Vec<RemoteServer>, String> {
     Ok(shards(server)?.into_iter().map(|(primary, _)| primary).collect())
 }
@@ -29,7 +29,7 @@ pub(crate) fn shards(server: &mut RemoteServer) -> Result<Vec<RemoteShard>, Stri
     if found.is_empty() { Err(format!("no node of the cluster at {host} has slots")) } else { Ok(found) }
 }
 
-/// The ranges of slots in such a line.
+/// Returns the slot ranges in a line of CLUSTER NODES.
 fn slots(line: &str) -> Vec<(u16, u16)> {
     let range = |word: &str| {
         let (first, last) = word.split_once('-').unwrap_or((word, word));
@@ -73,7 +73,8 @@ impl ClusterWriter<'_> {
         &mut self.clients[number]
     }
 
-    /// Understands `MOVED slot host:port`. False if it is something else.
+    /// Records the slot's new owner from a `MOVED slot host:port` error, connecting to it if needed. False for any
+    /// other error.
     pub(super) fn learn(&mut self, error: &str) -> Result<bool, String> {
         let Some((slot, address)) = error.strip_prefix("MOVED ").and_then(|rest| rest.split_once(' ')) else {
             return Ok(false);

@@ -60,7 +60,7 @@ pub(super) struct ServerProfile {
     pub(super) feeds_replicas: bool,
 }
 
-/// Settings of the new server that are compared with those of the old one. Those that it does not tell are missing.
+/// Returns the new server's values of the settings that are compared with the old one's, without those it does not report.
 pub(super) fn settings(to: &mut RemoteServer) -> Result<BTreeMap<String, String>, String> {
     let mut all = BTreeMap::new();
     for name in CARRIED {
@@ -132,7 +132,7 @@ fn has_kinds_of_sets(info: &BTreeMap<String, String>) -> bool {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (8, 12)
 }
 
-/// Reads the values of some keys, as far as they are small.
+/// Dumps some small values, and records in `profile` those of a known type whose encoding Redoubt cannot read.
 fn sample_values(
     client: &mut Client,
     keys: &[Vec<u8>],

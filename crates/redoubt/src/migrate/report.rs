@@ -47,7 +47,7 @@ pub(super) fn summary(address: &str, profile: &ServerProfile) -> String {
     )
 }
 
-/// Everything worth knowing, what stands in the way first. `own`: settings of the new server.
+/// Returns the findings about migrating this server, blocking ones first. `own` has the settings of the new server.
 pub(super) fn findings(
     profile: &ServerProfile,
     options: &MigrateOptions,
@@ -145,7 +145,7 @@ fn is_of_somebody(name: &&str) -> bool {
     !NO_ONES.contains(name) && BUILT_IN.iter().all(|(built_in, _)| built_in != name)
 }
 
-/// Commands that were called there with success, and are not here.
+/// Returns the commands that were called successfully on the old server and that Redoubt does not have.
 fn missing_commands(profile: &ServerProfile) -> Vec<String> {
     let called = profile.info.iter().filter_map(|(name, value)| {
         let name = name.strip_prefix("cmdstat_")?;

@@ -15,8 +15,8 @@ fn ask(source: &Source, host: &str, port: u16, question: &[&str]) -> io::Result<
     remote(source)?.call_sentinel(host, port, question, TIMEOUT)
 }
 
-/// Makes all Sentinels forget the server that they know by this address. One that cannot be reached can do nothing
-/// alone: it needs the votes of most.
+/// Sends SENTINEL REMOVE for the address's primary to all Sentinels. Fails unless a majority has forgotten it; the
+/// others can do nothing without the votes of a majority.
 pub(super) fn dismiss(source: &Source) -> Result<(), String> {
     let Some(name) = &source.sentinel else { return Ok(()) };
     let all = known(source, name);

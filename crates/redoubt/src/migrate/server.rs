@@ -31,7 +31,7 @@ impl RemoteServer {
         RemoteServer { address: address.clone(), client: None, pinned: None }
     }
 
-    /// Another server of the same login.
+    /// Returns a `RemoteServer` for another host and port, with the same login.
     pub(super) fn at(&self, address: (String, u16)) -> RemoteServer {
         RemoteServer::new(&Source { hosts: vec![address], sentinel: None, ..self.address.clone() })
     }
@@ -71,7 +71,7 @@ impl RemoteServer {
         remote(&self.address)?.connect(&host, port, timeout)
     }
 
-    /// Runs a command once. What became of it is not known if this fails.
+    /// Sends a command once, without retrying, and returns the reply. If this fails, the command may or may not have run.
     pub(super) fn call(&mut self, words: &[&str]) -> Result<OwnedFrame, String> {
         let outcome = self.try_call(words);
         outcome.map_err(|error| self.failed(&error))
@@ -97,7 +97,7 @@ impl RemoteServer {
         }
     }
 
-    /// Turns TLS on or off for the server's connection to its primary. Returns the setting before if it was another.
+    /// Turns TLS on or off for the server's connection to its primary. Returns the former setting if it had to be changed.
     pub(super) fn encrypt_replication(&mut self, on: bool) -> Result<Option<String>, String> {
         let (before, wanted) = (self.setting(ENCRYPTS)?, if on { "yes" } else { "no" });
         // Versions before 6 have no TLS.
@@ -153,17 +153,18 @@ impl RemoteServer {
         Ok(leading.info("replication")?.remove("master_link_down_reason").unwrap_or_default())
     }
 
-    /// First number of its version, by which it names what it can do. Unknown ones are taken to be current.
+    /// Returns the server's major version, which tells what it can do. An unknown version is taken to be current.
     pub(super) fn major(&mut self) -> Result<u32, String> {
         Ok(major(&self.info("server")?))
     }
 
-    /// Runs CONFIG REWRITE, so that a restart does not bring back the server's former role. False: it has none, or may not.
+    /// Runs CONFIG REWRITE, so that a restart does not bring back the server's former role. Returns false if the server
+    /// has no configuration file or refuses. A node of a deployment needs no rewrite, and gives true.
     pub(super) fn keep_settings(&mut self) -> Result<bool, String> {
         Ok(self.is_deployment()? || !matches!(self.call(&["CONFIG", "REWRITE"])?, OwnedFrame::Error(_)))
     }
 
-    /// All keys of all databases.
+    /// Returns the total number of keys in all databases.
     pub(super) fn keys(&mut self) -> Result<u64, String> {
         Ok(keys(&self.info("keyspace")?))
     }
@@ -189,7 +190,7 @@ pub(super) fn can_follow(replica: u32, primary: u32) -> bool {
     replica >= 7 || replica >= primary
 }
 
-/// All keys of all databases, by INFO.
+/// Returns the total number of keys in all databases, from the fields of INFO.
 pub(super) fn keys(info: &BTreeMap<String, String>) -> u64 {
     databases(info).map(|(_, keys)| keys).sum()
 }

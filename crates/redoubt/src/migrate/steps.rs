@@ -89,7 +89,8 @@ pub(super) struct ServerMigration {
 }
 
 impl ServerMigration {
-    /// Begins with a check of the new server, whose data would be lost.
+    /// Starts a migration by making the new server a replica of the old one, or resumes an interrupted one at its
+    /// stage. Fails if the new server has data that would be lost, unless `replaces` is set.
     pub(super) fn begin(
         from: RemoteServer,
         mut to: RemoteServer,
@@ -145,8 +146,8 @@ impl ServerMigration {
         Ok(is("master_host", &host) && is("master_port", &port.to_string()))
     }
 
-    /// Waits until the new server takes writes. An earlier call was interrupted while it had the server take over, which may be at work
-    /// on that still.
+    /// Repeats REPLICAOF NO ONE on the new server, unless it follows another, and so waits until it takes writes. An
+    /// interrupted earlier run may have left its takeover still in progress.
     fn confirm(&mut self) -> Result<(), String> {
         let follows_another = if self.is_deployment {
             !self.to.setting("ha-follow")?.is_empty()
@@ -268,7 +269,8 @@ impl ServerMigration {
         Ok(before)
     }
 
-    /// The new server takes over, and the old one follows it.
+    /// Performs the cutover: stops writes on the old server, waits until the new one has them all, promotes the new
+    /// one, and makes the old one its replica.
     pub(super) fn switch(&mut self) -> Result<(), String> {
         let began = Instant::now();
         let is_fenced = self.stage == CutoverStage::LastStep;

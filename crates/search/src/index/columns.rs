@@ -32,7 +32,7 @@ pub(crate) struct NumberColumn {
     sorted: BTreeSet<(u32, u32, u32)>,
 }
 
-/// Returns an entry that is ordered by the number, then by the document. Three halves of a word need no padding.
+/// Returns a key that sorts by the number, then by the document. It consists of three `u32`, which need no padding.
 fn sort_key(number: f64, document: u32) -> (u32, u32, u32) {
     let bits = (number + 0.0).to_bits();
     let bits = bits ^ ((bits as i64 >> 63) as u64 | 1 << 63);

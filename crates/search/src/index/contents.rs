@@ -92,7 +92,7 @@ impl IndexContents {
         self.by_key.find(self.hasher.hash_one(key), |document| *self.record(*document).key == *key).copied()
     }
 
-    /// Returns documents among which are all that have changed after the change of this number.
+    /// Returns a superset of the documents that have changed after the change with this sequence number.
     pub(crate) fn changed_since(&self, sequence: u64) -> RoaringBitmap {
         match self.recent.len().checked_sub((self.sequence - sequence) as usize) {
             Some(first) => self.recent.range(first..).collect(),
@@ -143,7 +143,7 @@ impl IndexContents {
             .for_each(|(column, value)| column.set(document, key.name, value));
     }
 
-    /// Gives a document other occurrences, and takes it off the terms that it no longer has.
+    /// Replaces the term occurrences and length of a document, and removes it from the terms that it no longer has.
     fn replace_text(&mut self, document: u32, occurrences: Box<[Occurrence]>, length: u32) {
         let record = &mut self.records[document as usize];
         for term in record.occurrences.chunk_by(|a, b| a.term == b.term).map(|run| run[0].term) {

@@ -119,7 +119,7 @@ impl SearchIndex {
         *self.scan.lock()
     }
 
-    /// Moves the scan on.
+    /// Sets the slot and position at which the scan of existing keys continues. `None` marks the scan as complete.
     pub fn set_scan(&self, next: Option<(u16, u64)>) {
         *self.scan.lock() = next;
     }

@@ -88,7 +88,8 @@ impl Dictionary {
         }
     }
 
-    /// Returns the documents that have the term of this number now, which may be another term than before, or none.
+    /// Returns the documents that have the term with this number. Numbers are reused, so it may now be another term, or
+    /// none.
     pub(crate) fn documents(&self, term: u32) -> RoaringBitmap {
         match &self.terms[term as usize] {
             Some((_, Postings::One(document))) => [*document].into(),

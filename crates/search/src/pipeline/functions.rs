@@ -54,7 +54,7 @@ fn contains(values: &[Datum]) -> Result<Datum> {
     Ok(Datum::Number(memchr::memmem::find_iter(&text_of(&values[0])?, &text_of(&values[1])?).count() as f64))
 }
 
-/// A negative offset or length counts from the end.
+/// Implements `substr(text, offset, length)`. A negative offset or length counts from the end.
 fn substring(values: &[Datum]) -> Result<Datum> {
     let place =
         |number: f64, len: usize| len.min(if number < 0.0 { len as f64 + number } else { number } as usize);

@@ -209,7 +209,8 @@ impl AggregatePipeline {
         Ok(column)
     }
 
-    /// Names the values that the query yields, once all steps are parsed. Those marked true are in the reply even if no step names them.
+    /// Binds column names to the values that the query yields, once all steps are parsed. Those marked true are in the
+    /// reply even if no step names them. Fails for a required name that is still unknown.
     pub(crate) fn resolve(&mut self, yielded: &[(&str, ColumnSource, bool)]) -> Result<()> {
         for (column, name, unknown) in std::mem::take(&mut self.unresolved) {
             match (yielded.iter().find(|(known, ..)| *known == name), unknown) {

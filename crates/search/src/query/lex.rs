@@ -116,7 +116,7 @@ impl QueryTokens {
         self.peek(ahead) == Some(Lexeme::Symbol(symbol))
     }
 
-    /// True if nothing stands between that token and the one before it.
+    /// True if the token so many places ahead directly follows the one before it, with no blank between them.
     pub(super) fn touches(&self, ahead: usize) -> bool {
         let pair = self.tokens.get(..=self.next + ahead).and_then(|tokens| tokens.last_chunk());
         pair.is_some_and(|[before, token]| before.end == token.start)

@@ -97,7 +97,7 @@ impl<'a> HybridArguments<'a> {
         self.read_alias(2, reader).map(drop)
     }
 
-    /// Makes the selection of the filter one of near vectors.
+    /// Adds the VSIM clause, KNN or RANGE, to the selection of the filter, and ranks its hits by vector distance.
     fn add_vector(
         &self,
         selection: &mut HitSelection,

@@ -11,7 +11,7 @@ use roaring::{MultiOps, RoaringBitmap};
 const RANGE_MAX: usize = 16_384;
 
 impl QueryPlan<'_> {
-    /// Returns documents among which are all that match, at least those that do so throughout the search. `None` stands for all documents.
+    /// Returns a superset of the documents that match the query throughout the search. `None` stands for all documents.
     pub(super) fn candidates(&self, run: &SearchRun<'_>) -> Result<Option<RoaringBitmap>> {
         let Some(mut candidates) = self.of_clause(run, &self.query.root)? else { return Ok(None) };
         // A document may have changed from a term that was yet to be read to one that had been read.
@@ -30,7 +30,7 @@ impl QueryPlan<'_> {
         Ok(Some(candidates))
     }
 
-    /// Returns documents among which are all unchanged ones that match a clause.
+    /// Returns a superset of the unchanged documents that match a clause. `None` stands for all documents.
     fn of_clause(&self, run: &SearchRun<'_>, clause: &Clause) -> Result<Option<RoaringBitmap>> {
         Ok(match clause {
             Clause::Nothing => Some(RoaringBitmap::new()),

@@ -38,7 +38,7 @@ const LOAD_NS: u64 = 500;
 pub(crate) struct ResultSize(usize);
 
 impl ResultSize {
-    /// Counts a value and returns it, unless the result has become too large.
+    /// Adds a value's size to the total and returns the value. Fails if the result has become too large.
     pub(crate) fn count(&mut self, value: Datum) -> Result<Datum> {
         self.0 += value.size();
         if self.0 > RESULT_BYTES_MAX {
@@ -126,7 +126,7 @@ struct HitFinder<'f> {
 }
 
 impl HitFinder<'_> {
-    /// Returns the hits, and true unless writers have taken some off the page.
+    /// Runs the search once. Returns the hits, and a flag that is false if concurrent writes have taken some off the page.
     fn attempt(&self, reader: &mut dyn DocumentReader) -> Result<(Hits, bool)> {
         let HitSelection { query, order, fields, whole, .. } = self.selection;
         let plan = QueryPlan::new(&self.run, query)?;
@@ -184,7 +184,7 @@ impl HitFinder<'_> {
         if self.rank_field.is_some() && self.page.end > 0 { usize::MAX } else { self.page.end }
     }
 
-    /// Tests documents by a new plan, and offers those that match.
+    /// Tests changed documents with a fresh plan, and passes those that match to `offer_all`.
     fn offer_changed(&self, best: &mut BestHits, contents: &IndexContents, documents: &[u32]) {
         let plan = &QueryPlan::for_documents(contents, &self.selection.query, documents);
         self.offer_all(best, (plan, contents), plan.matching(contents, documents));

@@ -108,7 +108,7 @@ fn remainder(number: u64, divisor: u64, inverse: u64) -> u64 {
     rest.min(rest.wrapping_sub(divisor))
 }
 
-/// Visits the places of an item's bits while `visit` says so. Returns whether all were visited.
+/// Calls `visit` with the position of each bit of an item until it returns false. Returns true if it never did.
 #[inline(always)]
 fn each(bit_count: u64, hashes: u32, probe: ItemHashes, mut visit: impl FnMut(u64) -> bool) -> bool {
     match probe {

@@ -77,12 +77,12 @@ impl Bloom {
         self.expansion
     }
 
-    /// Options as files have them.
+    /// Returns the option flags, as files store them.
     pub fn options(&self) -> u32 {
         self.options
     }
 
-    /// The hashing of a filter that Valkey made.
+    /// Returns Valkey's hashing parameters if the filter was made in Valkey's format, otherwise `None`.
     pub fn valkey(&self) -> Option<&ValkeyHashing> {
         self.valkey.as_deref()
     }
@@ -125,7 +125,7 @@ impl Bloom {
         }
     }
 
-    /// Visits the bytes of the newest layer that have an item's bits.
+    /// Calls `visit` with each byte of the newest layer that holds one of an item's bits, for prefetching.
     #[inline]
     pub(crate) fn visit_bytes_of(&self, item: &[u8], visit: impl Fn(&u8)) {
         self.layers.last().expect("there is at least one layer").visit_bytes_of(self.probe(item), visit);

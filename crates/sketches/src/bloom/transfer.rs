@@ -48,7 +48,7 @@ fn layer(bytes: &mut &[u8], left: &mut usize) -> Option<Layer> {
 }
 
 impl Bloom {
-    /// The first piece: everything but the bits.
+    /// Returns the first chunk of BF.SCANDUMP: everything about the filter but its bits.
     pub fn header(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD + self.layers.len() * EACH);
         out.extend_from_slice(&self.len().to_le_bytes());
@@ -68,7 +68,7 @@ impl Bloom {
         out
     }
 
-    /// The filter that a first piece describes, without any bit set.
+    /// Creates the filter that a `header` describes, with no bit set.
     ///
     /// # Errors
     /// `Header` if there is no such filter, or if it took more than `limit` bytes.
@@ -89,12 +89,12 @@ impl Bloom {
         read().ok_or(TransferError::Header)
     }
 
-    /// Bits from this place on, up to the end of a layer; none behind the last one.
+    /// Returns a chunk of the filter's bits from byte offset `at` on, within one layer; empty after the last layer.
     pub fn chunk(&self, at: u64) -> &[u8] {
         pieces::chunk(self.layers.iter().map(|layer| &layer.bits[..]), at)
     }
 
-    /// Puts bits to this place.
+    /// Copies a chunk of BF.LOADCHUNK into the filter's bits at byte offset `at`.
     ///
     /// # Errors
     /// `Place` or `Length` where they do not belong there.

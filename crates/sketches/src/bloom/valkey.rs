@@ -113,7 +113,7 @@ impl Bloom {
         Bloom::from_valkey(layers, expansion, hashing).ok()
     }
 
-    /// A filter of Valkey as a file says it is. It does not grow if `expansion` is 0.
+    /// Builds a filter in Valkey's format from the layers in a file. It does not grow if `expansion` is 0.
     ///
     /// # Errors
     /// Names what is wrong with it.

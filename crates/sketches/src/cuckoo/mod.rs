@@ -26,7 +26,7 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The shape for so many items. Buckets and expansion are rounded up to powers of two.
+    /// Returns the parameters of a filter for `capacity` items. Buckets and expansion are rounded up to powers of two.
     pub fn new(capacity: u64, bucket_size: u16, iterations: u16, expansion: u16) -> Shape {
         let buckets = capacity / u64::from(bucket_size.max(1));
         let expansion = if expansion == 0 { 0 } else { expansion.next_power_of_two() };
@@ -117,7 +117,7 @@ impl CuckooLayer {
         })
     }
 
-    /// Puts an item where there is room for it.
+    /// Stores an item's fingerprint in a free slot of one of its two buckets. Returns false if both are full.
     #[inline]
     fn place(&mut self, size: usize, hashes: CuckooHash) -> bool {
         let free = self.find(size, hashes, 0);
@@ -127,7 +127,8 @@ impl CuckooLayer {
         free.is_some()
     }
 
-    /// Makes room by pushing others on. Without success everything is as before.
+    /// Inserts an item by moving up to `iterations` other fingerprints to their alternate buckets. Returns false, with
+    /// everything as before, if that frees no slot.
     fn push(&mut self, size: usize, iterations: u16, hashes: CuckooHash) -> bool {
         let (mut fingerprint, mut bucket) = (hashes.fingerprint, hashes.first);
         let mut moved = Vec::new();
@@ -202,7 +203,7 @@ impl Cuckoo {
         self.deleted
     }
 
-    /// Number of buckets and fingerprints of each layer.
+    /// Returns, for each layer, its number of buckets and its fingerprint bytes.
     pub fn layers(&self) -> impl ExactSizeIterator<Item = (u64, &[u8])> {
         self.layers.iter().map(|layer| (layer.mask + 1, &layer.slots[..]))
     }

@@ -13,7 +13,7 @@ const HEADER: usize = 4 * 8 + 3 * 2;
 pub struct HeaderError;
 
 impl Cuckoo {
-    /// The first piece: everything but the fingerprints.
+    /// Returns the first chunk of CF.SCANDUMP: everything about the filter but its fingerprints.
     pub fn header(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER);
         for number in [self.items, self.shape.buckets, self.deleted, self.layers.len() as u64] {
@@ -25,7 +25,7 @@ impl Cuckoo {
         out
     }
 
-    /// The filter that a first piece describes, without any fingerprint.
+    /// Creates the filter that a `header` describes, without any fingerprints.
     ///
     /// # Errors
     /// If there is no such filter, or if it took more than `limit` bytes.
@@ -49,12 +49,12 @@ impl Cuckoo {
         Ok(cuckoo)
     }
 
-    /// Fingerprints from this place on, up to the end of a layer; none behind the last one.
+    /// Returns a chunk of the fingerprints from byte offset `at` on, within one layer; empty after the last layer.
     pub fn chunk(&self, at: u64) -> &[u8] {
         pieces::chunk(self.layers.iter().map(|layer| &layer.slots[..]), at)
     }
 
-    /// Puts fingerprints to this place. Returns false if they do not belong there.
+    /// Copies a chunk of CF.LOADCHUNK into the fingerprints at byte offset `at`. Returns false if it does not fit there.
     #[must_use]
     pub fn load_chunk(&mut self, at: u64, chunk: &[u8]) -> bool {
         pieces::load(self.layers.iter_mut().map(|layer| &mut layer.slots), at, chunk).is_ok()

@@ -37,7 +37,7 @@ pub struct TDigest {
     seen: OnceLock<Box<[Centroid]>>,
 }
 
-/// Most centroids and gathered numbers of a digest.
+/// Returns the maximum number of centroids and unmerged values of a digest with this compression; `None` on overflow.
 fn capacity(compression: u64) -> Option<u64> {
     compression.checked_mul(6)?.checked_add(10)
 }
@@ -95,8 +95,8 @@ impl TDigest {
         })
     }
 
-    /// A digest made of what a file says. The last `unmerged` of the centroids, which are in ascending order, were not joined yet.
-    /// `None` if its parts do not fit together.
+    /// Builds a digest from the contents of a file: the merged centroids in ascending order, followed by `gathered`
+    /// unmerged ones. `None` if the parts are inconsistent.
     pub fn from_centroids(
         compression: u64,
         range: (f64, f64),
@@ -122,27 +122,27 @@ impl TDigest {
         self.compression
     }
 
-    /// Most centroids and gathered numbers that it holds.
+    /// Returns the maximum number of centroids and unmerged values that the digest holds.
     pub fn capacity(&self) -> u64 {
         capacity(self.compression).expect("checked when it was made")
     }
 
-    /// Times that numbers were joined.
+    /// Returns how many times buffered values have been merged into the centroids.
     pub fn joins(&self) -> u64 {
         self.joins
     }
 
-    /// Centroids as they are kept.
+    /// Returns the merged centroids, without the buffered values.
     pub fn joined(&self) -> &[Centroid] {
         &self.joined
     }
 
-    /// Numbers that are yet to be joined.
+    /// Returns the buffered values that are not merged yet, as centroids.
     pub fn gathered(&self) -> impl ExactSizeIterator<Item = Centroid> {
         self.gathered.iter()
     }
 
-    /// Number of numbers.
+    /// Returns the number of values that were added: the total weight.
     pub fn len(&self) -> f64 {
         weight(&self.joined) + self.gathered.weight()
     }
@@ -152,7 +152,7 @@ impl TDigest {
         self.nodes() == 0
     }
 
-    /// Least and greatest number as they are kept, the wrong way round if there is none.
+    /// Returns the stored minimum and maximum. In an empty digest the minimum is the greater one.
     pub fn range(&self) -> (f64, f64) {
         (self.min, self.max)
     }
@@ -219,7 +219,7 @@ impl TDigest {
         centroids
     }
 
-    /// Centroids as readers see them.
+    /// Returns the centroids that queries use, with the buffered values merged into a cached copy.
     fn seen(&self) -> &[Centroid] {
         if self.gathered.len() == 0 {
             return &self.joined;

@@ -2,13 +2,13 @@
 
 use super::{Centroid, TDigest, weight};
 
-/// Mean of two means with weights, not outside them.
+/// Returns the weighted mean of `low` and `high`, clamped to lie between them.
 fn between(low: f64, low_weight: f64, high: f64, high_weight: f64) -> f64 {
     let mean = (low * low_weight + high * high_weight) / (low_weight + high_weight);
     mean.min(high).max(low)
 }
 
-/// Weight on one side that belongs to a centroid of a single number, and is not spread.
+/// Returns 0.5 for a centroid of a single value, and 0 for others: the weight on each side that is not interpolated.
 fn single(centroid: Centroid) -> f64 {
     if centroid.weight == 1.0 { 0.5 } else { 0.0 }
 }
@@ -24,7 +24,7 @@ impl TDigest {
         if self.is_empty() { f64::NAN } else { self.max }
     }
 
-    /// Number below which this part (0 to 1) of the numbers is; NaN if there is none.
+    /// Returns the estimated value below which this fraction (0 to 1) of the values lies; NaN if the digest is empty.
     pub fn quantile(&self, part: f64) -> f64 {
         let centroids = self.seen();
         let (first, last) = match centroids {
@@ -57,7 +57,8 @@ impl TDigest {
         self.max
     }
 
-    /// Part of the numbers (0 to 1) that is less than a value, with half of those that equal it; NaN if there is none.
+    /// Returns the estimated fraction (0 to 1) of the values below `value`, with half of those equal to it; NaN if it
+    /// is empty.
     pub fn cdf(&self, value: f64) -> f64 {
         let centroids = self.seen();
         let (first, last) = match centroids {
@@ -152,7 +153,8 @@ impl TDigest {
     }
 }
 
-/// Value between two centroids, so much weight behind the first and before the second.
+/// Interpolates the value between two centroids, at a weight of `behind` after the left one and `ahead` before the
+/// right one.
 fn inside(left: Centroid, right: Centroid, behind: f64, ahead: f64) -> f64 {
     if left.weight == 1.0 && behind < 0.5 {
         return left.mean;
@@ -163,7 +165,7 @@ fn inside(left: Centroid, right: Centroid, behind: f64, ahead: f64) -> f64 {
     between(left.mean, ahead - single(right), right.mean, behind - single(left))
 }
 
-/// Part of the numbers below a value that is neither before the first mean nor behind the last.
+/// Returns the estimated fraction of the values that are below `value`, which lies between the first and the last mean.
 fn below(centroids: &[Centroid], value: f64, total: f64) -> f64 {
     let mut before = 0.0;
     for (at, (left, right)) in centroids.iter().zip(&centroids[1..]).enumerate() {

@@ -25,7 +25,7 @@ impl UnmergedCentroids {
         self.means.push(centroid.mean);
     }
 
-    /// Makes room for another one: for as many again, but no more than `most` in all.
+    /// Makes room for one more value if the buffer is full, by doubling it, but to no more than `most` in all.
     #[inline]
     pub(super) fn reserve(&mut self, most: usize) {
         let len = self.means.len();

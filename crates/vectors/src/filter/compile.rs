@@ -61,7 +61,7 @@ impl Compiler {
         Some(())
     }
 
-    /// Applies the operators that wait, down to one that this condition does not hold for.
+    /// Pops and applies pending operators as long as `goes` is true for them, stopping at an open parenthesis.
     fn settle(&mut self, goes: impl Fn(FilterOperator) -> bool) -> Option<()> {
         while let Some(Some(operator)) = self.waiting.last().copied()
             && goes(operator)
@@ -93,7 +93,7 @@ impl Compiler {
     }
 }
 
-/// The steps of an expression.
+/// Compiles a filter expression into the steps that evaluate it, in postfix order.
 pub(super) fn compile(text: &[u8]) -> Result<Vec<FilterStep>, SyntaxError> {
     // A fault at the very end is told with the whole text, and so is one of order.
     let error = |near: &[u8]| SyntaxError { near: if near.is_empty() { text } else { near }.to_vec() };
@@ -111,7 +111,7 @@ pub(super) fn compile(text: &[u8]) -> Result<Vec<FilterStep>, SyntaxError> {
     if is_settled && compiler.depth == 1 { Ok(compiler.steps) } else { Err(error(text)) }
 }
 
-/// Cuts off the bytes at the front that are of this kind.
+/// Removes the leading bytes that satisfy `is_of_kind` from `rest`, and returns them.
 fn cut<'a>(rest: &mut &'a [u8], is_of_kind: impl Fn(u8) -> bool) -> &'a [u8] {
     let end = rest.iter().position(|byte| !is_of_kind(*byte)).unwrap_or(rest.len());
     let (front, behind) = rest.split_at(end);
@@ -119,7 +119,7 @@ fn cut<'a>(rest: &mut &'a [u8], is_of_kind: impl Fn(u8) -> bool) -> &'a [u8] {
     front
 }
 
-/// The next token. Where there is none `rest` begins behind the fault, or with a character that nothing begins with.
+/// Consumes and returns the next token. On `None`, `rest` begins after the fault, or at a character that begins no token.
 fn token(rest: &mut &[u8], is_behind_operand: bool) -> Option<FilterToken> {
     let (first, second) = (*rest.first()?, rest.get(1).copied().unwrap_or(0));
     match first {
@@ -162,7 +162,7 @@ fn token(rest: &mut &[u8], is_behind_operand: bool) -> Option<FilterToken> {
     }
 }
 
-/// A number or a string.
+/// Parses a number or a quoted string from the beginning of `rest`.
 fn constant(rest: &mut &[u8]) -> Option<FilterValue<'static>> {
     let first = *rest.first()?;
     if matches!(first, b'\'' | b'"') {
@@ -183,7 +183,7 @@ fn constant(rest: &mut &[u8]) -> Option<FilterValue<'static>> {
     digits.parse().ok().map(FilterValue::Number)
 }
 
-/// Numbers and strings in brackets.
+/// Parses a list of numbers and strings in square brackets from the beginning of `rest`.
 fn list(rest: &mut &[u8]) -> Option<FilterValue<'static>> {
     *rest = rest[1..].trim_ascii_start();
     let mut elements = Vec::new();

@@ -89,7 +89,7 @@ impl Filter {
 }
 
 impl FilterOperator {
-    /// Operators with a higher one are applied first.
+    /// Returns the operator's precedence. Operators with a higher one are applied first.
     fn precedence(self) -> u8 {
         match self {
             FilterOperator::Or => 0,

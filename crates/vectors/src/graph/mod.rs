@@ -85,12 +85,12 @@ impl Graph {
         }
     }
 
-    /// Highest level of all.
+    /// Returns the highest level of the graph; 0 if it is empty.
     pub(crate) fn top(&self) -> usize {
         self.entry.map_or(0, |entry| self.level(entry))
     }
 
-    /// Number of links and the links of an element on a level that it is on.
+    /// Returns an element's row on a level that it is on: the number of its links, followed by the slots for them.
     #[inline]
     fn slots(&self, element: u32, level: usize) -> &[u32] {
         match level {
@@ -171,7 +171,7 @@ impl Graph {
         chosen
     }
 
-    /// True if an element may be on so many levels, with so many links on each.
+    /// True if an element with these links, given per level, is within the limits on levels and on links per level.
     pub(crate) fn fits(&self, levels: &[Vec<u32>]) -> bool {
         let fits = |(level, links): (usize, &Vec<u32>)| links.len() <= self.links_most(level);
         (1..=LEVEL_MAX + 1).contains(&levels.len()) && levels.iter().enumerate().all(fits)
@@ -239,7 +239,7 @@ impl Graph {
     }
 }
 
-/// A number for a link. Sums of different links do not meet by chance.
+/// Returns a 128-bit hash of a link, so that the sums over different sets of links are not equal by chance.
 fn weight(a: u32, b: u32, level: usize) -> u128 {
     let mixed = (u128::from(a) << 36 | u128::from(b) << 4 | level as u128).wrapping_add(1);
     let mixed = mixed.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835);

@@ -27,7 +27,7 @@ impl Graph {
         }
     }
 
-    /// Links each of these to the nearest other one that it is not linked to.
+    /// Links each of these elements to the nearest other one that it is not linked to yet, if both have room.
     fn join(&mut self, space: &impl Points, elements: &[u32], level: usize) {
         for element in elements {
             let is_open = |other: &&u32| {
@@ -43,7 +43,7 @@ impl Graph {
         }
     }
 
-    /// An element on the highest level that any other one is on.
+    /// Returns a remaining element of the highest level, to be the new entry point; `None` if there is none.
     fn highest(&self, exists: impl Fn(u32) -> bool) -> Option<u32> {
         // Of several always the same, whatever the order in the table.
         let highest = self.upper.iter().map(|(other, links)| (links.len(), *other)).max();
@@ -51,7 +51,7 @@ impl Graph {
         highest.map(|(_, other)| other).or_else(any)
     }
 
-    /// Gives the number of an element without links to the last one.
+    /// Removes an element that has no links, and gives its number to the last element.
     fn renumber(&mut self, element: u32) {
         let last = self.lowest.len() as u32 - 1;
         if element != last {

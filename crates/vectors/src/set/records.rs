@@ -22,7 +22,7 @@ pub struct Element {
 }
 
 impl VectorSet {
-    /// An element as `Records::add` takes it.
+    /// Returns an element with its name, attributes, vector and links, for saving it in the form that `Records::add` takes.
     pub fn element(&self, element: u32) -> Element {
         let id = |element: u32| u64::from(element) + 1;
         let links = |level| self.graph.linked(element, level).iter().map(|other| id(*other)).collect();

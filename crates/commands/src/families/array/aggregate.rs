@@ -35,7 +35,7 @@ impl ElementNumber {
         }
     }
 
-    /// Cuts off what is behind the point; `None` if the rest does not fit 64 bits.
+    /// Returns the number truncated to an integer; `None` if that does not fit 64 bits.
     fn whole(self) -> Option<i64> {
         match self {
             ElementNumber::Int(number) => Some(number),
@@ -43,7 +43,7 @@ impl ElementNumber {
         }
     }
 
-    /// The sum, exact as long as both are integers and it is one.
+    /// Returns the sum: an integer if both numbers are integers and it does not overflow, otherwise a float.
     fn plus(self, other: ElementNumber) -> ElementNumber {
         if let (ElementNumber::Int(one), ElementNumber::Int(other)) = (self, other)
             && let Some(sum) = one.checked_add(other)

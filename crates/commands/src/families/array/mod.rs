@@ -44,7 +44,7 @@ fn limit(cursor: &mut Cursor<'_>) -> Result<Option<usize>, CommandError> {
     limit.map(Some).ok_or(CommandError::text("ERR LIMIT must be positive"))
 }
 
-/// Elements from one index to another, in this direction.
+/// Returns the indexes and elements from `start` to `end` inclusive, in descending order if `start` is the greater.
 fn between(array: &Array, start: u64, end: u64) -> Box<dyn Iterator<Item = (u64, PackedValue<'_>)> + '_> {
     if start <= end { Box::new(array.range(start..=end)) } else { Box::new(array.range(end..=start).rev()) }
 }

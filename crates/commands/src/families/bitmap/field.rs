@@ -125,7 +125,7 @@ fn read_overflow(word: &[u8]) -> Result<Overflow, CommandError> {
     found.map(|(_, kind)| *kind).ok_or(CommandError::BadOverflow)
 }
 
-/// Type and offset; `#n` is the n-th field of this width.
+/// Parses a field's type and its offset in bits. An offset `#n` means the n-th field of that width.
 fn type_and_offset(ctx: &Context<'_>, cursor: &mut Cursor<'_>) -> Result<(FieldType, usize), CommandError> {
     let field = field_type(cursor.word()?).ok_or(CommandError::BadFieldType)?;
     let at = match cursor.word()? {
@@ -147,12 +147,13 @@ fn field_type(word: &[u8]) -> Option<FieldType> {
 }
 
 impl BitfieldOp {
-    /// Bit behind the field.
+    /// Returns the offset of the first bit after the field.
     fn end(&self) -> usize {
         self.offset + self.field.bits as usize
     }
 
-    /// Runs it on a string long enough to be written; the answer (none: null, for OVERFLOW FAIL), and whether it wrote.
+    /// Runs the operation on a string that is long enough for it. Returns the value to reply with (`None`, a null, if
+    /// OVERFLOW FAIL has refused it), and true if it wrote to the string.
     fn run(&self, bytes: &mut [u8]) -> (Option<i64>, bool) {
         let before = self.field.read(bytes, self.offset);
         let (after, answers_before) = match self.action {

@@ -72,7 +72,8 @@ fn combination(args: &Args<'_>) -> Result<BitopKind, CommandError> {
     }
 }
 
-/// The outcome over strings (or missing keys) already looked up, the longest of `len` bytes.
+/// Returns the result of BITOP over source keys that were already looked up and may be missing. `len` is the length of
+/// the longest string.
 fn combine(ctx: &Context<'_>, combination: BitopKind, sources: &[&[u8]], len: usize) -> Vec<u8> {
     match combination {
         BitopKind::Fold(operation) => fold(ctx, operation, sources, len),

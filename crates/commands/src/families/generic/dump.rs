@@ -111,7 +111,7 @@ fn forget(ctx: &mut Context<'_>, key: &Key<'_>) {
     }
 }
 
-/// The call with an absolute expiry.
+/// Logs the RESTORE call with REPLACE and an absolute expiry time.
 fn log(ctx: &mut Context<'_>, args: &Args<'_>, expire_ms: Option<i64>, options: &RestoreArgs) {
     let (mut at, mut number) = (itoa::Buffer::new(), itoa::Buffer::new());
     let at = at.format(expire_ms.unwrap_or(0)).as_bytes();

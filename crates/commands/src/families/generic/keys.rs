@@ -110,7 +110,7 @@ fn move_value(ctx: &mut Context<'_>, from: &Key<'_>, to: &Key<'_>) {
     ctx.txn.overwritten(to, before);
 }
 
-/// Sets a value that keeps the access facts it had under another name.
+/// Inserts a value, with the idle time, access frequency and eviction protection that it had under another key.
 fn insert_accessed(
     ctx: &mut Context<'_>,
     key: &Key<'_>,

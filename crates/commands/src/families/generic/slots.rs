@@ -14,7 +14,7 @@ fn slot(ctx: &Context<'_>, args: &Args<'_>, error: CommandError) -> Result<u16, 
     u16::try_from(slot).ok().filter(|slot| usize::from(*slot) < SLOTS).ok_or(error)
 }
 
-/// True if tools that move slots find the keys of this one here.
+/// True unless the slot is hidden or is leaving this node. Only then are its keys shown to tools that move slots.
 fn is_ours(ctx: &Context<'_>, slot: u16) -> bool {
     let space = ctx.txn.keyspace();
     !space.hidden().has(slot) && !space.leaving().has(slot)

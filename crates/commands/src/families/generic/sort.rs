@@ -74,7 +74,7 @@ impl<'a> SortOptions<'a> {
         self.by.is_some_and(|pattern| !pattern.contains(&b'*'))
     }
 
-    /// Positions to answer of `len` sorted elements.
+    /// Returns the range of positions that LIMIT selects from `len` sorted elements.
     fn window(&self, len: usize) -> Range<usize> {
         let Some((offset, count)) = self.limit else { return 0..len };
         let start = usize::try_from(offset).unwrap_or(0).min(len);
@@ -82,7 +82,8 @@ impl<'a> SortOptions<'a> {
         start..start.saturating_add(count).min(len)
     }
 
-    /// Positions of the elements to read of `len`. All are needed to sort them.
+    /// Returns the range of positions to read from a collection of `len` elements: all if they have to be sorted,
+    /// otherwise only those that LIMIT selects.
     fn positions(&self, len: usize) -> Range<usize> {
         let window = self.window(len);
         match (self.unsorted(), self.descending) {
@@ -157,7 +158,7 @@ fn run(ctx: &mut Context<'_>, name: &[u8], options: &SortOptions<'_>) -> Result<
     Ok(rows)
 }
 
-/// Returns the elements to sort; without a need to sort, those to answer, in their order.
+/// Returns all elements of the key for sorting. If no sorting is needed, returns only those for the reply, in its order.
 fn elements(
     ctx: &mut Context<'_>,
     name: &[u8],
@@ -224,7 +225,7 @@ fn weight(ctx: &mut Context<'_>, element: &[u8], options: &SortOptions<'_>) -> R
     number::parse_f64(text).map(Weight::Number).ok_or(refusal)
 }
 
-/// Equal weights are told apart by the elements, so that the outcome is the same everywhere.
+/// Compares two elements by weight, and by their own bytes if the weights are equal, so that all servers sort alike.
 fn compare(a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)) -> Ordering {
     let by_weight = match (&a.0, &b.0) {
         (Weight::Number(a), Weight::Number(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),

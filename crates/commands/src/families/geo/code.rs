@@ -87,7 +87,7 @@ fn spread(number: u32) -> u64 {
     (bits | bits << 1) & EVEN
 }
 
-/// The even bits, moved together.
+/// Packs the 32 even bits of a number into a `u32`; the inverse of `spread`.
 #[inline]
 fn gather(bits: u64) -> u32 {
     let mut bits = bits & EVEN;
@@ -135,7 +135,7 @@ impl GeohashCell {
         GeohashCell { bits: moved(ODD, even, east) | moved(EVEN, odd, north), step: self.step }
     }
 
-    /// Lowest score of the cell, and the lowest beyond it.
+    /// Returns the range of sorted set scores that the cell covers: the start is inclusive, the end exclusive.
     pub(super) fn scores(self) -> (f64, f64) {
         let shift = 2 * (STEP_MAX - self.step);
         ((self.bits << shift) as f64, ((self.bits + 1) << shift) as f64)

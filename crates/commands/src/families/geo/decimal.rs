@@ -6,7 +6,7 @@ const SCALE: u128 = 10u128.pow(DECIMALS as u32);
 /// Larger numbers are no coordinates.
 const VALUE_MAX: f64 = 1000.0;
 
-/// Writes the text of a coordinate; its length.
+/// Formats a coordinate into `text`, and returns the number of bytes written.
 pub(super) fn format(value: f64, text: &mut [u8; 32]) -> usize {
     debug_assert!(value.abs() <= VALUE_MAX);
     let (mut whole, decimals) = split(value.abs().min(VALUE_MAX));
@@ -35,7 +35,7 @@ pub(super) fn format(value: f64, text: &mut [u8; 32]) -> usize {
     len + 2 + shown
 }
 
-/// The whole part, and the rest in units of the last decimal, rounded half to even.
+/// Splits a value into its integer part and its fraction, in units of the last printed decimal, rounded half to even.
 fn split(value: f64) -> (u64, u128) {
     const MANTISSA_BITS: u32 = 52;
     const BIAS: i32 = 1023;

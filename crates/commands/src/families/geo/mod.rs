@@ -32,7 +32,7 @@ fn point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {
     Ok(point)
 }
 
-/// Meters of a unit.
+/// Parses a unit (M, KM, FT or MI), and returns its length in meters.
 fn unit(word: &[u8]) -> Result<f64, CommandError> {
     const UNITS: [(&[u8], f64); 4] = [(b"m", 1.0), (b"km", 1000.0), (b"ft", 0.3048), (b"mi", 1609.34)];
     let unit = UNITS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name));

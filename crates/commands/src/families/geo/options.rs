@@ -89,7 +89,7 @@ fn measure(word: &[u8], error: &'static str) -> Result<f64, CommandError> {
     parse_f64(word).ok_or(CommandError::text(error))
 }
 
-/// Radius and unit.
+/// Parses a radius and its unit. Returns the circle in meters, and the meters per unit.
 fn circle(radius: &[u8], unit_word: &[u8]) -> Result<(Extent, f64), CommandError> {
     let radius = measure(radius, "ERR need numeric radius")?;
     if radius < 0.0 {
@@ -99,7 +99,7 @@ fn circle(radius: &[u8], unit_word: &[u8]) -> Result<(Extent, f64), CommandError
     Ok((Extent::Circle(radius * meters), meters))
 }
 
-/// Width, height and unit.
+/// Parses a width, a height and their unit. Returns the box in meters, and the meters per unit.
 fn rectangle(width: &[u8], height: &[u8], unit_word: &[u8]) -> Result<(Extent, f64), CommandError> {
     let width = measure(width, "ERR need numeric width")?;
     let height = measure(height, "ERR need numeric height")?;
@@ -110,7 +110,7 @@ fn rectangle(width: &[u8], height: &[u8], unit_word: &[u8]) -> Result<(Extent, f
     Ok((Extent::Box(width * meters, height * meters), meters))
 }
 
-/// Number of corners, then longitude and latitude of each.
+/// Parses a polygon: the number of corners, then the longitude and latitude of each.
 fn polygon(words: &mut Cursor<'_>) -> Result<Polygon, CommandError> {
     let count = words.int().map_err(|_| CommandError::text("ERR invalid number of vertices"))?;
     let count = usize::try_from(count).unwrap_or(0);
@@ -131,7 +131,8 @@ fn position_of(set: Option<&SortedSet>, member: &[u8]) -> Result<Option<Point>, 
 }
 
 impl<'a> GeoQuery<'a> {
-    /// Reads a call. The key is looked up first: words are judged by what it holds.
+    /// Parses the arguments of a geo search. The key is looked up first, because a member given as the centre is
+    /// resolved in it.
     pub(super) fn parse(
         kind: GeoSearchKind,
         ctx: &mut Context<'_>,
@@ -168,7 +169,8 @@ impl<'a> GeoQuery<'a> {
         Ok(query)
     }
 
-    /// The words in fixed places; the options follow.
+    /// Parses the positional centre and radius of the GEORADIUS commands into `parts`, and returns a cursor at the
+    /// first option.
     fn leading(
         &mut self,
         kind: GeoSearchKind,

@@ -37,7 +37,7 @@ impl Polygon {
         Point { longitude: degrees(y.atan2(x)), latitude: degrees(z.atan2(x.hypot(y))) }
     }
 
-    /// Centre, width and height in meters of a box around it.
+    /// Returns the centre of the polygon's bounding box, and the box's width and height in meters.
     pub(super) fn bounding_box(&self) -> (Point, f64, f64) {
         let Area { west, east, south, north } = self.bounds;
         let centre = Point { longitude: f64::midpoint(west, east), latitude: f64::midpoint(south, north) };

@@ -74,7 +74,7 @@ fn find<'s>(set: &'s SortedSet, shape: &GeoShape, limit: usize, budget: &WorkBud
     found
 }
 
-/// Brings the result into its order and to its length.
+/// Sorts the matches by distance if the query asks for that, and truncates them to its COUNT.
 fn arrange(found: &mut Vec<GeoMatch<'_>>, query: &GeoQuery<'_>) {
     let wanted = if query.count == 0 { found.len() } else { query.count.min(found.len()) };
     match query.order {
@@ -111,7 +111,8 @@ fn run(kind: GeoSearchKind, ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut 
     Ok(())
 }
 
-/// Logs what GEOSEARCHSTORE does: as it was called, but polygons, which Redis does not know, as the members found.
+/// Logs a geo search that stores its result, verbatim. A polygon search, which Redis does not know, is logged as DEL
+/// and the addition of the members found.
 fn log(
     ctx: &mut Context<'_>,
     args: &Args<'_>,

@@ -37,7 +37,7 @@ pub(super) struct GeoShape {
     polygon: Option<Polygon>,
 }
 
-/// Reach in longitude of a circle around a latitude; all of it when a pole may be within.
+/// Returns how far a circle around a latitude extends east or west, in radians; infinity if it may contain a pole.
 fn circle_reach(latitude: f64, angle: f64) -> f64 {
     if latitude.abs() + angle >= FRAC_PI_2 - MARGIN {
         return f64::INFINITY;
@@ -45,7 +45,8 @@ fn circle_reach(latitude: f64, angle: f64) -> f64 {
     (angle.sin() / latitude.cos()).min(1.0).asin() * (1.0 + MARGIN) + MARGIN
 }
 
-/// Reach in longitude of a box: its width, measured at its latitude that is nearest to a pole.
+/// Returns how far a box extends east or west, in radians, measured at its edge nearest to a pole; infinity if it may
+/// reach a pole or all longitudes.
 fn box_reach(latitude: f64, half_height: f64, half_width: f64) -> f64 {
     let highest = latitude.abs() + half_height + MARGIN;
     if highest >= FRAC_PI_2 || half_width >= FRAC_PI_2 {
@@ -149,7 +150,7 @@ impl GeoShape {
         }
     }
 
-    /// Bits per coordinate of cells that are about as large as the shape.
+    /// Returns the geohash precision, in bits per coordinate, at which cells are about as large as the shape.
     fn step(&self) -> u32 {
         let mut range = match self.extent {
             Extent::Circle(radius) => radius,

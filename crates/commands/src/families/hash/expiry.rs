@@ -48,7 +48,7 @@ fn expire(
     lifetime::expire(ctx, &key, fields, at, allows, |code| reply.int(code))
 }
 
-/// Time, condition and fields.
+/// Parses the arguments of HEXPIRE and its variants. Returns the expiry in Unix milliseconds, the condition and the fields.
 fn parse<'a>(
     ctx: &Context<'_>,
     args: &Args<'a>,

@@ -22,7 +22,7 @@ pub(super) fn fields<'a>(
     fields_or(args, at, command, BAD_COUNT)
 }
 
-/// As `fields`, with the error for a bad count.
+/// Parses `FIELDS count field ...` like `fields`, but fails with `bad_count` if the count is not a positive integer.
 pub(super) fn fields_or<'a>(
     args: &Args<'a>,
     at: usize,

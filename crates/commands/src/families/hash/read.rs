@@ -49,7 +49,7 @@ pub(crate) fn hmget(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_
     Ok(())
 }
 
-/// Returns the hash of a call that visits all of its fields.
+/// Returns the hash at the call's key, if it exists, and charges the work budget for reading all of its fields.
 #[inline]
 fn whole_hash<'c>(ctx: &'c mut Context<'_>, args: &Args<'_>) -> Result<Option<&'c Hash>, CommandError> {
     let (budget, key) = (ctx.budget(), ctx.key(args.get(1)));
@@ -113,7 +113,8 @@ pub(crate) fn hstrlen(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     Ok(())
 }
 
-/// Length of the value of the field after the key.
+/// Returns the length of the value of the call's field; `None` if the key or the field is missing. Removes the field if
+/// it has expired.
 fn value_len(ctx: &mut Context<'_>, args: &Args<'_>) -> Result<Option<usize>, CommandError> {
     let (now_ms, key, field) = (ctx.judged_ms(), ctx.key(args.get(1)), args.get(2));
     let Some(hash) = ctx.hash(&key)? else { return Ok(None) };

@@ -21,7 +21,8 @@ pub(super) struct PathResults<T> {
 }
 
 impl<T> PathResults<T> {
-    /// Answers with all values to a path that begins with `$`, with the last one to any other.
+    /// Writes the reply: an array of all results for a JSONPath (`$`), or only the last result for a legacy path. Fails
+    /// with `none` if a legacy path has no result.
     pub(super) fn answer(
         self,
         reply: &mut Reply<'_>,
@@ -54,7 +55,8 @@ pub(super) struct PathUpdate<'a, 'p> {
 }
 
 impl PathUpdate<'_, '_> {
-    /// Asks `decide` what to do with each value that the path finds, and what to answer, and does it.
+    /// Applies the change that `decide` chooses to each value that the path matches, and publishes and logs it. Returns
+    /// the results that `decide` gave for the reply.
     pub(super) fn run<'v, T>(
         &self,
         ctx: &mut Context<'_>,

@@ -61,7 +61,7 @@ impl JsonReplyFormat {
     }
 }
 
-/// Finds or computes values. `made` keeps what was computed.
+/// Returns the values that a path matches, or those that a projection computes. `made` owns the computed ones.
 fn found<'d>(
     path: &Path<'_>,
     root: Node<'d>,
@@ -189,7 +189,7 @@ pub fn get(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     Ok(())
 }
 
-/// Writes what one path has found.
+/// Writes the matches of one path as JSON text: an array, or only the first for a legacy path, which fails if it has none.
 fn one(
     text: &mut JsonTextWriter<'_>,
     root: Node<'_>,

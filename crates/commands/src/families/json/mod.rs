@@ -34,7 +34,7 @@ const NO_KEY: CommandError =
     CommandError::text("ERR could not perform this operation on a key that doesn't exist");
 const NO_FORMAT: CommandError = CommandError::text("ERR FORMAT argument is not supported on RESP2");
 
-/// The document at a key for reading.
+/// Returns the root of the JSON document at a key; `None` if the key is missing. Fails for another type.
 fn document<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<Node<'c>>, CommandError> {
     match ctx.txn.get(key) {
         None => Ok(None),
@@ -43,7 +43,7 @@ fn document<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<Node<'
     }
 }
 
-/// The document at a key for change.
+/// Returns the JSON document at a key for changing it; `None` if the key is missing. Fails for another type.
 fn document_mut<'c>(
     ctx: &'c mut Context<'_>,
     key: &Key<'_>,
@@ -73,7 +73,7 @@ fn find(path: &Path<'_>, root: Node<'_>) -> Result<Places, CommandError> {
     path.find(root).map_err(|error| CommandError::owned(format!("ERR {error}")))
 }
 
-/// Reads a value of a call. The text may go on behind it.
+/// Parses an argument as JSON, ignoring any text after the first value.
 fn value(word: &[u8]) -> Result<Document, CommandError> {
     Document::parse(word).map_err(|error| CommandError::owned(error.to_string()))
 }
@@ -99,7 +99,7 @@ impl From<CommandError> for JsonUpdateError {
     }
 }
 
-/// A path as errors show it: from the root on.
+/// Returns a path as error messages show it, beginning with `$`.
 fn shown(word: &[u8]) -> String {
     let text = String::from_utf8_lossy(word);
     match word {
@@ -110,17 +110,17 @@ fn shown(word: &[u8]) -> String {
     }
 }
 
-/// `ERR Path '$.a' does not exist`, and more.
+/// Returns the error `ERR Path '<path>' does not exist`, with `more` appended.
 fn no_path(path: &str, more: &str) -> CommandError {
     CommandError::owned(format!("ERR Path '{path}' does not exist{more}"))
 }
 
-/// The path of a call, or that of the root.
+/// Returns the path argument at `index`, or the root path if the call has none.
 fn word_or_root<'a>(args: &Args<'a>, index: usize) -> &'a [u8] {
     args.words().get(index).copied().unwrap_or(ROOT)
 }
 
-/// Refuses words behind the last one that a command takes.
+/// Fails with the arity error if the call has more than `words` words.
 fn at_most(args: &Args<'_>, words: usize) -> Result<(), CommandError> {
     if args.len() <= words {
         return Ok(());

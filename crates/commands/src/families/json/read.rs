@@ -164,7 +164,7 @@ pub fn resp(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     Ok(())
 }
 
-/// A value as arrays that begin with what they are.
+/// Writes a value as JSON.RESP does: arrays and objects become RESP arrays that begin with an opening bracket or brace.
 fn as_resp(reply: &mut Reply<'_>, node: Node<'_>) {
     match node.view() {
         View::Null => reply.null(),

@@ -29,7 +29,7 @@ pub(super) fn reply_number(reply: &mut Reply<'_>, number: Number) {
     }
 }
 
-/// `WRONGTYPE wrong type of path value - expected string but found array`.
+/// Returns an error such as `WRONGTYPE wrong type of path value - expected string but found array`.
 pub(super) fn wrong_type(expected: Kind, found: &str) -> CommandError {
     CommandError::owned(format!(
         "WRONGTYPE wrong type of path value - expected {} but found {found}",

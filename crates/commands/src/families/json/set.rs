@@ -62,7 +62,8 @@ pub fn set(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Res
     Ok(())
 }
 
-/// Puts a value to all places that the path finds, or to the one that it leads to. False if there is none.
+/// Sets the value at every match of the path, or creates it if nothing matches. Returns false if nothing was set,
+/// because of NX or XX or because there is no object to add it to.
 fn put(
     ctx: &mut Context<'_>,
     call: &PathUpdate<'_, '_>,
@@ -122,7 +123,7 @@ fn add(
     Ok(true)
 }
 
-/// Logs a call whose path leads to one value.
+/// Logs the call with the words that it has for the log. Its path leads to a single value.
 fn log(ctx: &mut Context<'_>, call: &PathUpdate<'_, '_>) {
     ctx.txn.effect(call.words.expect("calls that put values have words for the log"));
 }

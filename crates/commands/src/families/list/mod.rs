@@ -43,7 +43,7 @@ impl ListEnd {
         }
     }
 
-    /// The command that pops here.
+    /// Returns the name of the command that pops from this end: LPOP or RPOP.
     fn pop_command(self) -> &'static [u8] {
         match self {
             ListEnd::Left => b"LPOP",
@@ -51,7 +51,7 @@ impl ListEnd {
         }
     }
 
-    /// The command that pushes here.
+    /// Returns the name of the command that pushes to this end: LPUSH or RPUSH.
     fn push_command(self) -> &'static [u8] {
         match self {
             ListEnd::Left => b"LPUSH",

@@ -83,7 +83,8 @@ impl LmovemArgs {
         Ok(true)
     }
 
-    /// Logs a move within a list of `len` elements. It must never be empty on a replica: it would lose its expiry.
+    /// Logs a move within one list of `len` elements as pushes and pops. Their order never leaves the list empty on a
+    /// replica, where it would lose its expiry.
     fn log_within(&self, ctx: &mut Context<'_>, key: &Key<'_>, pushed: &[&[u8]], len: usize) {
         if self.from != self.to {
             log_push(ctx, key, self.to, pushed);

@@ -81,7 +81,7 @@ impl LposOptions {
         Ok(search)
     }
 
-    /// Positions found, in the order of the search.
+    /// Returns the positions in `values` of the matches that RANK, COUNT and MAXLEN select, in the order of the search.
     fn run<'a>(
         &self,
         values: impl Iterator<Item = PackedValue<'a>>,

@@ -86,7 +86,8 @@ fn change_everywhere(
     }
 }
 
-/// FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE or FT.ALIASDEL.
+/// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.ALIASADD, FT.ALIASUPDATE or FT.ALIASDEL, on every shard if there are
+/// several, and replies OK.
 pub fn change(
     kind: ChangeKind,
     ctx: &mut Context<'_>,
@@ -102,7 +103,8 @@ pub fn change(
     Ok(())
 }
 
-/// FT._CREATEIFNX and its like, which logs and tools use: they concern this server alone, and may be repeated.
+/// Runs FT._CREATEIFNX or a similar command of logs and tools, on this server only. Replies OK also if the change was
+/// made before or the name is taken, so the call may be repeated.
 pub fn repeatable(
     kind: ChangeKind,
     ctx: &mut Context<'_>,
@@ -116,8 +118,8 @@ pub fn repeatable(
     Ok(())
 }
 
-/// FT._SHARDWRITE slots call: the part of one shard in a call to another node. The reply is empty if anything has changed, and otherwise
-/// the error for a call that changes no shard.
+/// FT._SHARDWRITE slots call: applies this shard's part of a cluster-wide index change. Replies with an empty string if
+/// anything has changed, and otherwise with the error text for the caller to use if no shard changes.
 pub fn shard_write(
     ctx: &mut Context<'_>,
     args: &Args<'_>,

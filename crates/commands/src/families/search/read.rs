@@ -147,7 +147,7 @@ pub(super) fn ask_shards(
     Ok(schema.map(|schema| ClusterAnswer { schema, hits: all_hits, statistics: sum }))
 }
 
-/// FT.SEARCH, FT.AGGREGATE or FT.HYBRID.
+/// Runs FT.SEARCH, FT.AGGREGATE or FT.HYBRID, on all shards if there are several, and replies with the merged result.
 pub fn query(
     kind: SearchKind,
     ctx: &mut Context<'_>,

@@ -93,7 +93,8 @@ pub fn madd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> Re
     add_all(ctx, args, 2, false, reply)
 }
 
-/// Adds items up to the first that is refused. The log gets those before it: elsewhere there might be room for more.
+/// Adds the items up to the first that is refused, and replies with the result of each. Only the items before that one
+/// are logged, since a replica might have room for more.
 fn add_all(
     ctx: &mut Context<'_>,
     args: &Args<'_>,

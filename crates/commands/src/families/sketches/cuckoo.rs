@@ -24,7 +24,7 @@ const LAYERS_MAX: usize = 32;
 const FULL: CommandError = CommandError::text("Filter is full");
 const TOO_MANY_LAYERS: CommandError = CommandError::text("Maximum expansions reached");
 
-/// Settings of a filter for so many items.
+/// Returns the parameters of a cuckoo filter for `capacity` items. Fails if that is less than twice the bucket size.
 fn shape(capacity: i64, bucket_size: u16, iterations: u16, expansion: u16) -> Result<Shape, CommandError> {
     let capacity = u64::try_from(capacity).ok().filter(|capacity| *capacity >= 2 * u64::from(bucket_size));
     let capacity = capacity.ok_or(CommandError::text("Capacity must be at least (BucketSize * 2)"))?;
@@ -36,7 +36,8 @@ fn default_shape(capacity: i64) -> Result<Shape, CommandError> {
     shape(capacity, BUCKET_SIZE, ITERATIONS, EXPANSION)
 }
 
-/// The filter at a key, which may grow. One with the default settings is made if there is none.
+/// Returns the cuckoo filter at a key for adding items, created with the default settings if the key is missing. Fails
+/// if it has the maximum number of layers, unless the call is replayed.
 fn filter<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<&'c mut Cuckoo, CommandError> {
     let applies = ctx.applies();
     let default = || {

@@ -28,7 +28,7 @@ fn read<'c, S: Family>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option
     of_family(ctx.txn.get(key))
 }
 
-/// The sketch at a key that was looked up before in this call; several can be held.
+/// Returns the sketch at a key that this call has already looked up. Several such references can be held at once.
 fn view<'c, S: Family>(ctx: &'c Context<'_>, key: &Key<'_>) -> Result<Option<&'c S>, CommandError> {
     of_family(ctx.txn.view(key))
 }
@@ -41,7 +41,7 @@ fn of_family<S: Family>(value: Option<ValueRef<'_>>) -> Result<Option<&S>, Comma
     }
 }
 
-/// The sketch at a key for change, or wrong type.
+/// Returns the sketch at a key for changing it; `None` if the key is missing. Fails for another type.
 fn change<'c, S: Family>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<Option<&'c mut S>, CommandError> {
     ctx.txn.get_mut(key).map(of_family_mut).transpose()
 }
@@ -62,7 +62,7 @@ fn of_family_mut<S: Family>(value: ValueMut<'_>) -> Result<&mut S, CommandError>
     }
 }
 
-/// Makes a key, or puts another sketch in its place, which does not expire.
+/// Stores a sketch at a key without an expiry, replacing any value that is there.
 fn put(ctx: &mut Context<'_>, key: &Key<'_>, sketch: impl Family) {
     ctx.txn.insert(key, Value::Sketch(sketch.into()), None);
     ctx.txn.modified(key);

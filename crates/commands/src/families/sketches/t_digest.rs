@@ -118,7 +118,7 @@ pub fn merge(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     Ok(())
 }
 
-/// Answers one number of a digest.
+/// Replies with the number that `answer` computes from the t-digest at the call's key. Fails if the key is missing.
 fn reply_one(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
@@ -130,7 +130,7 @@ fn reply_one(
     Ok(())
 }
 
-/// Answers for each word behind the key.
+/// Replies with an array of what `answer` computes from the t-digest for each argument after the key.
 fn reply_each<T, A>(
     ctx: &mut Context<'_>,
     args: &Args<'_>,

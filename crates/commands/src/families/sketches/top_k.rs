@@ -41,7 +41,7 @@ pub fn reserve(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// Answers the item that another took the place of.
+/// Replies with the item that was expelled from the top-k list, or null if none was.
 fn reply_dropped(reply: &mut Reply<'_>, dropped: Option<Box<[u8]>>) {
     match dropped {
         Some(item) => reply.bulk(&item),

@@ -5,7 +5,8 @@ use crate::number::{parse_f64, parse_i64};
 use redoubt_store::types::sorted_set::{LexBound, LexRange, ScoreRange};
 use std::ops::Range;
 
-/// `min max` as scores, each `(` for exclusive. <https://redis.io/docs/latest/commands/zrangebyscore/>
+/// Parses `min max` as a range of scores; a leading `(` makes a bound exclusive.
+/// <https://redis.io/docs/latest/commands/zrangebyscore/>
 pub(super) fn score_range(min: &[u8], max: &[u8]) -> Result<ScoreRange, CommandError> {
     let (min, min_exclusive) = score_bound(min)?;
     let (max, max_exclusive) = score_bound(max)?;
@@ -21,7 +22,8 @@ fn score_bound(word: &[u8]) -> Result<(f64, bool), CommandError> {
     Ok((value, exclusive))
 }
 
-/// `min max` as members: `-`, `+`, `[member`, `(member`. <https://redis.io/docs/latest/commands/zrangebylex/>
+/// Parses `min max` as a lexicographical range. Each bound is `-`, `+`, `[member` or `(member`.
+/// <https://redis.io/docs/latest/commands/zrangebylex/>
 pub(crate) fn lex_range<'a>(min: &'a [u8], max: &'a [u8]) -> Result<LexRange<'a>, CommandError> {
     Ok(LexRange { min: lex_bound(min)?, max: lex_bound(max)? })
 }
@@ -36,14 +38,14 @@ fn lex_bound(word: &[u8]) -> Result<LexBound<'_>, CommandError> {
     }
 }
 
-/// `start stop` as positions, negative ones from the end.
+/// Parses `start stop` as integers. Negative ones count from the end; `ranks` resolves them.
 pub(super) fn positions(start: &[u8], stop: &[u8]) -> Result<(i64, i64), CommandError> {
     let start = parse_i64(start).ok_or(CommandError::NotAnInteger)?;
     let stop = parse_i64(stop).ok_or(CommandError::NotAnInteger)?;
     Ok((start, stop))
 }
 
-/// Ranks of the positions `start..=stop` of `len` members.
+/// Converts the inclusive positions `start` and `stop`, negative ones counted from the end, to a range within `len` members.
 pub(super) fn ranks((start, stop): (i64, i64), len: usize) -> Range<usize> {
     let rank = |position: i64| {
         if position < 0 { position.saturating_add(len as i64) } else { position }

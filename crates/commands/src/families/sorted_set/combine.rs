@@ -174,7 +174,8 @@ impl<'a> CombineArgs<'a> {
         self.keys.iter().map(source).zip(self.weights.iter().copied()).collect()
     }
 
-    /// The members of the result, in order.
+    /// Computes the union, intersection or difference, and returns its members with their scores, sorted by score and
+    /// member.
     fn run(&self, ctx: &Context<'_>, budget: &WorkBudget) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
         let mut sources = self.sources(ctx);
         announce(budget, self.how, sources.iter().map(|(source, _)| source.len()))?;

@@ -70,12 +70,12 @@ pub(crate) fn log_added(ctx: &mut Context<'_>, key: &Key<'_>, members: &[(Vec<u8
     }
 }
 
-/// Header of a list of `len` members: with scores RESP3 nests pairs, RESP2 is flat.
+/// Writes the array header for `len` members. With scores, RESP3 nests pairs and RESP2 has a flat array.
 fn open_members(reply: &mut Reply<'_>, len: usize, scores: bool) {
     reply.array(if scores && !reply.is_resp3() { len * 2 } else { len });
 }
 
-/// One member of a list begun by `open_members`.
+/// Writes one member, and its score if `scores` is set, into an array begun by `open_members`.
 fn write_member(reply: &mut Reply<'_>, member: PackedValue<'_>, score: f64, scores: bool) {
     if scores && reply.is_resp3() {
         reply.array(2);

@@ -18,7 +18,7 @@ enum Selection {
 }
 
 impl Selection {
-    /// MIN or MAX.
+    /// Parses MIN or MAX as the selection of the lowest or the highest scores.
     fn end(words: &mut Cursor<'_>) -> Result<Selection, CommandError> {
         if words.token("min") {
             Ok(Selection::Lowest)
@@ -29,7 +29,7 @@ impl Selection {
         }
     }
 
-    /// The members in the order in which they go, `count` at most.
+    /// Returns at most `count` selected members with their scores, in the order in which they are to be moved.
     fn members(&self, set: &SortedSet, count: Option<usize>) -> Vec<(Vec<u8>, f64)> {
         let (ranks, reverse, usual) = match self {
             Selection::Lowest => (0..set.len(), false, 1),
@@ -53,7 +53,8 @@ fn count(words: &mut Cursor<'_>) -> Result<Option<usize>, CommandError> {
     Ok(Some(count.ok_or(CommandError::NO_COUNT)?))
 }
 
-/// Moves members that the source has, and answers them. False, and no answer, if there are none.
+/// Moves these members from the source to the destination, and replies with them and their scores. Returns false,
+/// without a reply, if there are none.
 fn transfer(
     ctx: &mut Context<'_>,
     (source, destination): (&Key<'_>, &Key<'_>),
@@ -92,7 +93,8 @@ fn transfer(
     Ok(true)
 }
 
-/// Moves what is selected. False, and no answer, if there is nothing.
+/// Moves the selected members from the call's source key to its destination key, and replies with them. Returns false,
+/// without a reply, if nothing was moved.
 fn select(
     ctx: &mut Context<'_>,
     args: &Args<'_>,

@@ -156,7 +156,7 @@ fn one_random(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// Members drawn independently of each other.
+/// Replies with `count` random members, which may repeat, as ZRANDMEMBER does for a negative count.
 fn repeat_random(
     ctx: &mut Context<'_>,
     key: &Key<'_>,

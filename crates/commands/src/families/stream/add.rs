@@ -70,7 +70,7 @@ pub(crate) fn xadd(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>
     message.map_or(Ok(()), |message| message.note(ctx, &key, id))
 }
 
-/// Appends an entry and returns its id; nothing if there is no stream and none is to be made.
+/// Appends an entry and returns its id. A missing stream is created if `make` is set; otherwise the result is `None`.
 fn append(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
@@ -99,7 +99,7 @@ fn append(
     Ok(id)
 }
 
-/// The id of a new entry of a stream whose last one is `last`.
+/// Returns the id for a new entry of a stream whose last id is `last`. Fails unless the new id is greater.
 fn choose(new_id: NewId, last: StreamId, now_ms: i64) -> Result<StreamId, CommandError> {
     if last == StreamId::MAX {
         return Err(CommandError::text(
@@ -137,7 +137,8 @@ fn trim(ctx: &mut Context<'_>, key: &Key<'_>, trim: &Trim) -> Result<Trimmed, Co
 }
 
 impl Trimmed {
-    /// Options that trim a copy of the stream likewise, however its blocks lie: the oldest entries went.
+    /// Returns `MAXLEN = <length>`, which trims a replica's stream alike however its blocks lie. Returns no words if
+    /// nothing was trimmed, or if the removed entries are logged one by one.
     fn words<'a>(&self, digits: &'a mut itoa::Buffer) -> Vec<&'a [u8]> {
         if self.count == 0 || !self.gone.entries.is_empty() {
             return Vec::new();
@@ -145,7 +146,8 @@ impl Trimmed {
         vec![b"MAXLEN", b"=", digits.format(self.len).as_bytes()]
     }
 
-    /// Logs the rest in words that redis 7.0 knows: entries that went out of the middle, and references.
+    /// Logs what MAXLEN cannot express, as commands that Redis 7.0 knows: removed references, and entries removed from
+    /// the middle.
     fn log_gone(&self, ctx: &mut Context<'_>, key: &Key<'_>) -> HandlerResult {
         log_references(ctx, key, &self.gone.references)?;
         log_deleted(ctx, key, &self.gone.entries);

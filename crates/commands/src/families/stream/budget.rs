@@ -15,7 +15,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// MAXCOUNT and MAXSIZE.
+    /// Creates the budget of a read's reply from its MAXCOUNT (`entries`) and MAXSIZE (`bytes`) options.
     pub(super) fn new(entries: Option<usize>, bytes: Option<usize>) -> Budget {
         Budget { of_stream: 0, of_all: entries.unwrap_or(usize::MAX), bytes, is_first: true }
     }
@@ -25,7 +25,7 @@ impl Budget {
         self.of_stream = if count == 0 { usize::MAX } else { usize::try_from(count).unwrap_or(usize::MAX) };
     }
 
-    /// Entries that may be answered of the stream at hand, if they are small.
+    /// Returns the number of entries that the reply may still take from the current stream, not considering MAXSIZE.
     pub(super) fn entries(&self) -> usize {
         self.of_stream.min(self.of_all)
     }
@@ -35,14 +35,15 @@ impl Budget {
         self.bytes.is_some()
     }
 
-    /// Takes an entry of unknown size off.
+    /// Deducts a number of entries from the count limits. The size limit stays as it is.
     pub(super) fn take(&mut self, entries: usize) {
         self.of_stream = self.of_stream.saturating_sub(entries);
         self.of_all = self.of_all.saturating_sub(entries);
         self.is_first &= entries == 0;
     }
 
-    /// Takes an entry off the limits. Returns false if it exceeds them.
+    /// Deducts an entry from the limits and returns true, or returns false if it does not fit. The first one may exceed
+    /// MAXSIZE.
     pub(super) fn admits(&mut self, entry: &Entry<'_>) -> bool {
         if self.entries() == 0 {
             return false;

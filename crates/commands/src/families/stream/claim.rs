@@ -58,12 +58,12 @@ impl ClaimOptions {
     }
 }
 
-/// A least time since the last delivery, milliseconds.
+/// Parses a minimum idle time in milliseconds. A negative one counts as 0.
 fn idle_min(word: &[u8], error: &'static str) -> Result<i64, CommandError> {
     Ok(parse_i64(word).ok_or(CommandError::text(error))?.max(0))
 }
 
-/// The stream and the group of arguments 1 and 2, which must exist.
+/// Fails with NOGROUP unless the stream and the group named by arguments 1 and 2 exist.
 fn check_group(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>) -> HandlerResult {
     match ctx.stream_view(key)?.and_then(|stream| stream.group(args.get(2))) {
         Some(_) => Ok(()),
@@ -75,7 +75,7 @@ fn stream_of<'c>(ctx: &'c mut Context<'_>, key: &Key<'_>) -> Result<&'c mut Stre
     ctx.stream_mut(key)?.ok_or(CommandError::NoSuchKey)
 }
 
-/// The group's consumer of this name, made if missing, who has just been seen.
+/// Returns the consumer named by argument 3, created if it is missing, and updates its seen time. `None` without the group.
 fn consumer(
     ctx: &mut Context<'_>,
     args: &Args<'_>,
@@ -101,7 +101,8 @@ enum ClaimOutcome {
     Deleted,
 }
 
-/// Gives one pending entry to a consumer, or to nobody.
+/// Assigns one pending entry to a consumer, or releases it if `to` is `None`. Returns whether it was claimed, was left
+/// alone, or was dropped from the pending list because the stream no longer has it.
 fn claim(
     stream: &mut Stream,
     group: &[u8],
@@ -140,7 +141,7 @@ fn claim(
     ClaimOutcome::Yes
 }
 
-/// Logs what became of an entry.
+/// Logs the outcome of claiming an entry: a claim if it was claimed, XACK if it had been deleted, and otherwise nothing.
 fn log(ctx: &mut Context<'_>, args: &Args<'_>, key: &Key<'_>, id: StreamId, claim: ClaimOutcome) {
     match claim {
         ClaimOutcome::No => return,

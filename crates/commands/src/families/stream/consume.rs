@@ -200,7 +200,8 @@ impl<'a> XreadArgs<'a> {
         }
     }
 
-    /// The call with ids in place of `$` and `+`, which mean what they meant when it was made.
+    /// Returns the words of an XREAD call with `$` and `+` replaced by the ids that they stand for now, for running it
+    /// again after blocking. `None` for XREADGROUP.
     fn concrete(&self, args: &Args<'_>, from: &[ReadStart]) -> Option<Vec<Box<[u8]>>> {
         if self.group.is_some() {
             return None;
@@ -215,7 +216,7 @@ impl<'a> XreadArgs<'a> {
         Some(words)
     }
 
-    /// XREAD of one stream. False, and no answer, if there is nothing new.
+    /// Writes XREAD's reply for one stream: its entries after `above`. Returns false, and writes nothing, if there are none.
     fn read(
         &self,
         ctx: &mut Context<'_>,
@@ -238,8 +239,8 @@ impl<'a> XreadArgs<'a> {
         Ok(true)
     }
 
-    /// XREADGROUP of what one stream's group has not delivered, and before that of what is idle, with CLAIM. False, and no
-    /// answer, if there is nothing.
+    /// Delivers a stream's new entries to the XREADGROUP consumer and writes them, with CLAIM after the idle pending
+    /// ones. Returns false, and writes nothing, if there are none.
     fn read_new(
         &self,
         ctx: &mut Context<'_>,
@@ -305,8 +306,8 @@ impl<'a> XreadArgs<'a> {
         Ok(answered > 0)
     }
 
-    /// XREADGROUP of what is pending for the consumer in one stream, which may be nothing. False, and no answer, only
-    /// where no id can be above.
+    /// Writes XREADGROUP's reply for one stream: the consumer's pending entries after `above`, possibly none. Returns
+    /// false, and writes nothing, if no id can be greater or the stream or group is missing.
     fn read_pending(
         &self,
         ctx: &mut Context<'_>,
@@ -363,7 +364,7 @@ fn only_for_groups(option: &str) -> CommandError {
     ))
 }
 
-/// Up to how many entries of a group are delivered that have not been; 0 is all, and `None` none.
+/// Returns how many new entries the budget allows delivering to a group: `Some(0)` means no limit, and `None` means none.
 fn undelivered(stream: &Stream, group: &[u8], budget: &mut Budget) -> Option<u64> {
     let most = Some(budget.entries()).filter(|entries| *entries > 0)?;
     if !budget.counts_bytes() {
@@ -426,7 +427,7 @@ fn log_delivery(
     Ok(())
 }
 
-/// Logs how far a group is.
+/// Logs a group's last delivered id and its count of read entries, as XGROUP SETID.
 pub(super) fn log_position(ctx: &mut Context<'_>, key: &Key<'_>, group: &[u8]) {
     if !ctx.txn.effects.is_enabled() {
         return;

@@ -46,7 +46,7 @@ pub(super) fn log_deleted(ctx: &mut Context<'_>, key: &Key<'_>, ids: &[StreamId]
     log_ids(ctx, &[b"XDEL", key.bytes], ids);
 }
 
-/// Logs that groups, by their places in the stream, have no reference to these entries any more.
+/// Logs the removal of entries from the pending lists of groups, as XACK. Groups are given by their index in the stream.
 pub(super) fn log_references(
     ctx: &mut Context<'_>,
     key: &Key<'_>,
@@ -82,7 +82,8 @@ struct StreamDeletions {
 }
 
 impl StreamDeletions {
-    /// Deletes an entry as far as the references to it allow.
+    /// Deletes an entry and records that for the log. With ACKED it stays while a group needs it; with DELREF its
+    /// pending references are removed too. Returns whether it was deleted, missing or still needed.
     fn delete(&mut self, stream: &mut Stream, id: StreamId, references: References) -> DeleteOutcome {
         match references {
             References::Acked if stream.is_needed(id) => return DeleteOutcome::Needed,

@@ -45,7 +45,7 @@ impl XgroupOptions {
 /// A function that parses a stream ID. Its second argument is the sequence number for an ID that has none.
 type ReadId = fn(&[u8], u64) -> Result<StreamId, CommandError>;
 
-/// The id of argument 4, as `parse` reads it; `$` is the stream's last one.
+/// Parses argument 4 as an id, with `parse`. `$` stands for the stream's last id.
 fn position(args: &Args<'_>, stream: Option<&Stream>, parse: ReadId) -> Result<StreamId, CommandError> {
     match args.get(4) {
         b"$" => Ok(stream.map_or(StreamId::MIN, |stream| stream.last_id())),
@@ -67,7 +67,7 @@ fn group<'c>(
     stream(ctx, key)?.group_mut(args.get(3)).ok_or_else(|| missing(args))
 }
 
-/// NOGROUP of the group of argument 3 (XGROUP, XINFO).
+/// Returns the NOGROUP error of XGROUP and XINFO for the key in argument 2 and the group in argument 3.
 pub(super) fn missing(args: &Args<'_>) -> CommandError {
     let (key, group) = (String::from_utf8_lossy(args.get(2)), String::from_utf8_lossy(args.get(3)));
     CommandError::owned(format!("NOGROUP No such consumer group '{group}' for key name '{key}'"))

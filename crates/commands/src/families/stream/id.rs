@@ -16,7 +16,7 @@ pub(super) struct IdText {
 }
 
 impl IdText {
-    /// Writes `ms-seq`.
+    /// Returns the id formatted as `ms-seq`.
     #[inline]
     pub(super) fn new(id: StreamId) -> IdText {
         let mut text = IdText { bytes: [0; TEXT_LEN_MAX], len: 0 };
@@ -73,7 +73,7 @@ pub(super) fn parse(word: &[u8], seq: u64) -> Result<StreamId, CommandError> {
     id.ok_or(BAD_ID)
 }
 
-/// The first id of an interval: also `-`, `+`, and `(id` for the one after.
+/// Parses the start of an id range: an id, `-`, `+`, or `(id` for the id after it.
 pub(super) fn parse_start(word: &[u8]) -> Result<StreamId, CommandError> {
     const NOTHING_ABOVE: CommandError = CommandError::text("ERR invalid start ID for the interval");
     match word {
@@ -82,7 +82,7 @@ pub(super) fn parse_start(word: &[u8]) -> Result<StreamId, CommandError> {
     }
 }
 
-/// The last id of an interval: also `-`, `+`, and `(id` for the one before.
+/// Parses the end of an id range: an id, `-`, `+`, or `(id` for the id before it.
 pub(super) fn parse_end(word: &[u8]) -> Result<StreamId, CommandError> {
     const NOTHING_BELOW: CommandError = CommandError::text("ERR invalid end ID for the interval");
     match word {
@@ -91,7 +91,7 @@ pub(super) fn parse_end(word: &[u8]) -> Result<StreamId, CommandError> {
     }
 }
 
-/// An id, `-` or `+`; `seq` stands in for a missing number.
+/// Parses an id, `-` (the least id) or `+` (the greatest). `seq` stands in for a missing sequence number.
 pub(super) fn parse_end_point(word: &[u8], seq: u64) -> Result<StreamId, CommandError> {
     match word {
         b"-" => Ok(StreamId::MIN),

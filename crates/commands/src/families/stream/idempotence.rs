@@ -29,7 +29,8 @@ pub(super) struct IdempotencyKey<'a> {
     former_name: Option<[u8; 16]>,
 }
 
-/// Returns the name of a message of IDMPAUTO as Redis's files have it. The order of the fields does not matter.
+/// Returns the idempotent id that IDMPAUTO derives from an entry's fields and values: a hash, the same as in Redis's
+/// files. The order of the fields does not matter.
 fn content_name(pairs: &[&[u8]]) -> Vec<u8> {
     let (mut low, mut high, mut xor) = (0u64, 0u64, 0u128);
     for [field, value] in pairs.as_chunks().0 {
@@ -61,7 +62,7 @@ impl<'a> IdempotencyKey<'a> {
         Ok(Some(IdempotencyKey { producer, name, former_name: None }))
     }
 
-    /// Names the message by its fields, unless it has a name.
+    /// Returns this key with an idempotent id derived from the fields and values, unless it has one already.
     pub(super) fn named(self, pairs: &[&[u8]]) -> IdempotencyKey<'a> {
         if self.name.is_some() {
             return self;
@@ -82,7 +83,7 @@ impl<'a> IdempotencyKey<'a> {
         self.name.as_deref().unwrap_or_default()
     }
 
-    /// The entry that the message was added as before.
+    /// Returns the id of the entry that this message was added as before, if any, and then counts it as a duplicate.
     pub(super) fn find(&self, stream: &mut Stream, now_ms: i64) -> Option<StreamId> {
         let find = |name: &[u8]| stream.producers()?.find(self.producer, name, now_ms);
         let found = find(self.name()).or_else(|| find(&self.former_name?))?;
@@ -90,7 +91,7 @@ impl<'a> IdempotencyKey<'a> {
         Some(found)
     }
 
-    /// Remembers the message as this entry.
+    /// Records in the stream that this message was added as entry `id`, and logs that as a special XACK.
     pub(super) fn note(&self, ctx: &mut Context<'_>, key: &Key<'_>, id: StreamId) -> HandlerResult {
         if let Some(stream) = ctx.stream_mut(key)? {
             let producers = stream.producers_mut();
@@ -105,7 +106,7 @@ impl<'a> IdempotencyKey<'a> {
     }
 }
 
-/// Takes a record of the log, which stands where a group's name does. False if it is none.
+/// Applies an idempotence record, which the log carries in place of XACK's group name. Returns false if `record` is not one.
 pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
     let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<usize>().ok();
     let split = |text: &[u8]| {
@@ -129,7 +130,7 @@ pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
     false
 }
 
-/// Sets limits, and forgets what was sent.
+/// Sets the given limits of a stream's idempotence tracking, and forgets all recorded messages.
 fn limit(stream: &mut Stream, duration_s: Option<u64>, max: Option<usize>) {
     let known = stream.producers_mut();
     let (added, repeated) = (known.added, known.repeated);
@@ -179,8 +180,8 @@ pub(crate) fn xcfgset(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<
     Ok(())
 }
 
-/// XIDMPRECORD key pid iid stream-id: what append-only files of redis 8.6 have.
-/// <https://redis.io/docs/latest/commands/xidmprecord/>
+/// XIDMPRECORD key pid iid stream-id: records that a producer's message was added as this entry. Append-only files of
+/// Redis 8.6 have it. <https://redis.io/docs/latest/commands/xidmprecord/>
 pub(crate) fn xidmprecord(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> HandlerResult {
     let (producer, name, id) = (args.get(2), args.get(3), id::parse(args.get(4), 0)?);
     if producer.is_empty() || name.is_empty() {

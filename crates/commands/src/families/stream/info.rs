@@ -66,7 +66,7 @@ fn figures(stream: &Stream, producers: Option<&Producers>, reply: &mut Reply<'_>
     }
 }
 
-/// Number of the figures about idempotent producers.
+/// Returns the number of XINFO STREAM fields about idempotent producers: 6, or 0 for a stream that tracks none.
 fn producers_len(producers: Option<&Producers>) -> usize {
     if producers.is_some() { 6 } else { 0 }
 }

@@ -65,13 +65,13 @@ fn noted(ctx: &mut Context<'_>, key: &Key<'_>, event: &'static str) {
     ctx.txn.event(key, Class::Stream, event);
 }
 
-/// The group of a stream that must exist, or NOGROUP.
+/// Returns the NOGROUP error for a missing stream or consumer group.
 fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     let (key, group) = (String::from_utf8_lossy(key), String::from_utf8_lossy(group));
     CommandError::owned(format!("NOGROUP No such key '{key}' or consumer group '{group}'"))
 }
 
-/// Options of a subcommand that make no sense.
+/// Returns the error for an unknown subcommand or one with the wrong number of arguments.
 fn bad_subcommand(container: &str, word: &[u8]) -> CommandError {
     let word = String::from_utf8_lossy(&word[..word.len().min(128)]);
     CommandError::owned(format!(

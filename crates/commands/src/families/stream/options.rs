@@ -22,7 +22,7 @@ pub(super) struct TrimOptions {
 }
 
 impl TrimOptions {
-    /// Takes the next option if it is one of trimming.
+    /// Parses the next option if it is a trimming option, and returns true if it was.
     pub(super) fn take(&mut self, words: &mut Cursor<'_>) -> Result<bool, CommandError> {
         if words.remaining() < 2 {
             return self.take_references(words);
@@ -91,7 +91,7 @@ impl TrimOptions {
     }
 }
 
-/// Takes `=` or `~` if a threshold follows; whether trimming is approximate.
+/// Consumes `=` or `~` if a threshold follows it. Returns true for `~`, approximate trimming.
 fn operator(words: &mut Cursor<'_>) -> bool {
     if words.remaining() < 2 {
         return false;
@@ -102,7 +102,7 @@ fn operator(words: &mut Cursor<'_>) -> bool {
     }
 }
 
-/// Takes KEEPREF, DELREF or ACKED.
+/// Consumes and returns KEEPREF, DELREF or ACKED, if one comes next.
 fn take_references(words: &mut Cursor<'_>) -> Option<References> {
     if words.token("keepref") {
         Some(References::Keep)

@@ -59,7 +59,7 @@ fn range(
     budget.check()
 }
 
-/// An array of entries.
+/// Writes entries as an array.
 pub(super) fn write_entries<'a>(reply: &mut Reply<'_>, entries: impl Iterator<Item = Entry<'a>>) {
     let open = reply.open();
     let mut len = 0;

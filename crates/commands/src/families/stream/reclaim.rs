@@ -18,8 +18,8 @@ pub(super) struct Reclaimed {
     gone: Vec<StreamId>,
 }
 
-/// Gives entries that nobody has touched for so long to a consumer, and answers them with how long that was, and how often they
-/// were delivered before.
+/// Claims for a consumer the pending entries that have been idle for `idle_min_ms`, and writes each with its idle time
+/// and earlier delivery count. Returns the ids that were claimed, and those dropped because their entries are gone.
 pub(super) fn reclaim(
     stream: &mut Stream,
     (group_name, consumer): (&[u8], ConsumerId),

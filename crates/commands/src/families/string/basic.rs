@@ -125,7 +125,7 @@ pub fn msetnx(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// The words behind the name in twos, or the arity error.
+/// Returns the arguments after the command name as pairs, or the arity error if their number is odd.
 fn pairs<'a>(args: &Args<'a>, name: &'static str) -> Result<&'a [[&'a [u8]; 2]], CommandError> {
     let (pairs, rest) = args.rest(1).as_chunks::<2>();
     if rest.is_empty() { Ok(pairs) } else { Err(CommandError::WrongArity(Cow::Borrowed(name))) }

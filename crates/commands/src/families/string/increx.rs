@@ -249,7 +249,8 @@ fn run<N: IncrexNumber>(
     Ok(())
 }
 
-/// Stores the number. The log has it as it is, with the moment at which it expires.
+/// Stores INCREX's result with the expiry that the options ask for, and logs it as SET, with an absolute time if it
+/// sets one.
 fn store(
     ctx: &mut Context<'_>,
     key: &Key<'_>,

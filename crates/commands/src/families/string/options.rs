@@ -151,7 +151,7 @@ impl<'a> StringOptions<'a> {
     }
 }
 
-/// Takes a condition, if one comes next.
+/// Parses and returns NX or XX, or for SET also a condition on the value, if one comes next.
 fn condition<'a>(
     cursor: &mut Cursor<'a>,
     dialect: StringCommand,
@@ -167,7 +167,7 @@ fn condition<'a>(
     })
 }
 
-/// Takes a condition on the value, if one comes next.
+/// Parses and returns IFEQ, IFNE, IFDEQ or IFDNE with its argument, if one comes next.
 pub(super) fn comparison<'a>(cursor: &mut Cursor<'a>) -> Result<Option<SetCondition<'a>>, CommandError> {
     Ok(Some(if cursor.token("IFEQ") {
         SetCondition::Equal(cursor.word()?)

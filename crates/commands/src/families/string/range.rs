@@ -7,7 +7,7 @@ use redoubt_resp::Reply;
 use redoubt_store::{Class, Expiry, Str, Value};
 use std::ops::Range;
 
-/// "ERR string exceeds maximum allowed size (proto-max-bulk-len)" if `kept` and `added` bytes are too long together.
+/// Fails with "ERR string exceeds maximum allowed size" if `kept` plus `added` bytes exceed `proto-max-bulk-len`.
 pub(crate) fn check_length(ctx: &Context<'_>, kept: usize, added: usize) -> Result<(), CommandError> {
     let len = kept.checked_add(added).filter(|len| *len <= ctx.settings.bulk_len_max);
     len.map(|_| ()).ok_or(CommandError::StringTooLong)

@@ -104,7 +104,7 @@ fn store(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8], expiry: Expiry) {
     }
 }
 
-/// A relative expiry means another moment on a replica, so the log has the moment itself.
+/// Logs `SET key value PXAT at`. The time is absolute because a relative one would mean another moment on a replica.
 fn effect_with_deadline(ctx: &mut Context<'_>, key: &Key<'_>, value: &[u8], at: i64) {
     let mut buffer = itoa::Buffer::new();
     ctx.txn.effect(&[b"SET", key.bytes, value, b"PXAT", buffer.format(at).as_bytes()]);
