@@ -29,7 +29,7 @@ fn root() -> PathBuf {
     package.ancestors().nth(2).expect("this crate is in crates/docs").into()
 }
 
-/// Path below the top folder, and text.
+/// Returns the generated documentation pages: the path of each relative to the workspace, and its text.
 fn pages() -> [(&'static str, String); 2] {
     [("docs/commands.md", commands()), ("docs/config.md", redoubt_server::config::docs_table())]
 }
@@ -78,7 +78,7 @@ fn rows(page: &mut String, command: &Command) {
     command.subcommands.iter().for_each(|subcommand| rows(page, subcommand));
 }
 
-/// An argument as manuals write it: `[EX seconds]`, `key [key ...]`.
+/// Formats a command's argument as manuals write it: `[EX seconds]`, `key [key ...]`.
 fn syntax(arg: &Arg) -> String {
     let inner = match arg.kind {
         ArgKind::PureToken => String::new(),

@@ -54,7 +54,8 @@ impl Acl {
         Arc::clone(&self.users.read())
     }
 
-    /// Changes the users. Sessions follow once running batches were renewed; see `Core::change_users`.
+    /// Calls `change` on the users under the write lock and returns its result. Sessions see the change once running
+    /// batches were renewed; see `Core::change_users`.
     pub(crate) fn change<R>(&self, change: impl FnOnce(&mut Users) -> R) -> R {
         // They are copied only while somebody else looks at them.
         change(Arc::make_mut(&mut self.users.write()))
@@ -76,7 +77,7 @@ impl Acl {
         default.is_on() && default.needs_no_password()
     }
 
-    /// Notes a refusal. `reason`: as ACL LOG calls it.
+    /// Counts an ACL denial and adds it to the ACL log. `reason` is spelled as in ACL LOG.
     #[cold]
     pub fn refused(
         &self,

@@ -55,7 +55,7 @@ static RULES: [AdmissionRule; 14] = [
     AdmissionRule(Situation::OCCUPIED, Needs::ANY, AdmissionVerdict::AwaitScript),
 ];
 
-/// Applies the rules to a call.
+/// Returns the verdict of the first admission rule that matches the call's needs and the situation, or `Run` if none does.
 pub fn decide(needs: Needs, situation: Situation) -> &'static AdmissionVerdict {
     let applies = |AdmissionRule(when, whose, _): &&AdmissionRule| {
         situation.intersects(*when) && needs.intersects(*whose)

@@ -72,7 +72,7 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// Leaves a message.
+    /// Adds a message to the mailbox and wakes the connection's task.
     pub fn post(&self, mail: Mail) {
         self.mail.lock().push(mail);
         self.wake();
@@ -84,7 +84,7 @@ impl Mailbox {
         self.waker.wake();
     }
 
-    /// Called by the task: have `waker` called by the next `wake`. True if there was one since the last call.
+    /// Registers the task's `waker` for the next `wake`. Returns true if `wake` was called since the last poll.
     #[inline]
     pub fn poll(&self, waker: &std::task::Waker) -> bool {
         self.waker.register(waker);

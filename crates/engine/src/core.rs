@@ -280,7 +280,7 @@ impl Core {
         self.generation.fetch_add(1, Relaxed);
     }
 
-    /// Ends CLIENT PAUSE: all clients that it holds up go on.
+    /// Ends CLIENT PAUSE and wakes all clients, so that those it held up continue.
     pub fn end_pause(&self) {
         self.pause.until_ms.store(0, Relaxed);
         for client in &self.clients {
@@ -297,7 +297,7 @@ impl Core {
         }
     }
 
-    /// Bytes (read from, written to) the clients that are there.
+    /// Returns the total bytes read from and written to the currently connected clients.
     pub fn live_bytes(&self) -> (u64, u64) {
         let (mut net_in, mut net_out) = (0, 0);
         for client in &self.clients {
@@ -410,7 +410,7 @@ impl Core {
         self.latency.record(event, started.elapsed().as_millis() as u64, threshold, unix_ms() / 1000);
     }
 
-    /// A new client id.
+    /// Allocates and returns the next client id.
     pub fn next_client_id(&self) -> u64 {
         self.next_client.fetch_add(1, Relaxed)
     }
@@ -420,7 +420,7 @@ impl Core {
         self.next_order.fetch_add(1, Relaxed)
     }
 
-    /// `maxmemory-policy`.
+    /// Converts the setting `maxmemory-policy` to an `EvictionPolicy`.
     pub fn eviction_policy(values: &Values) -> EvictionPolicy {
         match values.maxmemory_policy {
             "allkeys-lru" => EvictionPolicy::AllkeysLru,
@@ -463,7 +463,8 @@ impl Core {
         self.connected.fetch_sub(1, Relaxed);
     }
 
-    /// Notes whether a connection is another node's: `maxclients` does not count those. It counts again when it ends.
+    /// Marks a connection as another node's, or unmarks it. `maxclients` does not count marked ones. It counts again
+    /// when it ends.
     pub fn note_node(&self, client: &Client, is_node: bool) {
         if client.has(flag::NODE) == is_node {
             return;

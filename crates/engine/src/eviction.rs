@@ -52,7 +52,7 @@ pub fn is_allowed(core: &Core, values: &Values) -> bool {
     !core.pause.is_on() && !ignores_maxmemory
 }
 
-/// Evicts keys although no command asks for memory: the limit may have been lowered.
+/// Evicts keys if memory has stayed above `maxmemory` although no command asks for any, as after the limit was lowered.
 pub fn make_room_idle(core: &Core, values: &Values) {
     let serves = core.gate.as_ref().is_none_or(|gate| gate.is_serving());
     if !core.memory.is_over() || core.loading.is_on() || !serves || !is_allowed(core, values) {

@@ -80,7 +80,8 @@ pub fn expire_own_key(core: &Core, values: &Values) -> bool {
     true
 }
 
-/// Removes the key if it is due. Its expiry if it is not.
+/// On a replica, removes the key if it has expired, and otherwise returns its expiry time, if it has one. Does nothing
+/// and returns `None` on a primary or while loading.
 fn expire_if_due(core: &Core, values: &Values, db: usize, name: &[u8]) -> Option<i64> {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
     txn.lazy = values.lazy();

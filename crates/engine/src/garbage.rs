@@ -23,7 +23,8 @@ impl LazyFreed {
         self.free_by(garbage, drop);
     }
 
-    /// Drops it on a thread that does not report, and counts its memory as free before `databases` goes down.
+    /// Frees garbage on a thread that does not report its memory use, and credits the freed bytes to `memory` before
+    /// the `databases` counter goes down.
     pub fn free_counted(&self, garbage: Garbage, memory: &Memory) {
         self.free_by(garbage, |garbage| memory.credit_freed(|| drop(garbage)));
     }

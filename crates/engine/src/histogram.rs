@@ -51,7 +51,7 @@ fn index(nanos: u64) -> usize {
     (EXACT + (shift - 1) * STEPS + (nanos >> shift) - STEPS) as usize
 }
 
-/// Largest duration counted at `index`.
+/// Returns the largest duration that falls into bucket `index`.
 fn highest(index: usize) -> u64 {
     let index = index as u64;
     if index < EXACT {
@@ -95,8 +95,8 @@ impl Distribution {
         0
     }
 
-    /// (bound in microseconds, durations up to it) for the powers of two that add to the count, as LATENCY HISTOGRAM prints
-    /// them: <https://redis.io/docs/latest/commands/latency-histogram/>
+    /// Returns the rows of LATENCY HISTOGRAM: (bound in microseconds, number of durations up to it) for each power of
+    /// two that adds to the count. See <https://redis.io/docs/latest/commands/latency-histogram/>
     pub fn cumulative(&self) -> Vec<(u64, u64)> {
         let (mut rows, mut seen, mut at) = (Vec::new(), 0, 0);
         for power in 10.. {
@@ -116,7 +116,8 @@ impl Distribution {
     }
 }
 
-/// Redis prints the upper end of its own step at the power of two (33 and 66, not 32 and 65).
+/// Returns the bound that LATENCY HISTOGRAM prints for 2^`power` nanoseconds, in microseconds. Redis prints the upper
+/// end of its own bucket there (33 and 66, not 32 and 65).
 fn bound_micros(power: u32) -> u64 {
     let bound = 1u64 << power;
     (bound | ((bound >> 7) - 1)) / 1000

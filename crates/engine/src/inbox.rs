@@ -135,7 +135,8 @@ impl Inbox {
         !self.filled.swap(true, Release)
     }
 
-    /// Adds the reply of the parked call. Otherwise as `push`.
+    /// Queues the reply of the client's blocked call, which must wait for `hold`. Returns true if the caller must wake
+    /// the connection's task.
     pub fn serve(&self, frames: &[u8], hold: ReplyWait) -> bool {
         let mut inner = self.inner.lock();
         inner.frames.extend_from_slice(frames);
@@ -173,7 +174,7 @@ impl Inbox {
         self.drain(output, |output, bytes| output.buffer.extend_from_slice(&bytes))
     }
 
-    /// As `copy`; what comes from now on is in the other protocol version.
+    /// Moves all queued messages to the output like `copy`, and sets the protocol version for later messages.
     pub fn switch(&self, output: &mut Output, resp3: bool) {
         let mut inner = self.inner.lock();
         Self::drain_inner(&mut inner, output, |output, bytes| output.buffer.extend_from_slice(&bytes));

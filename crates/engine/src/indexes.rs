@@ -14,8 +14,8 @@ pub fn all(core: &Core) -> Vec<Arc<SearchIndex>> {
     core.keyspace.indexes().catalog().iter().map(|(_, index)| Arc::clone(index)).collect()
 }
 
-/// Takes an auxiliary field of a snapshot if it is about indexes, and returns true then. `defined` gets each call that has created an
-/// index or an alias, while all partitions are held. No partition is held by the caller.
+/// Loads an auxiliary field of a snapshot that describes search indexes and returns true; returns false for other fields.
+/// `defined` gets each call that has created an index or an alias, while all partitions are held. The caller holds none.
 pub fn load_field(core: &Core, name: &[u8], value: &[u8], mut defined: impl FnMut(&[&[u8]])) -> bool {
     let loaded = match name {
         DEFINITIONS_FIELD => decode::<Vec<OwnedCall>>(value)

@@ -39,7 +39,7 @@ impl Interpreter {
     }
 }
 
-/// Works with this thread's interpreter, which has the present libraries of functions.
+/// Calls `work` with this thread's Lua interpreter, after bringing its function libraries up to date.
 ///
 /// # Errors
 /// Those of the work, or why there is no interpreter.
@@ -101,7 +101,7 @@ fn update_libraries(engine: &mut Engine, changes: &LibraryChanges) {
     }
 }
 
-/// Works with this thread's interpreter.
+/// Calls `work` with this thread's Lua interpreter, creating it if needed. Fails if a script is running on this thread.
 pub(crate) fn with_interpreter<R>(
     scripts: &Scripts,
     work: impl FnOnce(&mut Interpreter) -> Result<R, String>,

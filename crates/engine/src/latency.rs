@@ -102,7 +102,7 @@ impl LatencyMonitor {
     }
 }
 
-/// LATENCY GRAPH of one event: a title and a chart of its spikes with their age below.
+/// Returns the text of LATENCY GRAPH for one event: a title and a chart of its spikes with their ages below.
 pub fn graph(event: &str, series: &Series, now: i64) -> String {
     let (low, high) = series.range();
     let mut out = format!("{event} - high {high} ms, low {low} ms (all time high {} ms)\n", series.max);
@@ -132,7 +132,7 @@ fn chart(out: &mut String, samples: &[Sample], low: u64, high: u64) {
     }
 }
 
-/// Ages of the spikes written downwards, one column each, after an empty line.
+/// Appends the labels below a latency chart: an empty line, then the age of each spike written downwards in its column.
 fn ages(out: &mut String, samples: &[Sample], now: i64) {
     let labels: Vec<String> = samples.iter().map(|sample| age((now - sample.time).max(0))).collect();
     let rows = labels.iter().map(String::len).max().unwrap_or(0);
@@ -164,7 +164,7 @@ pub struct DoctorSettings {
     pub slower_than: i64,
 }
 
-/// LATENCY DOCTOR: what was seen, and what may be done about it.
+/// Returns the text of LATENCY DOCTOR: a summary of the recorded spikes, and advice.
 pub fn doctor(events: &[(&'static str, Series)], settings: DoctorSettings) -> String {
     if settings.threshold == 0 && events.is_empty() {
         return "The latency monitor is off, so there is nothing to diagnose. Turn it on with \

@@ -177,17 +177,17 @@ impl Loading {
         self.functions.set(loaded.functions);
     }
 
-    /// Keys that were loaded last, and keys that had expired then.
+    /// Returns the number of keys that the last load read in, and the number that it found expired.
     pub fn keys(&self) -> (u64, u64) {
         (self.keys_loaded.load(Relaxed), self.keys_expired.load(Relaxed))
     }
 
-    /// The libraries of functions, which files and snapshots have beside the keys.
+    /// Returns the server's function libraries, which files and snapshots store beside the keys.
     pub fn functions(&self) -> &Functions {
         &self.functions
     }
 
-    /// The field of this name that describes the snapshot loaded last.
+    /// Returns the value of this auxiliary field of the snapshot loaded last, if it had one.
     pub fn aux(&self, name: &str) -> Option<Vec<u8>> {
         let aux = self.aux.lock();
         aux.iter().find(|(found, _)| found == name.as_bytes()).map(|(_, value)| value.clone())

@@ -26,7 +26,7 @@ pub struct LocalExpiries {
 }
 
 impl LocalExpiries {
-    /// Adds keys.
+    /// Starts tracking these keys with their expiry times, by calling `add` for each.
     pub fn note(&self, keys: Vec<GivenExpiry>) {
         for GivenExpiry { db, key, at_ms } in keys {
             self.add(db, key.into(), at_ms);
@@ -43,7 +43,8 @@ impl LocalExpiries {
         inner.queue.insert((at, name));
     }
 
-    /// Takes out a key that may be due.
+    /// Removes and returns the key with the earliest recorded expiry, if that is not after `now_ms`. Its real expiry
+    /// may differ.
     pub fn take_due(&self, now_ms: i64) -> Option<LocalExpiryKey> {
         let mut inner = self.inner.lock();
         if inner.queue.first()?.0 > now_ms {

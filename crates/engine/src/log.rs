@@ -26,18 +26,19 @@ use std::sync::{Arc, OnceLock};
 /// Receives the bytes appended to the replication log, in order, as the append-only file and the replication backlog
 /// do. Called under the log's lock: it must only queue.
 pub trait Consumer: Send + Sync {
-    /// `frames` (RESP arrays, SELECT where the database changes) were appended at byte `offset`.
+    /// Receives `frames` (RESP arrays, with SELECT where the database changes) that were appended to the log at byte
+    /// `offset`.
     fn append(&self, offset: u64, frames: &[u8]);
 
-    /// The frames that follow are for the database that `frames` select. Called for a consumer that begins to read the
-    /// stream of another server, into which no SELECT can be put, because that would change its offsets.
+    /// Receives `frames` that select the database of the frames that follow. Called for a consumer that begins to read
+    /// the stream of another server, into which no SELECT can be put, because that would change its offsets.
     fn begin(&self, _frames: &[u8]) {}
 
-    /// The consumer will get everything from `offset` on, in run `run` of the log.
+    /// Notifies the consumer that it will get everything from `offset` on, in run `run` of the log.
     fn attached(&self, _run: u64, _offset: u64) {}
 
-    /// The log continues at another offset and with other data. What the consumer releases from now on belongs to run
-    /// `run`.
+    /// Notifies the consumer that the log has restarted at another offset and with other data. What the consumer
+    /// releases from now on belongs to run `run`.
     fn restarted(&self, _run: u64) {}
 
     /// True if the consumer wants this server's local changes while the log is another server's replication stream.
@@ -52,7 +53,7 @@ pub trait Consumer: Send + Sync {
 
 /// A hook that the log wakes after it has grown, so that the new bytes are passed on, for example to replicas.
 pub trait Reader: Send + Sync {
-    /// Called when a batch has ended that may have written.
+    /// Wakes the reader. Called after a batch that may have written to the log.
     fn wake(&self);
 }
 
@@ -225,8 +226,8 @@ impl Log {
         self.note_listeners(&inner);
     }
 
-    /// Creates the gate of the replicas: replies wait until it has released what they tell of, also replies of reads.
-    /// Dropping the gate closes the connections that wait.
+    /// Creates and switches on the gate of the replicas: replies, also those of reads, wait until it has released the
+    /// changes that they show. Dropping the gate closes the connections that wait.
     pub fn hold(&self) -> ReleaseGate {
         let hold = self.copies_hold();
         self.holds.switch(&hold, true);
@@ -252,8 +253,8 @@ impl Log {
         }
     }
 
-    /// Gives up a gate that is switched off: nothing will be released through it any more, so replies that still wait for
-    /// it will never leave.
+    /// Retires a gate that is switched off: nothing more is released through it, so replies that still wait for it are
+    /// never sent.
     pub fn retire(&self, hold: &ReleaseGate) {
         self.holds.retire(hold);
     }
@@ -268,9 +269,9 @@ impl Log {
         self.inner.lock().fresh = true;
     }
 
-    /// Appends the effects of one commit, wrapped in MULTI/EXEC when they belong together; tells them aside if the log is
-    /// another server's stream. Returns the offset after them.
-    /// The caller holds the partitions they touch, which makes per-key order equal log order.
+    /// Appends the effects of one commit, wrapped in MULTI/EXEC when they belong together, and returns the offset after
+    /// them. If the log is another server's stream, passes them to `Consumer::aside` instead. The caller holds the
+    /// partitions they touch, which makes per-key order equal log order.
     pub fn append(&self, effects: &Effects) -> u64 {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -323,7 +324,7 @@ impl Log {
         self.append_frames_to(&mut self.inner.lock(), frames, db)
     }
 
-    /// Appends what a primary says to its replicas; nothing if the log is the stream of another server.
+    /// Appends frames that a primary addresses to its replicas. Does nothing if the log is the stream of another server.
     pub fn append_word(&self, frames: &[u8]) {
         let mut inner = self.inner.lock();
         if !inner.foreign {
@@ -375,7 +376,7 @@ impl Log {
         }
     }
 
-    /// The epoch at an offset that is not far from the end.
+    /// Returns the epoch that a recent offset of the log belongs to, or 0 if none is known.
     pub fn epoch_at(&self, offset: u64) -> u64 {
         let inner = self.inner.lock();
         inner.epochs.iter().rev().find(|(end, _)| *end <= offset).map_or(0, |(_, epoch)| *epoch)
@@ -412,7 +413,7 @@ impl Log {
         self.inner.lock().db = Some(db);
     }
 
-    /// The offset after the last byte, and the database that is selected there, if any is.
+    /// Returns the end offset of the log, and the database that is selected there, if any.
     pub fn place(&self) -> (u64, Option<usize>) {
         let inner = self.inner.lock();
         (self.end(), inner.db)
@@ -451,7 +452,7 @@ impl Log {
         self.holds.wake_at(held, client);
     }
 
-    /// Tells the clients whose replies have waited for the replicas for longer than this that they wait in vain.
+    /// Tells the clients whose replies have waited for the replicas for longer than `limit_ms` to give up waiting.
     pub fn give_up_after(&self, limit_ms: i64) {
         self.holds.give_up_after(limit_ms);
     }

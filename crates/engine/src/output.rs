@@ -14,7 +14,7 @@ const KEPT_BYTES: usize = 64 * 1024;
 /// Larger ones are kept up to this, bytes, as long as they are filled to a quarter each time.
 const KEPT_BUSY_BYTES: usize = 1024 * 1024;
 
-/// Empties a buffer. A large one is given back unless its connection goes on filling it: growing it anew each time costs
+/// Clears a buffer, and shrinks a large one unless its connection keeps filling it: growing it anew each time costs
 /// more than using it.
 #[inline]
 pub fn empty<T>(buffer: &mut Vec<T>) {
@@ -90,7 +90,8 @@ impl Output {
         true
     }
 
-    /// Appends frames, leaving `frames` with memory to be used again.
+    /// Appends `frames` to the output. If the output is empty the two buffers are swapped; `frames` keeps memory for
+    /// reuse either way.
     pub fn append(&mut self, frames: &mut Vec<u8>) {
         if self.buffer.is_empty() {
             std::mem::swap(&mut self.buffer, frames);
@@ -173,7 +174,7 @@ impl Output {
         })
     }
 
-    /// Everything that the last held byte waits for.
+    /// Returns the wait conditions of all held replies.
     pub fn all_holds(&self) -> Vec<ReplyWait> {
         self.holds.iter().map(|(_, held)| *held).collect()
     }

@@ -47,8 +47,8 @@ impl CallState {
         self.0.compare_exchange(WAITING, SERVING, AcqRel, Acquire).is_ok()
     }
 
-    /// Claims the call in order to end it unserved; false if it has been served. Whoever runs it just now may find nothing for
-    /// it, and is waited for: that takes microseconds. Nothing may be held.
+    /// Claims the call in order to end it unserved, and returns false if it has been served. Waits for a thread that is
+    /// running it just now, which takes microseconds and may find nothing for it. No partition may be held.
     pub(crate) fn give_up(&self) -> bool {
         loop {
             match self.0.compare_exchange(WAITING, ENDED, AcqRel, Acquire) {

@@ -54,7 +54,7 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Notes the totals at `now`. They are asked for only when a sample is due.
+    /// Calls `totals` and stores the result as the sample at `now`, if a sample is due.
     pub fn sample(&self, now: Instant, totals: impl FnOnce() -> Totals) {
         let mut samples = self.samples.lock();
         if samples.back().is_some_and(|(last, _)| now.saturating_duration_since(*last) < SAMPLE_EVERY) {
@@ -66,7 +66,7 @@ impl Rates {
         samples.push_back((now, totals()));
     }
 
-    /// Averages over the samples kept; totals that went back (CONFIG RESETSTAT) count as nothing.
+    /// Returns the average rates per second over the samples kept. A total that went back (CONFIG RESETSTAT) gives 0.
     pub fn per_second(&self) -> PerSecond {
         let samples = self.samples.lock();
         let (Some((first, from)), Some((last, to))) = (samples.front(), samples.back()) else {

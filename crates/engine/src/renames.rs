@@ -10,7 +10,8 @@ pub struct Renames {
 }
 
 impl Renames {
-    /// `None` when nothing was renamed. The configuration has checked the names.
+    /// Builds the table of `rename-command` settings, or returns `None` if there are none. The configuration has
+    /// checked the names.
     pub fn new(renames: &[Rename]) -> Option<Renames> {
         if renames.is_empty() {
             return None;
@@ -27,7 +28,7 @@ impl Renames {
         Some(Renames { names })
     }
 
-    /// The name that a command of the table answers to; nothing if it was removed.
+    /// Returns the name by which clients call the command originally named `name`, or `None` if it was disabled.
     pub fn name_of(&self, name: &'static [u8]) -> Option<&[u8]> {
         if !self.names.contains_key(&name.to_ascii_lowercase()) {
             return Some(name);
@@ -36,7 +37,7 @@ impl Renames {
         self.names.iter().find(|(_, command)| command.is_some_and(is_it)).map(|(name, _)| name.as_slice())
     }
 
-    /// The command that answers to this name, if it is among those seen.
+    /// Returns the command that `name` calls after renaming, if it is among the commands in `seen`.
     pub fn lookup(&self, name: &[u8], seen: &Index) -> Option<&'static Command> {
         match self.names.get(&name.to_ascii_lowercase()) {
             Some(renamed) => renamed.filter(|command| seen.lookup(command.spec.name.as_bytes()).is_some()),

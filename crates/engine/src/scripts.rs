@@ -51,13 +51,14 @@ const LEAVES: u8 = 5;
 pub(crate) struct ScriptRun<'a>(&'a InterpreterActivity);
 
 impl InterpreterActivity {
-    /// A script begins. `is_part`: of a transaction.
+    /// Marks a script as running until the returned guard is dropped. `is_part`: it is part of a transaction.
     pub(crate) fn begin(&self, is_part: bool) -> ScriptRun<'_> {
         self.0.store(if is_part { READS_HERE } else { READS }, Relaxed);
         ScriptRun(self)
     }
 
-    /// Ends the script that runs, unless it has written. None if none runs.
+    /// Asks the running script to abort. Returns whether it will (not if it has written, for example), or `None` if no
+    /// script runs.
     fn end(&self, ending: AbortReason) -> Option<bool> {
         let ended = |state| match (state, ending) {
             (READS | READS_HERE, AbortReason::Killed) => Some(KILLED),
@@ -73,7 +74,7 @@ impl InterpreterActivity {
 }
 
 impl ScriptRun<'_> {
-    /// Says that it is about to write. False if it is to end instead.
+    /// Marks the script as writing, after which it cannot be aborted. Returns false if it has already been told to abort.
     pub(crate) fn may_write(&self) -> bool {
         let writes = |state| matches!(state, READS | READS_HERE).then_some(WRITES);
         !matches!(self.0.0.fetch_update(AcqRel, Acquire, writes), Err(KILLED | LEAVES))
@@ -153,7 +154,8 @@ impl Script {
 }
 
 impl Scripts {
-    /// Grows when all scripts are forgotten: interpreters forget theirs then.
+    /// Returns a counter that grows with each flush of the script cache. Interpreters drop their compiled scripts when
+    /// it changes.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
@@ -208,7 +210,7 @@ impl Scripts {
         flushed
     }
 
-    /// A long call holds these partitions from now on.
+    /// Records that a long call holds these partitions from now on.
     pub(crate) fn occupy(&self, partitions: PartitionSet, occupant: LongCallKind) {
         self.occupied.lock().push(LongCallLocks { occupant, partitions, since: Instant::now() });
         self.occupations.fetch_add(1, SeqCst);
@@ -234,7 +236,7 @@ impl Scripts {
         self.occupied.lock().iter().any(|one| one.meets(needed))
     }
 
-    /// Time for which a script has held any of these partitions; the longest if several do.
+    /// Returns how long the oldest long script that holds any of these partitions has held them, or `None` if there is none.
     pub(crate) fn longest_script(&self, needed: &PartitionSet) -> Option<Duration> {
         let occupied = self.occupied.lock();
         let scripts = occupied.iter().filter(|one| one.occupant == LongCallKind::Script && one.meets(needed));
@@ -255,7 +257,8 @@ impl Scripts {
         self.end(AbortReason::Killed)
     }
 
-    /// Has all scripts that have written nothing begin again, where their keys are then: this server is about to hand some over.
+    /// Aborts all scripts that have not written yet, so that they restart on whichever server then has their keys.
+    /// Called before this server hands keys over.
     pub fn send_away(&self) {
         self.end(AbortReason::Moved);
     }

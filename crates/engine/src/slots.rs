@@ -60,7 +60,7 @@ impl OwnedSlots {
         self.change(|ranges| ranges.held = held);
     }
 
-    /// No slot is held any more.
+    /// Releases all held slots, so that commands on them no longer wait.
     pub fn release(&self) {
         self.hold(Vec::new());
     }

@@ -118,7 +118,7 @@ impl Stats {
         }
     }
 
-    /// Number of the slot for threads that are no workers.
+    /// Returns the index of the statistics slot for threads that are not workers.
     pub fn background(&self) -> usize {
         self.workers.len() - 1
     }
@@ -128,7 +128,8 @@ impl Stats {
         self.workers.len() - 2
     }
 
-    /// A command ran for `ticks`, which are `nanos`; those are counted only if they are given (`latency-tracking`).
+    /// Counts one call of a command and its duration in `ticks`. Adds `nanos`, if given (`latency-tracking`), to its
+    /// histogram.
     #[inline]
     pub fn ran(&self, worker: usize, command: usize, ticks: u64, nanos: Option<u64>) {
         let stats = &self.workers[worker].commands[command];
@@ -161,19 +162,19 @@ impl Stats {
         }
     }
 
-    /// A client is gone: keeps its share of the totals.
+    /// Adds the bytes read from and written to a disconnected client to the totals.
     pub fn closed(&self, client: &Client) {
         self.net_in.fetch_add(client.net_in.load(Relaxed), Relaxed);
         self.net_out.fetch_add(client.net_out.load(Relaxed), Relaxed);
     }
 
-    /// Bytes (read from, written to) clients that are gone; after a reset they may have wrapped around, to make up for
-    /// what those that are there have counted before.
+    /// Returns the total bytes read from and written to disconnected clients. After a reset they may have wrapped
+    /// around, to offset what the connected clients had counted before.
     pub fn closed_bytes(&self) -> (u64, u64) {
         (self.net_in.load(Relaxed), self.net_out.load(Relaxed))
     }
 
-    /// A command was refused; `command` is known unless its name was not.
+    /// Counts a refused call: its error code, and the rejected calls of `command` if that is known.
     pub fn rejected(&self, worker: usize, command: Option<usize>, text: &str) {
         if let Some(command) = command {
             add(&self.workers[worker].commands[command].rejected, 1);
@@ -181,7 +182,7 @@ impl Stats {
         self.error(text);
     }
 
-    /// A command answered with an error.
+    /// Counts an error reply: its error code, and the failed calls of the command.
     pub fn failed(&self, worker: usize, command: usize, text: &str) {
         add(&self.workers[worker].commands[command].failed, 1);
         self.error(text);
@@ -211,12 +212,12 @@ impl Stats {
         }
     }
 
-    /// Keys were evicted.
+    /// Adds `keys` to the `evicted_keys` counter.
     pub fn evicted(&self, worker: usize, keys: u64) {
         add(&self.workers[worker].evicted, keys);
     }
 
-    /// A connection was accepted.
+    /// Increments the counter of accepted connections.
     pub fn connection(&self) {
         self.connections.fetch_add(1, Relaxed);
     }
@@ -226,30 +227,30 @@ impl Stats {
         self.rejected_connections.fetch_add(1, Relaxed);
     }
 
-    /// A client sent a malformed request.
+    /// Counts and logs a client's malformed request.
     pub fn protocol_error(&self, client: &Client, error: &ProtocolError) {
         self.protocol_errors.fetch_add(1, Relaxed);
         tracing::debug!("protocol error from client {} {}: {error}", client.id, client.addr);
     }
 
-    /// A client exceeded `client-query-buffer-limit`.
+    /// Counts and logs the disconnection of a client that exceeded `client-query-buffer-limit`.
     pub fn query_buffer_limit(&self, client: &Client) {
         self.query_buffer_disconnections.fetch_add(1, Relaxed);
         tracing::warn!("closing client {} {}: query buffer limit reached", client.id, client.addr);
     }
 
-    /// A client exceeded `client-output-buffer-limit`.
+    /// Counts and logs the disconnection of a client that exceeded `client-output-buffer-limit`.
     pub fn output_buffer_limit(&self, client: &Client) {
         self.output_buffer_disconnections.fetch_add(1, Relaxed);
         tracing::warn!("closing client {} {}: output buffer limit reached", client.id, client.addr);
     }
 
-    /// A panic was caught.
+    /// Increments the counter of caught panics.
     pub fn panic(&self) {
         self.panics.fetch_add(1, Relaxed);
     }
 
-    /// Clients parked (+1) or no longer (-1).
+    /// Adds `delta` to the number of blocked clients.
     pub fn parked(&self, delta: i64) {
         self.blocked.fetch_add(delta, Relaxed);
     }
@@ -258,37 +259,37 @@ impl Stats {
         self.workers.iter().map(of).sum()
     }
 
-    /// `keyspace_hits`.
+    /// Returns the `keyspace_hits` counter.
     pub fn hits(&self) -> u64 {
         self.sum(|worker| worker.hits.load(Relaxed))
     }
 
-    /// `keyspace_misses`.
+    /// Returns the `keyspace_misses` counter.
     pub fn misses(&self) -> u64 {
         self.sum(|worker| worker.misses.load(Relaxed))
     }
 
-    /// `expired_subkeys`.
+    /// Returns the `expired_subkeys` counter.
     pub fn expired_fields(&self) -> u64 {
         self.sum(|worker| worker.expired_fields.load(Relaxed))
     }
 
-    /// `expired_keys`.
+    /// Returns the `expired_keys` counter.
     pub fn expired(&self) -> u64 {
         self.sum(|worker| worker.expired.load(Relaxed))
     }
 
-    /// `evicted_keys`.
+    /// Returns the `evicted_keys` counter.
     pub fn evicted_keys(&self) -> u64 {
         self.sum(|worker| worker.evicted.load(Relaxed))
     }
 
-    /// `rdb_changes_since_last_save`.
+    /// Returns the number of changes to the data since the start, from which `rdb_changes_since_last_save` is computed.
     pub fn dirty(&self) -> u64 {
         self.sum(|worker| worker.dirty.load(Relaxed))
     }
 
-    /// (calls, ticks, rejected, failed) of a command.
+    /// Returns a command's totals over all workers: calls, clock ticks spent, rejected calls and failed calls.
     pub fn command(&self, id: usize) -> (u64, u64, u64, u64) {
         let of = |pick: fn(&CommandStats) -> &AtomicU64| {
             self.sum(|worker| pick(&worker.commands[id]).load(Relaxed))
@@ -296,12 +297,13 @@ impl Stats {
         (of(|c| &c.calls), of(|c| &c.ticks), of(|c| &c.rejected), of(|c| &c.failed))
     }
 
-    /// `total_commands_processed`.
+    /// Returns the `total_commands_processed` counter.
     pub fn commands_processed(&self) -> u64 {
         self.sum(|worker| worker.commands.iter().map(|command| command.calls.load(Relaxed)).sum())
     }
 
-    /// CONFIG RESETSTAT. The clients that are there have counted so many bytes (read, written) until now.
+    /// Resets the statistics (CONFIG RESETSTAT). `net_in` and `net_out` are the bytes that the connected clients have
+    /// counted so far, which are subtracted from later totals.
     pub fn reset(&self, net_in: u64, net_out: u64) {
         for worker in &self.workers {
             for counter in

@@ -34,7 +34,7 @@ impl VmMemory {
         usage
     }
 
-    /// Bytes of all interpreters, and how many of them libraries of functions take.
+    /// Returns the bytes used by all Lua interpreters, and the part of them that function libraries take.
     pub fn figures(&self) -> (usize, usize) {
         let all = self.0.lock();
         let figures = all.iter().filter_map(Weak::upgrade);

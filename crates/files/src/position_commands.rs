@@ -33,7 +33,7 @@ pub fn epoch_record(out: &mut Vec<u8>, epoch: u64) {
     frame(out, &[b"PING", format!("{EPOCH_MARK}{epoch}").as_bytes()]);
 }
 
-/// The epoch that the message of a PING says, if it is a record.
+/// Parses the epoch from the message of a PING. Returns `None` if the message is not an epoch record.
 pub fn said_epoch(message: &[u8]) -> Option<u64> {
     let digits = message.strip_prefix(EPOCH_MARK.as_bytes())?;
     std::str::from_utf8(digits).ok()?.parse().ok()

@@ -19,7 +19,8 @@ pub trait ReplicationMetadata: Send + Sync {
     /// Like `describe_saved`, for the base of an append-only file.
     fn describe_base(&self, core: &Core, offset: u64) -> Aux;
 
-    /// The id of the stream that is appended, if files are to say their places in it.
+    /// Returns the replication id of the stream that is appended, or `None` if append-only files are not to record
+    /// their position in it.
     fn stream_for_files(&self) -> Option<ReplId>;
 
     /// Called when more of the log has been synced to the local disk.

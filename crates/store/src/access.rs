@@ -49,13 +49,14 @@ impl AccessClock {
         self.minutes = (seconds / 60) as u32 & 0xffff;
     }
 
-    /// Bits of a new entry.
+    /// Returns the access bits (LRU time or LFU counter) that a new entry starts with.
     #[inline]
     pub(crate) fn initial(&self) -> u32 {
         if self.lfu { self.minutes << 8 | LFU_INITIAL } else { self.lru }
     }
 
-    /// Bits after an access.
+    /// Returns an entry's access `bits` updated for one access: the current LRU time, or the LFU counter after decay
+    /// and a probabilistic increment. Returns them unchanged if `touch` is off.
     #[inline]
     pub(crate) fn accessed(&self, bits: u32, rng: &mut fastrand::Rng) -> u32 {
         if !self.touch {
@@ -70,7 +71,8 @@ impl AccessClock {
         self.minutes << 8 | (counter + u32::from(grows))
     }
 
-    /// Bits of an entry that was last used so many seconds ago or has this LFU counter, whichever the policy looks at.
+    /// Returns the access bits for an entry with this LFU counter (under LFU) or this idle time (otherwise). Returns
+    /// `None` if the value that the policy needs is not given.
     pub(crate) fn known(&self, idle_seconds: Option<u64>, frequency: Option<u8>) -> Option<u32> {
         if self.lfu {
             return frequency.map(|frequency| self.minutes << 8 | u32::from(frequency));

@@ -103,7 +103,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
         self.all.len().wrapping_sub(1)
     }
 
-    /// Asks the processor for the home bucket of a hash. There must be buckets.
+    /// Prefetches the home bucket of a hash. There must be buckets.
     #[inline]
     pub(crate) fn prefetch<const WHEN: bool>(&self, hash: u64) {
         prefetch::<WHEN>(ptr::from_ref(&self.all[hash as usize & self.mask()]).cast());
@@ -145,7 +145,7 @@ impl<T: Default, const SLOTS: usize, const META: usize, const DISPLACED: u8>
         self.find(hash, is).map(|(at, slot)| &mut self.all[at].slots[slot])
     }
 
-    /// Puts an entry that is not there into the first free slot from its home on. There must be one.
+    /// Inserts a new entry into the first free slot at or after its home bucket. There must be a free slot.
     #[inline]
     pub(crate) fn place(&mut self, hash: u64, entry: T) {
         let mask = self.mask();

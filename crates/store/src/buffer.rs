@@ -38,7 +38,7 @@ impl Buffer {
         }
     }
 
-    /// Bytes on the heap that are its own.
+    /// Returns the capacity of an owned buffer in bytes, or 0 for a lent one.
     pub(crate) fn capacity(&self) -> usize {
         match self {
             Buffer::Own(bytes) => bytes.capacity(),
@@ -46,7 +46,7 @@ impl Buffer {
         }
     }
 
-    /// The bytes for change.
+    /// Returns the bytes as a mutable vector, copying them first if they are lent.
     #[inline]
     pub(crate) fn to_mut(&mut self) -> &mut Vec<u8> {
         if let Buffer::Lent { .. } = self {
@@ -58,7 +58,7 @@ impl Buffer {
         }
     }
 
-    /// The bytes with their allocation.
+    /// Converts the buffer into a vector, copying the bytes if they are lent.
     pub(crate) fn into_vec(mut self) -> Vec<u8> {
         std::mem::take(self.to_mut())
     }

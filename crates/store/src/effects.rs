@@ -108,7 +108,7 @@ impl Effects {
     }
 }
 
-/// Appends `*12\r\n` or `$12\r\n`.
+/// Appends a RESP length line such as `*12\r\n` or `$12\r\n`.
 fn count(out: &mut Vec<u8>, mark: u8, number: usize) {
     if number < 10 {
         out.extend_from_slice(&[mark, b'0' + number as u8, b'\r', b'\n']);
@@ -119,7 +119,7 @@ fn count(out: &mut Vec<u8>, mark: u8, number: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Takes such a line off the front.
+/// Consumes a RESP length line such as `$12\r\n` from the front of `rest` and returns its number.
 fn number(rest: &mut &[u8]) -> usize {
     let end = rest.iter().position(|byte| *byte == b'\r').expect("written by `count`");
     let number = rest[1..end].iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0'));

@@ -170,8 +170,8 @@ impl FlatLayout {
         self.key + self.key_len
     }
 
-    /// Bytes of the allocation. All that the allocator gives is asked for: values of nearly equal length can be overwritten
-    /// in place.
+    /// Returns the size of the allocation in bytes, rounded up to the allocator's size class so that values of nearly
+    /// equal length can be overwritten in place.
     #[inline]
     fn size(&self) -> usize {
         alloc_size(self.value() + self.value_len)
@@ -289,6 +289,8 @@ impl KeyEntry {
         KeyEntry(base)
     }
 
+    /// Rebuilds an entry handle from the result of `to_bits`.
+    ///
     /// # Safety
     /// `bits` came from `to_bits` of an entry that has not been freed.
     #[inline]
@@ -331,7 +333,7 @@ impl KeyEntry {
         }
     }
 
-    /// The parts of this entry, which is a flat one.
+    /// Returns the layout (offsets and lengths of key and value) of this entry, which must be a flat one.
     #[inline]
     fn parts(self) -> FlatLayout {
         let meta = self.meta();
@@ -357,7 +359,7 @@ impl KeyEntry {
         unsafe { std::slice::from_raw_parts(self.0.add(flat.value()).as_ptr(), flat.value_len) }
     }
 
-    /// Payload of an aligned entry.
+    /// Returns a pointer to the payload of an aligned entry.
     #[inline]
     fn payload(self) -> NonNull<u8> {
         // SAFETY: within the allocation by the layout above.
@@ -444,7 +446,7 @@ impl KeyEntry {
         self.meta() & STAMP
     }
 
-    /// The part of the stamp that says whether the key is blessed.
+    /// Returns the entry's no-eviction bit: `BLESSED` or 0.
     #[inline]
     pub(crate) fn blessing(self) -> u32 {
         self.meta() & BLESSED
@@ -460,7 +462,7 @@ impl KeyEntry {
         self.set_meta((self.meta() & !BLESSED) | if on { BLESSED } else { 0 });
     }
 
-    /// The string, if it is one.
+    /// Returns the value if it is a string, or `None` for other types.
     #[inline]
     pub(crate) fn as_str<'a>(self) -> Option<Str<'a>> {
         match self.kind() {
@@ -477,7 +479,7 @@ impl KeyEntry {
         }
     }
 
-    /// The small collection, if it is one.
+    /// Returns the value if it is a small collection stored inline in the entry, or `None`.
     #[inline]
     pub(crate) fn as_small<'a>(self) -> Option<InlineCollection<'a>> {
         let kind = self.kind();

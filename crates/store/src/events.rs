@@ -57,7 +57,7 @@ impl Class {
         ('a', Class::Array),
     ];
 
-    /// The class as a set of one, for `Keyspace::set_events`.
+    /// Returns the class's bit in the mask that `Keyspace::set_events` takes.
     #[inline]
     pub const fn bit(self) -> u32 {
         1 << self as u32

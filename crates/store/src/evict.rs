@@ -79,7 +79,8 @@ impl EvictionPool {
 }
 
 impl Txn<'_> {
-    /// Samples keys of the held partitions, up to `samples` of each database, for the pool. False if there are none.
+    /// Samples up to `samples` keys of each database from the held partitions and offers them to the eviction pool.
+    /// Returns false if it found none.
     pub fn sample(&mut self, policy: EvictionPolicy, samples: usize, pool: &mut EvictionPool) -> bool {
         if pool.policy != policy {
             // Scores of different policies cannot be compared.
@@ -106,7 +107,8 @@ impl Txn<'_> {
         !is_kept && self.evict(&candidate.key)
     }
 
-    /// Draws up to `samples` keys of a database at random from one of the held partitions, and tells their scores.
+    /// Draws up to `samples` evictable keys of a database at random from one of the held partitions, and calls `found`
+    /// with each key and its eviction score.
     fn draw(&mut self, db: usize, policy: EvictionPolicy, samples: usize, found: &mut dyn FnMut(&[u8], u64)) {
         let Some(database) = self.database_of(db) else { return };
         let volatile = policy.is_volatile();
@@ -148,8 +150,8 @@ impl Txn<'_> {
         drawn.into_iter().for_each(|entry| found(entry.key(), self.score(entry, policy)));
     }
 
-    /// Draws up to `samples` expiring keys of a database from the held partitions: how many of them are alive, and the
-    /// sum of their times to live, milliseconds.
+    /// Samples up to `samples` keys with an expiry from a database's held partitions. Returns how many of them have not
+    /// expired, and the sum of their times to live in milliseconds.
     pub fn sample_ttl(&mut self, db: usize, samples: usize) -> (i64, i64) {
         let (now, mut alive) = (self.now_ms(), (0, 0i64));
         self.draw(db, EvictionPolicy::VolatileTtl, samples, &mut |_, score| {

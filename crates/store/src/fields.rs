@@ -96,7 +96,7 @@ impl Txn<'_> {
         Some(result)
     }
 
-    /// The hash or set of an entry that is in a table, for change.
+    /// Returns mutable access to the hash or set of an entry that is in a table, or `None` for other values.
     fn parts_of<'a>(&self, entry: KeyEntry) -> Option<ExpiringValue<'a>> {
         // SAFETY: the entry's partition is held, and callers in this file let go of the value before they look again.
         match unsafe { entry.collection_mut() } {
@@ -106,7 +106,7 @@ impl Txn<'_> {
         }
     }
 
-    /// An entry leaves its table: its fields need no looking after.
+    /// Removes a key from the index of expiring fields and members, because its entry leaves its table.
     #[inline]
     pub(crate) fn forget_fields(&mut self, key: &Key<'_>, entry: KeyEntry) {
         if let Some(mut parts) = self.parts_of(entry)
@@ -140,7 +140,8 @@ impl Txn<'_> {
         parts.set_registered(Some(next));
     }
 
-    /// Signals that a field or member of the value at `key` may now expire sooner than any did before.
+    /// Updates the key's place in the index of expiring fields and members. Call it when one of them may now expire
+    /// sooner than any did before.
     pub fn fields_expire(&mut self, key: &Key<'_>) {
         if let Some(entry) = self.find_entry(key)
             && let Some(parts) = self.parts_of(entry)
@@ -229,7 +230,7 @@ impl Txn<'_> {
         }
     }
 
-    /// True for a set with expired members.
+    /// True if the entry is a set that has expired members.
     #[inline]
     pub(crate) fn has_due_members(&self, entry: KeyEntry) -> bool {
         // SAFETY: read under the partition's lock; the reference ends here.
@@ -250,7 +251,8 @@ impl Txn<'_> {
         self.find_raw(key).is_none()
     }
 
-    /// Takes up to `removals_max` due fields out of the values of a held partition of the current database.
+    /// Removes up to `removals_max` expired hash fields and set members from a held partition of the current database.
+    /// Returns the number removed.
     pub(crate) fn expire_fields_of(&mut self, partition: usize, removals_max: usize) -> usize {
         let Some(database) = self.database_of(self.db) else { return 0 };
         let cell = &database.due_parts[partition];

@@ -59,7 +59,8 @@ fn skip_stars(pattern: &[u8], at: usize) -> usize {
     at + pattern[at..].iter().take_while(|&&byte| byte == b'*').count()
 }
 
-/// Matches one byte against the element at `at` (not a `*`); the position behind the element if it fits.
+/// Matches one byte against the pattern element at `at` (not a `*`). Returns the position after the element, or `None`
+/// on a mismatch.
 fn step<const NOCASE: bool>(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     let fits = |element: u8| {
         if NOCASE { element.eq_ignore_ascii_case(&byte) } else { element == byte }
@@ -73,7 +74,8 @@ fn step<const NOCASE: bool>(pattern: &[u8], at: usize, byte: u8) -> Option<usize
     }
 }
 
-/// Matches one byte against the class whose body begins at `at`.
+/// Matches one byte against the character class whose body begins at `at`. Returns the position after the class, or
+/// `None` on a mismatch.
 fn class<const NOCASE: bool>(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
     let fold = |byte: u8| if NOCASE { byte.to_ascii_lowercase() } else { byte };
     let negated = pattern.get(at) == Some(&b'^');

@@ -58,7 +58,8 @@ impl KeyEntry {
         }
     }
 
-    /// Elements of a collection. A string with a buffer of its own counts as one for every so many bytes.
+    /// Returns the number of elements of a collection. A string with a buffer of its own counts as one per `BYTES_EACH`
+    /// bytes, other strings as 0.
     pub(crate) fn elements(self) -> usize {
         match (self.kind(), self.as_str()) {
             (EntryKind::Raw | EntryKind::Received, Some(text)) => text.len() / BYTES_EACH,

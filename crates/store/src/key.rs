@@ -17,7 +17,8 @@ pub struct Key<'a> {
 }
 
 impl Key<'_> {
-    /// The place at which a walk over the key's slot finds it ([`Txn::walk_slot`](crate::Txn::walk_slot)).
+    /// Returns the scan cursor at which [`Txn::walk_slot`](crate::Txn::walk_slot) finds this key: the upper half of its
+    /// hash.
     pub fn place(&self) -> u64 {
         self.hash >> 32
     }

@@ -7,7 +7,8 @@ use crate::txn::Txn;
 use crate::value::ValueRef;
 
 impl Txn<'_> {
-    /// As `look_ahead`, for the items of a filter too.
+    /// Prefetches the memory needed to look up these elements in the value at `key`. Unlike `look_ahead`, it also
+    /// handles sketches such as Bloom filters.
     pub fn prefetch_elements(&self, key: &Key<'_>, elements: &[&[u8]]) {
         match self.view(key) {
             Some(ValueRef::Sketch(sketch)) => sketch.visit_bytes_of(elements, |byte| prefetch::<SOON>(byte)),
@@ -15,7 +16,8 @@ impl Txn<'_> {
         }
     }
 
-    /// As `memory_usage`, from at least this many parts of a large list, set or sorted set.
+    /// Returns the bytes that a key and its value take, like `memory_usage`, but samples at least `samples` parts of a
+    /// large list, set or sorted set. Returns `None` if the key is missing.
     pub fn memory_estimate(&mut self, key: &Key<'_>, samples: usize) -> Option<usize> {
         let usual = self.memory_usage(key)?;
         if samples <= SAMPLES {

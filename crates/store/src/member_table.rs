@@ -190,7 +190,7 @@ impl<T: Member> MemberTable<T> {
         self.leaving.is_none()
     }
 
-    /// The member with these bytes, for a change that keeps them.
+    /// Returns mutable access to the member with this key. The caller must not change the key.
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut T> {
         self.migrate(STEP);
         self.find_mut(key, member_hash(key))

@@ -168,12 +168,12 @@ impl<const BACK: bool> PackedSequence<BACK> {
         self.inner.entries()
     }
 
-    /// `count` encoded entries, as `as_encoded` gave them.
+    /// Builds a sequence from a buffer of `count` encoded entries, as `as_encoded` returns them.
     pub(crate) fn from_parts(buf: Buffer, count: usize) -> Self {
         Self { inner: PackedInner { buf, start: 0, count: count as u32 } }
     }
 
-    /// The allocation of the entries.
+    /// Consumes the sequence and returns its underlying buffer.
     pub(crate) fn into_vec(self) -> Vec<u8> {
         self.inner.buf.into_vec()
     }
@@ -264,7 +264,8 @@ impl<const BACK: bool> PackedSequence<BACK> {
         }
     }
 
-    /// First place from `from` on whose entry equals `text`, comparing an entry and then skipping `stride`.
+    /// Returns the position of the first entry at or after `from` that equals `text`, skipping `stride` entries after
+    /// each one compared.
     #[inline]
     pub fn find_from(&self, from: Pos, text: &[u8], stride: usize) -> Option<Pos> {
         let needle = Needle::new(text);
@@ -296,7 +297,7 @@ impl<const BACK: bool> PackedSequence<BACK> {
         self.inner.count += 1;
     }
 
-    /// An insertion before the first entry that leaves no gap for more: small maps do not grow at the front.
+    /// Inserts an entry at the beginning without reserving a gap for more, since small maps do not grow at the front.
     fn push_front_compact(&mut self, text: &[u8]) {
         let entry = Self::encode(text);
         if self.inner.start as usize >= entry.len() {

@@ -23,7 +23,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Begins to keep notes.
+    /// Starts recording accesses to keys. Does nothing in release builds.
     pub fn start(&mut self) {
         #[cfg(debug_assertions)]
         {
@@ -31,7 +31,8 @@ impl Recorder {
         }
     }
 
-    /// The notes so far, each once and in no particular order; begins anew. None in builds that keep none.
+    /// Returns the accesses recorded so far, each once and in no particular order, and clears them. Returns `None` in
+    /// release builds or if recording was not started.
     pub fn take(&self) -> Option<Vec<Touch>> {
         #[cfg(debug_assertions)]
         return self.touches.as_ref().map(|touches| touches.take());

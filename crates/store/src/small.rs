@@ -26,7 +26,7 @@ impl InlineCollection<'_> {
         }
     }
 
-    /// The collection, which is no document. `buffer` has the bytes.
+    /// Builds a `Collection` of this kind and count over `buffer`, which holds its bytes. Not for JSON documents.
     #[inline]
     pub(crate) fn with(&self, buffer: Buffer) -> Collection {
         let count = usize::from(self.count);
@@ -43,7 +43,7 @@ impl InlineCollection<'_> {
         }
     }
 
-    /// A collection of its own.
+    /// Copies the inline collection into a `Collection` that owns its memory.
     pub(crate) fn to_collection(self) -> Collection {
         if self.kind == EntryKind::SmallJson {
             return self.take_out(Vec::new());
@@ -67,7 +67,7 @@ impl InlineCollection<'_> {
 }
 
 impl<'a> ValueRef<'a> {
-    /// The value as an entry holds it, if it is a small collection.
+    /// Returns the value in the inline form that an entry stores, or `None` unless it is a small collection.
     #[inline]
     pub(crate) fn as_small(self) -> Option<InlineCollection<'a>> {
         match self {
@@ -122,7 +122,7 @@ impl Collection {
         }
     }
 
-    /// The allocation behind a small collection.
+    /// Consumes a packed collection and returns its buffer, or `None` if it has another encoding.
     pub(crate) fn into_vec(self) -> Option<Vec<u8>> {
         match self {
             Collection::List(mut list) => Some(take(list.packed_mut()?).into_vec()),

@@ -125,6 +125,8 @@ impl KeyBuckets {
         ((hash >> 32) * self.len()) >> 32
     }
 
+    /// Returns the bucket at `index`.
+    ///
     /// # Safety
     /// The array is live as long as the result is used, and `index` is below its length.
     #[inline]
@@ -300,7 +302,7 @@ impl KeyTable {
         new
     }
 
-    /// Detaches everything, leaving the table empty.
+    /// Moves all entries out into a `DetachedTable` and returns it, leaving this table empty.
     pub(crate) fn take(&self) -> DetachedTable {
         let word = self.word.swap(0, Release);
         self.len.set(0);

@@ -35,7 +35,7 @@ impl ThinBytes {
         ThinBytes::from_parts(&[bytes])
     }
 
-    /// The parts one after the other.
+    /// Allocates a string that is the concatenation of `parts`.
     pub fn from_parts(parts: &[&[u8]]) -> ThinBytes {
         let len = parts.iter().map(|part| part.len()).sum::<usize>();
         let (prefix, prefix_len) = encode(len);

@@ -198,7 +198,7 @@ pub struct StrMut<'a> {
 
 #[allow(unsafe_code)]
 impl StrMut<'_> {
-    /// The caller has checked that the entry at `location` is a string.
+    /// Wraps the entry at `location` for modification. The caller has checked that it is a string.
     pub(crate) fn new(location: EntryLocation) -> Self {
         StrMut { location, borrow: PhantomData }
     }
@@ -226,7 +226,7 @@ impl StrMut<'_> {
         }
     }
 
-    /// The text as a buffer that may grow. OBJECT ENCODING says raw from then on.
+    /// Converts the string to a growable buffer if needed, and returns that buffer. OBJECT ENCODING says raw from then on.
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
         // SAFETY: `borrow` makes this the only reference into the entry.
         if unsafe { self.location.entry().raw_mut() }.is_none() {

@@ -15,7 +15,7 @@ impl Txn<'_> {
         unsafe { self.space.side(self.space.partition_of(key.slot)) }.watch(self.db, key.bytes, mark);
     }
 
-    /// Takes the mark back.
+    /// Unregisters a mark that `watch` has registered for the key.
     pub fn unwatch(&mut self, key: &Key<'_>, mark: &WatchMark) {
         self.database(key.slot);
         // SAFETY: `database` proved the partition held.
@@ -43,7 +43,7 @@ impl Txn<'_> {
         unsafe { self.space.side(self.space.partition_of(key.slot)) }.next_waiter(self.db, key.bytes, after)
     }
 
-    /// Notes that everything held was last written at this log offset.
+    /// Records `offset` as the log offset of the last write in every held partition.
     pub fn set_log_offset(&mut self, offset: u64) {
         for partition in self.held().iter() {
             // SAFETY: the partition is held.
@@ -51,7 +51,7 @@ impl Txn<'_> {
         }
     }
 
-    /// The newest log offset that anything readable in the held partitions was written at.
+    /// Returns the highest log offset of a write in the held partitions, or in those that a scan has already passed through.
     pub fn log_offset(&self) -> u64 {
         // SAFETY: the partitions are held.
         let held = self.held().iter().map(|partition| unsafe { self.space.side(partition) }.log_offset);

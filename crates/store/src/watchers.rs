@@ -68,7 +68,7 @@ impl KeyWatchers {
         }
     }
 
-    /// A key has changed.
+    /// Sets the marks of all clients that WATCH the key, so that their EXEC aborts.
     #[cold]
     pub(crate) fn mark(&mut self, db: usize, key: &[u8]) {
         if let Some(marks) = self.watchers.get(&name(db, key)) {

@@ -11,7 +11,7 @@ use redoubt_search::Catalog;
 
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
-    /// Marks the WATCHed keys of a database that exist (before it is flushed or swapped), and those of `also`.
+    /// Marks as changed each WATCHed key of `db` that exists there or in database `also`. Called before a flush or a swap.
     fn mark_watched(&mut self, db: usize, also: Option<usize>) {
         let before = self.set_db(db);
         for partition in self.held().iter() {
@@ -127,7 +127,7 @@ impl Txn<'_> {
         self.held().iter().map(|partition| of(&database.counts[partition])).sum()
     }
 
-    /// Keys of a database in the held partitions (DBSIZE holds all).
+    /// Returns the number of keys of a database in the held partitions (DBSIZE holds all).
     pub fn len(&self, db: usize) -> usize {
         self.held_count(db, |count| count.keys.get())
     }
@@ -145,7 +145,7 @@ impl Txn<'_> {
         self.len(db) == 0
     }
 
-    /// Keys with an expiry of a database in the held partitions.
+    /// Returns the number of keys with an expiry in a database's held partitions.
     pub fn expires(&self, db: usize) -> usize {
         self.held_count(db, |count| count.expires.get())
     }
@@ -182,8 +182,8 @@ impl Txn<'_> {
         }
     }
 
-    /// Holds the partition of a slot: either all are held, or it is taken in place of the one before. What was read
-    /// in that one is not forgotten: replies wait for the newest offset of all.
+    /// Releases the held partition and locks that of `slot` instead, if `walks` is set; otherwise all are held already.
+    /// Remembers the log offset of the released one, since replies wait for the newest offset of all.
     fn walk_to(&mut self, slot: usize, walks: bool) {
         let partition = self.space.partition_of(slot as u16);
         if !walks || self.holds_only(partition) {
@@ -288,8 +288,8 @@ impl Txn<'_> {
         found
     }
 
-    /// Removes a key that a scan has found expired (`lapsed`). Its partition is held afterwards, in place of those before
-    /// unless it was among them; `taken` is told when it has been taken.
+    /// Removes a key that a scan has found expired (`lapsed`). If its partition is not held, locks it in place of the
+    /// held ones and calls `taken`; it stays locked afterwards.
     pub fn remove_lapsed(&mut self, name: &[u8], taken: impl FnOnce(&mut Self)) {
         let key = self.space.key(name);
         if !self.held().contains(self.space.partition_of(key.slot)) {

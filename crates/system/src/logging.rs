@@ -41,12 +41,12 @@ static LEVEL: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Changes the letter of lines to come.
+/// Sets the role whose letter marks later log lines.
 pub fn set_role(role: Role) {
     ROLE.store(role as u8, Relaxed);
 }
 
-/// Lines to come have the letter of what this server is at that moment: a primary or a replica.
+/// Makes later log lines carry the letter of this server's role at that moment: primary or replica.
 pub fn serve(server: &Core) {
     let _ = SITUATION.set(Arc::clone(&server.situation));
     set_role(Role::Primary);
@@ -65,7 +65,8 @@ pub fn set_level(level: LogLevel) {
     }
 }
 
-/// openraft tells of every heartbeat that fails, on every node: what an operator should know of Raft is logged here, once.
+/// Returns the tracing filter for a log level. It silences openraft except at `debug`, since that reports every failed
+/// heartbeat on every node; what an operator should know of Raft is logged by this server, once.
 fn filter(level: LogLevel) -> Targets {
     let (own, openraft) = match level {
         LogLevel::Debug => (LevelFilter::TRACE, LevelFilter::DEBUG),
@@ -103,7 +104,7 @@ pub fn init(values: &Values) -> Result<(), String> {
     Ok(())
 }
 
-/// The lines every start begins with. `mode` is "standalone", "ha" or "cluster".
+/// Logs the startup lines: version, configuration file, mode and port. `mode` is "standalone", "ha" or "cluster".
 pub fn banner(values: &Values, mode: &str, config_file: Option<&std::path::Path>) {
     let pid = std::process::id();
     tracing::warn!("oO0OoO0OoO0Oo Redoubt is starting oO0OoO0OoO0Oo");

@@ -20,7 +20,7 @@ impl InfoPage {
         names.iter().for_each(|name| self.field(name, value));
     }
 
-    /// A heading, after an empty line if something is above.
+    /// Appends a `# title` line, after an empty line unless the page is empty.
     pub fn heading(&mut self, title: &str) {
         if !self.text.is_empty() {
             self.text.push_str("\r\n");

@@ -104,7 +104,7 @@ impl Signals {
         Signals(())
     }
 
-    /// Waits for the next one.
+    /// Blocks until SIGINT or SIGTERM arrives, and returns which.
     pub fn wait(&self) -> Signal {
         let set = signal_set();
         let mut signal = 0;
@@ -212,7 +212,8 @@ const FILES_FOR_NODES: u64 = 64;
 /// The limit of open files as it was last raised; 0: not known.
 static OPEN_FILES: AtomicU64 = AtomicU64::new(0);
 
-/// Descriptors that are not for clients.
+/// Returns the number of file descriptors that are reserved for other uses than clients. A node of a deployment
+/// reserves more.
 #[must_use]
 pub fn files_reserved(is_node: bool) -> u64 {
     FILES_RESERVED + if is_node { FILES_FOR_NODES } else { 0 }
@@ -275,7 +276,7 @@ pub enum Whose {
     Thread,
 }
 
-/// The number of the calling thread, where the system tells.
+/// Returns the kernel's id of the calling thread, or `None` if `/proc` does not have it.
 pub(crate) fn thread_id() -> Option<i32> {
     let link = std::fs::read_link("/proc/thread-self").ok()?;
     link.file_name()?.to_str()?.parse().ok()

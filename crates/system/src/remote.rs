@@ -255,7 +255,7 @@ impl Remote {
     }
 }
 
-/// [`Remote::find`] with the authorities that the system trusts.
+/// Returns the host and port that `source` means now, like [`Remote::find`], trusting the system's certificate authorities.
 ///
 /// # Errors
 /// When no Sentinel says where it is.
@@ -263,7 +263,8 @@ pub fn find(source: &Source, timeout: Duration) -> io::Result<(String, u16)> {
     Remote::new(source, &Encryption::default())?.find(timeout)
 }
 
-/// [`Remote::call_sentinel`] with the authorities that the system trusts.
+/// Sends a command to a Sentinel and returns its reply, like [`Remote::call_sentinel`], trusting the system's
+/// certificate authorities.
 ///
 /// # Errors
 /// When it does not answer in time, or refuses the login.
@@ -277,7 +278,7 @@ pub fn call_sentinel(
     Remote::new(source, &Encryption::default())?.call_sentinel(host, port, question, timeout)
 }
 
-/// The text of a reply; empty if it is none.
+/// Returns a string, integer or error reply as text, and the empty string for an array or a null.
 pub fn text(frame: &OwnedFrame) -> String {
     match frame {
         OwnedFrame::SimpleString(bytes) | OwnedFrame::BulkString(bytes) => {
@@ -289,7 +290,7 @@ pub fn text(frame: &OwnedFrame) -> String {
     }
 }
 
-/// The fields of a section of INFO.
+/// Parses the `name:value` lines of an INFO reply into a map.
 pub fn fields(frame: &OwnedFrame) -> BTreeMap<String, String> {
     let text = text(frame);
     let pairs = text.lines().filter_map(|line| line.trim_end().split_once(':'));

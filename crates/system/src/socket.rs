@@ -213,7 +213,7 @@ fn bind_source(socket: &socket2::Socket, source: &str, address: SocketAddr) -> i
     socket.bind(&found.ok_or(io::ErrorKind::AddrNotAvailable)?.into())
 }
 
-/// Reads into the spare capacity of a buffer; how many bytes.
+/// Calls `read` on the spare capacity of `buf`, extends `buf` by what was read, and returns the number of bytes.
 pub fn poll_fill(
     buf: &mut Vec<u8>,
     read: impl FnOnce(&mut ReadBuf<'_>) -> Poll<io::Result<()>>,

@@ -7,8 +7,8 @@ use crate::session::StreamProgress;
 /// This is what appends a primary's stream to the log of its replica: the bytes are the primary's, so the offsets are
 /// too. A transaction comes as one piece, so a cut of the data lies before or after it.
 pub trait Relay: Send {
-    /// `bytes` are complete requests and have been applied; the database selected after them is `db`. The partitions
-    /// they touched are still held. Returns the end of the log after them. Must only queue.
+    /// Receives `bytes`, complete requests that have just been applied, to pass them on. Must only queue them. `db` is the
+    /// database selected after them, and the partitions they touched are still held. Returns the end of the log after them.
     fn applied(&mut self, bytes: &[u8], db: usize) -> u64;
 }
 
@@ -52,12 +52,12 @@ impl<'b> BatchBytes<'b> {
         BatchBytes { bytes, ends, running: 0, handed: 0, withheld, relay }
     }
 
-    /// Bytes of the requests that ran.
+    /// Returns the total length in bytes of the batch's requests that have run.
     pub(super) fn ran(&self) -> usize {
         self.running.checked_sub(1).map_or(0, |last| self.ends[last])
     }
 
-    /// The batch is over: hands on what is left, or keeps it until its transaction is complete.
+    /// Ends the batch: passes its remaining bytes to the relay, or keeps them back if a transaction is still open.
     pub(super) fn finish(mut self, db: usize, in_transaction: bool) {
         if !in_transaction {
             self.hand_on(self.bytes.len(), db);

@@ -152,12 +152,13 @@ impl StreamApplier {
         self.session.multi().is_some()
     }
 
-    /// Bytes of the stream that `feed` took.
+    /// Returns the number of bytes of the stream that `feed` has consumed.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Length at which the buffer will have all of the long word that it ends in; none if that is short.
+    /// Returns the buffer length needed to complete a long, partly received argument, or `None` if the buffer does not
+    /// end in one.
     pub fn wanted(&self) -> Option<usize> {
         self.parser.wanted()
     }
@@ -172,7 +173,7 @@ impl StreamApplier {
         self.stream().fault.take()
     }
 
-    /// The connection that commands see.
+    /// Returns the client as which the stream's commands run.
     pub fn client(&self) -> &Arc<Client> {
         self.session.client()
     }

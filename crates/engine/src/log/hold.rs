@@ -42,8 +42,7 @@ impl ReleaseGate {
 }
 
 impl Drop for ReleaseGate {
-    /// Nothing will be released through this gate any more. If it was still switched on, replies that wait for it will
-    /// never leave.
+    /// Switches the gate off for good. If it was still on, voids the held replies, so that they are never sent.
     fn drop(&mut self) {
         if self.holds.switch(self, false) {
             self.holds.void();
@@ -147,7 +146,7 @@ impl ReleaseGates {
         self.state.lock().ledger.run()
     }
 
-    /// A new hold, switched off.
+    /// Creates and returns the gate for `source`, switched off.
     pub(super) fn add(self: &Arc<ReleaseGates>, source: ReleaseSource) -> ReleaseGate {
         let mut state = self.state.lock();
         state.count += 1;
@@ -197,7 +196,7 @@ impl ReleaseGates {
         run
     }
 
-    /// This server was granted its lease of this number.
+    /// Releases the replies that wait for the lease with this number, which this server was just granted.
     pub(super) fn leased(&self, number: u64) {
         let mut state = self.state.lock();
         let run = state.ledger.run();
@@ -212,7 +211,8 @@ impl ReleaseGates {
         self.settle(state);
     }
 
-    /// Publishes what the ledger says, and wakes those who have waited for it.
+    /// Publishes the ledger's released offsets to other threads, and wakes the clients whose replies are now released
+    /// or void.
     fn settle(&self, mut state: MutexGuard<'_, ReleaseState>) {
         let released = state.ledger.released();
         assert!(released.life >= self.life(), "replies that are void stay void");
@@ -245,7 +245,7 @@ impl ReleaseGates {
         }
     }
 
-    /// Tells the clients that have waited for the replicas for longer than this that they wait in vain.
+    /// Tells the clients whose replies have waited for the replicas for longer than the limit to give up waiting.
     pub(super) fn give_up_after(&self, limit_ms: i64) {
         let (state, before) = (self.state.lock(), steady_ms() - limit_ms);
         let released = state.ledger.released();
@@ -267,12 +267,12 @@ pub(crate) mod sample {
         ledger
     }
 
-    /// Waits for copies up to this offset.
+    /// Returns the wait condition of a reply that needs the replicas to have the log up to `offset`.
     pub(crate) fn held(offset: u64) -> ReplyWait {
         ledger().held(offset)
     }
 
-    /// Copies are there up to this offset.
+    /// Returns the release state in which the replicas have the log up to `offset`.
     pub(crate) fn released(offset: u64) -> Released {
         let mut ledger = ledger();
         ledger.release(ReleaseSource::Copies, 0, offset);

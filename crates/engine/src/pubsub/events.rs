@@ -13,7 +13,7 @@ pub(super) fn targets(setting: &str) -> (bool, bool) {
     (setting.contains('K'), setting.contains('E'))
 }
 
-/// Classes that the value of `notify-keyspace-events` asks for: none, if it does not say where to send them.
+/// Returns the mask of event classes that a value of `notify-keyspace-events` enables, or 0 if it has neither K nor E.
 pub(super) fn classes(setting: &str) -> u32 {
     if targets(setting) == (false, false) {
         return 0;

@@ -69,7 +69,7 @@ impl Subscribers {
         }
     }
 
-    /// True if nobody is left.
+    /// Removes the subscriber with this client id. Returns true if no subscriber is left.
     fn remove(&mut self, id: u64) -> bool {
         if let Ok(at) = self.list.binary_search_by_key(&id, |(id, _)| *id) {
             self.list.remove(at);
@@ -152,7 +152,7 @@ impl Hub {
         events::classes(&values.notify_keyspace_events)
     }
 
-    /// Enters a subscription that the client does not have yet.
+    /// Registers a client as a subscriber of a channel or pattern that it does not subscribe to yet.
     fn enter(&self, kind: ChannelKind, name: &Bytes, client: &Arc<Client>) {
         match kind {
             ChannelKind::Channel => self.channels.entry(name.clone()).or_default().add(client),
@@ -203,7 +203,7 @@ impl Hub {
         count
     }
 
-    /// SPUBLISH.
+    /// Sends a message to the subscribers of a shard channel (SPUBLISH), and returns their number.
     pub fn publish_shard(
         &self,
         delivery: &mut Delivery,
@@ -215,7 +215,7 @@ impl Hub {
         send(&self.shards, delivery, [b"smessage", channel, message], limit, hold)
     }
 
-    /// Channels with subscribers that fit the pattern (all without one), sorted.
+    /// Returns the sorted names of the channels that have subscribers and match the pattern, if one is given.
     pub fn channels(&self, kind: ChannelKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
         let fits = |name: &Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));
         let all = self.of(kind).iter().map(|entry| entry.key().clone());
@@ -224,22 +224,22 @@ impl Hub {
         names
     }
 
-    /// Subscribers of a channel, those of patterns not among them.
+    /// Returns the number of subscribers of a channel, not counting pattern subscriptions.
     pub fn subscribers(&self, kind: ChannelKind, channel: &[u8]) -> usize {
         self.of(kind).get(channel).map_or(0, |subscribers| subscribers.list.len())
     }
 
-    /// Channels that have subscribers.
+    /// Returns the number of channels of this kind that have subscribers.
     pub fn channel_count(&self, kind: ChannelKind) -> usize {
         self.of(kind).len()
     }
 
-    /// Different patterns.
+    /// Returns the number of distinct patterns that have subscribers.
     pub fn pattern_count(&self) -> usize {
         self.pattern_count.load(Relaxed)
     }
 
-    /// Clients that listen to anything.
+    /// Returns the number of clients that have subscriptions.
     pub fn client_count(&self) -> usize {
         self.clients.load(Relaxed)
     }
@@ -249,7 +249,7 @@ impl Hub {
     }
 }
 
-/// Gives a message of three words to the subscribers of its channel, the second word.
+/// Delivers a message of three words to the subscribers of its channel, the second word. Returns their number.
 fn send(
     channels: &Channels,
     delivery: &mut Delivery,

@@ -46,7 +46,7 @@ impl Hub {
         self.monitored.store(!monitors.is_empty(), Relaxed);
     }
 
-    /// Shows a call that ran.
+    /// Sends a call that ran to all MONITOR clients, with passwords redacted, unless its command is hidden from MONITOR.
     #[cold]
     pub fn show(
         &self,
@@ -66,7 +66,7 @@ impl Hub {
     }
 }
 
-/// `+1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`
+/// Appends a call's MONITOR line, such as `+1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`.
 fn write_line(line: &mut Vec<u8>, (client, caller): (&Client, Caller), db: usize, words: &[&[u8]]) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let (seconds, micros) = (now.as_secs(), now.subsec_micros());

@@ -35,7 +35,8 @@ impl Subscriptions {
         self.memory
     }
 
-    /// The count that confirmations carry: sharded channels, or all else.
+    /// Returns the count for a subscribe or unsubscribe reply: shard channels for that kind, and otherwise channels
+    /// plus patterns.
     pub fn count(&self, kind: ChannelKind) -> usize {
         match kind {
             ChannelKind::Shard => self.names[ChannelKind::Shard as usize].len(),
@@ -86,7 +87,7 @@ impl Subscriptions {
         }
     }
 
-    /// Shows the count to CLIENT LIST.
+    /// Stores the number of subscriptions of this kind in `client`, where CLIENT LIST reads it.
     fn publish(&self, kind: ChannelKind, client: &Client) {
         client.subscriptions[kind as usize].store(self.names[kind as usize].len(), Relaxed);
     }

@@ -76,7 +76,8 @@ impl Tracking {
         });
     }
 
-    /// The client has read a key. The key's partition is held, or another node answers.
+    /// Records that a client has read a key, so that it gets an invalidation when the key changes. The key's partition
+    /// is held, or another node answers the read.
     pub fn remember(&self, key: &[u8], client: u64, stays: bool) {
         let reader = KeyReader { client, stays };
         let mut readers = self.readers.entry(key.into()).or_default();
@@ -216,7 +217,7 @@ impl Tracking {
         }
     }
 
-    /// Clients that track, keys that somebody has read, readers of them, and prefixes.
+    /// Returns the numbers of tracking clients, tracked keys, pairs of key and reader, and broadcast prefixes.
     pub fn figures(&self) -> [usize; 4] {
         let prefixes = self.prefixes.read().len();
         [self.trackers.len(), self.readers.len(), self.items.load(Relaxed), prefixes]

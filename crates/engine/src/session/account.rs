@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// From here on a command may interest the latency monitor, whose unit is the millisecond.
 const SLOWEST_UNWATCHED_NANOS: u64 = 1_000_000;
 
-/// Duration from which a command interests the slow log or the latency monitor, nanoseconds.
+/// Returns the duration in nanoseconds from which a command is checked for the slow log and the latency monitor.
 #[inline]
 pub(super) fn noted_nanos(values: &Values) -> u64 {
     match u64::try_from(values.slowlog_log_slower_than) {
@@ -29,7 +29,7 @@ pub(super) fn noted_nanos(values: &Values) -> u64 {
     }
 }
 
-/// The size from which a call or a reply interests COMMANDLOG, bytes.
+/// Returns the smaller of COMMANDLOG's size thresholds for requests and replies, in bytes.
 #[inline]
 pub(super) fn noted_bytes(values: &Values) -> u64 {
     let [request, reply] = values.large_calls.larger_than;
@@ -39,7 +39,7 @@ pub(super) fn noted_bytes(values: &Values) -> u64 {
 /// Upper bound on the framing bytes of a call with few words, used to avoid counting them for each call.
 const FRAME_BYTES: u64 = 64;
 
-/// About how large a call is: its words lie one behind the other in what was received.
+/// Estimates a request's size in bytes from the addresses of its first and last word in the read buffer.
 #[inline]
 pub(super) fn about_bytes(args: &Args<'_>) -> u64 {
     let words = args.words();
@@ -63,7 +63,8 @@ impl Session {
         self.client.argv_bytes.store(words, Relaxed);
     }
 
-    /// Gets the transaction of a batch ready for this client.
+    /// Configures a batch's transaction for this client: database, access clock, recording of effects, lazy freeing and
+    /// expiry.
     pub(super) fn prepare(&mut self, txn: &mut Txn<'_>, values: &Values) {
         txn.set_db(self.db);
         txn.clock.lfu = values.commands.lfu;
@@ -91,8 +92,8 @@ impl Session {
         txn.effects.enable(self.stream.is_none() && self.core.log.is_active());
     }
 
-    /// Wakes whom the batch sent something to, hands its counts to the statistics and its garbage to the background
-    /// thread.
+    /// Finishes a batch: wakes the clients that it sent messages to and the log's reader, adds its counts to the
+    /// statistics, and hands its garbage to the lazy-free thread.
     pub(super) fn settle(&self, batch: &mut Batch<'_>, commands: usize) {
         if let Some(delivery) = self.delivery.borrow_mut().as_mut() {
             delivery.wake_all();
@@ -132,7 +133,8 @@ impl Session {
         self.stream.as_ref().is_some_and(|stream| stream.origin == Origin::Loading)
     }
 
-    /// Hands what the transaction has counted to the statistics, but for how often it has emptied everything.
+    /// Moves the transaction's counters into the server's statistics, except for `emptied`. Discards them while a file
+    /// is loaded.
     #[inline]
     pub(super) fn tally(&self, txn: &mut Txn<'_>, worker: usize) {
         let Counters { hits, misses, expired, expired_fields, dirty, emptied } = txn.counters;
@@ -171,7 +173,7 @@ impl Session {
         now
     }
 
-    /// A call was large, or its reply: COMMANDLOG tells of it.
+    /// Adds a call to COMMANDLOG if its request or its reply of `reply` bytes reaches the size threshold.
     #[cold]
     pub(super) fn note_large(&self, command: Option<&'static Command>, args: &Args<'_>, reply: u64) {
         let values = self.core.values().large_calls;
@@ -189,7 +191,7 @@ impl Session {
         }
     }
 
-    /// Tells the search for hot keys of a call that took so long, and whose reply has so many bytes.
+    /// Reports a call's keys to HOTKEYS, with its duration and the size of its request and reply.
     #[cold]
     pub(super) fn note_hot(&self, plan: &PlannedRequest<'_>, reply: u64, nanos: u64, now_ms: i64) {
         let Some(command) = plan.command.filter(|_| self.stream.is_none()) else { return };
@@ -214,7 +216,7 @@ impl Session {
         }
     }
 
-    /// Shows a command to the clients that monitor.
+    /// Sends a command to the MONITOR clients, unless it came through the Sentinel API.
     #[cold]
     pub(super) fn show(&self, command: &'static Command, args: &Args<'_>, caller: Caller) {
         if !self.is_sentinel() {
@@ -242,7 +244,8 @@ impl Session {
         }
     }
 
-    /// A call of a stream was answered with an error.
+    /// Counts and logs the error of a command from a replication stream or a file. Returns `Close` if the stream must
+    /// stop there.
     #[cold]
     pub(super) fn fault(&mut self, args: &Args<'_>, text: &str, refused: bool) -> RunStatus {
         let Some(stream) = &mut self.stream else { return RunStatus::Done };

@@ -76,7 +76,8 @@ impl Session {
         Ok(if queues { Admission::Queue } else { Admission::Run })
     }
 
-    /// Admits a command where this server does not serve the data. None: the usual checks go on.
+    /// Lets the host route a command whose data this server does not serve. Returns `None` if the usual admission
+    /// checks are to go on.
     #[inline]
     fn admit_unserved(
         &mut self,
@@ -121,7 +122,8 @@ impl Session {
         now
     }
 
-    /// Decides on a command in a situation that concerns some commands.
+    /// Checks a command against the admission rules and returns the decision. This is the slow path, for situations
+    /// that restrict some commands.
     #[cold]
     fn admit_closely(
         &mut self,
@@ -153,7 +155,8 @@ impl Session {
         }
     }
 
-    /// Refuses a call, or has it wait.
+    /// Carries out an admission verdict: returns `Run`, returns the refusal as an error, or sets up the wait and
+    /// returns `Wait`.
     fn hold_up(&mut self, command: &Command, verdict: &AdmissionVerdict) -> Result<Admission, CommandError> {
         match verdict {
             AdmissionVerdict::Run => return Ok(Admission::Run),
@@ -219,7 +222,8 @@ impl Session {
         }
     }
 
-    /// Commands of a stream were admitted where they first ran.
+    /// Decides if a command from a stream runs or is queued in a MULTI. Skips the other checks, which were made where
+    /// it first ran.
     #[cold]
     fn admit_applied(&self, command: &Command) -> Result<Admission, CommandError> {
         match self.multi() {
@@ -234,7 +238,7 @@ impl Session {
         self.core.memory.is_exhausted() && eviction::is_allowed(&self.core, values)
     }
 
-    /// Over `maxmemory`: disconnects clients that take too much, and evicts.
+    /// Disconnects clients that take too much memory and evicts keys, if memory use exceeds `maxmemory`.
     fn keep_within_memory(&mut self, batch: &mut Batch<'_>) {
         let memory = &self.core.memory;
         memory.report();
@@ -251,7 +255,7 @@ impl Session {
     }
 }
 
-/// Commands that act at once although a MULTI is open.
+/// True for the commands that run at once inside MULTI instead of being queued: MULTI, EXEC, DISCARD, WATCH, QUIT and RESET.
 fn controls_transaction(command: &Command) -> bool {
     use ConnectionOp::{Quit, Reset};
     use EngineOp::{Discard, Exec, Multi, Watch};

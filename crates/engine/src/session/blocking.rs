@@ -28,7 +28,7 @@ fn steady_after(at_ms: i64, now_ms: i64) -> i64 {
     steady_ms().saturating_add(at_ms.saturating_sub(now_ms).max(1))
 }
 
-/// Group of the commands that work on a value, as the command table names it.
+/// Returns the name of the command group that works on this value's type, such as "sorted-set".
 fn group_of(value: &ValueRef<'_>) -> &'static str {
     match value {
         ValueRef::SortedSet(_) => "sorted-set",
@@ -169,7 +169,7 @@ impl Session {
         }
     }
 
-    /// The reply of the parked call has arrived.
+    /// Unblocks the session and counts its parked call in the statistics, once the reply to that call has arrived.
     pub fn served(&mut self, stats_slot: StatsSlot<'_>) {
         if let Some(call) = self.end_parked() {
             self.account_parked(&call, call.failed.get().map(String::as_str), stats_slot);
@@ -186,7 +186,8 @@ impl Session {
         Some(call)
     }
 
-    /// The deadline of the parked call has passed: answer as the command does then. False if a handler panicked: the connection must end.
+    /// Handles the timers of the parked call: reruns it if a recheck is due, and writes the timeout reply if its
+    /// deadline has passed. Returns false if a handler panicked, so that the connection must end.
     pub fn timed_out(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let now = steady_ms();
         if self.waits.recheck_at.take_if(|at| *at <= now).is_some() && !self.recheck(local, output) {
@@ -210,7 +211,7 @@ impl Session {
         self.give_up(local, Some(&DEMOTED.to_string()), output);
     }
 
-    /// The slot of the parked call's keys, if it is not this server's any more.
+    /// Returns the hash slot of the parked call's keys if this server no longer owns it, and `None` otherwise.
     pub fn lost_slot(&self) -> Option<u16> {
         self.parked_slot().filter(|slot| !self.core.has_slot(*slot))
     }
@@ -221,7 +222,7 @@ impl Session {
         call.keys().first().map(|key| redoubt_store::slot_of(key))
     }
 
-    /// Ends the parked call with an error that says why it waits in vain.
+    /// Ends the parked call with `error` as its reply, unless it has been served.
     pub fn redirect(&mut self, local: &mut WorkerLocal, error: &str, output: &mut Output) {
         self.give_up(local, Some(error), output);
     }
@@ -231,7 +232,8 @@ impl Session {
         call.command.spec.is_write() && self.core.situation.any(Situation::READ_ONLY)
     }
 
-    /// Ends the parked call without an element, unless it has been served.
+    /// Ends the parked call with `error`, or with the timeout reply if there is none. Does nothing if the call has been
+    /// served.
     fn give_up(&mut self, local: &mut WorkerLocal, error: Option<&str>, output: &mut Output) {
         let Some(call) = self.waits.parked.clone() else { return };
         if !call.state.give_up() {
@@ -253,7 +255,8 @@ impl Session {
         }
     }
 
-    /// Takes the parked call back, to be run elsewhere: its words. Nothing if there is none, or if it has been served.
+    /// Cancels the parked call and returns its words, so that it can run elsewhere. Returns `None` if there is none or
+    /// it was served.
     pub fn take_parked(&mut self) -> Option<Vec<Box<[u8]>>> {
         let call = self.waits.parked.clone()?;
         if !call.state.give_up() {
@@ -264,8 +267,8 @@ impl Session {
         Some(call.words.clone())
     }
 
-    /// A stream that the parked call needs has gone while nobody could run the call: run it now. False if it panicked:
-    /// the connection must end.
+    /// Runs the parked call again, because a stream that it needs was removed while nobody could run the call. Returns
+    /// false if it panicked, so that the connection must end.
     pub fn recheck(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let Some(call) = self.waits.parked.clone() else { return true };
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
@@ -307,7 +310,7 @@ impl Session {
         goes_on
     }
 
-    /// The connection is gone: nobody may serve its call any more.
+    /// Cancels the parked call without a reply, because the connection is gone.
     pub(super) fn abandon_parked(&mut self) {
         let Some(call) = self.end_parked() else { return };
         if !call.state.give_up() {
@@ -347,7 +350,7 @@ impl Session {
         outcome
     }
 
-    /// Notes the work that the client waits for, if it does.
+    /// Sets or clears the background job that the client waits for. The client counts as blocked while there is one.
     pub(super) fn set_job(&mut self, job: Option<Arc<BackgroundJob>>) {
         self.show_held(self.waits.job.is_some(), job.is_some());
         self.waits.job = job;

@@ -114,8 +114,8 @@ impl Session {
         RunStatus::Done
     }
 
-    /// The words of a call under the command's own name, where `rename-command` has changed some: the log says what a
-    /// handler does in these words, and who reads it may have renamed others.
+    /// Returns the words of a call with the command's original name, or `None` if `rename-command` is not in use. The
+    /// log needs original names, since its reader may have other renames.
     #[inline]
     pub fn own_words<'a>(&self, args: &Args<'a>) -> Option<Vec<&'a [u8]>> {
         self.core.renamed.is_some().then(|| self.with_own_name(args))
@@ -137,7 +137,8 @@ impl Session {
         }
     }
 
-    /// Calls the handler. Inner `Some`: the error it answered with. `Err`: it panicked, and the client must go.
+    /// Runs a data command's handler, which writes its reply to `out`. Returns `Ok(None)` on success, `Ok(Some(error))`
+    /// if the reply is an error, and `Err` if the handler panicked, so that the client must be disconnected.
     #[inline]
     pub(super) fn call(
         &self,
@@ -164,7 +165,8 @@ impl Session {
         Ok(Some(error))
     }
 
-    /// A command answered with an error.
+    /// Counts a command's error reply in the statistics. Returns `Close` if the error stops the stream that the command
+    /// came from.
     #[cold]
     pub(super) fn failed(
         &mut self,
@@ -181,7 +183,7 @@ impl Session {
         }
     }
 
-    /// A panic is our mistake. One that may have left data half-changed ends the process; any other only the client.
+    /// Counts and logs a command's panic, and aborts the process if it may have left data half changed.
     #[cold]
     fn panicked(&self, half_changed: bool, command: &Command) {
         self.core.stats.panic();
@@ -229,7 +231,7 @@ impl Session {
         step
     }
 
-    /// Has whoever runs the operation do it. `Err`: it panicked.
+    /// Dispatches an operation to the engine or to the host and returns its result, or `Err` if it panicked.
     fn operate(
         &mut self,
         command: &'static Command,

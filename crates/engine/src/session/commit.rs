@@ -8,7 +8,8 @@ use redoubt_commands::Context;
 use redoubt_ha::release::ReleaseSource;
 
 impl Session {
-    /// Ends a command or transaction whose reply begins at `position` of the output.
+    /// Commits the changes of a command or transaction, and holds its reply, which begins at `position` of the output,
+    /// until the log has released what it could show.
     #[inline(always)]
     pub(super) fn commit(&mut self, batch: &mut Batch<'_>, position: usize) {
         if let Some(source) = &mut batch.source
@@ -40,7 +41,7 @@ impl Session {
         }
     }
 
-    /// Appends the effects to the log and hands on the events.
+    /// Appends the effects to the log, updates the search indexes and publishes the keyspace events.
     pub fn publish(&self, ctx: &mut Context<'_>) {
         if let Some(end) = commit::append(&self.core, &mut ctx.txn) {
             self.written.set(end);
@@ -57,8 +58,8 @@ impl Session {
         }
     }
 
-    /// The reply from `position` on, of a read too, must not leave before the log has released what it could have seen, which
-    /// was written up to `offset`.
+    /// Holds the output from `position` on, also the reply of a read, until the log is released up to `offset`. With
+    /// `spares_disk` it does not wait for the local disk.
     #[inline(never)]
     pub(super) fn hold_reply(&self, output: &mut Output, position: usize, offset: u64, spares_disk: bool) {
         let held = self.core.log.held(offset);
@@ -68,8 +69,9 @@ impl Session {
         }
     }
 
-    /// The reply from `position` on says which scripts or libraries there are, which must be so after a failover too. Another client
-    /// may have brought one a moment ago, so it waits for all that is in the log; what only `reads` spares a disk that refuses writes.
+    /// Holds a reply about scripts or libraries, which begins at `position`, until the whole log is released: another
+    /// client may just have added one, and the reply must stay true after a failover. With `reads`, it does not wait
+    /// for a disk that refuses writes. Does nothing outside a deployment.
     pub(super) fn hold_beside_keys(&self, batch: &mut Batch<'_>, position: usize, reads: bool) {
         if self.core.gate.is_some() && self.stream.is_none() {
             let spares_disk = reads && self.core.refusal.append_fails();
@@ -77,7 +79,8 @@ impl Session {
         }
     }
 
-    /// A request of a stream is done with. One that touched no data has not been handed on yet.
+    /// Reports a finished request to the source of its stream. Outside MULTI, first passes it on if no commit has done
+    /// so, as when it touched no data.
     #[cold]
     pub(super) fn pass_on(&self, batch: &mut Batch<'_>) {
         let Some(source) = &mut batch.source else { return };

@@ -94,7 +94,7 @@ impl Session {
         Ok(RunStatus::Done)
     }
 
-    /// The script that a call names by its hash, if this server knows it, and the command that runs it by its text.
+    /// For EVALSHA or EVALSHA_RO of a cached script, returns the equivalent command (EVAL or EVAL_RO) and the script.
     pub fn script_by_hash(
         &self,
         command: &Command,
@@ -195,7 +195,7 @@ impl Session {
         }
     }
 
-    /// Has this server, and every other node of a deployment, know a script.
+    /// Compiles a script, propagates it to the other nodes of a deployment, and caches it. Returns the cached script.
     fn learn_script(
         &mut self,
         ctx: &mut Context<'_>,

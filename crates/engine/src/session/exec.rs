@@ -269,7 +269,7 @@ impl Session {
         self.transaction.watches_elsewhere()
     }
 
-    /// Keys that are watched, wherever, are not looked after any more: the next EXEC does nothing.
+    /// Drops the client's watches, here or on another node, so that the next EXEC aborts. Does nothing if it has none.
     pub fn lose_watches(&mut self) {
         if self.transaction.watches_elsewhere() || self.transaction.has_watches() {
             self.unwatch_all();

@@ -232,7 +232,8 @@ impl Session {
         })
     }
 
-    /// Takes the reply of the call that this client has waited for, if it has.
+    /// Moves the reply of a call that ran on its own thread to the output and returns its status. Returns `None` if the
+    /// client has not waited for such a call.
     pub(super) fn take_long_reply(&mut self, batch: &mut Batch<'_>) -> Option<OpResult> {
         let answer = self.long.answer.take()?;
         // Counted where it ran.
@@ -280,7 +281,7 @@ impl Session {
         RunStatus::NotYet
     }
 
-    /// Partitions that the command takes.
+    /// Returns the partitions that a command would lock.
     fn needed(&self, command: &Command, args: &Args<'_>, batch: &Batch<'_>) -> PartitionSet {
         let looks = |op| batch.host.as_ref().is_none_or(|host| host.looks_at_keys(op, args));
         match command.spec.run {

@@ -278,7 +278,7 @@ impl Session {
         session
     }
 
-    /// The stream that its commands come from.
+    /// Returns mutable access to the state of the command stream, if the session applies one.
     pub(crate) fn stream(&mut self) -> Option<&mut CommandStream> {
         self.stream.as_deref_mut()
     }
@@ -309,7 +309,7 @@ impl Session {
         self.client.db.store(db, Relaxed);
     }
 
-    /// Names of fields that the client has prepared. Not while a batch runs.
+    /// Returns the lists of field names that the client has prepared. They are not available while a batch runs.
     pub fn fieldsets(&self) -> Option<&Fieldsets> {
         self.fieldsets.as_deref()
     }
@@ -342,7 +342,7 @@ impl Session {
         self.audience == Audience::Sentinel
     }
 
-    /// The commands that are there for the client.
+    /// Returns the index of the commands that this client can call.
     pub fn seen(&self) -> &'static Index {
         self.seen
     }
@@ -374,7 +374,7 @@ impl Session {
         Reply::new(&mut batch.output.buffer, self.resp3)
     }
 
-    /// End of the log after the last of its writes.
+    /// Returns the log offset after the client's last write.
     pub fn written(&self) -> u64 {
         self.written.get()
     }
@@ -384,7 +384,7 @@ impl Session {
         self.written.set(offset);
     }
 
-    /// Not every command may run from now on: the client is a replica.
+    /// Limits the commands that the client may run from now on, because it is a replica.
     pub fn restrict(&mut self) {
         self.listening.restrict();
     }
@@ -450,7 +450,8 @@ impl Session {
         self.listening.names(kind)
     }
 
-    /// The count that confirmations carry.
+    /// Returns the count for a subscribe or unsubscribe reply: shard channels for that kind, and otherwise channels
+    /// plus patterns.
     pub fn subscription_count(&self, kind: ChannelKind) -> usize {
         self.listening.count(kind)
     }
@@ -467,7 +468,7 @@ impl Session {
         self.settle_subscriptions();
     }
 
-    /// The clients that the running batch has sent something to.
+    /// Borrows the session's `Delivery`, which collects the clients that the running batch has sent messages to.
     fn delivery(&self) -> RefMut<'_, Delivery> {
         RefMut::map(self.delivery.borrow_mut(), |delivery| &mut **delivery.get_or_insert_default())
     }
@@ -477,7 +478,7 @@ impl Session {
         self.transaction.multi()
     }
 
-    /// Refuses everything on data from now on, because the node that relays the client was told so.
+    /// Flags the client so that all its data commands are refused from now on, because the node that relays it was refused.
     pub fn cut_off(&mut self) {
         self.client.set(flag::CUT_OFF, true);
     }
@@ -487,7 +488,7 @@ impl Session {
         self.client.has(flag::CUT_OFF)
     }
 
-    /// Memory of what the client has queued, watches and listens to: of queued commands, and of all, bytes.
+    /// Returns the bytes used by queued commands, and the bytes used by those, watched keys and subscriptions together.
     pub fn memory(&self) -> (usize, usize) {
         let (queued, watched) = self.transaction.memory();
         (queued, queued + watched + self.listening.memory())
@@ -552,8 +553,8 @@ impl Session {
         waited
     }
 
-    /// Notes until when a pause holds the client up, if it does. Meanwhile it counts as blocked, as in Redis,
-    /// but CLIENT UNBLOCK does nothing for it.
+    /// Sets or clears the time until which CLIENT PAUSE holds this client up. Meanwhile it counts as blocked, as in
+    /// Redis, but CLIENT UNBLOCK does nothing for it.
     fn pause(&mut self, until: Option<i64>) {
         self.show_held(self.waits.paused_until.is_some(), until.is_some());
         self.waits.paused_until = until;
@@ -582,7 +583,8 @@ impl Session {
         }
     }
 
-    /// Back to the state of a new connection (RESET), save for who it is: `authenticated` says whether it need not say so.
+    /// Resets the session to the state of a new connection (RESET), except for its user. `authenticated`: it need not
+    /// log in again.
     pub fn reset(&mut self, authenticated: bool, output: &mut Output) {
         self.leave_channels();
         self.stop_tracking();
@@ -598,7 +600,7 @@ impl Session {
         self.authenticated = authenticated;
     }
 
-    /// The connection ends: takes every trace of it out of the keyspace.
+    /// Cleans up when the connection ends: cancels the client's waits, subscriptions, tracking and watches.
     pub fn close(&mut self) {
         self.abandon_parked();
         self.pause(None);

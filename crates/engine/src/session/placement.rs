@@ -9,10 +9,10 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_store::slot_of;
 
-/// The slot that all keys of a call are in; nothing: it names none.
+/// Returns the hash slot of a call's keys, or `None` if it has no keys.
 ///
 /// # Errors
-/// When they are in several.
+/// When the keys are in several slots.
 pub(super) fn slot_of_call(spec: &CommandSpec, args: &Args<'_>) -> Result<Option<u16>, CommandError> {
     if spec.keys.is_empty() {
         return Ok(None);
@@ -57,7 +57,7 @@ impl Session {
         batch.host.as_mut().map_or(Ok(None), |host| host.route(self, command, slot, values))
     }
 
-    /// The slot that a call is about; EXEC is about that of what is queued.
+    /// Returns the hash slot of a call's keys, or `None` if it has no keys. For EXEC, uses the keys of the queued commands.
     ///
     /// # Errors
     /// When there are several.
@@ -68,7 +68,8 @@ impl Session {
         }
     }
 
-    /// The slot that all queued commands are about.
+    /// Returns the hash slot of the queued commands' keys, or `None` if they have none or EXEC is doomed. Fails if the
+    /// slots differ.
     fn slot_of_queue(&self) -> Result<Option<u16>, CommandError> {
         let queue = self.multi().filter(|multi| !multi.is_doomed()).map_or(&[][..], |multi| multi.queue());
         queue.iter().try_fold(None, |before, queued| {

@@ -5,7 +5,8 @@ use crate::log::ReplyWait;
 use redoubt_commands::{Args, CommandError, Context};
 
 impl Session {
-    /// Sends a message to a channel, or to a sharded one.
+    /// Runs PUBLISH, or SPUBLISH if `sharded`: delivers the message, propagates it, and replies with the number of
+    /// local receivers.
     pub(super) fn send(
         &mut self,
         sharded: bool,
@@ -46,7 +47,8 @@ impl Session {
         log.held(if ctx.txn.effects.is_empty() { self.written.get().min(end) } else { end + 1 })
     }
 
-    /// Replicas have subscribers too. In a transaction the message is told with its other effects.
+    /// On a primary, propagates a published message to the replicas, which have subscribers too. In a transaction it is
+    /// logged with the other effects.
     fn tell_replicas(&self, args: &Args<'_>, ctx: &mut Context<'_>) {
         // Nobody but a primary writes a stream, whatever is known of the next one yet.
         let leads = !self.core.follows() && self.core.gate.as_ref().is_none_or(|gate| gate.leads());

@@ -69,14 +69,14 @@ impl Replay {
         self.next == self.journal.calls.len()
     }
 
-    /// The next value of `os.clock()`; none if the script has not read it so often before.
+    /// Returns the next recorded value of `os.clock()`, or `None` if all have been replayed.
     pub(super) fn time(&mut self) -> Option<f64> {
         let time = self.journal.times.get(self.next_time).copied()?;
         self.next_time += 1;
         Some(time)
     }
 
-    /// The reply to the next call.
+    /// Returns the recorded reply to the script's next call, or `Diverged` if `words` differ from the recorded call.
     pub(super) fn answer(&mut self, words: &[&[u8]]) -> Result<&[u8], Diverged> {
         let calls = &self.journal.calls;
         let (hash, end) = calls[self.next];

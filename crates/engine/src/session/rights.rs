@@ -33,24 +33,25 @@ impl Rights {
 }
 
 impl Session {
-    /// The client's user; none: it may do everything.
+    /// Returns the client's ACL user, or `None` if the client is exempt from ACL checks.
     pub fn user(&self) -> Option<&Arc<User>> {
         self.rights.user.as_ref()
     }
 
-    /// The client is this user from now on.
+    /// Switches the client to this ACL user.
     pub fn become_user(&mut self, user: &Arc<User>) {
         self.rights = Rights::of(user);
         user.name().clone_into(&mut self.client.user.lock());
     }
 
-    /// The client is another node of the deployment: it may do everything, whatever becomes of the users.
+    /// Exempts the client from ACL checks, regardless of later changes of users, because it is another node of the
+    /// deployment.
     pub fn become_node(&mut self) {
         self.rights = Rights::default();
         DEFAULT.clone_into(&mut self.client.user.lock());
     }
 
-    /// Takes over what has become of the client's user, if users may have changed since it was looked at.
+    /// Reloads the rights of the client's user if `generation` shows that users may have changed since the last time.
     #[inline]
     pub(super) fn follow_rights(&mut self, generation: u64) {
         if self.rights.generation != generation {
@@ -103,7 +104,8 @@ impl Session {
         Ok(())
     }
 
-    /// The database that a call will find selected, if that matters to this user.
+    /// Returns the database to check a call's rights against: the selected one or, for a user limited to certain
+    /// databases, that of the last SELECT queued in MULTI.
     #[inline]
     fn db_of_call(&self, user: &User) -> usize {
         match self.multi() {
@@ -127,7 +129,7 @@ impl Session {
         }
     }
 
-    /// Notes a refusal.
+    /// Records an ACL denial in the ACL log and returns the text of its error message.
     #[cold]
     pub(super) fn refused(
         &self,
@@ -142,7 +144,7 @@ impl Session {
         denial.text(user, command.full_name)
     }
 
-    /// Refuses a call on its own, or one that would be queued.
+    /// Records the ACL denial of a top-level or queued call, and returns its NOPERM error.
     #[cold]
     pub(super) fn refuse_call(&self, denial: Denial, command: &Command, args: &Args<'_>) -> CommandError {
         let context = if self.multi().is_some() { DenialContext::Multi } else { DenialContext::Toplevel };

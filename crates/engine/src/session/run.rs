@@ -95,7 +95,8 @@ impl Session {
         outcome
     }
 
-    /// Runs the requests one after the other, as far as that goes.
+    /// Runs the planned requests in order until one has to wait or ends the batch. Returns the number finished and the
+    /// connection's next step.
     #[inline]
     fn run_plans(
         &mut self,
@@ -232,7 +233,7 @@ impl Session {
         }
     }
 
-    /// Runs a request; its reply goes again when the client wants none.
+    /// Checks and runs one request, and discards its reply if CLIENT REPLY says so.
     #[inline]
     fn run_one(&mut self, plan: &PlannedRequest<'_>, batch: &mut Batch<'_>) -> RunStatus {
         let position = batch.output.buffer.len();

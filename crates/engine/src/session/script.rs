@@ -110,7 +110,7 @@ impl Session {
         self.end_script(outcome, is_own, batch)
     }
 
-    /// Locks what the script needs and looks at whether it may begin. None: not now.
+    /// Locks the script's partitions and checks that it may begin. Returns its running state, or `None` if it has to wait.
     fn begin_script(
         &mut self,
         script: &Script,
@@ -306,7 +306,7 @@ struct SessionScriptHost<'r, 'b> {
 }
 
 impl SessionScriptHost<'_, '_> {
-    /// The command that these words call, if a script may call it now.
+    /// Looks up the command of a script's call and returns it, or an error if the script may not call it now.
     fn admit(&mut self, args: &Args<'_>) -> Result<&'static Command, CommandError> {
         const UNKNOWN: CommandError = CommandError::text("ERR Unknown Redis command called from script");
         const ARITY: CommandError =
@@ -373,7 +373,8 @@ impl SessionScriptHost<'_, '_> {
         session.core.stats.ran(batch.worker, command.id, spent, counted);
     }
 
-    /// The reply to a call that the script made before it came to this thread. False if it makes a new one.
+    /// Appends the recorded reply of a call that the script made before it moved to this thread, and returns true.
+    /// Returns false if nothing is left to replay, so that the call must really run.
     fn repeat(&mut self, words: &[&[u8]], resp3: bool, answer: &mut Vec<u8>) -> bool {
         let Some(replay) = self.progress.replay.as_mut().filter(|replay| !replay.is_over()) else {
             return false;

@@ -42,9 +42,10 @@ impl std::fmt::Display for Fault {
 /// A hook that a session calls as it applies each request of a command stream, while the request's partitions are
 /// locked, so that the applied bytes can be passed on.
 pub trait StreamProgress {
-    /// The stream has been applied up to the end of the running request. Returns the end of the log, if that has moved.
+    /// Reports that the stream has been applied up to the end of the running request. Returns the end of the log, if
+    /// that has moved.
     fn applied(&mut self, db: usize) -> Option<u64>;
-    /// The running request is done with.
+    /// Reports that the running request has finished.
     fn done(&mut self);
 }
 
@@ -106,7 +107,7 @@ impl CommandStream {
     }
 }
 
-/// A call as the log shows it.
+/// Formats a call for the server log: escaped, shortened and without passwords.
 fn shown(args: &Args<'_>) -> String {
     let name = table::lookup(args.get(0)).map_or("", |command| command.full_name);
     let mut line = String::new();
@@ -123,7 +124,7 @@ fn shown(args: &Args<'_>) -> String {
     line
 }
 
-/// Hands a request on that has been applied, and whose partitions are held.
+/// Reports an applied request to `source`, and records the new end of the log in its partitions, which are still held.
 #[cold]
 pub(super) fn hand_on(source: &mut dyn StreamProgress, db: usize, ctx: &mut Context<'_>) {
     if let Some(end) = source.applied(db) {

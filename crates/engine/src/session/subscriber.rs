@@ -28,7 +28,7 @@ impl SubscriberState {
         self.restricted
     }
 
-    /// Not every command may run from now on.
+    /// Limits the commands that the client may run from now on.
     pub(super) fn restrict(&mut self) {
         self.restricted = true;
     }
@@ -38,12 +38,13 @@ impl SubscriberState {
         self.subscriptions.is_some()
     }
 
-    /// Memory of the names, bytes.
+    /// Returns the memory used by the subscriptions, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.subscriptions.as_deref().map_or(0, Subscriptions::memory)
     }
 
-    /// The count that confirmations carry.
+    /// Returns the count for a subscribe or unsubscribe reply: shard channels for that kind, and otherwise channels
+    /// plus patterns.
     pub(super) fn count(&self, kind: ChannelKind) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(kind))
     }
@@ -74,7 +75,8 @@ impl SubscriberState {
         }
     }
 
-    /// Draws the consequences of a change of what the connection listens to, or of its protocol version.
+    /// Recomputes `listens`, `is_restricted` and the client's PUBSUB flag after a change of its subscriptions, MONITOR,
+    /// tracking or protocol version.
     pub(super) fn settle(&mut self, client: &Client, resp3: bool) {
         if self.subscriptions.as_deref().is_some_and(Subscriptions::is_empty) {
             self.subscriptions = None;

@@ -76,7 +76,7 @@ impl Session {
         self.settle_subscriptions();
     }
 
-    /// CLIENT CACHING: whether the keys that the next command reads are wanted.
+    /// Records CLIENT CACHING YES or NO, which decides if the keys that the next command reads are tracked.
     ///
     /// # Errors
     /// When that is not for the client to say.
@@ -99,7 +99,7 @@ impl Session {
         Ok(())
     }
 
-    /// A request is done with, or goes to another node.
+    /// Updates CLIENT TRACKING after a request has finished or goes to another node, by recording the keys that it reads.
     #[cold]
     pub(super) fn note_request(
         &mut self,
@@ -135,7 +135,8 @@ impl Session {
         }
     }
 
-    /// The client has read the keys of this call. `elsewhere`: from another node, which is yet to answer.
+    /// Tracks the keys that a call reads, if the client's tracking mode asks for that. `elsewhere`: another node runs
+    /// the call and has yet to answer.
     pub(super) fn note_reads(&mut self, command: &Command, args: &Args<'_>, elsewhere: bool) {
         let Some(state) = &self.tracking else { return };
         let is_wanted = match state.wanted {

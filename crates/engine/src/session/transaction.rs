@@ -83,7 +83,7 @@ pub(super) struct WatchedKeys {
 }
 
 impl WatchedKeys {
-    /// Takes the marks of the keys back. Their partitions are held.
+    /// Unregisters the WATCH on each of the keys. Their partitions are held.
     pub(super) fn forget(self, txn: &mut Txn<'_>) {
         let before = txn.db();
         for (db, bytes) in self.keys {
@@ -109,21 +109,21 @@ impl Transaction {
         self.multi.as_ref()
     }
 
-    /// MULTI, or the same transaction put back.
+    /// Makes `multi` the client's open transaction: a new one for MULTI, or one that was taken out before.
     pub(super) fn open(&mut self, multi: Multi, client: &Client) {
         client.set(flag::MULTI, true);
         client.multi.store(multi.queue.len() as i64, Relaxed);
         self.multi = Some(multi);
     }
 
-    /// Ends the open MULTI, if there is one.
+    /// Ends the open MULTI and returns it, if there is one.
     pub(super) fn end(&mut self, client: &Client) -> Option<Multi> {
         client.set(flag::MULTI, false);
         client.multi.store(-1, Relaxed);
         self.multi.take()
     }
 
-    /// A command was refused: EXEC will fail.
+    /// Marks the open MULTI as failed because a command was refused, so that EXEC aborts.
     pub(super) fn doom(&mut self) {
         if let Some(multi) = &mut self.multi {
             multi.doomed = true;
@@ -145,7 +145,7 @@ impl Transaction {
         }
     }
 
-    /// Memory of queued commands, and of the names of watched keys, bytes.
+    /// Returns the bytes used by the queued commands, and those used by the names of watched keys.
     pub(super) fn memory(&self) -> (usize, usize) {
         (self.multi.as_ref().map_or(0, |multi| multi.memory), self.watched.memory)
     }
@@ -198,7 +198,7 @@ impl Transaction {
         self.take_watched(client).forget(txn);
     }
 
-    /// Takes out the keys watched here, which are still to be forgotten.
+    /// Removes and returns the keys watched on this node. The caller must still call `WatchedKeys::forget` on them.
     pub(super) fn take_watched(&mut self, client: &Client) -> WatchedKeys {
         client.watch.store(0, Relaxed);
         let WatchedKeys { elsewhere, lost, .. } = self.watched;
@@ -211,12 +211,12 @@ impl Transaction {
         self.watched.elsewhere
     }
 
-    /// Another node watches keys for the client.
+    /// Records that another node watches keys for the client.
     pub(super) fn watch_elsewhere(&mut self) {
         self.watched.elsewhere = true;
     }
 
-    /// No other node watches keys for the client, and none was lost.
+    /// Clears the flags that say that another node watches keys for the client and that watches were lost.
     pub(super) fn unwatch_elsewhere(&mut self) {
         self.watched.elsewhere = false;
         self.watched.lost = false;

@@ -62,7 +62,8 @@ impl SessionWaits {
         }
     }
 
-    /// Has the next command wait and be tried again, but not for longer than `limit_ms` in all. False if it has been.
+    /// Schedules the next command to be tried again in `again_ms`. Returns false instead once `limit_ms` have passed
+    /// since it was first postponed.
     pub(super) fn postpone(&mut self, limit_ms: i64, again_ms: i64) -> bool {
         let now = steady_ms();
         let it = self.postponed.get_or_insert(PostponedCall { until_ms: now + limit_ms, again_ms: 0 });

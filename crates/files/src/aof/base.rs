@@ -93,7 +93,7 @@ impl Target for AofBaseFile {
 }
 
 impl AofBaseFile {
-    /// Puts the finished file in its place.
+    /// Syncs the finished temporary file and installs it as the base file in the manifest.
     fn join(&mut self) -> Result<(), String> {
         let said = |error: io::Error| os_reason(&error);
         self.file.sync().map_err(said)?;

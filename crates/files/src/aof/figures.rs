@@ -91,7 +91,8 @@ impl Figures {
         if of_run == run { offset } else { 0 }
     }
 
-    /// A rewrite is over: the file that is written now was begun when it began, and those before are not needed.
+    /// Clears the record of a failed sync after a rewrite, if it concerned a file before the current one. The current
+    /// file was begun with the rewrite, so the earlier ones are no longer needed.
     pub(super) fn rewritten(&self) {
         if self.doubted.load(Relaxed) < self.files.load(Relaxed) {
             self.doubted.store(0, Relaxed);

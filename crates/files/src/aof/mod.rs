@@ -135,8 +135,8 @@ impl Aof {
         self.running.lock().as_ref().is_some_and(|running| running.awaits_base)
     }
 
-    /// Offset of this run of the log up to which the files have it safely; none where they are not to be written. Without
-    /// a base file that fits nothing is safe, nor while there is no file that should be.
+    /// Returns the offset up to which this run of the log is synced to the append-only file, or `None` if that is
+    /// switched off. Returns 0 while the file has no base yet or waits to be resumed.
     pub(crate) fn synced_offset(&self, run: u64) -> Option<u64> {
         match &*self.running.lock() {
             None => (self.resume_at_ms.load(Relaxed) != 0).then_some(0),
@@ -160,8 +160,8 @@ impl Aof {
         queued as u64 + self.figures.pending_bytes.load(Relaxed)
     }
 
-    /// Bytes that are not in the file yet, without the longest command among them: a single large value takes its time, which
-    /// says nothing about the disk.
+    /// Returns the number of bytes not yet written to the file, minus the longest command among them: a single large
+    /// value takes its time, which says nothing about the disk.
     pub fn gathered_bytes(&self) -> u64 {
         let running = self.running.lock();
         let appender = running.as_ref().and_then(|running| running.appender.as_ref());
@@ -171,8 +171,8 @@ impl Aof {
         waiting.saturating_sub(longest as u64)
     }
 
-    /// A node whose replies do not wait for its disk refuses writes once too much waits for that: another may lead that can
-    /// write. The writer takes it back when it has written.
+    /// Starts refusing writes if too many bytes wait for the disk, on a deployment's primary whose replies do not wait
+    /// for it, so that another node that can write may lead. The writer lifts the refusal when it has written.
     pub fn bound(&self, shared: &Storage) {
         if shared.gate.is_none() || self.policy() == Policy::Always || shared.follows() {
             return;
@@ -192,8 +192,9 @@ impl Aof {
         self.figures.writing.lock().map(|since| since.elapsed()).unwrap_or_default()
     }
 
-    /// Writes what has gathered, for a worker whose replies wait for that, if it can be done at once. Else the writer's
-    /// thread does it: without delay, or with its own where the file is just being opened or closed.
+    /// Writes the queued commands on the calling worker, whose replies wait for that, if it can be done at once.
+    /// Otherwise the writer's thread does it: without delay, or after its usual one if the file is just being opened or
+    /// closed. Does nothing with `appendfsync always` or in a deployment.
     pub fn write_through(&self, shared: &Storage) {
         if self.policy() == Policy::Always || shared.gate.is_some() {
             return;

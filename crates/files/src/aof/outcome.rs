@@ -10,7 +10,8 @@ pub(super) const FAILURES_LIMIT: u64 = 3;
 /// The longest such wait, minutes; the first is one minute, and each is twice the one before.
 const WAIT_MINUTES_MAX: i64 = 60;
 
-/// A rewrite is over. `first`: the log has waited for it to begin.
+/// Records and logs the outcome of a rewrite. `first`: it wrote the first base file, which the append-only file has
+/// waited for.
 pub(super) fn ended(shared: &Storage, first: bool, outcome: Result<(), String>) {
     let figures = &shared.aof.figures;
     let seconds = (steady_ms() - figures.rewrite_started_ms.swap(0, Relaxed)) / 1000;
@@ -64,7 +65,8 @@ pub(super) fn failed(shared: &Storage) {
     }
 }
 
-/// Takes down what was begun for a first file; that is tried again.
+/// If the append-only file still awaits its first base file, stops its appender, removes the incremental file begun for
+/// it, and schedules another rewrite.
 pub(super) fn abandon(shared: &Storage, state: &mut Option<ActiveAof>) {
     if let Some(running) = state.as_mut().filter(|running| running.awaits_base) {
         shared.aof.scheduled.store(true, Relaxed);

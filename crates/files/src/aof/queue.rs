@@ -183,7 +183,7 @@ impl AofQueue {
         Buffers::note(&self.buffers.append_only, inner.current.bytes.capacity() + sealed + inner.taken);
     }
 
-    /// The writer has done with what it took before, and takes this.
+    /// Updates the memory accounting when the writer has finished its previous batch and takes `batch`.
     fn note_taken(&self, inner: &mut AofQueueState, batch: Option<&AofBatch>) {
         inner.taken = batch.map_or(0, |batch| batch.bytes.capacity());
         if batch.is_none() {
@@ -225,7 +225,8 @@ impl AofQueue {
         self.hurry.notify_one();
     }
 
-    /// Waits for more to come, unless somebody is in a hurry. What comes meanwhile wakes nobody.
+    /// Waits up to `time` for more commands to gather, or until `hurry` is called or the queue closes. Appends
+    /// meanwhile wake nobody.
     pub(super) fn gather(&self, time: Duration) {
         let mut inner = self.inner.lock();
         let until = Instant::now() + time;
@@ -263,7 +264,8 @@ impl AofQueue {
         while !inner.closed && !self.filled.wait_until(&mut inner, until).timed_out() {}
     }
 
-    /// Takes what there is; `spare` is emptied and used for what comes.
+    /// Removes and returns the next batch to write, if there is one. `spare` is emptied and becomes the buffer for new
+    /// commands.
     pub(super) fn take(&self, spare: &mut Vec<u8>) -> Option<AofBatch> {
         let mut inner = self.inner.lock();
         let batch = inner.sealed.pop_front().or_else(|| inner.take_current(spare));
@@ -271,7 +273,7 @@ impl AofQueue {
         batch
     }
 
-    /// As `take`, unless the next file has to be begun: `Err` then.
+    /// Like `take`, but returns `Err` and takes nothing if the writer must first switch to the next file.
     pub(super) fn take_open(&self, spare: &mut Vec<u8>) -> Result<Option<AofBatch>, ()> {
         let mut inner = self.inner.lock();
         if !inner.sealed.is_empty() {
@@ -282,7 +284,7 @@ impl AofQueue {
         Ok(batch)
     }
 
-    /// Length of the longest piece that may wait, bytes.
+    /// Returns the length in bytes of the longest appended piece that may still be unwritten.
     pub(super) fn longest(&self) -> usize {
         self.inner.lock().longest
     }

@@ -109,7 +109,7 @@ pub(super) fn write_base(shared: &Arc<Storage>) -> io::Result<()> {
     if shared.aof.figures.last_rewrite_failed.load(Relaxed) { Err(failed()) } else { Ok(()) }
 }
 
-/// The folder, and what is to follow the base file.
+/// Prepares a rewrite. Returns the AOF directory, and the plan for the incremental file that is to follow the new base file.
 fn prepare(
     shared: &Arc<Storage>,
     state: &mut Option<ActiveAof>,

@@ -26,7 +26,8 @@ pub(super) struct RotationTicket {
 }
 
 impl RotationTicket {
-    /// The writer has come to the place: begins the file, unless nobody wants it any more.
+    /// Creates the next incremental file with `begin`, tells the waiting rewrite the outcome, and returns the file. Returns
+    /// `None` if that failed or the request was withdrawn. Called by the writer when it reaches the point of rotation.
     pub(super) fn settle(&self, begin: impl FnOnce() -> io::Result<Box<dyn File>>) -> Option<Box<dyn File>> {
         let mut stage = self.stage.lock();
         if !matches!(*stage, RotationStage::Waiting) {

@@ -144,8 +144,8 @@ impl AofWriter {
         self.shared.aof.figures.pending_bytes.store(0, Relaxed);
     }
 
-    /// Writes what has gathered, for a worker whose replies wait for it. False if that is the thread's to do: it takes a
-    /// sync or another file, or the disk is busy with a sync or has refused.
+    /// Writes the queued commands for a worker whose replies wait for them, and returns true. Returns false if the
+    /// writer's thread must do it: it takes a sync or another file, or the disk is busy with a sync or has refused.
     pub(super) fn write_through(&mut self) -> bool {
         let is_quick = self.policy() != Policy::Always && self.running.is_none();
         if !is_quick || self.failing.is_some() || self.pending.is_some() {
@@ -268,7 +268,7 @@ impl AofWriter {
         Ok(())
     }
 
-    /// Everything up to this run and offset of the log is safe, unless a sync of this file has failed before.
+    /// Publishes that the log is durable up to this run and offset, unless a sync of this file has failed before.
     fn note_synced(&self, end: (u64, u64)) {
         let figures = &self.shared.aof.figures;
         if figures.doubted.load(Relaxed) == 0 {
@@ -308,7 +308,7 @@ impl AofWriter {
         Ok(())
     }
 
-    /// `everysec`: has the other thread sync, and looks what became of it.
+    /// Collects the result of the background sync and starts the next one when it is due (`appendfsync everysec`).
     fn sync_beside(&mut self) -> io::Result<()> {
         let figures = &self.shared.aof.figures;
         if let Some(running) = &self.running {
@@ -378,7 +378,7 @@ impl AofWriter {
         figures.syncing.store(false, Relaxed);
     }
 
-    /// Refuses writes while the disk does, and says so once.
+    /// Starts or stops refusing writes according to the outcome of a disk write, and logs each change once.
     fn report(&mut self, outcome: &io::Result<()>) {
         let reason = outcome.as_ref().err().map(os_reason);
         match (&reason, &self.failing) {
@@ -396,7 +396,8 @@ impl AofWriter {
     }
 }
 
-/// One round of the thread: waits, takes, writes, syncs. True once nothing is left to do, or nothing can be done.
+/// Runs one round of the writer's thread: waits for commands, writes and syncs them. Returns true if the thread is to
+/// end: the queue is closed, and it is empty or writing failed.
 fn turn(writer: &Mutex<AofWriter>, queue: &AofQueue) -> bool {
     let (failing, due, always) = {
         let writer = writer.lock();

@@ -53,7 +53,7 @@ impl KeptSnapshots {
     }
 }
 
-/// The snapshots, oldest first, with the Unix time that their names have.
+/// Lists the `dump-<time>.rdb` files in the folder, oldest first, as Unix time and path.
 fn kept(folder: &Path) -> Vec<(i64, PathBuf)> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let mut all: Vec<(i64, PathBuf)> = entries

@@ -75,11 +75,11 @@ pub trait Target: Send {
         Purpose::Copy
     }
 
-    /// The cut is made: the snapshot is the data after all effects before `offset` of the log, and none after. Called
-    /// while all partitions are held: it must only take note.
+    /// Notifies the target of the snapshot's point in time: it has all effects before `offset` of the log, and none
+    /// after. Called while all partitions are held, so it must only take note.
     fn cut(&mut self, offset: u64);
 
-    /// The next bytes. It may wait; after an error only `end` is called.
+    /// Writes the next bytes of the snapshot to the target. May block. After an error only `end` is called.
     ///
     /// # Errors
     /// When it cannot take them.
@@ -189,7 +189,7 @@ impl Snapshots {
         Ok(ticket)
     }
 
-    /// The snapshot that runs, if one does.
+    /// Returns the purpose, start time and progress of the running snapshot, or `None` if none runs.
     pub fn running(&self) -> Option<RunningSnapshot> {
         let (purpose, started) = self.state.lock().running?;
         let keys = (self.keys_saved.load(Relaxed), self.keys_total.load(Relaxed));
@@ -239,7 +239,7 @@ impl Snapshots {
         self.staged_peak.load(Relaxed)
     }
 
-    /// Waits until none runs, but no longer than this; whether none does.
+    /// Waits until no snapshot runs, for at most `within`. Returns false on timeout.
     pub fn wait_until_idle(&self, within: Duration) -> bool {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, |state| state.running.is_some(), within);

@@ -78,8 +78,8 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     Buffers::note(&shared.memory.buffers.snapshot, 0);
 }
 
-/// The format that the data ask for. Only the newest version can hold expiries of hash fields: without them the data
-/// would not be the same.
+/// Returns the format to write, with its RDB version chosen to suit the data: only the newest version can hold expiries
+/// of hash fields, and without them the data would not be the same.
 fn settled(format: Format, txn: &mut Txn<'_>) -> Format {
     let mut timed = || any_field_expires(txn);
     let version = |options, version| Format::Rdb(rdb::Options { version, ..options });
@@ -101,8 +101,8 @@ pub(crate) fn any_field_expires(txn: &mut Txn<'_>) -> bool {
     })
 }
 
-/// Bytes that may wait to be written. Writers go on while a snapshot is made, and what they change is saved first; where the
-/// disk or the replica takes nothing, that gathers.
+/// Returns the limit on snapshot bytes that wait to be written: half the memory in use, at least `STAGED_BYTES`. Clients go
+/// on writing during a snapshot and what they change is saved first, which piles up if the disk or the replica stalls.
 fn staged_max(shared: &Storage) -> usize {
     (shared.memory.used() as usize / 2).max(STAGED_BYTES)
 }
@@ -142,7 +142,8 @@ struct SnapshotWriter<'s> {
 }
 
 impl SnapshotWriter<'_> {
-    /// Writes everything. Whoever is in `targets` afterwards has to be told the outcome.
+    /// Writes the whole snapshot: header, indexes, keys and trailer. The caller must tell the remaining `targets` the
+    /// outcome.
     fn file(
         &mut self,
         walk: CutWalk<'_>,
@@ -174,7 +175,8 @@ impl SnapshotWriter<'_> {
         Ok(())
     }
 
-    /// The beginning of a file: what it is, and how many keys it has.
+    /// Returns the encoded start of an RDB file: header, auxiliary fields, function libraries and the key count of each
+    /// database.
     fn head(
         &self,
         options: rdb::Options,
@@ -274,7 +276,8 @@ impl SnapshotWriter<'_> {
         }
     }
 
-    /// `rdb-key-save-delay`: microseconds per key saved, or one for so many keys where it is negative. For tests.
+    /// Sleeps as `rdb-key-save-delay` asks: so many microseconds per key saved or, if it is negative, one per so many
+    /// keys. For tests.
     fn delay(&mut self, saved: u64) {
         let count = saved - std::mem::replace(&mut self.delayed, saved);
         let shared = self.shared;

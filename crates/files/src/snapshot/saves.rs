@@ -73,7 +73,7 @@ impl Saves {
         self.successes.load(Relaxed)
     }
 
-    /// Changes since the last save.
+    /// Returns the number of changes to the data since the last save.
     pub fn changes(&self, shared: &Storage) -> u64 {
         shared.stats.dirty().saturating_sub(self.saved_changes.load(Relaxed))
     }
@@ -122,13 +122,14 @@ impl Saves {
         self.update_write_refusal(shared, &shared.values());
     }
 
-    /// Writes are refused while the last save has failed, where the settings say so.
+    /// Starts or stops refusing writes: they are refused if the last save failed, there are `save` rules, and
+    /// `stop-writes-on-bgsave-error` is on.
     pub(crate) fn update_write_refusal(&self, shared: &Storage, values: &Values) {
         let refuses = values.snapshot.stop_writes_on_bgsave_error && !values.snapshot.save.is_empty();
         shared.refusal.set_snapshot(refuses && self.has_failed());
     }
 
-    /// Begins a save if a rule or somebody wants one.
+    /// Starts a background save if a `save` rule is due or a save was scheduled.
     pub fn look(&self, shared: &Arc<Storage>, values: &Values) {
         // What is half loaded must not take the place of the file it comes from.
         let unready = !shared.lineage.is_whole(shared) || shared.snapshots.is_ending();
@@ -186,9 +187,9 @@ pub fn save_in_background(shared: &Arc<Storage>) -> Result<Ticket, Busy> {
     Ok(ticket)
 }
 
-/// Everything was just removed at a client's wish (FLUSHALL). A save that runs would bring it back and is given up; where
-/// there are `save` rules, the file is emptied too before this returns, unless another snapshot keeps it waiting. Not to
-/// be called while partitions are held.
+/// Brings the snapshot file in line after FLUSHALL. Cancels a running save, which would bring the data back. If there
+/// are `save` rules, saves the empty data before returning, or schedules that if another snapshot runs. Must not be
+/// called while partitions are held.
 pub fn emptied(shared: &Arc<Storage>) {
     let snapshots = &shared.snapshots;
     // What is half loaded must not take the place of the file it comes from.

@@ -35,7 +35,7 @@ impl ShutdownState {
 }
 
 impl Snapshots {
-    /// The server is to end without waiting for replicas any longer. It still saves what it would.
+    /// Tells a shutdown in progress to stop waiting for replicas. It still saves what it would.
     pub fn hurry_shutdown(&self) {
         self.ending.hurried.store(true, Relaxed);
     }

@@ -82,14 +82,14 @@ impl Sink {
         }
     }
 
-    /// Bytes that wait, and those of them that may be written.
+    /// Returns the number of buffered bytes, and the number of those that may be written now.
     pub(super) fn len(&self) -> (usize, usize) {
         let parts = self.parts.lock();
         let stage = self.stage.lock().bytes.len();
         (parts.bytes.len() + stage, parts.bytes.len() + if parts.open { 0 } else { stage })
     }
 
-    /// Exchanges what may be written for `spare`, which is empty.
+    /// Moves the bytes that may be written now into `spare`, which must be empty, and keeps its allocation for further ones.
     pub(super) fn swap(&self, spare: &mut Vec<u8>) {
         let mut parts = self.parts.lock();
         let mut stage = self.stage.lock();
@@ -151,7 +151,7 @@ impl Sink {
         self.full.load(Relaxed)
     }
 
-    /// Gives the bytes back if there are too many.
+    /// Frees `bytes` and marks the snapshot as failed if they exceed the limit.
     fn bound(&self, bytes: &mut Vec<u8>) {
         if bytes.len() > self.limit {
             let text = format!("{} bytes wait to be written, and nobody takes them", bytes.len());

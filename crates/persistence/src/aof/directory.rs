@@ -207,7 +207,7 @@ impl Directory {
         }
     }
 
-    /// The folder itself.
+    /// Returns the handle of the folder that holds the append-only files.
     ///
     /// # Errors
     /// `NotFound` while there is none.
@@ -224,7 +224,7 @@ impl Directory {
         }
     }
 
-    /// The folder, made if it is missing.
+    /// Returns the folder, creating it durably if it is missing.
     ///
     /// # Errors
     /// The error of the file system.
@@ -240,7 +240,8 @@ impl Directory {
         Ok(folder)
     }
 
-    /// Opens the last incremental file, beginning the first one if there is none. Also its length and whether it is new.
+    /// Opens the last incremental file for appending, creating the first one if there is none. Returns the file, its
+    /// length, and true if it was created.
     ///
     /// # Errors
     /// The error of the file system; nothing is changed then that matters.
@@ -275,7 +276,8 @@ impl Directory {
         Ok(file)
     }
 
-    /// Begins an incremental file that no manifest names until a base file fits it: `finish_rewrite` then takes it in.
+    /// Creates and returns an incremental file that the manifest does not list until `finish_rewrite` adds it with its
+    /// base file.
     ///
     /// # Errors
     /// The error of the file system.
@@ -437,7 +439,8 @@ impl Directory {
         format!("temp-{}.incr", self.file_name)
     }
 
-    /// The next number, also beyond files that were retired or that nobody names.
+    /// Returns the sequence number for a new incremental file, also above those of retired files and of files in no
+    /// manifest.
     fn next_incremental_seq(&self) -> io::Result<u64> {
         self.next_seq(self.manifest.incremental_seq(), ".incr.aof")
     }

@@ -135,12 +135,12 @@ impl Manifest {
         self.incremental.last().map_or(0, |entry| entry.seq)
     }
 
-    /// Makes the base file history.
+    /// Moves the base file to the manifest's history, the list of files to be removed.
     pub(super) fn retire_base(&mut self) {
         self.history.extend(self.base.take().map(|entry| Entry { kind: FileKind::History, ..entry }));
     }
 
-    /// Makes all but the last `kept` incremental files history.
+    /// Moves all but the last `kept` incremental files to the manifest's history.
     pub(super) fn retire_incremental(&mut self, kept: usize) {
         let old = self.incremental.len() - kept.min(self.incremental.len());
         let old = self.incremental.drain(..old);
@@ -148,7 +148,7 @@ impl Manifest {
     }
 }
 
-/// Reads one line. Keys it does not know are those of newer versions.
+/// Parses one line of a manifest. Ignores unknown keys, which newer versions may write.
 fn entry(line: &[u8]) -> Result<Entry, &'static str> {
     const INVALID: &str = "Invalid AOF manifest file format";
     let line = std::str::from_utf8(line).map_err(|_| INVALID)?.trim();

@@ -105,8 +105,8 @@ impl<R: Read> CommandReader<R> {
         self.base + self.at as u64
     }
 
-    /// Place after the last whole command outside of MULTI, or after the last EXEC: where a file that lacks its end may
-    /// be cut. Of the chunks handed out, later commands belong to a MULTI that never ends.
+    /// Returns the offset after the last complete command outside of MULTI, or after the last EXEC: where a truncated
+    /// file may be cut. Commands handed out beyond it belong to a MULTI that never ends.
     pub fn intact(&self) -> u64 {
         self.intact
     }
@@ -144,8 +144,8 @@ impl<R: Read> CommandReader<R> {
         Ok(Some(Chunk { bytes: &self.buf[from..end], commands, offset, timestamp, place }))
     }
 
-    /// Moves `end` over one command; over an annotation only when nothing is gathered before it, and then `self.at` with
-    /// it.
+    /// Advances `end` over the next command or annotation, and returns what it found. Passes an annotation only when no
+    /// commands are gathered before it, and then advances `self.at` too.
     fn scan(&mut self, end: &mut usize) -> AofResult<ScannedItem> {
         loop {
             let rest = &self.buf[*end..];
@@ -237,7 +237,8 @@ impl<R: Read> CommandReader<R> {
         Ok(count > 0)
     }
 
-    /// The error for something that is not a command: zeros up to the end are a missing end.
+    /// Returns the error for bytes at `at` that are not a command: `Truncated` if only zeros follow up to the end of
+    /// the file, and `Corrupt` otherwise.
     fn damage(&mut self, at: usize, reason: &'static str) -> AofResult<Error> {
         let offset = self.base + at as u64;
         let mut zeros = self.buf[at..].iter().all(|byte| *byte == 0);
@@ -265,7 +266,8 @@ fn scan_annotation(buf: &[u8]) -> std::result::Result<ScanProgress, Damage> {
     }
 }
 
-/// Looks for the end of the command at the beginning of `buf`, of which `left` bytes are left in the file.
+/// Scans the command at the start of `buf`, where the file has `left` bytes left. Returns its length, or that more
+/// bytes are needed, or that it extends beyond the file.
 fn scan_command(buf: &[u8], left: u64) -> std::result::Result<ScanProgress, Damage> {
     let mut at = 0;
     let Some(words) = scan_count(buf, &mut at, b'*', "a command does not begin with *")? else {

@@ -13,7 +13,7 @@ const ELEMENTS_MAX: usize = 64;
 /// Bytes of a long string that are copied at once.
 const TEXT_AT_ONCE: usize = 256 * 1024;
 
-/// Selects a database.
+/// Appends a SELECT command for `db` to `out`.
 pub fn write_select(out: &mut Vec<u8>, db: usize) {
     CommandWriter::new(out, 2).word(b"SELECT").number(db as i64);
 }
@@ -24,9 +24,9 @@ pub fn write_key(out: &mut Vec<u8>, key: &[u8], value: ValueRef<'_>, expire_ms: 
     while write_key_part(out, key, value, expire_ms, &mut progress) {}
 }
 
-/// Writes the part of them that begins at `place`, and moves that on. Returns whether there is more. The value must be the
-/// same from the first part to the last, and nothing else may be written between two. A part is some 64 KB, but not less
-/// than an element.
+/// Writes the next part of the commands that recreate a key, and advances `progress`. Returns true if there is more.
+/// The value must be the same from the first part to the last, and nothing else may be written between two. A part is
+/// some 64 KB, but not less than an element.
 pub fn write_key_part(
     out: &mut Vec<u8>,
     key: &[u8],
@@ -114,7 +114,7 @@ impl<'k> ElementBatch<'k> {
         ElementBatch { name, key, words, count: 0, gathered: Vec::new() }
     }
 
-    /// Adds an element, which `write` has the words of.
+    /// Adds one element, whose arguments `write` produces, to the batch. Writes the command to `out` once the batch is full.
     fn add(&mut self, out: &mut Vec<u8>, write: impl FnOnce(&mut CommandWriter<'_>)) {
         write(&mut CommandWriter(&mut self.gathered));
         self.count += 1;

@@ -195,8 +195,8 @@ impl Disk {
 }
 
 impl Inode {
-    /// The synced bytes, and perhaps the beginning of the others; torn, or with zeros where the bytes should be, as file
-    /// systems leave it that note a file's length before its contents.
+    /// Returns what the file may contain after a crash: the synced bytes and a random prefix of the others, sometimes
+    /// followed by zeros, as on file systems that record a file's length before its contents.
     fn after_crash(&self, rng: &mut fastrand::Rng) -> Vec<u8> {
         let same = self.safe.iter().zip(&self.bytes).take_while(|(old, new)| old == new).count();
         if same < self.safe.len() {
@@ -222,8 +222,8 @@ impl Inode {
 }
 
 impl FaultyDiskState {
-    /// Counts a step; an error if it must fail. On a crash, tells by `true` in the error's place whether it happened
-    /// nevertheless.
+    /// Counts one disk operation and returns an error if a simulated fault hits it. The flag beside the error is true
+    /// if the operation took effect despite a crash.
     fn step(&mut self, operation: Operation) -> std::result::Result<(), (Error, bool)> {
         if self.crashed {
             return Err((crash(), false));
@@ -245,7 +245,7 @@ impl FaultyDiskState {
         }
     }
 
-    /// A change of names: made visible, and noted as not safe.
+    /// Applies a directory change as one step, unless a fault prevents it, and records it as not yet synced.
     fn change(&mut self, operation: Operation, change: DirectoryChange) -> Result<()> {
         let outcome = self.step(operation);
         if outcome.as_ref().map_or_else(|(_, happened)| *happened, |()| true) {

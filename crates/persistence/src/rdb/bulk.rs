@@ -9,12 +9,13 @@ const END: usize = 1;
 /// Entries beyond which a collection is not looked through for equal ones here.
 const ENTRIES_MAX: usize = 512;
 
-/// The entries of a listpack that holds these values.
+/// Copies the entries of the listpack `blob`, which holds `values`, into a `Packed`. Returns `None` if they are not
+/// encoded as the store would encode them.
 fn packed(blob: &[u8], values: &[PackedValue<'_>]) -> Option<Packed> {
     Packed::from_encoded(blob.get(HEAD..blob.len() - END)?, values)
 }
 
-/// The same without back lengths, most of which have one byte.
+/// Encodes the `values` of the listpack `blob` without back lengths, most of which take one byte.
 fn forward(blob: &[u8], values: &[PackedValue<'_>]) -> ForwardPacked {
     ForwardPacked::from_values(values.iter().copied(), blob.len().saturating_sub(HEAD + END + values.len()))
 }
@@ -44,7 +45,8 @@ fn longest(values: &[PackedValue<'_>]) -> usize {
     values.iter().map(PackedValue::len).max().unwrap_or(0)
 }
 
-/// A hash of the pairs of a listpack.
+/// Builds a packed hash directly from the pairs of a listpack. Returns `None` if it exceeds the limits or may have
+/// duplicate fields.
 pub(super) fn hash(blob: &[u8], values: &[PackedValue<'_>], limits: &EncodingLimits) -> Option<Hash> {
     let fields = values.len() / 2;
     let fits = fields <= limits.hash_listpack_entries.min(ENTRIES_MAX)
@@ -52,14 +54,15 @@ pub(super) fn hash(blob: &[u8], values: &[PackedValue<'_>], limits: &EncodingLim
     (fits && differ(values.iter().step_by(2))).then(|| Hash::from_packed(forward(blob, values)))
 }
 
-/// A set of the members of a listpack.
+/// Builds a packed set directly from a listpack. Returns `None` if it exceeds the limits or may have duplicate members.
 pub(super) fn set(blob: &[u8], values: &[PackedValue<'_>], limits: &EncodingLimits) -> Option<Set> {
     let fits = values.len() <= limits.set_listpack_entries.min(ENTRIES_MAX)
         && longest(values) <= limits.set_listpack_value;
     (fits && differ(values.iter())).then(|| Set::from_packed(forward(blob, values)))
 }
 
-/// A sorted set of members and scores that come in order.
+/// Builds a packed sorted set directly from members and scores. Returns `None` if they exceed the limits, are out of
+/// order or may have duplicates.
 pub(super) fn sorted_set(pairs: &[(PackedValue<'_>, f64)], limits: &EncodingLimits) -> Option<SortedSet> {
     let fits = pairs.len() <= limits.zset_listpack_entries.min(ENTRIES_MAX)
         && pairs.iter().all(|(member, _)| member.len() <= limits.zset_listpack_value);

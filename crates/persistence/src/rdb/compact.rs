@@ -38,7 +38,7 @@ fn take_text<'a>(data: &mut &'a [u8], len: usize) -> Option<PackedValue<'a>> {
     take(data, len).map(PackedValue::Bytes)
 }
 
-/// The elements of a listpack.
+/// Validates a listpack and returns its elements.
 pub(super) fn listpack(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 2));
@@ -107,7 +107,7 @@ fn skip_back_length(data: &mut &[u8], size: usize) -> Option<()> {
     take(data, len).map(|_| ())
 }
 
-/// The elements of a ziplist.
+/// Validates a ziplist and returns its elements.
 pub(super) fn ziplist(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let total = take_little(&mut data, 4);
@@ -162,7 +162,7 @@ fn ziplist_entry<'a>(data: &mut &'a [u8], previous: usize) -> Option<PackedValue
     }
 }
 
-/// Names and values of a zipmap, in turn.
+/// Validates a zipmap and returns its names and values, alternating.
 pub(super) fn zipmap(blob: &[u8]) -> CompactResult<Vec<PackedValue<'_>>> {
     let mut data = blob;
     let count = take_byte(&mut data).ok_or("a zipmap without its head")?;
@@ -199,7 +199,7 @@ fn zipmap_length(data: &mut &[u8]) -> Option<usize> {
     }
 }
 
-/// The members of an intset, ascending.
+/// Validates an intset and returns its members in ascending order.
 pub(super) fn intset(blob: &[u8]) -> CompactResult<Vec<i64>> {
     let mut data = blob;
     let head = take_little(&mut data, 4).zip(take_little(&mut data, 4));

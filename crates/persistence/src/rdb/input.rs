@@ -52,7 +52,7 @@ pub(super) struct RdbInput<R> {
 }
 
 impl RdbInput<io::Empty> {
-    /// A part of an input that stands at `offset` of it.
+    /// Creates an input over a copy of `bytes`, which begin at `offset` of a larger input. Positions count from there.
     pub(super) fn within(bytes: &[u8], offset: u64) -> RdbInput<io::Empty> {
         RdbInput { buf: bytes.to_vec(), before: offset, ..RdbInput::new(io::empty()) }
     }
@@ -83,7 +83,7 @@ impl<R: Read> RdbInput<R> {
         self.at
     }
 
-    /// Takes all of the buffer up to a position.
+    /// Consumes the buffer up to position `at`.
     pub(super) fn take_to(&mut self, at: usize) {
         self.at = at;
     }
@@ -136,7 +136,7 @@ impl<R: Read> RdbInput<R> {
         self.digest.finalize()
     }
 
-    /// An error at this place.
+    /// Returns an `Err` of this kind at the current position.
     pub(super) fn fail<T>(&self, kind: ErrorKind) -> RdbResult<T> {
         Err(Error { offset: self.position(), kind })
     }
@@ -183,7 +183,7 @@ impl<R: Read> RdbInput<R> {
         Ok(out)
     }
 
-    /// `len` bytes. Memory is taken as they arrive.
+    /// Reads `len` bytes into a new vector, which grows only as they arrive.
     pub(super) fn bytes(&mut self, len: u64) -> RdbResult<Vec<u8>> {
         if len > STRING_MAX {
             return self.fail(ErrorKind::TooLong(len));
@@ -200,7 +200,7 @@ impl<R: Read> RdbInput<R> {
         Ok(out)
     }
 
-    /// `len` bytes, from the buffer if they are all there, else by way of `scratch`.
+    /// Reads `len` bytes. Borrows them from the buffer if they are all there, and otherwise copies them into `scratch`.
     #[inline]
     fn bytes_in<'b>(&'b mut self, len: u64, scratch: &'b mut Vec<u8>) -> RdbResult<&'b [u8]> {
         let at = self.at;
@@ -242,7 +242,7 @@ impl<R: Read> RdbInput<R> {
         })
     }
 
-    /// A length or another number written as one.
+    /// Reads a number in RDB length encoding.
     pub(super) fn length(&mut self) -> RdbResult<u64> {
         match self.raw_length()? {
             Length::Plain(value) => Ok(value),
@@ -272,12 +272,12 @@ impl<R: Read> RdbInput<R> {
         lzf::decompress(&packed, len as usize).ok_or(Error { offset, kind })
     }
 
-    /// A string.
+    /// Reads an RDB string and returns its decoded bytes.
     pub(super) fn string(&mut self) -> RdbResult<Vec<u8>> {
         Ok(self.text()?.into_bytes())
     }
 
-    /// A score as text, as old sorted sets have it.
+    /// Reads a score that is stored as text, as in old sorted sets.
     pub(super) fn text_double(&mut self) -> RdbResult<f64> {
         let text = match self.byte()? {
             253 => return self.corrupt("a score that is no number"),
@@ -296,24 +296,24 @@ impl<R: Read> RdbInput<R> {
         if score.is_nan() { self.corrupt("a score that is no number") } else { Ok(score) }
     }
 
-    /// A time in milliseconds.
+    /// Reads a time in milliseconds, stored as eight little-endian bytes.
     pub(super) fn millis(&mut self) -> RdbResult<i64> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 
-    /// A stream id written as two numbers.
+    /// Reads a stream id that is stored as two length-encoded numbers.
     pub(super) fn id(&mut self) -> RdbResult<StreamId> {
         Ok(StreamId::new(self.length()?, self.length()?))
     }
 
-    /// A stream id of sixteen bytes.
+    /// Reads a stream id that is stored as sixteen big-endian bytes.
     pub(super) fn fixed_id(&mut self) -> RdbResult<StreamId> {
         let ms = u64::from_be_bytes(self.array()?);
         Ok(StreamId::new(ms, u64::from_be_bytes(self.array()?)))
     }
 }
 
-/// A string as a value: digits that are an integer are one.
+/// Returns the integer that `text` spells in canonical form, or `None`.
 pub(super) fn as_number(text: &[u8]) -> Option<i64> {
     if text.len() <= 20 { parse_i64(text) } else { None }
 }

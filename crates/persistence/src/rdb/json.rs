@@ -79,7 +79,7 @@ pub(super) fn write_json_part(
 }
 
 impl<R: Read> ValueReader<'_, R> {
-    /// A document of this version, behind the name of its type.
+    /// Reads a JSON document in this version of the module's format. The module's type id has already been read.
     pub(super) fn json(&mut self, version: u64) -> RdbResult<Value> {
         let offset = self.input.position();
         let text = self.text()?;

@@ -67,7 +67,7 @@ impl RdbDialect {
         }
     }
 
-    /// The type that a byte of the file stands for, by the numbers of `kind`.
+    /// Translates a type byte of a file in this dialect to a constant of `kind`.
     fn kind(self, byte: u8) -> u8 {
         match (self, byte) {
             (RdbDialect::Valkey, kind::VALKEY_HASH_TIMED_BYTE) => kind::VALKEY_HASH_TIMED,

@@ -40,7 +40,7 @@ pub(super) const JSON_VERSION: u64 = 3;
 /// The newest version that is read: CBOR.
 pub(super) const JSON_VERSION_MAX: u64 = 4;
 
-/// Version that is read and written of each type.
+/// Returns the format version that is read and written for the module type of this name, or `None` for an unknown type.
 fn version_of(name: &str) -> Option<u64> {
     match name {
         "MBbloom--" | "MBbloomCF" => Some(4),
@@ -51,7 +51,7 @@ fn version_of(name: &str) -> Option<u64> {
     }
 }
 
-/// Nine characters of six bits, above ten bits of a version.
+/// Decodes the name of a module type from its id: nine characters of six bits, above ten bits of a version.
 pub(super) fn name_of(id: u64) -> String {
     let letter = |at: u32| char::from(ALPHABET[(id >> (10 + 6 * at) & 0x3F) as usize]);
     (0..9).rev().map(letter).collect()
@@ -73,7 +73,7 @@ fn text(bytes: &[u8]) -> Field<'_> {
     Field::Text(Cow::Borrowed(bytes))
 }
 
-/// The field of this number, `None` behind the last one.
+/// Returns field number `at` of a sketch's serialized form, or `None` after the last one and for a t-digest.
 fn field(sketch: &Sketch, at: usize) -> Option<Field<'_>> {
     match sketch {
         Sketch::Bloom(bloom) => match bloom.valkey() {
@@ -160,8 +160,8 @@ fn top_field(top: &TopK, at: usize) -> Option<Field<'_>> {
     })
 }
 
-/// The places of a top-k list. What Redis has no use for keeps the state that chances are drawn from, in the first place with
-/// an item: copies have to stay alike.
+/// Serializes the places of a top-k list. Bytes that Redis does not use hold the random generator's state, in the first
+/// place with an item, so that copies stay alike.
 fn places(top: &TopK) -> Vec<u8> {
     let (mut out, mut random) = (Vec::with_capacity(top.places().len() * PLACE), Some(top.random()));
     for place in top.places() {
@@ -177,8 +177,8 @@ fn places(top: &TopK) -> Vec<u8> {
     out
 }
 
-/// The fields of a t-digest. Files have no place for numbers that are yet to be joined, so they stand among the joined ones. How
-/// many they are is in the smallest digits of a weight that is zero to everybody else.
+/// Returns the serialized fields of a t-digest. Files have no place for unmerged values, so they stand among the merged
+/// centroids. Their count is hidden in the lowest bits of a weight that other readers see as zero.
 fn digest_fields(digest: &TDigest) -> Vec<Field<'static>> {
     let ((min, max), centroids) = (digest.range(), digest.in_order());
     let mut fields = vec![
@@ -262,7 +262,7 @@ pub(super) fn write_sketch_part(
 }
 
 impl<R: Read> ValueReader<'_, R> {
-    /// The value of a module.
+    /// Reads a value of a module type: a JSON document, a vector set or a sketch. Fails for an unknown type or version.
     pub(super) fn module(&mut self, kind: u8) -> RdbResult<Value> {
         let id = self.input.length()?;
         let name = name_of(id);
@@ -288,7 +288,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(Value::Sketch(sketch))
     }
 
-    /// The mark behind the last field.
+    /// Reads the end mark that follows the last field of a module's value. Fails if something else is there.
     pub(super) fn end(&mut self) -> RdbResult<()> {
         match self.input.length()? {
             mark::END => Ok(()),
@@ -306,7 +306,7 @@ impl<R: Read> ValueReader<'_, R> {
         self.input.length()
     }
 
-    /// A number that must fit into a smaller type.
+    /// Reads a number and converts it to `T`. Fails if it does not fit.
     pub(super) fn narrow<T: TryFrom<u64>>(&mut self) -> RdbResult<T> {
         match T::try_from(self.number()?) {
             Ok(number) => Ok(number),

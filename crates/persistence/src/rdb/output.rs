@@ -91,7 +91,7 @@ impl<W: Write> RdbOutput<W> {
         self.buf.push(byte);
     }
 
-    /// Bytes as they are.
+    /// Writes bytes unchanged, without a length prefix, and flushes the buffer if it is full.
     pub(super) fn raw(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.buf.extend_from_slice(bytes);
         if self.buf.len() >= CHUNK { self.flush() } else { Ok(()) }
@@ -112,7 +112,8 @@ impl<W: Write> RdbOutput<W> {
         }
     }
 
-    /// An integer of up to 32 bits as a string, or false.
+    /// Writes `value` as an integer-encoded RDB string and returns true. Writes nothing and returns false if it needs
+    /// more than 32 bits.
     fn short_int(&mut self, value: i64) -> bool {
         if let Ok(value) = i8::try_from(value) {
             self.buf.extend_from_slice(&[0xC0, value as u8]);
@@ -128,7 +129,7 @@ impl<W: Write> RdbOutput<W> {
         true
     }
 
-    /// An integer as a string.
+    /// Writes an integer as an RDB string: integer-encoded if it fits 32 bits, and as decimal digits otherwise.
     pub(super) fn int_string(&mut self, value: i64) -> Result<(), Error> {
         if self.short_int(value) {
             return Ok(());

@@ -95,7 +95,7 @@ impl RawKey {
 }
 
 impl<R: Read> Reader<R> {
-    /// The next part. After `Record::End` or an error there is none.
+    /// Reads the next part of the file. Returns `None` after `Record::End` or an error.
     ///
     /// # Errors
     /// When the file is damaged. Values of keys are not looked into.
@@ -108,7 +108,7 @@ impl<R: Read> Reader<R> {
         Some(part)
     }
 
-    /// Name of the key found last; the block it is in has yet to come.
+    /// Returns the name of the key that was found last, whose block has not been handed out yet.
     pub fn name_of(&self, key: &RawKey) -> &[u8] {
         self.name_at(&key.key, key.decoded)
     }

@@ -97,7 +97,7 @@ pub fn restore_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     Ok(libraries)
 }
 
-/// The value of a payload.
+/// Verifies a DUMP payload and deserializes its value (RESTORE).
 ///
 /// # Errors
 /// `Frame`, `Version` or `Checksum` where the frame is not right, others where the value is not.

@@ -177,7 +177,7 @@ impl<'a> BlockElements<'a, '_> {
     }
 }
 
-/// Adds the entries of a block. It stays a block.
+/// Decodes one listpack of a stream and appends its entries to `stream` as one block.
 fn add_block(stream: &mut Stream, base: StreamId, block: &[PackedValue<'_>]) -> BlockResult<()> {
     let mut limits =
         EncodingLimits { stream_node_bytes: 0, stream_node_entries: 1, ..EncodingLimits::default() };

@@ -16,7 +16,7 @@ pub(super) struct ValueReader<'a, R> {
     pub(super) limits: &'a EncodingLimits,
 }
 
-/// Names the place where a flat encoding begins if it is damaged.
+/// Converts the error text of `result` to a `Corrupt` error at `offset`, where the damaged encoding begins.
 pub(super) fn located<T>(offset: u64, result: std::result::Result<T, &'static str>) -> RdbResult<T> {
     result.map_err(|what| Error { offset, kind: ErrorKind::Corrupt(what) })
 }
@@ -28,7 +28,8 @@ fn check(new: bool) -> std::result::Result<(), &'static str> {
 }
 
 impl<R: Read> ValueReader<'_, R> {
-    /// The value of this type; `ErrorKind::Empty`, with all of it read, where a collection has no elements.
+    /// Reads a value of RDB type `kind`. For a collection without elements, reads all of it and fails with
+    /// `ErrorKind::Empty`.
     pub(super) fn value(&mut self, kind: u8) -> RdbResult<Value> {
         let value = match kind {
             kind::STRING => self.string()?,
@@ -78,7 +79,7 @@ impl<R: Read> ValueReader<'_, R> {
         })
     }
 
-    /// A string, with the place where it begins.
+    /// Reads a string. Returns the offset at which it begins, and its bytes.
     pub(super) fn blob(&mut self) -> RdbResult<(u64, Vec<u8>)> {
         let offset = self.input.position();
         Ok((offset, self.input.string()?))
@@ -265,7 +266,7 @@ impl<R: Read> ValueReader<'_, R> {
         Ok(hash)
     }
 
-    /// Fields and values with an expiry behind each; -1 is none.
+    /// Reads a hash in Valkey's format, in which each field and value is followed by an expiry, -1 for none.
     fn valkey_timed_hash(&mut self) -> RdbResult<Hash> {
         let mut hash = Hash::new();
         hash.make_timed();
@@ -308,7 +309,7 @@ impl<R: Read> ValueReader<'_, R> {
     }
 }
 
-/// An expiry as stored; 0 is none.
+/// Converts a stored field expiry to Unix milliseconds, or to `None` if it is 0. Fails if it is out of range.
 fn field_expiry(at: u64) -> std::result::Result<Option<i64>, &'static str> {
     match at {
         0 => Ok(None),

@@ -20,7 +20,7 @@ impl<R: Read> Reader<R> {
         self.unfinished
     }
 
-    /// Passes over the value whose type was refused so. False if its end cannot be told.
+    /// Skips a value whose type was refused with this error. Returns false if its end cannot be determined.
     pub(super) fn skip_value(&mut self, refused: &ErrorKind) -> RdbResult<bool> {
         match refused {
             // The type's name was read, and nothing behind it.

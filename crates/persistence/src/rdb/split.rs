@@ -27,7 +27,8 @@ pub(super) struct Spans {
     pub(super) frequency: Option<u8>,
 }
 
-/// Splits off the first key of `bytes`, which is at `at`.
+/// Finds the key record that begins at `at` without decoding its value. Returns its metadata and the byte ranges of key
+/// and value.
 pub(super) fn split(bytes: &[u8], at: usize, dialect: RdbDialect) -> SplitResult<Spans> {
     let mut cursor = SplitCursor { bytes, at };
     let mut spans = Spans::default();
@@ -56,7 +57,7 @@ pub(super) fn split(bytes: &[u8], at: usize, dialect: RdbDialect) -> SplitResult
     Ok(spans)
 }
 
-/// The bytes of a string that is written as they are; `None` where it is written otherwise.
+/// Returns the contents of an RDB string without its length prefix, or `None` if it is compressed or integer-encoded.
 pub(super) fn plain(string: &[u8]) -> Option<&[u8]> {
     let mut cursor = SplitCursor { bytes: string, at: 0 };
     if string.first()? >> 6 == 3 {

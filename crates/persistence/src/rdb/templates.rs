@@ -56,8 +56,8 @@ impl Templates {
     }
 }
 
-/// The hash of a payload that has the names before the values, which are a listpack. The names are one, too, or strings behind
-/// their number.
+/// Decodes a hash from a payload that has all field names first and then a listpack of the values. The names are a
+/// listpack too, or a count followed by strings.
 pub(super) fn named_hash(payload: &[u8], offset: u64, limits: &EncodingLimits) -> RdbResult<Value> {
     let mut input = RdbInput::within(payload, offset);
     if let (Ok(names), Ok(values)) = (input.string(), input.string())

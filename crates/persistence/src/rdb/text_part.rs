@@ -9,7 +9,8 @@ use crate::part_cursor::{PartPlace, TextCursor};
 const COMPRESSED_AT_ONCE: usize = 64 * 1024;
 const COPIED_AT_ONCE: usize = 256 * 1024;
 
-/// A string is compressed piece by piece, and nothing of it is written before all of it is: it may not be worth it.
+/// Compresses or writes the next piece of a long string, and returns true if there is more. Nothing compressed is
+/// written before the whole string is compressed, since that may not be worth it.
 pub(super) fn text_part(
     out: &mut RdbOutput<Vec<u8>>,
     text: &[u8],

@@ -40,7 +40,7 @@ impl ValueAuxField {
         Ok(Some(ValueAuxField { name, text: output.into_inner()? }))
     }
 
-    /// A field of a file; its name and text again if it belongs to no value.
+    /// Recognises an auxiliary field that describes the next value. Returns the name and text as `Err` for any other field.
     pub(super) fn read(
         name: Vec<u8>,
         text: Vec<u8>,

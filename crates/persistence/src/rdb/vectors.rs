@@ -30,7 +30,7 @@ fn text(text: Vec<u8>) -> Field<'static> {
     Field::Text(text.into())
 }
 
-/// Two numbers of 32 bits in one.
+/// Packs the bits of a float (upper half) and a 32-bit integer (lower half) into one `u64`.
 fn pair(high: f32, low: u32) -> u64 {
     u64::from(high.to_bits()) << 32 | u64::from(low)
 }
@@ -52,7 +52,7 @@ fn head(set: &VectorSet) -> Vec<Field<'static>> {
     fields
 }
 
-/// The fields of an element.
+/// Returns the serialized fields of element `at` of a vector set: its name, attributes, vector and links.
 fn element(set: &VectorSet, at: u32) -> Vec<Field<'static>> {
     let element = set.element(at);
     let (mut fields, vector) = (vec![text(element.name)], &element.vector);
@@ -110,7 +110,7 @@ pub(super) fn write_vectors_part(
 }
 
 impl<R: Read> ValueReader<'_, R> {
-    /// A vector set, behind the name of its type.
+    /// Reads a vector set. The module's type id has already been read.
     pub(super) fn vectors(&mut self) -> RdbResult<Value> {
         let offset = self.input.position();
         let dimensions: usize = self.narrow()?;

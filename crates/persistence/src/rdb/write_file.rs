@@ -170,7 +170,7 @@ impl<W: Write> Writer<W> {
 /// Parts of a file, for whoever joins them: a beginning and any number of records of other writers, in any order as long
 /// as each `select` comes before its keys, then a `Trailer`.
 impl Writer<Vec<u8>> {
-    /// A writer of records, without a beginning.
+    /// Creates an in-memory writer that produces only records, without the file header.
     ///
     /// # Errors
     /// When there is no such version.
@@ -180,7 +180,7 @@ impl Writer<Vec<u8>> {
         Ok(writer)
     }
 
-    /// A writer whose first part is the beginning of a file.
+    /// Creates an in-memory writer whose output starts with the file header. It computes no checksum.
     ///
     /// # Errors
     /// When there is no such version.

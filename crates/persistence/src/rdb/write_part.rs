@@ -115,7 +115,8 @@ fn note(failed: &mut Option<Error>, result: Result<(), Error>) {
     }
 }
 
-/// Calls `scan` with one cursor after the other until enough is written.
+/// Calls `scan` with successive cursors until one part's worth is written. Saves the cursor in `progress` and returns
+/// true if there is more.
 fn scanned(
     out: &mut PartOutput,
     progress: &mut PartPlace,

@@ -107,7 +107,7 @@ fn nth(stream: &Stream, at: usize) -> &Group {
     stream.group_at(at).expect("the stream does not change meanwhile")
 }
 
-/// The block that begins at `from` or after it.
+/// Writes the first stream block that begins at or after `from`. Returns the cursor at which to continue.
 fn write_entries<W: Write>(
     out: &mut RdbOutput<W>,
     stream: &Stream,
@@ -127,7 +127,8 @@ fn write_entries<W: Write>(
     Ok(next.map_or(StreamCursor::Summary, StreamCursor::Entries))
 }
 
-/// Pending entries from an id on; after the last, what stands before the consumers.
+/// Writes a batch of a group's pending entries, starting at `from`, and after the last one the number of consumers.
+/// Returns the cursor at which to continue.
 fn write_pending<W: Write>(
     out: &mut RdbOutput<W>,
     group: &Group,
@@ -164,7 +165,7 @@ fn same(a: PackedValue<'_>, b: PackedValue<'_>) -> bool {
     }
 }
 
-/// Entries in one listpack; names of the first are not repeated.
+/// Encodes stream entries as one listpack. Entries with the same field names as `first` do not repeat them.
 fn block(first: &Entry<'_>, entries: &[Entry<'_>]) -> Packed {
     let mut packed = Packed::new();
     let names: Vec<PackedValue<'_>> = first.fields.clone().map(|(name, _)| name).collect();

@@ -162,7 +162,7 @@ fn write_hash<W: Write>(out: &mut RdbOutput<W>, kind: u8, hash: &Hash) -> Result
     }
 }
 
-/// Fields and values, and expiries (0 is none) if asked for.
+/// Encodes a hash as listpack entries: each field and value, followed by its expiry (0 for none) if `expiries` is set.
 fn flat_hash(hash: &Hash, expiries: bool) -> Packed {
     let (mut packed, mut buffer) = (Packed::new(), itoa::Buffer::new());
     for (field, value, expiry) in hash.timed_fields() {

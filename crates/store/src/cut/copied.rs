@@ -32,7 +32,8 @@ pub(super) struct CopiedStrings {
 }
 
 impl CopiedStrings {
-    /// Takes a copy of an entry that is a string, and not a long one; returns its bytes.
+    /// Copies a short string entry into this buffer and returns the number of bytes copied, at least 1. Returns `None`
+    /// for a long string or another type.
     pub(super) fn take(&mut self, entry: KeyEntry) -> Option<usize> {
         let string = entry.as_str()?;
         let text = match string {
@@ -52,7 +53,7 @@ impl CopiedStrings {
         Some((self.bytes.len() - before).max(1))
     }
 
-    /// Shows each, as of database 0.
+    /// Calls `show` with each copied key and value, giving 0 as its database.
     pub(super) fn each(&self, mut show: impl FnMut(CutKey<'_>)) {
         let mut rest = self.bytes.as_slice();
         for row in &self.rows {

@@ -32,8 +32,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 // SAFETY note for the rest of the file: as in `txn`.
 impl<'k> Txn<'k> {
-    /// Begins a cut: `sink` will get every key as it is now. None if one is running. All partitions must be held. Keys
-    /// are saved while the result's `step` is called, and when they are about to change.
+    /// Begins a point-in-time snapshot (a cut): `sink` will get every key as it is now. Returns the walk that drives
+    /// it, or `None` if a cut is already running. All partitions must be held. Keys are saved while the walk's `step`
+    /// is called, and when they are about to change.
     pub fn begin_cut(&mut self, sink: Arc<dyn CutSink>) -> Option<CutWalk<'k>> {
         self.assert_all_held();
         let cuts = &self.space.cuts;
@@ -63,7 +64,8 @@ impl<'k> Txn<'k> {
         entry.phase() != self.space.cuts.phase()
     }
 
-    /// To be called before an entry of the current database changes.
+    /// Saves an entry of the current database to the running snapshot, if that still needs it. Call it before the entry
+    /// changes.
     #[inline]
     pub(crate) fn preserve(&self, entry: KeyEntry) {
         if self.is_pending(entry) {
@@ -71,7 +73,7 @@ impl<'k> Txn<'k> {
         }
     }
 
-    /// Like `preserve`, for callers that change only light values.
+    /// Like `preserve`, but skips heavy values. For callers that change only light ones.
     #[inline]
     pub(crate) fn preserve_light(&self, entry: KeyEntry) {
         if self.is_pending(entry) && !entry.is_heavy() {
@@ -96,7 +98,8 @@ impl<'k> Txn<'k> {
         heavy
     }
 
-    /// Gives the tables of a flushed database to the running cut, or back if none runs.
+    /// Hands the tables of a flushed database to the running snapshot and returns `None`. Returns the tables if no
+    /// snapshot runs.
     pub(crate) fn hand_tables_to_cut(
         &self,
         db: usize,

@@ -57,7 +57,7 @@ impl<'k> CutWalk<'k> {
         CutWalk { txn, running, db: 0, slot: 0, cursor: 0, big, orphan: None, copied, keys, ended: false }
     }
 
-    /// Keys there were at the cut.
+    /// Returns the number of keys that existed when the snapshot began.
     pub fn keys(&self) -> u64 {
         self.keys
     }
@@ -135,7 +135,7 @@ impl<'k> CutWalk<'k> {
         true
     }
 
-    /// Saves a part of a big key, one at a time.
+    /// Saves the next part of a big key. Big keys are saved one at a time.
     fn step_big(&mut self) {
         let Some((db, name)) = self.big.last() else { return };
         let space = self.txn.space;

@@ -140,7 +140,8 @@ impl RunningCut {
         self.origins[db].load(Relaxed) as usize
     }
 
-    /// The number that a database of the cut has now. Some partition must be held: exchanging takes all.
+    /// Returns the current number of the database that was `db` when the snapshot began; SWAPDB may have changed it.
+    /// Some partition must be held, since swapping takes all.
     pub(crate) fn now(&self, db: usize) -> usize {
         let now = self.origins.iter().position(|origin| origin.load(Relaxed) as usize == db);
         now.expect("exchanging keeps every database")
@@ -194,7 +195,7 @@ impl RunningCut {
         false
     }
 
-    /// Leaves a copy of an entry, which is about to change, to the walk.
+    /// Queues a copy of an entry that is about to change for the walk to save later, and marks the entry itself as saved.
     pub(crate) fn keep_copy(&self, db: usize, entry: KeyEntry, phase: u32) {
         if !self.cancelled.load(Relaxed) {
             let copy = OwnedEntry(entry.copy());
@@ -206,7 +207,7 @@ impl RunningCut {
         entry.set_phase(phase);
     }
 
-    /// An orphan to be saved: the one that was begun, if one was.
+    /// Removes and returns data that has left the keyspace but is not saved yet (an orphan), preferring a partly saved one.
     pub(crate) fn take_orphan(&self) -> Option<UnsavedRemoval> {
         let part = self.part.lock();
         let begun = |orphan: &UnsavedRemoval| matches!((&orphan.what, &*part), (RemovedData::Entry(owned), Some(part)) if owned.0 == part.0);

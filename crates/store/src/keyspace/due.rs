@@ -15,7 +15,7 @@ impl FieldExpiryIndex {
         self.hashes.len + self.sets.len
     }
 
-    /// Takes out a key whose time is not after `now_ms`.
+    /// Removes from the index and returns the key of a hash or set that is registered as due at or before `now_ms`.
     pub(crate) fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
         self.hashes.pop_due(now_ms).or_else(|| self.sets.pop_due(now_ms))
     }
@@ -50,7 +50,7 @@ impl DueKeys {
         self.by_time.first_key_value().and_then(|(_, keys)| keys.first().cloned())
     }
 
-    /// Takes out a key whose time is not after `now_ms`.
+    /// Removes and returns the key with the earliest time, if that is not after `now_ms`.
     fn pop_due(&mut self, now_ms: i64) -> Option<Box<[u8]>> {
         let mut first = self.by_time.first_entry().filter(|first| first.key().0 <= now_ms)?;
         let key = first.get_mut().pop();

@@ -44,7 +44,7 @@ impl PartitionSet {
     /// No partition.
     pub const EMPTY: PartitionSet = PartitionSet { words: [0; PARTITIONS_MAX / 64] };
 
-    /// This partition.
+    /// Returns the set that contains only this partition.
     pub fn of(partition: usize) -> PartitionSet {
         let mut one = PartitionSet::EMPTY;
         one.insert(partition);
@@ -160,7 +160,7 @@ pub struct Lookahead<'k> {
 }
 
 impl Lookahead<'_> {
-    /// The first step.
+    /// Prefetches the header of the hash table of the key's slot. This is the first step of a look-ahead.
     #[inline]
     pub fn slot(&self, key: &Key<'_>) {
         if let Some(table) = self.tables.get(usize::from(key.slot)) {
@@ -168,7 +168,7 @@ impl Lookahead<'_> {
         }
     }
 
-    /// The second step.
+    /// Prefetches the key's bucket. This is the second step.
     #[inline]
     pub fn bucket(&self, key: &Key<'_>) {
         if let Some(table) = self.tables.get(usize::from(key.slot)) {
@@ -176,7 +176,7 @@ impl Lookahead<'_> {
         }
     }
 
-    /// The third step.
+    /// Prefetches the entry that probably holds the key. This is the third step.
     #[inline]
     pub fn entry(&self, key: &Key<'_>) {
         if let Some(table) = self.tables.get(usize::from(key.slot)) {
@@ -184,8 +184,8 @@ impl Lookahead<'_> {
         }
     }
 
-    /// The last step: the look-up comes next but a few. It will wait for one thing after the other under its lock, so
-    /// all of them move up to the nearest cache.
+    /// Brings the key's table, bucket and entry into the nearest cache. This is the last step, just before the
+    /// look-up, which would otherwise wait for each of them in turn under its lock.
     #[inline]
     pub fn entry_now(&self, key: &Key<'_>) {
         if let Some(table) = self.tables.get(usize::from(key.slot)) {
@@ -256,12 +256,12 @@ impl Keyspace {
         &self.indexes
     }
 
-    /// Slots whose keys no walk over all keys shows.
+    /// Returns the set of slots whose keys are hidden from scans over all keys.
     pub fn hidden(&self) -> &SlotSet {
         &self.hidden
     }
 
-    /// Slots that are about to be another server's, whose keys are not counted any more.
+    /// Returns the set of slots that are about to be another server's, whose keys are no longer counted.
     pub fn leaving(&self) -> &SlotSet {
         &self.leaving
     }
@@ -308,7 +308,7 @@ impl Keyspace {
         };
     }
 
-    /// Hash and slot of a key.
+    /// Returns a `Key` for these bytes, with their hash and hash slot computed.
     #[inline(always)]
     pub fn key<'a>(&self, bytes: &'a [u8]) -> Key<'a> {
         self.hasher.key(bytes)
@@ -353,7 +353,7 @@ impl Keyspace {
         }
     }
 
-    /// Gives the means to ask for the memory of keys of `db` ahead of their use, without locks.
+    /// Returns a handle that prefetches the memory of keys of `db` without taking locks.
     #[inline]
     pub fn lookahead(&self, db: usize) -> Lookahead<'_> {
         Lookahead { tables: self.database(db).map_or(&[], |database| &database.tables), guard: epoch::pin() }
@@ -375,6 +375,8 @@ impl Keyspace {
         partition.lock.try_lock() || partition.lock_in_time()
     }
 
+    /// Unlocks a partition.
+    ///
     /// # Safety
     /// The caller holds the lock.
     #[inline]
@@ -383,6 +385,8 @@ impl Keyspace {
         unsafe { self.partitions[partition].lock.unlock() }
     }
 
+    /// Returns the side structures of a partition: its WATCH marks, blocked clients and log offset.
+    ///
     /// # Safety
     /// The caller holds the partition's lock and no other reference to its side structures.
     #[inline]

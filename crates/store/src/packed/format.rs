@@ -97,7 +97,8 @@ impl<'n> Needle<'n> {
     }
 }
 
-/// The integer an entry of this text is stored as. Quick to refuse what cannot be one.
+/// Parses `text` as a canonical integer, which an entry stores as a number. Returns `None` otherwise, mostly from the
+/// first byte.
 #[inline]
 pub(super) fn parse_int(text: &[u8]) -> Option<i64> {
     match text {
@@ -231,7 +232,7 @@ fn back_size(len: usize) -> usize {
     if len < 128 { 1 } else { ((len + 1).ilog2() as usize) / 7 + 1 }
 }
 
-/// Bytes of head and payload, and the value, of the entry that begins `data`.
+/// Decodes the entry at the start of `data`. Returns the length of its head and payload in bytes, and its value.
 #[inline]
 pub(crate) fn decode(data: &[u8]) -> (usize, PackedValue<'_>) {
     let tag = data[0];
@@ -261,7 +262,7 @@ pub(crate) fn decode(data: &[u8]) -> (usize, PackedValue<'_>) {
     }
 }
 
-/// A number of two, three, four or eight bytes.
+/// Decodes a little-endian unsigned integer of two, three, four or eight bytes.
 #[inline]
 fn little(bytes: &[u8]) -> u64 {
     match *bytes {

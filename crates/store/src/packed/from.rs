@@ -5,7 +5,7 @@ use super::{Packed, PackedSequence};
 use crate::buffer::Buffer;
 
 impl<const BACK: bool> PackedSequence<BACK> {
-    /// A sequence of these values, which are expected to take `bytes`.
+    /// Builds a sequence of these values, reserving `bytes` bytes for them.
     pub fn from_values<'v>(values: impl Iterator<Item = PackedValue<'v>>, bytes: usize) -> Self {
         let (mut entries, mut count) = (Vec::with_capacity(bytes), 0);
         for value in values {
@@ -21,8 +21,8 @@ impl<const BACK: bool> PackedSequence<BACK> {
 }
 
 impl Packed {
-    /// A copy of encoded entries (no header, no end mark), which are `values` and nothing else. `None` unless each is
-    /// encoded as it would be here: entries are found by comparing what they are encoded as.
+    /// Builds a sequence by copying listpack entries (no header, no end mark) that decode to exactly `values`. Returns
+    /// `None` unless each is encoded as it would be here, since entries are found by comparing their encodings.
     pub fn from_encoded(entries: &[u8], values: &[PackedValue<'_>]) -> Option<Packed> {
         let mut at = 0;
         for value in values {

@@ -60,7 +60,7 @@ pub(super) fn tag_of(hash: u64) -> u8 {
 }
 
 impl Bucket {
-    /// The ways with this tag; a false one beside a true one is possible.
+    /// Returns the ways (entry slots of this bucket) that have this tag. A false match beside a true one is possible.
     #[inline]
     pub(super) fn matching(&self, tag: u8) -> Ways {
         let differing = self.tags.load(Relaxed) ^ (u64::from(tag) * LOW_BITS);
@@ -68,7 +68,7 @@ impl Bucket {
         Ways(same >> 7 | u64::from(self.last_tag.load(Relaxed) == tag) << 1)
     }
 
-    /// The ways that hold entries.
+    /// Returns the ways (entry slots of this bucket) that hold entries.
     #[inline]
     pub(super) fn used(&self) -> Ways {
         Ways((self.tags.load(Relaxed) & TOP_BITS) >> 7 | u64::from(self.last_tag.load(Relaxed) != 0) << 1)
@@ -129,7 +129,7 @@ impl Bucket {
         }
     }
 
-    /// The further bucket, if there is one. The lock is held, or nobody else can reach this bucket.
+    /// Returns the overflow bucket chained to this one, if any. The lock must be held, or nobody else can reach this bucket.
     #[inline]
     pub(super) fn next(&self) -> Option<&'static Bucket> {
         if self.is_chained.load(Acquire) == 0 {
@@ -196,7 +196,7 @@ fn layout(count: usize) -> Layout {
     Layout::array::<Bucket>(count).expect("an array of buckets is far below isize::MAX")
 }
 
-/// `count` empty buckets.
+/// Allocates an array of `count` empty buckets and returns a pointer to it.
 pub(super) fn allocate(count: usize) -> *mut Bucket {
     let layout = layout(count);
     // SAFETY: the layout is not empty.
@@ -207,6 +207,8 @@ pub(super) fn allocate(count: usize) -> *mut Bucket {
     array.cast()
 }
 
+/// Frees an array of buckets.
+///
 /// # Safety
 /// `array` came from `allocate` with this `count`, and nobody can reach it any more.
 pub(super) unsafe fn free(array: *mut Bucket, count: usize) {

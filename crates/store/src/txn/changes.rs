@@ -21,7 +21,7 @@ impl Txn<'_> {
         Some(self.open(key, location))
     }
 
-    /// As `get_mut`; a missing key gets `new` first.
+    /// Returns the value for modification like `get_mut`, first inserting the result of `new` if the key is missing.
     pub fn get_or_insert(&mut self, key: &Key<'_>, new: impl FnOnce() -> Value) -> ValueMut<'_> {
         let location = match self.find(key) {
             Some(location) => {
@@ -75,8 +75,8 @@ impl Txn<'_> {
         self.put(key, payload, expiry);
     }
 
-    /// The payload of a text that is too long to lie in its entry. One that makes up nearly all of its request stays in the buffer
-    /// of that.
+    /// Builds the payload for a string that is too long to be stored inline. Shares the request's buffer if the string
+    /// makes up nearly all of it, and copies the string otherwise.
     #[cold]
     fn long_text(&self, bytes: &[u8]) -> InitialPayload<'static> {
         let is_in = |request: &&Bytes| {
@@ -243,7 +243,8 @@ impl Txn<'_> {
         true
     }
 
-    /// Takes the entry out of its table and drops or shelves its value.
+    /// Removes the entry from its table and disposes of it. With `lazy`, a heavy value goes to `garbage` instead of
+    /// being dropped.
     pub(super) fn detach(&mut self, key: &Key<'_>, location: EntryLocation, lazy: bool) {
         let entry = self.unlink(key, location);
         // SAFETY: see the note above `impl`; the entry is out of its table.
@@ -303,7 +304,8 @@ impl Txn<'_> {
         self.event(key, Class::New, "new");
     }
 
-    /// Keeps the count of expiring keys and the slot's earliest expiry.
+    /// Adds `delta` to the counts of keys with an expiry, and lowers the slot's earliest expiry to `at`. Also records
+    /// the expiry in `own_expiries`, if those are collected.
     fn note_expire(&mut self, key: &Key<'_>, at: i64, delta: i32) {
         if let Some(own) = self.own_expiries.as_mut().filter(|_| at != i64::MAX) {
             own.push(GivenExpiry { db: self.db, key: key.bytes.into(), at_ms: at });

@@ -25,12 +25,12 @@ impl Txn<'_> {
         self.notify(key, class, event);
     }
 
-    /// A further event of a change that is counted already ("del" when the last element went).
+    /// Records another keyspace event for a change that is already counted, such as "del" when the last element was removed.
     pub fn changed_too(&mut self, key: &Key<'_>, class: Class, event: &'static str) {
         self.notify(key, class, event);
     }
 
-    /// As `changed`, without an event.
+    /// Counts a change of the key and marks its WATCHers, like `changed`, but records no keyspace event.
     #[inline]
     pub fn modified(&mut self, key: &Key<'_>) {
         self.counters.dirty += 1;
@@ -81,7 +81,8 @@ impl Txn<'_> {
         self.peek(key).map(|value| value.type_name())
     }
 
-    /// Tells that a key whose value was of this type has another value now.
+    /// Records the keyspace event "overwritten", and "type_changed" if the key's type is no longer `before`. Does
+    /// nothing if `before` is `None`.
     #[inline]
     pub fn overwritten(&mut self, key: &Key<'_>, before: Option<&'static str>) {
         let Some(before) = before else { return };

@@ -330,7 +330,8 @@ impl<'k> Txn<'k> {
         self.clock.set(now_ms);
     }
 
-    /// Unix ms by which expiries are judged: the time, unless nothing expires here.
+    /// Returns the Unix time in milliseconds that expiries are compared with: the current time, unless `judge_nothing`
+    /// has turned expiry off.
     #[inline]
     pub fn judged_ms(&self) -> i64 {
         self.judged_ms
@@ -368,8 +369,8 @@ impl<'k> Txn<'k> {
         }
     }
 
-    /// Gives the next call a key already hashed; it is recognised by its address. The bytes outlive the call, and
-    /// nothing else may stand at that address before the next `prime`.
+    /// Caches an already hashed key for the next call, which recognises it by its address and need not hash it again.
+    /// The bytes must outlive the call, and nothing else may stand at that address before the next `prime`.
     #[inline]
     pub fn prime(&mut self, key: Option<&Key<'_>>) {
         // SAFETY: the stretched lifetime is never used to read: `key` only compares the address.
@@ -379,7 +380,7 @@ impl<'k> Txn<'k> {
         });
     }
 
-    /// A call begins: however often it looks a key up in a row, that is one access to its LFU counter.
+    /// Marks the start of a call, within which consecutive look-ups of a key count as one access for its LFU counter.
     #[inline]
     pub fn begin_call(&mut self) {
         self.counted.set(None);
@@ -400,7 +401,7 @@ impl<'k> Txn<'k> {
         self.database(key.slot)?.tables[usize::from(key.slot)].find(key.hash, key.bytes)
     }
 
-    /// A value may be changed from here on.
+    /// Records that the key's value may be changed from here on.
     #[inline]
     fn touch_for_change(&mut self, key: &Key<'_>) {
         self.touch_part(key, ChangedPart::Value);
@@ -442,7 +443,7 @@ impl<'k> Txn<'k> {
         self.find(key).map(|location| location.entry())
     }
 
-    /// The clock of an entry after this call's access to it.
+    /// Returns the access bits that an entry should have after this call's access to it, without storing them.
     #[inline]
     fn accessed(&mut self, entry: KeyEntry) -> u32 {
         if self.clock.lfu && self.counted.replace(Some(entry)) == Some(entry) {
@@ -462,7 +463,7 @@ impl<'k> Txn<'k> {
         }
     }
 
-    /// Notes an access that changes nothing.
+    /// Updates the entry's access clock for a read, except under an LRM policy, where only writes count.
     #[inline]
     fn read_access(&mut self, location: &EntryLocation) {
         if !self.clock.lrm {

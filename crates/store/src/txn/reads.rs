@@ -8,7 +8,8 @@ use crate::value::ValueRef;
 
 // SAFETY note for the whole file: as in `txn`.
 impl Txn<'_> {
-    /// The value, as a read access: expired keys are gone, hits, misses and the access clock are counted.
+    /// Returns the value for reading, or `None` if the key is missing or has expired. Counts a hit or a miss, and
+    /// updates the access clock.
     #[inline]
     pub fn get(&mut self, key: &Key<'_>) -> Option<ValueRef<'_>> {
         match self.find(key) {
@@ -59,14 +60,16 @@ impl Txn<'_> {
         self.find(key).map(|location| self.view_of(&location))
     }
 
-    /// The value of a key already looked up in this call; shared, so that several can be held.
+    /// Returns the value of a key that this call has already looked up, without counting an access. Takes `&self`, so
+    /// that several values can be held at once.
     pub fn view(&self, key: &Key<'_>) -> Option<ValueRef<'_>> {
         let location = self.find_raw(key)?;
         let live = location.entry().expire_ms().is_none_or(|at| at > self.judged_ms);
         live.then(|| self.view_of(&location))
     }
 
-    /// Number of elements of a key; a long string counts as some. No access is counted.
+    /// Returns the number of elements of the key's value, or 0 if the key is missing. A long string counts in
+    /// proportion to its length. No access is counted.
     pub fn elements(&self, key: &Key<'_>) -> usize {
         let location = self
             .database(key.slot)
@@ -84,7 +87,7 @@ impl Txn<'_> {
         self.find(key).map(|location| location.entry().expire_ms())
     }
 
-    /// Access facts of an existing key.
+    /// Returns a key's idle time, LFU counter and protection from eviction, or `None` if the key is missing.
     pub fn access_of(&mut self, key: &Key<'_>) -> Option<Access> {
         let entry = self.find(key)?.entry();
         let bits = entry.clock();

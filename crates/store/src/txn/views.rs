@@ -16,7 +16,7 @@ pub(super) struct ViewArena {
 }
 
 impl ViewArena {
-    /// An empty holder.
+    /// Hands out the next unused cell, in which a view of an inline collection can be stored.
     #[inline]
     pub(super) fn next(&self) -> &ViewCell {
         match self.used.replace(self.used.get() + 1) {

@@ -30,12 +30,12 @@ pub fn count_ones_between(bytes: &[u8], start: usize, end: usize) -> u64 {
     whole - u64::from(before + behind)
 }
 
-/// Bits of a byte in front of bit `start`.
+/// Returns the mask of the bits that precede bit `start` within its byte.
 fn head_mask(start: usize) -> u8 {
     !(0xff >> (start % 8))
 }
 
-/// Bits of a byte behind bit `end`.
+/// Returns the mask of the bits that follow bit `end` within its byte.
 fn tail_mask(end: usize) -> u8 {
     0x7f >> (end % 8)
 }
@@ -86,7 +86,7 @@ pub enum Operation {
     Not,
 }
 
-/// Begins a result with its first source, zeros behind it up to `len` bytes.
+/// Returns the initial result of a BITOP: its first source padded with zeros to `len` bytes, and inverted for NOT.
 pub fn operation_first(operation: Operation, source: &[u8], len: usize) -> Vec<u8> {
     let mut result = Vec::with_capacity(len);
     result.extend_from_slice(source);
@@ -112,7 +112,7 @@ pub fn operation_next(operation: Operation, result: &mut [u8], source: &[u8]) {
     }
 }
 
-/// Ones where exactly one of the sources has a one; `len` is the length of the longest.
+/// Returns a bitmap with the bits that are set in exactly one of the sources. `len` is the length of the longest.
 pub fn exactly_one<'s>(sources: impl Iterator<Item = &'s [u8]>, len: usize) -> Vec<u8> {
     let (mut one, mut more) = (vec![0; len], vec![0; len]);
     for source in sources {

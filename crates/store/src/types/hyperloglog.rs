@@ -74,20 +74,20 @@ pub fn invalidate(value: &mut [u8]) {
     value[CARDINALITY.end - 1] |= STALE;
 }
 
-/// Adds an element to a dense value; whether a register grew.
+/// Adds an element to a dense HyperLogLog. Returns true if a register grew.
 pub fn add_dense(value: &mut [u8], element: &[u8]) -> bool {
     let (index, pattern) = locate(element);
     raise_dense(&mut value[HEADER_LEN..], index, pattern)
 }
 
-/// Adds an element to a value of either representation; whether a register grew. A sparse value becomes dense when
+/// Adds an element to a sparse or dense HyperLogLog. Returns true if a register grew. A sparse value becomes dense when
 /// it would outgrow `sparse_max` bytes (`hll-sparse-max-bytes`) or a register exceeds 32.
 pub fn add(value: &mut Vec<u8>, element: &[u8], sparse_max: usize) -> Result<bool, Corrupted> {
     let (index, pattern) = locate(element);
     raise(value, index, pattern, sparse_max)
 }
 
-/// Makes a value dense; whether it was sparse.
+/// Converts a HyperLogLog to the dense encoding. Returns false if it was dense already.
 pub fn to_dense(value: &mut Vec<u8>) -> Result<bool, Corrupted> {
     if is_dense(value) {
         return Ok(false);
@@ -278,7 +278,8 @@ fn raise(value: &mut Vec<u8>, index: usize, pattern: u8, sparse_max: usize) -> R
     Ok(raise_dense(&mut value[HEADER_LEN..], index, pattern))
 }
 
-/// Raises a register of a sparse value; none if that needs the dense representation.
+/// Raises register `index` of a sparse HyperLogLog to `pattern`. Returns whether it changed, or `None` if that needs
+/// the dense encoding.
 fn raise_sparse(
     value: &mut Vec<u8>,
     index: usize,
@@ -368,7 +369,8 @@ fn write_register(registers: &mut [u8], index: usize, value: u8) {
     }
 }
 
-/// Register of an element, and one more than the zeros its hash has above the index bits.
+/// Hashes an element. Returns the index of its register, and the value for it: one more than the run of zeros above the
+/// hash's index bits.
 fn locate(element: &[u8]) -> (usize, u8) {
     let hash = murmur_hash_64a(element, HASH_SEED);
     let pattern = hash >> INDEX_BITS | 1 << PATTERN_BITS;

@@ -218,8 +218,8 @@ impl List {
         self.extend_front(&[text], limits);
     }
 
-    /// Becomes a quicklist if `texts` would take the listpack over its limit. Changes that add call it themselves;
-    /// LINSERT does so before it knows whether there is anything to add, and that shows in the encoding.
+    /// Converts the list to a quicklist if adding `texts` would take the listpack over its limit. Methods that add call
+    /// it themselves; LINSERT does so before it knows whether there is anything to add, and that shows in the encoding.
     #[inline]
     pub fn convert_for(&mut self, texts: &[&[u8]], limits: &EncodingLimits) {
         let ListRepr::One(node) = &mut self.repr else { return };
@@ -277,7 +277,7 @@ impl List {
         node.at(node.last()?).map(|(value, _)| value)
     }
 
-    /// Position from the start of an index that may count from the end; none if it is outside.
+    /// Converts an index (negative: from the end) to a position from the start. Returns `None` if it is out of range.
     fn resolve(&self, index: i64) -> Option<usize> {
         let len = self.len();
         let index = if index < 0 {
@@ -339,7 +339,8 @@ impl List {
         }
     }
 
-    /// Moves the first (or last) element to the end (or beginning). The encoding is judged when it is done.
+    /// Moves the first element to the end if `forward` is set, and otherwise the last to the front. Only afterwards may
+    /// the list convert back to a listpack.
     pub fn rotate(&mut self, forward: bool, limits: &EncodingLimits) {
         let Some(value) = (if forward { self.front() } else { self.back() }).map(|value| value.to_vec())
         else {
@@ -447,7 +448,8 @@ impl Nodes {
         self.nodes.push_front(node_of(text));
     }
 
-    /// Node and offset in it of a position below the length; the length itself is (number of nodes, 0).
+    /// Returns the index of the node that holds element `index`, and the offset in it. For the length itself, returns
+    /// (number of nodes, 0).
     fn locate(&self, index: usize) -> (usize, usize) {
         if index <= self.len / 2 {
             let mut before = 0;
@@ -544,7 +546,7 @@ impl Nodes {
         }
     }
 
-    /// End of the run of nodes after `at` that `left` elements cover completely.
+    /// Returns the index of the first node after `at` that is not completely covered by the next `left` elements.
     fn whole_nodes(&self, at: usize, mut left: usize) -> usize {
         let mut end = at + 1;
         while let Some(node) = self.nodes.get(end)

@@ -82,7 +82,8 @@ impl<M: Member> NumberedMembers<M> {
         self.index.find(hash, |id| self.get(id).key() == bytes)
     }
 
-    /// Id of the member with these bytes, which `make` makes if there is none; and whether it did.
+    /// Returns the id of the member with these bytes, adding the result of `make` if there is none, and true if it was
+    /// added.
     #[inline]
     pub(crate) fn find_or_push(&mut self, bytes: &[u8], make: impl FnOnce() -> M) -> (u32, bool) {
         let hash = member_hash(bytes);
@@ -165,7 +166,7 @@ impl<M: Member> NumberedMembers<M> {
         None
     }
 
-    /// Takes the highest id away; the member that had it.
+    /// Removes the highest id and returns its member, or `None` if the id was vacant.
     fn take_last(&mut self) -> Option<M> {
         let page = self.pages.last_mut().expect("there are ids");
         let last = page.pop().expect("the last page is not empty");
@@ -176,8 +177,8 @@ impl<M: Member> NumberedMembers<M> {
         last
     }
 
-    /// Takes a member out where no id is ever vacated. The member that had the highest id takes its place, unless it is
-    /// the one removed.
+    /// Removes and returns the member with this id, and gives the id to the member that had the highest one. Must not
+    /// be used where ids are vacated.
     pub(crate) fn swap_remove(&mut self, id: u32) -> M {
         debug_assert_eq!(self.ids, self.len, "ids were vacated");
         let last = (self.len - 1) as u32;

@@ -73,7 +73,7 @@ impl Set {
         }
     }
 
-    /// The allocation behind the integers.
+    /// Takes the buffer out of an intset, leaving the set empty. Returns `None` for other encodings.
     pub(crate) fn take_ints(&mut self) -> Option<Vec<u8>> {
         match &mut self.repr {
             SetRepr::Ints(ints) => Some(std::mem::replace(ints, IntSet::new()).into_vec()),
@@ -181,7 +181,7 @@ impl Set {
         }
     }
 
-    /// Makes integers a listpack or a table that may hold `member`.
+    /// Converts an intset to a listpack, or to a table if adding `member` would exceed the listpack limits. Does not add it.
     fn leave_ints(&mut self, member: &[u8], limits: &EncodingLimits) {
         let SetRepr::Ints(ints) = &self.repr else { return };
         let mut buffer = itoa::Buffer::new();
@@ -241,7 +241,7 @@ impl Set {
         Some(member)
     }
 
-    /// Asks for the memory that taking out the members at these positions needs, one after the other, once one more has gone.
+    /// Prefetches the memory needed to remove the members at these positions in turn, after one more removal.
     pub fn look_ahead_at(&self, next: [usize; 3]) {
         if let SetRepr::Timed(timed) = &self.repr {
             timed.members.look_ahead_at(next);
@@ -369,7 +369,7 @@ impl Set {
         Some(member)
     }
 
-    /// Time under which the keyspace has registered this set for expiry of its members.
+    /// Returns the time under which this set is listed in the keyspace's index of member expiries, if it is listed.
     #[inline]
     pub(crate) fn registered(&self) -> Option<i64> {
         self.deadlines().and_then(|deadlines| deadlines.registered)

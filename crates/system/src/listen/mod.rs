@@ -26,7 +26,8 @@ pub struct Listeners {
     pub http: Vec<std::net::TcpListener>,
 }
 
-/// Opens what the configuration names. Without a TCP port and with a unix socket there is only the latter.
+/// Binds and returns all listeners that the settings name: TCP, Sentinel, TLS, HTTP and unix socket. Port 0 means no
+/// plain TCP if there is a unix socket or a TLS port, and any free port otherwise.
 pub fn open(values: &Values) -> io::Result<Listeners> {
     let mut listeners = Listeners::default();
     if values.port != 0 || (values.unixsocket.is_none() && values.tls.port == 0) {
@@ -81,7 +82,8 @@ impl BindAddress {
     }
 }
 
-/// The addresses of `bind`, each with this port. One that starts with `-` is optional. Asks the system for those of names.
+/// Resolves the addresses of `bind`, host names included, and returns each with this port. One that starts with `-` is
+/// optional.
 pub fn look_up(values: &Values, port: u16) -> io::Result<Vec<BindAddress>> {
     look_up_names(&values.bind, port)
 }

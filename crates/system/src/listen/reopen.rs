@@ -51,7 +51,7 @@ impl ListenAddresses {
         }
     }
 
-    /// Opens them all, or none.
+    /// Binds listeners on all the addresses and returns them. On an error none stays open.
     pub fn open(&self) -> io::Result<BoundListeners> {
         Ok(BoundListeners {
             clients: listen_on(&self.clients, self.backlog)?,
@@ -66,7 +66,7 @@ impl ListenAddresses {
 pub struct RebindSender(Mutex<Option<UnboundedSender<RebindRequest>>>);
 
 impl RebindSender {
-    /// The control thread runs, and takes requests here.
+    /// Stores the channel on which the control thread, now running, takes requests to rebind.
     pub fn begin(&self, requests: UnboundedSender<RebindRequest>) {
         *self.0.lock() = Some(requests);
     }

@@ -89,7 +89,8 @@ fn chosen(list: &str) -> Vec<CipherSuite> {
     on.iter().map(|cipher| cipher.1).collect()
 }
 
-/// The means to encrypt that the settings leave, in their order.
+/// Builds the rustls crypto provider with the cipher suites of `tls-ciphersuites` and `tls-ciphers`, in their order.
+/// Fails if either leaves none.
 pub(super) fn provider(values: &TlsValues) -> Result<CryptoProvider, String> {
     let named = |name: &str| SUITES.iter().find(|(known, _)| *known == name).map(|(_, suite)| *suite);
     let new = match values.ciphersuites.trim() {
@@ -112,7 +113,7 @@ pub(super) fn provider(values: &TlsValues) -> Result<CryptoProvider, String> {
     Ok(provider)
 }
 
-/// `tls-protocols`, as Redis spells them.
+/// Parses `tls-protocols`, spelled as in Redis, into the TLS versions to offer. An empty setting means 1.2 and 1.3.
 pub(super) fn versions(setting: &str) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
     let mut versions = Vec::new();
     for name in setting.split_whitespace() {

@@ -45,7 +45,7 @@ pub(super) fn certificates(path: &Path) -> Result<CertificateList, String> {
     if all.is_empty() { Err(unreadable(path, &"there is no certificate in it")) } else { Ok(all) }
 }
 
-/// The certificates of `tls-ca-cert-file` and `tls-ca-cert-dir`. In the folder there may be other files.
+/// Reads the CA certificates of `tls-ca-cert-file` and `tls-ca-cert-dir`. Skips other files in the folder.
 pub(super) fn authorities(values: &TlsValues) -> Result<CertificateList, String> {
     let mut all = match values.ca_file.is_empty() {
         true => Vec::new(),
@@ -67,7 +67,7 @@ pub(super) fn authorities(values: &TlsValues) -> Result<CertificateList, String>
     Ok(all)
 }
 
-/// Unix seconds between which a certificate is good.
+/// Returns the start and end of a certificate's validity in Unix seconds, or `None` if it cannot be parsed.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(i64, i64)> {
     let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
     let validity = certificate.tbs_certificate.validity;

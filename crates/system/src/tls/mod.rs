@@ -75,7 +75,7 @@ struct TlsConfigs {
 }
 
 impl TlsConfigs {
-    /// True if the certificates are in force.
+    /// True if the current time is within the validity period of this server's certificates.
     fn is_good(&self) -> bool {
         let now = unix_ms() / 1000;
         let mut all = [self.good[0], self.good_for_others].into_iter().flatten();
@@ -159,7 +159,7 @@ impl Tls {
         self.loaded.read().as_ref().filter(|loaded| loaded.encrypts.0)?.to_others.clone()
     }
 
-    /// TLS settings of connections to servers whose address asks for it (`rediss://`).
+    /// Returns the TLS configuration for outgoing connections to servers whose address asks for TLS (`rediss://`).
     pub(crate) fn to_others(&self) -> Option<Arc<ClientConfig>> {
         self.loaded.read().as_ref()?.to_others.clone()
     }
@@ -208,7 +208,8 @@ fn load(values: &TlsValues) -> Result<TlsConfigs, String> {
 
 const MISMATCH: &str = "tls-cert-file and tls-key-file do not belong together, or cannot be used";
 
-/// A certificate with its chain, and the key that must belong to it.
+/// Loads the private key from `file` and pairs it with the certificate chain. Fails if the key does not belong to the
+/// certificate.
 fn certified(
     chain: CertificateList,
     (file, password): (&str, &str),

@@ -9,7 +9,8 @@ use x509_cert::ext::pkix::name::GeneralName;
 
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
-/// The names of users that may be meant, byte by byte as the certificate has them.
+/// Returns the user names that a client certificate may stand for, byte for byte: its common name or its URI
+/// alternative names, depending on `kind`.
 pub fn names(certificate: &CertificateDer<'_>, kind: CertificateName) -> Vec<Vec<u8>> {
     let Ok(certificate) = x509_cert::Certificate::from_der(certificate) else { return Vec::new() };
     let certificate = certificate.tbs_certificate;

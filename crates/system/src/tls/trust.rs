@@ -160,7 +160,7 @@ fn is_of_refused_kind(error: &Error) -> bool {
     ["UnsupportedCertVersion", "CaUsedAsEndEntity"].iter().any(|kind| why.contains(kind))
 }
 
-/// The store of the authorities that the library needs. Those that it cannot read are left out, unless none is left.
+/// Builds the rustls root store from these CA certificates. Skips those that rustls cannot read, and fails if none is left.
 pub(super) fn roots(authorities: &CertificateList) -> Result<Arc<RootCertStore>, String> {
     let (mut roots, mut refused) = (RootCertStore::empty(), None);
     for authority in authorities {

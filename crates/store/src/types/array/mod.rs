@@ -32,7 +32,7 @@ impl Default for Array {
     }
 }
 
-/// Slice and place of an index.
+/// Splits an array index into the number of its slice and its position within that slice.
 #[inline]
 fn place(index: u64) -> (u64, u32) {
     (index / PLACES, (index % PLACES) as u32)
@@ -100,7 +100,7 @@ impl Array {
         before - self.count
     }
 
-    /// Elements in a range of indexes, with these, in ascending order.
+    /// Iterates over the elements in a range of indexes as (index, element), in ascending order.
     pub fn range(
         &self,
         range: RangeInclusive<u64>,
@@ -130,12 +130,13 @@ impl Array {
         Some(self.last.wrapping_add(1)).filter(|next| *next <= INDEX_MAX)
     }
 
-    /// Chooses the index that the next insertion takes: one behind the greatest leaves none.
+    /// Sets the index that the next insertion takes. A value of `INDEX_MAX + 1` leaves no index to insert at.
     pub fn seek(&mut self, next: u64) {
         self.last = next.wrapping_sub(1);
     }
 
-    /// Number of slices, how many of them have an element at every other place at least, and how many elements these have.
+    /// Returns the number of slices, the number of those that are at least half full, and the number of elements in the
+    /// latter.
     pub fn slices(&self) -> (u64, u64, u64) {
         let dense = self.slices.values().filter(|slice| slice.len() >= PLACES / 2);
         let (slices, elements) = dense.fold((0, 0), |(slices, all), slice| (slices + 1, all + slice.len()));

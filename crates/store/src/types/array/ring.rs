@@ -4,20 +4,22 @@ use super::{Array, NEVER};
 use crate::packed::PackedValue;
 
 impl Array {
-    /// Elements from the last insertion back, going round at the beginning. Places without an element count as well.
+    /// Iterates backwards from the last insertion, wrapping around at index 0. Yields `None` for an index without an
+    /// element.
     pub fn latest(&self) -> impl Iterator<Item = Option<PackedValue<'_>>> {
         self.back_from(self.last)
     }
 
-    /// Returns one round of places from an index back; from the last element if the index is `NEVER`.
+    /// Iterates once over all indexes, backwards from `index` and wrapping around, and yields their elements or `None`.
+    /// Starts at the last element if `index` is `NEVER`.
     fn back_from(&self, index: u64) -> impl Iterator<Item = Option<PackedValue<'_>>> {
         let len = self.len();
         let first = if index == NEVER { len.wrapping_sub(1) } else { index };
         (0..len).map(move |back| self.get(if back <= first { first - back } else { len - (back - first) }))
     }
 
-    /// Makes it a ring of so many places: at least 1. Where that is another number than before, the latest elements that fit are
-    /// laid out anew, the oldest at 0. As in Redis, they end at the first place without an element.
+    /// Resizes the array to a ring buffer of `places` places, at least 1. If the size changes, the latest elements that
+    /// fit are laid out anew, the oldest at 0. As in Redis, they end at the first place without an element.
     pub fn make_ring(&mut self, places: u64) {
         let len = self.len();
         let goes_round = self.last != NEVER && self.last + 1 < len;

@@ -42,7 +42,7 @@ impl Slice {
         self.used == 0
     }
 
-    /// The last place in use and one more, or 0.
+    /// Returns one more than the highest position in use, or 0 if the slice is empty.
     #[inline]
     pub(super) fn end(&self) -> u32 {
         u64::BITS - self.used.leading_zeros()

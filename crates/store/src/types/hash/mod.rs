@@ -178,7 +178,8 @@ impl Hash {
         }
     }
 
-    /// Sets `field` to `value`; its expiry goes. Returns whether the field is new, or false for one that was due.
+    /// Sets `field` to `value` and clears its expiry. Returns true if the field is new; an expired one that is still
+    /// stored is not.
     #[inline]
     pub fn insert(&mut self, field: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
         self.set(field, value, KeepTtl::No, limits)
@@ -342,7 +343,8 @@ impl Hash {
 
     // --- expiry of fields ----------------------------------------------------------------------------------------
 
-    /// Makes room for expiries; the encoding is another from then on.
+    /// Converts the hash to the representation that can store field expiries, unless it has that already. This can
+    /// change its encoding.
     pub fn make_timed(&mut self) {
         let fields = match &mut self.repr {
             HashRepr::Packed(pairs) => TimedHashRepr::Packed(Triples::from_pairs(pairs)),
@@ -375,8 +377,8 @@ impl Hash {
         }
     }
 
-    /// Lets a field expire at `at`, or removes it if `remove` says so, where `allows` agrees to it, given the expiry
-    /// there is. Returns whether it did; `None` without field. Makes room for expiries.
+    /// Sets a field's expiry to `at`, or deletes the field if `remove` is set, provided that `allows` accepts its
+    /// current expiry. Returns whether it did, or `None` if the field is missing. Calls `make_timed` first.
     #[inline]
     pub fn change_expiry(
         &mut self,
@@ -427,7 +429,7 @@ impl Hash {
         }
     }
 
-    /// Time under which the keyspace has registered this hash for expiry of its fields.
+    /// Returns the time under which this hash is listed in the keyspace's index of field expiries, if it is listed.
     #[inline]
     pub(crate) fn registered(&self) -> Option<i64> {
         match &self.repr {

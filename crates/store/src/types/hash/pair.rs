@@ -45,7 +45,8 @@ impl FieldPair {
         FieldPair(ThinBytes::from_parts(&[&head[..used], field, value]))
     }
 
-    /// Length of the head without its ticket, the field's length, and whether there is a ticket.
+    /// Decodes the pair's header. Returns its length without the expiry ticket, the field's length, and whether a
+    /// ticket follows.
     #[inline]
     fn head(&self) -> (usize, usize, bool) {
         let mut number = 0;

@@ -64,7 +64,7 @@ fn expiry_text(at: i64, buffer: &mut itoa::Buffer) -> &[u8] {
 }
 
 impl Triples {
-    /// Pairs, each of which gets no expiry.
+    /// Converts packed field-value pairs to triples of field, value and expiry, with no expiry set.
     pub(super) fn from_pairs(pairs: &ForwardPacked) -> Triples {
         let mut triples = Packed::new();
         let mut buffer = itoa::Buffer::new();
@@ -105,7 +105,7 @@ impl Triples {
         })
     }
 
-    /// The first place from `pos` on whose triple does not expire before `at`.
+    /// Returns the position of the first triple at or after `pos` that does not expire before `at`, or the end.
     fn place_of(&self, at: i64, mut pos: Pos) -> Pos {
         while pos < self.0.end() {
             let expiry = self.0.after(self.0.after(pos));
@@ -164,7 +164,8 @@ impl Triples {
         Some(fate)
     }
 
-    /// Gives the triple from `pos` up to `next` another expiry, and its place by it.
+    /// Changes the expiry of the triple between `pos` and `next` from `before` to `at`, and moves it to keep the order
+    /// by expiry.
     fn set_expiry(&mut self, pos: Pos, next: Pos, before: i64, at: i64) {
         let from = if at == NEVER {
             self.0.end()
@@ -201,7 +202,7 @@ pub(super) struct TimedTable {
     next_number: u32,
 }
 
-/// A ticket for the time that no field has.
+/// Inserts a field's `hash` into `due` under a new, unique ticket for the time `at`, and returns the ticket.
 fn ticket(due: &mut BTreeMap<ExpiryKey, u64>, next_number: &mut u32, at: i64, hash: u64) -> ExpiryKey {
     loop {
         *next_number = next_number.wrapping_add(1);

@@ -15,7 +15,7 @@ enum MemberRefRepr<'s> {
 }
 
 impl<'s> MemberRef<'s> {
-    /// The member.
+    /// Returns the name of the member that this refers to.
     pub fn get(&self) -> PackedValue<'s> {
         match self.0 {
             MemberRefRepr::Here(member) => member,
@@ -76,7 +76,7 @@ impl<'s> Iterator for FromScore<'s, '_> {
 }
 
 impl SortedSet {
-    /// Prepares for walks from scores upwards.
+    /// Returns a view from which the members can be iterated in ascending order, starting at any score.
     pub fn by_score(&self) -> ByScore<'_> {
         ByScore(match &self.repr {
             SortedSetRepr::Packed(_) => ByScoreRepr::Listed(self.iter().collect()),

@@ -79,7 +79,7 @@ const FLOAT_MARK: u8 = b'f';
 /// Integers up to here are exact as doubles and are stored as integers.
 const INT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// Gives `put` the stored form of a score.
+/// Encodes a score as a packed sorted set stores it, and calls `put` with the bytes.
 fn write_score(score: f64, put: impl FnOnce(&[u8])) {
     // As in Redis, -0 becomes 0 here and stays -0 in the tree.
     if score.fract() == 0.0 && score.abs() <= INT_MAX {
@@ -193,7 +193,7 @@ impl SortedSet {
         }
     }
 
-    /// Adds a member or changes its score; the score it had before.
+    /// Adds a member or changes its score. Returns the previous score, or `None` if the member is new.
     pub fn insert(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) -> Option<f64> {
         debug_assert!(!score.is_nan());
         let fits = self.len() < limits.zset_listpack_entries && member.len() <= limits.zset_listpack_value;
@@ -229,7 +229,7 @@ impl SortedSet {
         self.repr = SortedSetRepr::Tree(big);
     }
 
-    /// Takes a member out; the score it had.
+    /// Removes a member and returns its score, or `None` if it was missing.
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         match &mut self.repr {
             SortedSetRepr::Packed(packed) => {

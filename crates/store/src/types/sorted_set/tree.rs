@@ -159,7 +159,7 @@ impl InnerNode {
         self.counts[..self.len as usize].iter().sum()
     }
 
-    /// The last child whose least entry passes the test, or the first.
+    /// Returns the index of the last child whose least entry satisfies `before`, or 0 if none does.
     #[inline]
     fn descend(&self, before: &impl Fn(f64, u32) -> bool) -> usize {
         prefetch_node(&self.scores);
@@ -244,7 +244,7 @@ impl ScoreTree {
         rank + self.leaf_position(node, &before)
     }
 
-    /// Entries from the first on that does not pass `before`, which must hold for a prefix of the order.
+    /// Iterates in ascending order from the first entry that fails `before`, which must hold for a prefix of the order.
     pub(crate) fn walk_from(&self, before: impl Fn(f64, u32) -> bool) -> TreeIter<'_> {
         let mut node = self.root;
         for _ in 0..self.height {
@@ -257,7 +257,7 @@ impl ScoreTree {
         TreeIter { tree: self, leaf, at, reverse: false }
     }
 
-    /// Entries of the leaf that pass `before`.
+    /// Returns the number of entries of the leaf that satisfy `before`.
     #[inline]
     fn leaf_position(&self, leaf: u32, before: &impl Fn(f64, u32) -> bool) -> usize {
         let leaf = self.leaf(leaf);
@@ -313,7 +313,8 @@ impl ScoreTree {
         self.len += 1;
     }
 
-    /// Inserts under a node at `level`; the new right neighbour if it had to split.
+    /// Inserts an entry into the subtree of `node`, which is at `level`. Returns the new right sibling if the node had
+    /// to split.
     fn insert_below(
         &mut self,
         node: u32,
@@ -468,7 +469,8 @@ impl ScoreTree {
         }
     }
 
-    /// True if `right` was emptied into `left` and freed.
+    /// Merges leaf `right` into `left`, frees it and returns true. If the entries do not fit in one leaf, shares them
+    /// evenly and returns false.
     fn join_leaves(&mut self, left: u32, right: u32) -> bool {
         let mut entries = self.leaf(left).entries();
         entries.extend(self.leaf(right).entries());

@@ -181,7 +181,7 @@ impl StreamBlock {
         }
     }
 
-    /// The id that others count from; no entry of the block is below.
+    /// Returns the id to which the block's entry ids are relative. No entry has a lower one.
     pub(super) fn base(&self) -> StreamId {
         self.base
     }
@@ -196,7 +196,7 @@ impl StreamBlock {
         u64::from(self.live)
     }
 
-    /// Entries the block has had in all.
+    /// Returns the number of entries ever added to the block, including deleted ones.
     pub(super) fn total(&self) -> u64 {
         u64::from(self.live) + u64::from(self.dead)
     }
@@ -255,7 +255,8 @@ impl StreamBlock {
         self.stored += 1;
     }
 
-    /// Bytes that surely suffice for the head: a text never takes more than its own bytes and a length.
+    /// Returns an upper bound on the size of a new entry's header, in bytes. A text never takes more than its own bytes
+    /// and a length.
     fn head_len(&self, ms: u64, seq: u64, pairs: &[&[u8]], same: bool) -> usize {
         let size = |text: &&[u8]| text.len() + if text.len() < 64 { 1 } else { 9 };
         let texts: usize = if same {
@@ -266,7 +267,8 @@ impl StreamBlock {
         varint_len(((varint_len(ms) + varint_len(seq) + texts) as u64) << 2)
     }
 
-    /// Adds what the entry takes in a listpack: flags, id, count and names where they differ, values, and their number.
+    /// Adds to the block's `listpack_bytes` what a new entry would take in a Redis listpack: flags, id, count and names
+    /// where they differ, values, and their number.
     fn count_listed(&mut self, id: StreamId, count: i64, same: bool, values: u32) {
         let ms = listed_int(id.ms.wrapping_sub(self.base.ms) as i64);
         let seq = listed_int(id.seq.wrapping_sub(self.base.seq) as i64);

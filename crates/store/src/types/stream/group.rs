@@ -28,7 +28,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Delivered once, just now.
+    /// Creates the record of a pending entry that was delivered once, at `now_ms`.
     pub fn new(now_ms: i64) -> Pending {
         Pending { delivered_ms: now_ms, deliveries: 1, consumer: 0 }
     }
@@ -104,7 +104,7 @@ impl Group {
         &self.name
     }
 
-    /// Everything up to here was delivered.
+    /// Returns the id of the last entry delivered to the group.
     pub fn last_id(&self) -> StreamId {
         self.last_id
     }
@@ -179,7 +179,7 @@ impl Group {
         self.order.get(position).map(|index| self.slot(*index))
     }
 
-    /// The consumer of this name, made if missing; whether it was made.
+    /// Finds or creates the consumer of this name. Returns its id, and true if it was created.
     pub fn create_consumer(&mut self, name: &[u8], now_ms: i64) -> (ConsumerId, bool) {
         let at = match self.find(name) {
             Ok(at) => return (ConsumerId(self.order[at]), false),
@@ -275,8 +275,8 @@ impl Group {
 
     // --- released entries ----------------------------------------------------------------------------------------
 
-    /// Pending entries in the order in which they are to be delivered again: released ones, then those whose last delivery is
-    /// the longest ago. None that was delivered after `until_ms`.
+    /// Iterates over the ids of pending entries in the order of redelivery: those released by XNACK, then those
+    /// delivered longest ago. Leaves out those delivered after `until_ms`.
     pub fn waiting_since(&mut self, until_ms: i64) -> impl Iterator<Item = StreamId> {
         let until = (until_ms.max(TURNS_END - 1), StreamId::MAX);
         self.index().range(..=until).map(|(_, id)| *id)
@@ -319,7 +319,7 @@ impl Group {
         ids.filter_map(|id| self.pending_at(id)).filter(|pending| self.is_released(pending)).count()
     }
 
-    /// The consumers that have ever asked for anything, sorted by name.
+    /// Iterates over the consumers sorted by name, without the pseudo consumer that owns the entries released by XNACK.
     pub fn real_consumers(&self) -> impl ExactSizeIterator<Item = &Consumer> {
         // The empty name is the first.
         self.consumers().skip(self.consumers().next().is_some_and(Consumer::is_nobody).into())

@@ -45,7 +45,7 @@ impl<V> IdMap<V> {
         self.len == 0
     }
 
-    /// The run that holds `id` if any does. There is a run.
+    /// Returns the index of the run that holds `id`, or would hold it. There must be at least one run.
     #[inline]
     fn run_of(&self, id: StreamId) -> usize {
         let last = self.runs.len() - 1;

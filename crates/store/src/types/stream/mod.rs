@@ -215,7 +215,7 @@ impl Stream {
         oldest.or(self.inner.tail.as_deref())
     }
 
-    /// The block that holds `id` if any does.
+    /// Returns the only block that can hold `id`: the last one whose base id is not above it.
     fn block_of(&self, id: StreamId) -> Option<&StreamBlock> {
         match &self.inner.tail {
             Some(tail) if tail.base() <= id => Some(tail),
@@ -335,7 +335,8 @@ impl Stream {
         delivered
     }
 
-    /// Moves a group on to `id`, which is above its last one; `first` is the stream's first id.
+    /// Advances a group's last delivered id to `id`, which is above it, and updates its count of entries read. `first`
+    /// is the stream's first id.
     fn count_read(&self, group: &mut Group, id: StreamId, first: StreamId) {
         let before = group.last_id();
         let known = group.entries_read().filter(|_| before >= first && !self.has_gap_after(before));

@@ -70,18 +70,19 @@ impl Producers {
         }
     }
 
-    /// The time before which entries were added that are not remembered any more.
+    /// Returns the start of the deduplication window, in Unix milliseconds. Messages added before it are forgotten.
     fn since_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.duration_s.saturating_mul(1000))
     }
 
-    /// The entry that a message was added as, if that is remembered.
+    /// Returns the id of the entry that a producer's message was added as, if that is still remembered.
     pub fn find(&self, producer: &[u8], message: &[u8], now_ms: i64) -> Option<StreamId> {
         let id = *self.sent.get(producer)?.ids.get(message)?;
         (id.ms >= self.since_ms(now_ms as u64)).then_some(id)
     }
 
-    /// Notes that a message was added as an entry, which is newer than those before.
+    /// Remembers that a producer's message was added as entry `id`, which is newer than those before. Forgets messages
+    /// beyond the limits of age and number.
     pub fn note(&mut self, producer: &[u8], message: &[u8], id: StreamId) {
         let since_ms = self.since_ms(id.ms);
         self.unswept += 1;

@@ -52,7 +52,8 @@ impl Stream {
         self.trim_telling(trim, &mut Gone::default())
     }
 
-    /// As `trim`; adds to `gone`.
+    /// Removes the oldest entries and returns how many, like `trim`. Also reports in `gone` what was removed, such as
+    /// pending entries of groups.
     pub fn trim_telling(&mut self, trim: &Trim, gone: &mut Gone) -> u64 {
         if trim.references == References::Acked && self.groups().len() > 0 {
             return self.trim_acked(trim, gone);
@@ -102,7 +103,7 @@ impl Stream {
         self.inner.len -= live;
     }
 
-    /// Removes entries of the first block, of which some stay.
+    /// Trims the oldest block partially, down to `to`. Returns the number of entries removed.
     fn trim_first_block(&mut self, to: TrimTo) -> u64 {
         let len = self.len();
         let inner = &mut *self.inner;
@@ -152,8 +153,8 @@ impl Stream {
         self.groups().any(|group| id > group.last_id() || group.pending_at(id).is_some())
     }
 
-    /// Takes an entry off the pending entries of all groups, whether it exists or not. Returns the places of those that
-    /// had it among `groups`.
+    /// Removes an id from the pending entries of all groups, whether its entry exists or not. Returns the positions in
+    /// `groups` of those that had it.
     pub fn forget(&mut self, id: StreamId) -> Vec<usize> {
         let groups = self.inner.groups.iter_mut().enumerate();
         groups.filter_map(|(position, group)| group.acknowledge(id).then_some(position)).collect()
