@@ -50,8 +50,8 @@ impl VotePromise {
         self.state.lock().give(at);
     }
 
-    /// Renews the promise in order to answer the leader of `term` ahead of openraft. Returns false if a vote may have
-    /// been given since, which only openraft knows.
+    /// Renews the promise not to vote, so that a heartbeat from the leader of `term` can be answered without waiting for
+    /// openraft. Returns false and renews nothing if this node may have voted in a later term.
     pub(super) fn give_to(&self, term: u64, at: Instant) -> bool {
         let mut state = self.state.lock();
         let is_latest = state.voted <= term;

@@ -115,7 +115,7 @@ impl Acl {
         &self.refusals
     }
 
-    /// Keeps no more entries than this (`acllog-max-len`).
+    /// Sets the maximum length of the ACL log (`acllog-max-len`). A longer log is trimmed only when a new entry is added.
     pub(crate) fn limit_log(&self, entries: usize) {
         self.log_max.store(entries, Relaxed);
     }

@@ -252,7 +252,7 @@ impl Scripts {
         activity
     }
 
-    /// Kills all scripts that have written nothing. Returns how many run, and how many of them end.
+    /// Kills all running scripts that have written nothing. Returns the number of running scripts and the number killed.
     pub fn end_harmless(&self) -> (usize, usize) {
         self.end(AbortReason::Killed)
     }

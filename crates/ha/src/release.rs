@@ -30,7 +30,7 @@ impl ReleaseSource {
 /// Progress of each release source: a log offset, or a number of leases.
 pub type ReleaseOffsets = [u64; 3];
 
-/// The name of [`ReplyWait`] in earlier versions.
+/// Deprecated alias of [`ReplyWait`], the condition that must be met before a reply may be sent.
 #[deprecated(note = "it is called `ReplyWait` now")]
 pub type Held = ReplyWait;
 

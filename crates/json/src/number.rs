@@ -21,7 +21,7 @@ impl Number {
         }
     }
 
-    /// True if the number is an integer.
+    /// Returns true if the number is stored as an integer. A float such as `1.0` is not, even if it has no fraction.
     pub fn is_integer(self) -> bool {
         !matches!(self, Number::Float(_))
     }

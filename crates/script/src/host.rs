@@ -29,7 +29,8 @@ pub trait ScriptHost {
     }
 }
 
-/// Reason why the server aborts a script.
+/// The reason why the server aborts a running script: it was killed on request, or it has run long without writing
+/// and restarts on another thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AbortReason {
     /// The script was killed on request.

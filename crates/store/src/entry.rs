@@ -417,7 +417,7 @@ impl KeyEntry {
         expiry.is_some()
     }
 
-    /// Access clock, 24 bits.
+    /// Returns the key's 24 bits of access data for eviction: its LRU time or its LFU counter.
     #[inline]
     pub(crate) fn clock(self) -> u32 {
         self.meta() & CLOCK_MASK

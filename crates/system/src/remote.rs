@@ -74,10 +74,10 @@ impl Client {
         self.receive()
     }
 
-    /// Logs in.
+    /// Authenticates the connection by sending AUTH with the password and, if there is one, the user.
     ///
     /// # Errors
-    /// Also when the password is refused.
+    /// Returns `PermissionDenied` if the server refuses the login, or the error of the connection.
     pub fn log_in(&mut self, user: Option<&str>, password: &str) -> io::Result<()> {
         let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password]).collect();
         match self.call(&words)? {

@@ -15,7 +15,8 @@ use std::net::IpAddr;
 /// Epochs are told as if all shards counted them together: each shard has its own numbers.
 const EPOCH_STEP: u64 = 1000;
 
-/// Returns the host to report to clients; `None`: they keep using the one they have.
+/// Returns the IP address or hostname to report to clients, as `cluster-preferred-endpoint-type` selects, or "?" if
+/// a hostname is wanted and none is known. Returns `None` for an unknown endpoint: clients keep the host they use.
 pub(super) fn told_host<'h>(host: &'h str, name: Option<&'h str>, kind: EndpointType) -> Option<&'h str> {
     match kind {
         EndpointType::Ip => Some(host),

@@ -29,7 +29,8 @@ pub struct ReadyNode {
 }
 
 impl ReadyNode {
-    /// Runs until the server stops. A node that was forgotten begins anew, as another that has its data.
+    /// Runs the failover driver until the server stops. Starts it again with a reset Raft state when the node is forgotten,
+    /// joins another deployment, or goes on without a majority. Fails the server if that is not possible.
     pub async fn run(self) {
         let ReadyNode { shared, mut driver, mut inbox, mut requests } = self;
         let _vital = VitalThread::new(&shared, "the node of the deployment");

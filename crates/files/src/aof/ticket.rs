@@ -42,7 +42,7 @@ impl RotationTicket {
         begun.ok()
     }
 
-    /// Withdraws the request, unless the next file is already started.
+    /// Withdraws the request to rotate the append-only file, unless the next file is already started.
     pub(super) fn drop_it(&self) {
         let mut stage = self.stage.lock();
         if matches!(*stage, RotationStage::Waiting) {

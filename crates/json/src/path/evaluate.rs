@@ -79,7 +79,8 @@ impl<'e> ExpressionValue<'e> {
     }
 }
 
-/// Evaluates a projection.
+/// Evaluates a JSON path that computes values instead of selecting them (a projection) against `root`. Returns each
+/// result as a new document. Fails if the path visits too many values.
 pub(super) fn compute(expression: &Expression<'_>, root: Node<'_>) -> Result<Vec<Document>, Endless> {
     let walk = PathEvaluator::new(root);
     Ok(match walk.evaluate(expression, root)? {

@@ -5,7 +5,7 @@ use super::words;
 /// Longest line, as in Redis.
 const LINE_MAX: usize = 1024;
 
-/// The name of [`FileKind`] in earlier versions.
+/// Deprecated alias of [`FileKind`], the role of a file in the AOF: base, incremental or history.
 #[deprecated(note = "it is called `FileKind` now")]
 pub type Kind = FileKind;
 

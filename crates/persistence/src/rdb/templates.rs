@@ -31,7 +31,8 @@ impl Templates {
         }
     }
 
-    /// Reads a hash that names a template, of one of the two types that do.
+    /// Reads a hash whose field names come from a template earlier in the RDB file. The values are separate strings if
+    /// `kind` is `HASH_TEMPLATE`, and one listpack otherwise. Fails if the template is unknown.
     pub(super) fn hash<R: Read>(&self, reader: &mut ValueReader<'_, R>, kind: u8) -> RdbResult<Value> {
         let missing = "a hash without its template";
         if kind == kind::HASH_TEMPLATE {

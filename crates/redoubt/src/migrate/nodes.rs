@@ -64,7 +64,7 @@ impl ClusterWriter<'_> {
         Ok(ClusterWriter { start, addresses, clients, owners: BTreeMap::new() })
     }
 
-    /// The number of the connection that a key goes to.
+    /// Returns the index of the connection to the node that owns the key's slot, or 0 if the owner is not known yet.
     pub(super) fn connection_of(&self, key: &[u8]) -> usize {
         self.owners.get(&slot_of(key)).copied().unwrap_or(0)
     }

@@ -39,7 +39,8 @@ fn may_look(user: &User) -> bool {
     })
 }
 
-/// User and password of a header `Basic dXNlcjpwYXNz`.
+/// Decodes the value of an HTTP Basic `Authorization` header into user and password. Returns `None` if it is
+/// malformed or too long.
 fn decode(header: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let text = std::str::from_utf8(header).ok().filter(|text| text.len() <= LOGIN_MAX)?;
     let (scheme, login) = text.split_once(' ')?;

@@ -36,11 +36,11 @@ pub struct Bloom {
 }
 
 impl Bloom {
-    /// An empty filter for `capacity` items with this error rate, which is between 0 and 1. One that is `fixed` takes no
-    /// more than these; others grow.
+    /// Creates an empty Bloom filter for `capacity` items with the false positive rate `error`, between 0 and 1.
+    /// A `fixed` filter is non-scaling; any other adds a layer `expansion` times as large when it is full.
     ///
     /// # Errors
-    /// `TooLarge` where it would take more than `limit` bytes.
+    /// Returns `TooLarge` if the filter would take more than `limit` bytes.
     pub fn new(
         capacity: u64,
         error: f64,

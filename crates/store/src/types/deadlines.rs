@@ -30,7 +30,7 @@ impl MemberExpiries {
         }
     }
 
-    /// The soonest time.
+    /// Returns the earliest expiry time of any member, or `None` if no member has one.
     pub(super) fn next(&self) -> Option<i64> {
         self.by_time.first().map(|(at, _)| *at)
     }

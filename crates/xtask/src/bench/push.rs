@@ -148,7 +148,7 @@ pub(super) fn run(options: &BenchOptions, contenders: &[Contender]) -> Result<()
     compare(options, "Streams, geo, field expiry and push", WORKLOADS, &servers)
 }
 
-/// Measures these requests and prints a table.
+/// Benchmarks each chosen workload on each server at each pipeline depth, and prints the medians as a Markdown table.
 pub(super) fn compare(
     options: &BenchOptions,
     title: &str,

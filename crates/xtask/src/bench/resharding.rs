@@ -26,7 +26,7 @@ struct BenchCluster {
     _folder: BenchDir,
 }
 
-/// The method by which slots are moved.
+/// The method by which the benchmark moves slots: `redis-cli --cluster reshard` or CLUSTER MIGRATESLOTS.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReshardMethod {
     /// `redis-cli --cluster reshard`.

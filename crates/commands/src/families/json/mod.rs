@@ -60,7 +60,8 @@ fn any_path(word: &[u8]) -> Result<Path<'_>, CommandError> {
     Path::parse(word).map_err(|error| CommandError::owned(error.to_string()))
 }
 
-/// Reads a path that leads to values of a document.
+/// Parses a JSON path argument. Fails if the path is a projection, which computes a value instead of selecting values
+/// of the document.
 fn path(word: &[u8]) -> Result<Path<'_>, CommandError> {
     let path = any_path(word)?;
     if path.is_projection() {

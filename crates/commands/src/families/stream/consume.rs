@@ -411,7 +411,7 @@ pub(super) fn created_consumer(ctx: &mut Context<'_>, key: &Key<'_>, group: &[u8
     ctx.txn.effect(&[b"XGROUP", b"CREATECONSUMER", key.bytes, group, consumer]);
 }
 
-/// Logs what was delivered: each pending entry as a claim, and how far the group is.
+/// Propagates a delivery to a consumer by logging a claim for each entry in `ids`, and then the group's position.
 fn log_delivery(
     ctx: &mut Context<'_>,
     key: &Key<'_>,

@@ -128,7 +128,8 @@ impl QueryParser<'_> {
         self.operand(false).inspect(|_| self.drop_stems(first))
     }
 
-    /// Makes the words from this group on match only as they are written. Redis does so behind `-` and `~`, and in the filter of KNN.
+    /// Turns off stemming for the query's words from the term group at index `first` on, so that they match only as
+    /// written. Redis does so after `-` and `~`, and in the filter of KNN.
     fn drop_stems(&mut self, first: usize) {
         self.query.groups[first..]
             .iter_mut()

@@ -35,7 +35,8 @@ impl Array {
         *self = ring;
     }
 
-    /// Inserts an element into a ring of so many places. Returns its index.
+    /// Writes an element at the index after the last insertion, wrapping around at `places` and replacing any element
+    /// there. Returns that index.
     pub fn insert_in_ring(&mut self, places: u64, value: &[u8]) -> u64 {
         let index = self.last.wrapping_add(1) % places;
         self.set(index, value);

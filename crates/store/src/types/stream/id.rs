@@ -15,7 +15,7 @@ impl StreamId {
     /// The greatest id.
     pub const MAX: StreamId = StreamId::new(u64::MAX, u64::MAX);
 
-    /// An id of its parts.
+    /// Creates a stream ID from its milliseconds and its sequence number.
     pub const fn new(ms: u64, seq: u64) -> StreamId {
         StreamId { ms, seq }
     }
