@@ -91,7 +91,7 @@ impl Gate {
     pub fn set_writes(&self, writes: WriteAdmission) {
         let bits = match writes {
             WriteAdmission::Allowed => 0,
-            WriteAdmission::ReplyWait => HOLDS_WRITES,
+            WriteAdmission::Held => HOLDS_WRITES,
             WriteAdmission::Refused => REFUSES_WRITES,
         };
         self.change(HOLDS_WRITES | REFUSES_WRITES, bits);
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn writes_wait_or_are_refused_only_while_serving() {
         let gate = Gate::default();
-        gate.set_writes(WriteAdmission::ReplyWait);
+        gate.set_writes(WriteAdmission::Held);
         assert!(!gate.holds_writes() && gate.situation() == Situation::UNLED);
         gate.set_follows(true);
         assert_eq!(gate.situation(), Situation::READ_ONLY);

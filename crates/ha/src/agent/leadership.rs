@@ -194,9 +194,9 @@ impl Leadership {
         rules: SafetyRules,
     ) -> WriteAdmission {
         match self.handover {
-            Some(_) if rules.hold(SafetyRule::HoldOnHandover) => WriteAdmission::ReplyWait,
+            Some(_) if rules.hold(SafetyRule::HoldOnHandover) => WriteAdmission::Held,
             _ if !self.has_too_few(topology, rules) && !self.stands_in => WriteAdmission::Allowed,
-            _ if now.since(self.began) <= timing.replica_timeout => WriteAdmission::ReplyWait,
+            _ if now.since(self.began) <= timing.replica_timeout => WriteAdmission::Held,
             _ => WriteAdmission::Refused,
         }
     }

@@ -126,7 +126,7 @@ pub enum WriteAdmission {
     /// They are executed.
     Allowed,
     /// They wait for the end of a handover, or for the copies of a shard that begins.
-    ReplyWait,
+    Held,
     /// `-NOREPLICAS`: rule 7, too few copies.
     Refused,
 }

@@ -219,7 +219,7 @@ fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
     fixture.tell();
     fixture.holds(10);
     let effects = fixture.lease();
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Held)));
     assert!(commits(&effects).is_empty());
     let later = (0..4).flat_map(|_| [fixture.after(300), fixture.lease()]).flatten().collect::<Vec<_>>();
     assert!(later.contains(&AgentEffect::Writes(WriteAdmission::Refused)), "{later:?}");
@@ -324,7 +324,7 @@ fn a_handover_holds_drains_surrenders_and_follows() {
     fixture.holds(10);
     fixture.acked(2, 10);
     let effects = fixture.step(AgentInput::HandOver { to: None, leaving: false });
-    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::ReplyWait)));
+    assert!(effects.contains(&AgentEffect::Writes(WriteAdmission::Held)));
     assert!(!effects.contains(&AgentEffect::Fence), "3 has not acknowledged the last write");
     let effects = fixture.acked(3, 10);
     assert!(effects.contains(&AgentEffect::Fence));

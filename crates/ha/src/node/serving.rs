@@ -155,7 +155,7 @@ impl HaNode {
     /// Sends changed instructions to the data threads. A lease counts once the data plane leads in its epoch, and is
     /// passed on last.
     pub(super) fn instruct_data_threads(&mut self, effects: &mut Vec<NodeEffect>) {
-        let writes = if self.drain.is_some() { Some(WriteAdmission::ReplyWait) } else { self.told.wanted };
+        let writes = if self.drain.is_some() { Some(WriteAdmission::Held) } else { self.told.wanted };
         if writes != self.told.writes {
             self.told.writes = writes;
             effects.extend(writes.map(NodeEffect::Writes));

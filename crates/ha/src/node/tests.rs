@@ -212,7 +212,7 @@ fn a_handover_begins_when_no_write_is_running() {
     let mut fixture = NodeFixture::serving();
     let (outcome, effects) = fixture.request(OperatorRequest::FailOver { to: None, leaving: false });
     assert_eq!(outcome, Ok(()));
-    let [NodeEffect::Writes(WriteAdmission::ReplyWait), NodeEffect::Drain(number)] = effects[..] else {
+    let [NodeEffect::Writes(WriteAdmission::Held), NodeEffect::Drain(number)] = effects[..] else {
         panic!("{effects:?}");
     };
     // A write that was running has ended meanwhile.
@@ -291,7 +291,7 @@ fn who_may_not_lead_takes_no_writes_and_hands_over() {
     fixture.status.priority = 0;
     fixture.tick(12);
     let number = order(&fixture.apply());
-    assert!(fixture.lease().contains(&NodeEffect::Writes(WriteAdmission::ReplyWait)));
+    assert!(fixture.lease().contains(&NodeEffect::Writes(WriteAdmission::Held)));
     let effects = fixture.news(number, 0, 10, &[(2, 10), (3, 10)]);
     index_of(&effects, |effect| matches!(effect, NodeEffect::Serve(_)));
     index_of(&fixture.tick(12), |effect| matches!(effect, NodeEffect::Drain(_)));
