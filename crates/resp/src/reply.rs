@@ -77,7 +77,10 @@ impl<'a> Reply<'a> {
     /// Writes a byte string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.out.reserve(bytes.len() + 24);
+        // Without link-time optimization `reserve` is a call, also when there is room.
+        if self.out.capacity() - self.out.len() < bytes.len() + 24 {
+            self.out.reserve(bytes.len() + 24);
+        }
         self.number(b'$', bytes.len() as i64);
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");

@@ -618,7 +618,7 @@ impl Iter<'_> {
 impl<'a> Iterator for Iter<'a> {
     type Item = PackedValue<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<PackedValue<'a>> {
         loop {
             if let Some(value) = self.front.next() {
