@@ -94,6 +94,11 @@ impl Catalog {
         self.indexes.get(&index.schema().name).is_some_and(|known| Arc::ptr_eq(known, index))
     }
 
+    /// Returns the key prefixes of all indexes.
+    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
+        self.by_prefix.keys().map(Vec::as_slice)
+    }
+
     /// Returns the indexes that have a prefix of this key, each once.
     pub fn covering<'c>(&'c self, key: &'c [u8]) -> impl Iterator<Item = &'c Arc<SearchIndex>> {
         let mut rest = Some(key);

@@ -87,7 +87,7 @@ impl Txn<'_> {
     fn note_if_covered(&mut self, name: &[u8], part: ChangedPart) {
         let is_noted =
             self.unindexed.last().is_some_and(|last| *last.0 == *name && last.1 == ChangedPart::Value);
-        if self.db == 0 && !is_noted && self.space.indexes().catalog().covering(name).next().is_some() {
+        if self.db == 0 && !is_noted && self.space.indexes().cover(name) {
             self.unindexed.push((name.into(), part));
         }
     }
