@@ -1,5 +1,6 @@
 //! Scripts that the server knows, and those that run.
 
+use crate::client::Client;
 use crate::vm_memory::VmMemory;
 use parking_lot::{Mutex, RwLock};
 use redoubt_script::{AbortReason, ScriptFlags};
@@ -106,18 +107,19 @@ pub(crate) enum LongCallKind {
 }
 
 /// Partitions that a long call holds, and since when.
-#[derive(Debug)]
 struct LongCallLocks {
     occupant: LongCallKind,
     partitions: PartitionSet,
     since: Instant,
+    /// Clients whose next call needs one of the partitions, by id.
+    waiting: HashMap<u64, Arc<Client>>,
 }
 
 /// Lua scripts by their SHA-1 hashes.
 type ScriptCache = HashMap<String, Arc<Script>, foldhash::fast::RandomState>;
 
 /// The script cache, and the state of running scripts.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Scripts {
     known: RwLock<ScriptCache>,
     /// Hashes of those that nobody has loaded, the oldest first.
@@ -212,7 +214,12 @@ impl Scripts {
 
     /// Records that a long call holds these partitions from now on.
     pub(crate) fn occupy(&self, partitions: PartitionSet, occupant: LongCallKind) {
-        self.occupied.lock().push(LongCallLocks { occupant, partitions, since: Instant::now() });
+        self.occupied.lock().push(LongCallLocks {
+            occupant,
+            partitions,
+            since: Instant::now(),
+            waiting: HashMap::new(),
+        });
         self.occupations.fetch_add(1, SeqCst);
     }
 
@@ -220,8 +227,11 @@ impl Scripts {
     pub(crate) fn vacate(&self, partitions: &PartitionSet) {
         let mut occupied = self.occupied.lock();
         if let Some(at) = occupied.iter().position(|one| one.partitions == *partitions) {
-            occupied.swap_remove(at);
+            let ended = occupied.swap_remove(at);
             self.occupations.fetch_sub(1, SeqCst);
+            drop(occupied);
+            // They go first. If they only looked now and then, one long call after another could keep them out.
+            ended.waiting.values().for_each(|client| client.mailbox.wake());
         }
     }
 
@@ -229,6 +239,13 @@ impl Scripts {
     #[inline]
     pub(crate) fn occupies(&self) -> bool {
         self.occupations.load(SeqCst) != 0
+    }
+
+    /// True if a long call holds any of these partitions. The client is then woken when that call ends.
+    pub(crate) fn wait_if_occupied(&self, needed: &PartitionSet, client: &Arc<Client>) -> bool {
+        let mut occupied = self.occupied.lock();
+        let call = occupied.iter_mut().find(|one| one.meets(needed));
+        call.map(|call| call.waiting.insert(client.id, Arc::clone(client))).is_some()
     }
 
     /// True if a long call holds any of these partitions.
@@ -301,6 +318,19 @@ mod tests {
         assert_eq!(scripts.figures(), (PASSING_MAX + 2, PASSING_MAX + 2, 1));
         assert_eq!(scripts.flush().len(), PASSING_MAX + 2);
         assert_eq!(scripts.figures(), (0, 0, 1));
+    }
+
+    #[test]
+    fn the_end_of_a_long_call_wakes_the_clients_that_need_its_partitions() {
+        let (scripts, held) = (Scripts::default(), PartitionSet::of(1));
+        let clients = [1, 2].map(|id| Arc::new(Client::new(id, String::new(), String::new(), -1, 0)));
+        let woken = || clients.each_ref().map(|client| client.mailbox.poll(std::task::Waker::noop()));
+        scripts.occupy(held, LongCallKind::Command);
+        assert!(scripts.wait_if_occupied(&held, &clients[0]));
+        assert!(!scripts.wait_if_occupied(&PartitionSet::of(2), &clients[1]));
+        assert_eq!(woken(), [false, false]);
+        scripts.vacate(&held);
+        assert_eq!(woken(), [true, false]);
     }
 
     #[test]

@@ -265,12 +265,12 @@ impl Session {
             return Situation::empty();
         }
         let needed = self.needed(command, args, batch);
-        if !self.core.scripts.are_occupied(&needed) {
-            return Situation::empty();
+        let threshold = || Duration::from_millis(self.core.config.read().number("busy-reply-threshold"));
+        if self.core.scripts.longest_script(&needed).is_some_and(|time| time >= threshold()) {
+            return Situation::BUSY;
         }
-        let threshold = Duration::from_millis(self.core.config.read().number("busy-reply-threshold"));
-        let is_busy = self.core.scripts.longest_script(&needed).is_some_and(|time| time >= threshold);
-        if is_busy { Situation::BUSY } else { Situation::OCCUPIED }
+        let waits = self.core.scripts.wait_if_occupied(&needed, &self.client);
+        if waits { Situation::OCCUPIED } else { Situation::empty() }
     }
 
     /// Has the next call wait for a moment, because somebody holds its partitions, and then be admitted anew.

@@ -81,8 +81,9 @@ impl SessionWaits {
         self.postponed = None;
     }
 
-    /// Makes a postponed command due for another attempt.
+    /// Makes a postponed command, or one that waits for partitions, due for another attempt.
     pub(super) fn look_again(&mut self) {
+        self.partitions_at = None;
         if let Some(it) = &mut self.postponed {
             it.again_ms = 0;
         }
