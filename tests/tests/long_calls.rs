@@ -1,5 +1,7 @@
 //! Calls that take long move to a thread of their own, and nothing else about them changes.
 
+use crate::cluster_slots::migrate;
+use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::ops::Range;
@@ -160,4 +162,58 @@ fn a_caching_client_hears_of_a_change_after_the_reply_of_its_long_call() {
         }
         assert!(matches!(reader.read().unwrap(), TestReply::Push(_)), "{call:?}");
     }
+}
+
+/// Repeats a call from before the beginning of an event until after its end.
+fn repeat_during(mut call: impl FnMut(), event: impl FnOnce() + Send) {
+    call();
+    std::thread::scope(|scope| {
+        let event = scope.spawn(event);
+        while !event.is_finished() {
+            call();
+        }
+    });
+    call();
+}
+
+#[test]
+fn long_reads_in_a_pipeline_get_their_replies_across_handovers() {
+    let deployment = LoopbackDeployment::start(3, &[]);
+    fill(&mut deployment.nodes[deployment.wait_ready()].client(), "SADD set", 0..100_000, |n| n.to_string());
+    for _ in 0..4 {
+        let primary = deployment.wait_ready();
+        let mut reader = deployment.nodes[primary].client();
+        let read = || {
+            reader.send_raw(b"SISMEMBER set 7\r\nSINTERCARD 2 set set\r\n").unwrap();
+            assert_eq!([(); 2].map(|()| reader.read().unwrap()), [1, 100_000].map(TestReply::Int));
+        };
+        repeat_during(read, || {
+            assert_eq!(deployment.nodes[primary].client().line("FAILOVER").text(), "OK");
+            until("another node serves", || deployment.wait_serving() != primary);
+        });
+    }
+}
+
+/// The handover of a slot waits for the locks of a long call, so it often comes between the call's end and its reply.
+#[test]
+fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
+    let (mut client, mut count) = (cluster.nodes[0].client(), 0);
+    let slot = client.line("CLUSTER KEYSLOT big").int();
+    // Keys of both shards, so that the client is forwarded throughout.
+    (0..20).for_each(|n| assert!(!client.line(&format!("SET k{n} v")).is_error()));
+    fill(&mut client, "ZADD {big}many", 0..60_000, |n| format!("0 {n}"));
+    client.line("ZADD {big}one 1 count");
+    let write = || {
+        count += 1;
+        assert_eq!(client.line("ZUNIONSTORE {big}sum 3 {big}sum {big}one {big}many"), TestReply::Int(60_001));
+        assert_eq!(client.line("ZSCORE {big}sum count").text(), count.to_string());
+    };
+    repeat_during(write, || {
+        for _ in 0..4 {
+            let to = 1 - cluster.primary_of(slot);
+            assert_eq!(migrate(&cluster, (slot, slot), to).as_deref(), Some("success"));
+            until("the slot has moved", || cluster.try_primary_of(slot) == Some(to));
+        }
+    });
 }

@@ -16,7 +16,7 @@ use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::EngineOp;
-use redoubt_commands::spec::{Run, internal};
+use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_store::{Class, PartitionSet, SuspendedTxn, Txn, slot_of};
 use std::sync::Arc;
@@ -59,6 +59,12 @@ impl LongCallState {
     #[inline]
     pub(super) fn has_moved(&self) -> bool {
         self.on_own_thread || self.answer.is_some()
+    }
+
+    /// True if the call has ended on its own thread after this node had lost its lease.
+    fn has_lost_lease(&self) -> bool {
+        let is_late = |answer: &LongCallReply| matches!(answer.flow, Flow::Late | Flow::Lost);
+        self.answer.as_ref().is_some_and(|answer| answer.lock().as_ref().is_some_and(is_late))
     }
 }
 
@@ -130,6 +136,11 @@ impl Session {
         plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
+        if command.spec.flags.has(Flags::READONLY) && self.long.has_lost_lease() {
+            // A read has no effects, so it can run again wherever its keys are now.
+            self.abandon_long_call();
+            return self.retry_soon();
+        }
         if let Some(outcome) = self.take_long_reply(batch) {
             return outcome.unwrap_or_else(|error| self.refuse(&error, Some(command), &plan.args, batch));
         }
@@ -193,6 +204,17 @@ impl Session {
         self.commit(batch, position);
         batch.ctx.txn.release();
         self.run_on_own_thread(args, None, batch)
+    }
+
+    /// True while the next call waits for work on another thread.
+    pub fn awaits_job(&self) -> bool {
+        self.waits.job.is_some()
+    }
+
+    /// Forgets a read that runs on its own thread, or has run there. The call is then admitted anew.
+    pub fn abandon_long_call(&mut self) {
+        self.long.answer = None;
+        self.set_job(None);
     }
 
     /// True while a caching client waits for a call on another thread. An invalidation that overtook the reply would leave the old value

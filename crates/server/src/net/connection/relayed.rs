@@ -326,7 +326,10 @@ impl ClientConnection {
         let mut shares = true;
         let mut aim = self.aim();
         let routing = self.worker.local.borrow().values.ha.route;
-        if !carries_freely(&self.state.shared, &self.state.forwarding, &self.session, routing) {
+        // A call that has run on another thread comes for its reply, also if its slot has moved since.
+        if self.session.awaits_job()
+            || !carries_freely(&self.state.shared, &self.state.forwarding, &self.session, routing)
+        {
             return (run, shares, aim);
         }
         let is_under_way = self.relay.as_ref().is_some_and(|relay| !relay.machine.is_idle());
@@ -338,14 +341,14 @@ impl ClientConnection {
             }
             let Some(command) = self.command_of(*request) else { break };
             let goes_between = is_same_everywhere(command) && (is_under_way || !run.is_empty());
-            let nature = match plain_nature(command) {
-                Some(nature) if self.goes_along(&mut aim, command, *request) => nature,
+            let traits = match plain_nature(command) {
+                Some(traits) if self.goes_along(&mut aim, command, *request) => traits,
                 // Otherwise it would wait until everything before it is answered.
                 None if goes_between => RequestTraits { reads: true, ..RequestTraits::default() },
                 _ => break,
             };
             shares &= may_share(command);
-            run.push((request.end - at, nature));
+            run.push((request.end - at, traits));
             at = request.end;
         }
         (run, shares, aim)
@@ -409,7 +412,15 @@ impl ClientConnection {
         };
         let session = &self.session;
         let is_plain = session.multi().is_none() && !session.listens() && !session.mutes();
-        is_plain && self.requests.batch[..ran].iter().all(reads) && self.replies.output.revoke(end)
+        // A call that has moved to another thread is taken back too, or the first request would get its reply.
+        let moved = usize::from(ran > 0 && session.awaits_job());
+        let is_revoked = is_plain
+            && self.requests.batch[..ran + moved].iter().all(reads)
+            && self.replies.output.revoke(end);
+        if is_revoked && moved > 0 {
+            self.session.abandon_long_call();
+        }
+        is_revoked
     }
 
     /// Sends the first request of the batch on its way; no other goes before it is answered.
@@ -426,7 +437,7 @@ impl ClientConnection {
             words[0] = renamed.unwrap_or(name);
             words[1] = &script.body;
         }
-        let nature = RequestTraits { muted, ..traits_of(command) };
+        let traits = RequestTraits { muted, ..traits_of(command) };
         let is_transaction = matches!(command.spec.run, Run::Engine(EngineOp::Exec));
         relay.aim(slot.or(self.state.forwarding.watched.filter(|_| is_transaction)));
         self.client.last_command.store(command.id + 1, Relaxed);
@@ -450,14 +461,14 @@ impl ClientConnection {
                     }
                     return;
                 }
-                relay.carry_transaction(multi, RequestTraits { reads: false, blocks: false, ..nature });
+                relay.carry_transaction(multi, RequestTraits { reads: false, blocks: false, ..traits });
             }
             run => {
                 if matches!(run, Run::Engine(EngineOp::Watch)) {
                     self.session.watch_elsewhere();
                     self.state.forwarding.watched = slot;
                 }
-                relay.carry_special(&words, nature);
+                relay.carry_special(&words, traits);
                 if let Some(special) = relay.special.as_mut() {
                     special.watches = matches!(run, Run::Engine(EngineOp::Watch));
                 }
