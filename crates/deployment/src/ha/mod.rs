@@ -377,12 +377,13 @@ impl Ha {
             Role::Replica { .. } => self.request_blocking(|done| Request::Leave { stops: true, done }),
             Role::Nobody => return,
         };
-        let goes_alone = outcome.is_err();
+        let (goes_alone, was_primary) = (outcome.is_err(), matches!(view.role, Role::Primary { .. }));
         if let Err(why) = outcome {
             tracing::warn!("This node leaves without the others having agreed: {why}");
         }
-        let is_missed =
-            |now: &View| now.holds_vote() || (!goes_alone && (now.is_counted_on() || now.awaits_successor()));
+        let is_missed = |now: &View| {
+            now.holds_vote() || (!goes_alone && (now.is_counted_on() || now.awaits_successor(was_primary)))
+        };
         let limit = Duration::from_micros(view.timing.handover.0);
         let end = Instant::now() + limit;
         let has_handed_over = |now: &View| {
@@ -392,7 +393,7 @@ impl Ha {
             });
             matches!((view.role, now.role), (Role::Primary { .. }, Role::Replica { .. }))
                 && has_copies
-                && !now.awaits_successor()
+                && !now.awaits_successor(was_primary)
         };
         while is_missed(&self.view()) && !has_handed_over(&self.view()) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(2));

@@ -264,15 +264,17 @@ impl View {
     }
 
     /// True while another node is to lead this one's shard and has not begun to. One that has restarted since it was in sync never does, and
-    /// the shard comes back to whoever still has the data.
-    pub(crate) fn awaits_successor(&self) -> bool {
+    /// the shard comes back to whoever still has the data. So a node that `was_primary` also waits for a successor that is silent.
+    pub(crate) fn awaits_successor(&self, was_primary: bool) -> bool {
         let now = redoubt_consensus::now();
         let has_begun = |shard: &Shard| {
             let heard = self.heard.get(&shard.primary.node).filter(|heard| heard.process == shard.primary);
             heard.and_then(|heard| heard.position).is_some_and(|position| position.epoch >= shard.epoch)
         };
         self.shard().is_some_and(|shard| {
-            shard.primary != self.me && !self.is_down(shard.primary.node, now) && !has_begun(shard)
+            shard.primary != self.me
+                && (was_primary || !self.is_down(shard.primary.node, now))
+                && !has_begun(shard)
         })
     }
 
