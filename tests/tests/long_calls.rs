@@ -140,13 +140,15 @@ fn a_short_call_on_a_large_key_stays_on_its_worker() {
 #[test]
 fn a_caching_client_hears_of_a_change_after_the_reply_of_its_long_call() {
     let server = TestServer::ours(&[("io-threads", "2")]);
-    let (mut reader, mut writer) = (server.client(), server.client());
+    let mut writer = server.client();
     fill(&mut writer, "SADD set", 0..210_000, |n| n.to_string());
-    reader.hello3();
-    reader.line("CLIENT TRACKING ON");
     let script = "for n = 1, 3000000 do end return redis.call('SCARD', KEYS[1])";
     let calls = [&["EVAL", script, "1", "set"][..], &["SMEMBERS", "set"]];
     for (round, call) in (0..10).zip(calls.iter().cycle()) {
+        // A client may get more invalidations than it needs, so none is kept for the next round.
+        let mut reader = server.client();
+        reader.hello3();
+        reader.line("CLIENT TRACKING ON");
         let before = writer.line("SCARD set").int();
         reader.send(call).unwrap();
         until("the call has moved", || number(&server, "stats", "redoubt_long_calls") > round);
@@ -202,12 +204,11 @@ fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {
     let slot = client.line("CLUSTER KEYSLOT big").int();
     // Keys of both shards, so that the client is forwarded throughout.
     (0..20).for_each(|n| assert!(!client.line(&format!("SET k{n} v")).is_error()));
-    fill(&mut client, "ZADD {big}many", 0..60_000, |n| format!("0 {n}"));
-    client.line("ZADD {big}one 1 count");
+    // The target gets only the effect of a script, so it keeps up.
+    let script = "local count = redis.call('INCR', KEYS[1]) for n = 1, 1000000 do end return count";
     let write = || {
         count += 1;
-        assert_eq!(client.line("ZUNIONSTORE {big}sum 3 {big}sum {big}one {big}many"), TestReply::Int(60_001));
-        assert_eq!(client.line("ZSCORE {big}sum count").text(), count.to_string());
+        assert_eq!(client.call(&["EVAL", script, "1", "big"]), TestReply::Int(count));
     };
     repeat_during(write, || {
         for _ in 0..4 {
@@ -216,4 +217,5 @@ fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {
             until("the slot has moved", || cluster.try_primary_of(slot) == Some(to));
         }
     });
+    assert!(cluster.nodes.iter().all(|node| node.field("stats", "redoubt_long_calls") != "0"));
 }

@@ -98,7 +98,13 @@ fn any_node_of_a_cluster_answers_for_all_shards() {
     assert_eq!(info(&mut client, "h", "num_docs").int(), 300);
     let (from, to) = (cluster.primary_of(0), cluster.primary_of(16_000));
     std::thread::scope(|scope| {
-        let moving = scope.spawn(|| [to, from].map(|target| migrate(&cluster, (0, 3000), target).unwrap()));
+        let move_to = |target| {
+            let outcome = migrate(&cluster, (0, 3000), target).unwrap();
+            let has_moved = || [0, 3000].map(|slot| cluster.try_primary_of(slot)) == [Some(target); 2];
+            until("the slots have moved", || outcome != "success" || has_moved());
+            outcome
+        };
+        let moving = scope.spawn(move || [to, from].map(move_to));
         while !moving.is_finished() {
             assert_eq!(count(&mut client, "h"), 300);
             compare(&mut client, &mut model, rng, 1);

@@ -217,8 +217,8 @@ impl Session {
         self.set_job(None);
     }
 
-    /// True while a caching client waits for a call on another thread. An invalidation that overtook the reply would leave the old value
-    /// in the client's cache.
+    /// True while a caching client waits for a call on another thread. An invalidation that overtook the reply
+    /// would leave the old value in the client's cache.
     pub fn holds_back_invalidations(&self) -> bool {
         self.long.answer.is_some() && self.tracking.is_some()
     }

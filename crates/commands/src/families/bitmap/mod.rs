@@ -137,7 +137,7 @@ pub fn bitcount(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -
     let backwards = span.end.is_some_and(|end| span.start < 0 && end < 0 && span.start > end);
     let count = match span.bits(bytes.len()).filter(|_| !backwards) {
         Some(bits) => {
-            budget.spend((bits.end() - bits.start()) as usize / 8 / BYTES_PER_LOOK_UP, LOOK_UP_NS)?;
+            budget.spend((bits.end() - bits.start()) / 8 / BYTES_PER_LOOK_UP, LOOK_UP_NS)?;
             bitmap::count_ones_between(bytes, *bits.start(), *bits.end())
         }
         None => 0,
