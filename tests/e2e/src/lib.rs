@@ -20,6 +20,7 @@ pub mod node;
 pub mod outcome;
 pub mod probe;
 pub mod scenario;
+mod slow;
 pub mod torture;
 mod turn;
 pub mod waiting;

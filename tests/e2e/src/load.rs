@@ -3,6 +3,7 @@
 use crate::clock;
 use crate::history::{ClientAction, ClientHistory, RequestOutcome, RequestRecord};
 use crate::link::E2eConnection;
+use crate::slow::{self, RequestCalls};
 use crate::watch::{self, ObservedState};
 use crate::{outcome, probe};
 use anyhow::Result;
@@ -19,6 +20,8 @@ const CONNECT: Duration = Duration::from_millis(250);
 const PAUSE: Duration = Duration::from_millis(2);
 /// After the first refusal a plain client stays where it is, as a rule; one in so many goes elsewhere.
 const MOVES: u32 = 8;
+/// Between two requests of a slow client, so that the others have the keys most of the time.
+const SLOW_PACE: Duration = Duration::from_millis(400);
 
 /// The node to which a load client connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,8 @@ pub enum ClientTarget {
 pub struct LoadOptions {
     /// A client each.
     pub clients: Vec<ClientTarget>,
+    /// A further client each, which makes its requests with slow scripts and long commands.
+    pub slow_clients: Vec<ClientTarget>,
     /// Registers, sets and counters; few, so that clients meet.
     pub keys: u32,
     /// Between two requests of a client.
@@ -52,6 +57,7 @@ impl Default for LoadOptions {
     fn default() -> LoadOptions {
         LoadOptions {
             clients: [ClientTarget::Primary, ClientTarget::Any].repeat(4),
+            slow_clients: Vec::new(),
             keys: 8,
             pace: Duration::from_millis(1),
             patience: Duration::from_secs(2),
@@ -81,6 +87,7 @@ impl ClientLoad {
             let client = LoadClient {
                 number: number as u16,
                 aim: *aim,
+                is_slow: number >= options.clients.len(),
                 tag: tag.clone(),
                 addresses: addresses.to_vec(),
                 next: number % addresses.len(),
@@ -93,7 +100,7 @@ impl ClientLoad {
             };
             std::thread::spawn(move || client.run())
         };
-        let clients = options.clients.iter().enumerate().map(client).collect();
+        let clients = options.clients.iter().chain(&options.slow_clients).enumerate().map(client).collect();
         let probed = if options.probes { addresses } else { &[] };
         let probes = probe::start(probed, &tag, &known, &values);
         let watch = watch::start(addresses, &known);
@@ -139,6 +146,7 @@ impl ClientLoad {
 struct LoadClient {
     number: u16,
     aim: ClientTarget,
+    is_slow: bool,
     tag: String,
     addresses: Vec<SocketAddr>,
     /// The next node to try, if the client may use any.
@@ -156,7 +164,7 @@ impl LoadClient {
         while !self.known.has_ended() {
             if self.connect() {
                 self.request();
-                std::thread::sleep(self.options.pace);
+                std::thread::sleep(if self.is_slow { SLOW_PACE } else { self.options.pace });
             } else {
                 std::thread::sleep(PAUSE);
             }
@@ -189,6 +197,8 @@ impl LoadClient {
     fn request(&mut self) {
         let (kind, key, mut value) = self.choose();
         let words = words(&self.tag, kind, key, value);
+        let calls =
+            if self.is_slow { slow::calls(&mut self.rng, kind, &words[1], value) } else { vec![words] };
         let Some((node, mut link)) = self.link.take() else { return };
         let (aim, known) = (self.aim, Arc::clone(&self.known));
         let is_void = move || {
@@ -196,7 +206,7 @@ impl LoadClient {
                 || (aim == ClientTarget::Primary && known.primary().is_some_and(|other| other != node))
         };
         let invoked = clock::now();
-        let reply = link.call_unless(&words, self.options.patience, is_void);
+        let reply = call_all(&mut link, &calls, self.options.patience, is_void);
         let returned = clock::now();
         let (mut outcome, mut note) = outcome::of(&reply);
         match (&reply, kind) {
@@ -215,15 +225,17 @@ impl LoadClient {
         if record.is_acked_write() {
             self.known.on_ack(returned);
         }
-        self.afterwards(node, link, &record, reply.is_ok());
+        // An error may have left a transaction open.
+        let is_usable = reply.is_ok_and(|reply| calls.len() == 1 || !reply.is_error());
+        self.afterwards(node, link, &record, is_usable);
         self.records.push(record);
     }
 
     /// Keeps the connection, or gives it up.
-    fn afterwards(&mut self, node: usize, link: E2eConnection, record: &RequestRecord, answered: bool) {
+    fn afterwards(&mut self, node: usize, link: E2eConnection, record: &RequestRecord, is_usable: bool) {
         let refused = record.outcome == RequestOutcome::Refused;
         let is_replica = record.note.as_deref().is_some_and(|note| note.starts_with("READONLY"));
-        let stays = answered && !is_replica && !(refused && self.rng.u32(0..MOVES) == 0);
+        let stays = is_usable && !is_replica && !(refused && self.rng.u32(0..MOVES) == 0);
         if stays {
             self.link = Some((node, link));
         } else {
@@ -251,6 +263,27 @@ impl LoadClient {
             _ => (kind, key, value),
         }
     }
+}
+
+/// Makes calls one after the other, and returns the first error or the last reply. Of a transaction that is the reply of its
+/// one command.
+fn call_all(
+    link: &mut E2eConnection,
+    calls: &RequestCalls,
+    patience: Duration,
+    is_void: impl Fn() -> bool,
+) -> Result<TestReply> {
+    let mut reply = TestReply::Nil;
+    for words in calls {
+        reply = link.call_unless(words, patience, &is_void)?;
+        if reply.is_error() {
+            break;
+        }
+    }
+    Ok(match reply {
+        TestReply::Array(mut replies) if replies.len() == 1 => replies.remove(0),
+        reply => reply,
+    })
 }
 
 fn words(tag: &str, kind: ClientAction, key: u32, value: u32) -> Vec<String> {

@@ -3,6 +3,7 @@
 //! What users count: both counters are equal, whenever anybody looks, and no order that was confirmed is missing from them.
 
 use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
+use crate::slow;
 use anyhow::Result;
 use redis::{Script, cmd};
 use std::sync::Arc;
@@ -11,10 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 /// So many pairs, in as many slots.
 const PAIRS: usize = 3;
 
-/// Counts both up, with so much work in between.
-const BOTH: &str = "local a = redis.call('INCR', KEYS[1])
-local sum = 0
-for i = 1, ARGV[1] do sum = sum + i end
+/// The longest time between two slow orders, milliseconds.
+const SLOW_PACE: u64 = 600;
+
+/// Counts both up, with so much work before and so much in between.
+const BOTH: &str = "for i = 1, tonumber(ARGV[1]) do end
+local a = redis.call('INCR', KEYS[1])
+for i = 1, tonumber(ARGV[2]) do end
 return {a, redis.call('INCR', KEYS[2])}";
 
 #[derive(Default)]
@@ -41,8 +45,14 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     let pairs: Arc<[CounterPair; PAIRS]> = Arc::new(std::array::from_fn(pair));
     for how in [script, transaction, function] {
         let pairs = Arc::clone(&pairs);
-        world.start(1, RoundPhase::Open, move |client| order(client, &pairs, how));
+        world.start(1, RoundPhase::Open, move |client| {
+            client.work(8);
+            let turns = if client.rng.u8(0..4) == 0 { 100_000 } else { 100 };
+            order(client, &pairs, how, [0, turns])
+        });
     }
+    let ordered = Arc::clone(&pairs);
+    world.start(1, RoundPhase::Open, move |client| slow_order(client, &ordered));
     let seen = Arc::clone(&pairs);
     world.start(2, RoundPhase::Closing, move |client| {
         client.work(10);
@@ -52,17 +62,19 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
     Ok(Some(Box::new(CountersApp(pairs))))
 }
 
-type CounterMethod = fn(&mut AppClient, &CounterPair) -> Result<(u64, u64), AppCallError>;
+/// Turns of a script's loops, before its first write and between its writes.
+type LoopTurns = [u32; 2];
+type CounterMethod = fn(&mut AppClient, &CounterPair, LoopTurns) -> Result<(u64, u64), AppCallError>;
 
 fn order(
     client: &mut AppClient,
     pairs: &[CounterPair; PAIRS],
     how: CounterMethod,
+    turns: LoopTurns,
 ) -> Result<(), AppCallError> {
-    client.work(8);
     let pair = &pairs[client.rng.usize(0..PAIRS)];
     pair.possible.fetch_add(1, SeqCst);
-    match how(client, pair) {
+    match how(client, pair, turns) {
         Ok((one, other)) => {
             if one != other {
                 client.world.violated(format!("{:?} are {one} and {other} after an order", pair.keys));
@@ -79,23 +91,39 @@ fn order(
     }
 }
 
-/// Some orders take long.
-fn work(client: &mut AppClient) -> u32 {
-    if client.rng.u8(0..4) == 0 { 100_000 } else { 100 }
+/// Makes an order whose script is too slow to stay on its worker.
+fn slow_order(client: &mut AppClient, pairs: &[CounterPair; PAIRS]) -> Result<(), AppCallError> {
+    client.work(SLOW_PACE);
+    let how = [script, function, script_in_transaction][client.rng.usize(0..3)];
+    let turns = slow::turns(&mut client.rng);
+    let turns = if client.rng.u8(0..3) == 0 { [turns, 0] } else { [0, turns] };
+    order(client, pairs, how, turns)
 }
 
-fn script(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
-    let (script, work) = (Script::new(BOTH), work(client));
-    client.run(|connection| script.key(&pair.keys[0]).key(&pair.keys[1]).arg(work).invoke(connection))
+fn script(client: &mut AppClient, pair: &CounterPair, turns: LoopTurns) -> Result<(u64, u64), AppCallError> {
+    let script = Script::new(BOTH);
+    client.run(|connection| script.key(&pair.keys[0]).key(&pair.keys[1]).arg(&turns).invoke(connection))
 }
 
-fn transaction(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
+fn script_in_transaction(
+    client: &mut AppClient,
+    pair: &CounterPair,
+    turns: LoopTurns,
+) -> Result<(u64, u64), AppCallError> {
+    let eval = cmd("EVAL").arg(BOTH).arg(2).arg(&pair.keys).arg(&turns).to_owned();
+    client.transaction::<[(u64, u64); 1]>(&[eval]).map(|[counts]| counts)
+}
+
+fn transaction(client: &mut AppClient, pair: &CounterPair, _: LoopTurns) -> Result<(u64, u64), AppCallError> {
     client.transaction(&pair.keys.each_ref().map(|key| cmd("INCR").arg(key).to_owned()))
 }
 
-fn function(client: &mut AppClient, pair: &CounterPair) -> Result<(u64, u64), AppCallError> {
-    let work = work(client);
-    let counted = client.call(cmd("FCALL").arg("order").arg(2).arg(&pair.keys).arg(work));
+fn function(
+    client: &mut AppClient,
+    pair: &CounterPair,
+    turns: LoopTurns,
+) -> Result<(u64, u64), AppCallError> {
+    let counted = client.call(cmd("FCALL").arg("order").arg(2).arg(&pair.keys).arg(&turns));
     if let Err(failure) = &counted
         && failure.says("Function not found")
     {

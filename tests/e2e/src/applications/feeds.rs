@@ -1,6 +1,6 @@
 //! Feeds that have become long, and get more all the time: a set of those who follow, and a list of what they read.
 //!
-//! Users find in both all that was accepted.
+//! Users find in both all that was accepted, and each page that was sorted out of the list for them.
 
 use super::tasks::Tasks;
 use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
@@ -9,15 +9,24 @@ use redis::cmd;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 const FOLLOWERS: &str = "{feed}:followers";
 const POSTS: &str = "{feed}:posts";
 /// Numbers that are there from the start. They are sent in parts.
 const OLD: Range<u64> = 1_000_000_000..1_000_200_000;
 const PART: u64 = 10_000;
+/// Entries of a page.
+const PAGE: u64 = 10;
+/// The longest time between two pages, milliseconds.
+const PAGE_PACE: u64 = 1000;
 
 /// Test application that keeps adding to large follower sets and feed lists.
-struct FeedsApp(Arc<Tasks>);
+struct FeedsApp {
+    tasks: Arc<Tasks>,
+    /// Number of pages that were confirmed.
+    pages: Arc<AtomicU64>,
+}
 
 /// Starts the application's clients.
 ///
@@ -35,7 +44,26 @@ pub(super) fn start(world: &Arc<AppContext>) -> StartedApp {
         client.work(2);
         new.hand_in(|task| add(client, &[task]))
     });
-    Ok(Some(Box::new(FeedsApp(tasks))))
+    let pages: Arc<AtomicU64> = Arc::default();
+    let stored = Arc::clone(&pages);
+    world.start(1, RoundPhase::Open, move |client| {
+        client.work(PAGE_PACE);
+        store_page(client, stored.load(SeqCst))?;
+        stored.fetch_add(1, SeqCst);
+        Ok(())
+    });
+    Ok(Some(Box::new(FeedsApp { tasks, pages })))
+}
+
+fn page_key(page: u64) -> String {
+    format!("{{feed}}:page:{page}")
+}
+
+/// Sorts the whole list, which is a long call. The old entries are the highest, so a page is the same at any time.
+fn store_page(client: &mut AppClient, page: u64) -> Result<(), AppCallError> {
+    let mut sort = cmd("SORT");
+    sort.arg(POSTS).arg("DESC").arg("LIMIT").arg(page * PAGE).arg(PAGE);
+    client.call(sort.arg("STORE").arg(page_key(page)))
 }
 
 fn add(client: &mut AppClient, entries: &[u64]) -> Result<(), AppCallError> {
@@ -46,7 +74,7 @@ fn add(client: &mut AppClient, entries: &[u64]) -> Result<(), AppCallError> {
 
 impl Application for FeedsApp {
     fn left(&self, client: &mut AppClient) -> Result<u64, AppCallError> {
-        Ok(self.0.undone(client, FOLLOWERS)?.len() as u64)
+        Ok(self.tasks.undone(client, FOLLOWERS)?.len() as u64)
     }
 
     fn wrong(&self, client: &mut AppClient) -> Result<Vec<String>, AppCallError> {
@@ -60,6 +88,12 @@ impl Application for FeedsApp {
         let lost = OLD.filter(|old| !followers.contains(old)).count();
         if lost > 0 {
             wrong.push(format!("{lost} old entries are lost"));
+        }
+        for page in 0..self.pages.load(SeqCst) {
+            let entries: Vec<u64> = client.call(cmd("LRANGE").arg(page_key(page)).arg(0).arg(-1))?;
+            if !entries.iter().copied().eq(OLD.rev().skip((page * PAGE) as usize).take(PAGE as usize)) {
+                wrong.push(format!("page {page} was confirmed, and holds {entries:?}"));
+            }
         }
         Ok(wrong)
     }

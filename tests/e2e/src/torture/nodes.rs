@@ -7,7 +7,7 @@ use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE};
 use crate::disk::SmallDisk;
 use crate::heavy::HeavyLoad;
 use crate::link::E2eConnection;
-use crate::load::{ClientLoad, LoadOptions};
+use crate::load::{ClientLoad, ClientTarget, LoadOptions};
 use crate::network::NetworkSite;
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
@@ -146,7 +146,11 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
     };
     let mut round = Round { deployment: deployment.context("a deployment")?, rng, durable: options.durable };
     round.set_readers(readers);
-    let load = ClientLoad::start(&round.deployment.addresses(), &LoadOptions::default());
+    let slow_clients = vec![ClientTarget::Primary, ClientTarget::Any];
+    let load = ClientLoad::start(
+        &round.deployment.addresses(),
+        &LoadOptions { slow_clients, ..LoadOptions::default() },
+    );
     let heavy = heavy.map(|bytes| HeavyLoad::start(&round.deployment.addresses(), 2, bytes));
     let begun = clock::now();
     let struck = round.strike(settings.faults);
