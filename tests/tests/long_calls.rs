@@ -1,5 +1,8 @@
 //! Calls that take long move to a thread of their own, and nothing else about them changes.
 
+mod pauses;
+mod waiting;
+
 use crate::cluster_slots::migrate;
 use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::wait::{number, until};

@@ -1,5 +1,8 @@
 //! Scripts that take long, that want more than they may have, and that a deployment knows on every node.
 
+mod endless;
+mod whole;
+
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::{follow, wait_link};
