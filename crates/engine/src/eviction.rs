@@ -3,6 +3,7 @@
 use crate::client::flag;
 use crate::commit;
 use crate::core::Core;
+use crate::stages::{CallStage, reach};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
 use redoubt_store::{Candidate, EvictionPolicy, Txn};
@@ -148,14 +149,18 @@ fn evict(
     values: &Values,
     candidate: &Candidate,
 ) -> bool {
+    reach(CallStage::Admitted, "eviction");
     if !txn.acquire_one_in_time(core.keyspace.partition_of(txn.key(&candidate.key).slot)) {
         return false;
     }
     txn.effects.enable(core.log.is_active() && !core.follows());
     let started = core.start_latency(values);
+    reach(CallStage::Locked, "eviction");
     let evicted = txn.evict_candidate(policy, candidate);
+    reach(CallStage::Written, "eviction");
     core.note_latency("eviction-del", started);
     commit::by_server(core, txn);
+    reach(CallStage::Committed, "eviction");
     evicted
 }
 

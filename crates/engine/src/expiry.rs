@@ -2,6 +2,7 @@
 
 use crate::commit;
 use crate::core::Core;
+use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
 use redoubt_store::Txn;
@@ -54,6 +55,7 @@ pub struct ExpiryStep {
 pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastrand::Rng) -> ExpiryStep {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), rng);
     txn.lazy = values.lazy();
+    reach(CallStage::Admitted, "expiry");
     txn.acquire_one(partition);
     // DEBUG SET-ACTIVE-EXPIRE may have come while the lock was waited for.
     if core.follows() || !core.active_expire.load(Relaxed) {
@@ -65,8 +67,12 @@ pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastran
     let waits = volatile > 0 || databases().any(|db| txn.expiring_hashes(db) > 0);
     // In Redis the whole cycle holds clients up, here a slice of it those of one partition.
     let started = core.start_latency(values);
+    let name = if volatile > 0 { "expiry" } else { "" };
+    reach(CallStage::Locked, name);
     let (removed, more) = txn.expire_partition(partition, EXPIRE_SLICE);
+    reach(CallStage::Written, name);
     settle(core, txn);
+    reach(CallStage::Committed, name);
     core.note_latency("expire-cycle", started);
     ExpiryStep { removed, volatile, waits, more }
 }

@@ -42,6 +42,7 @@ pub mod session;
 pub mod situation;
 pub mod slots;
 pub mod slowlog;
+pub mod stages;
 pub mod stats;
 pub mod version;
 pub mod vital;

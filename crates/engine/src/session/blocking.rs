@@ -11,6 +11,7 @@ use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::parked::{CallState, ParkedCall, steady_deadline};
 use crate::situation::Situation;
+use crate::stages::{CallStage, reach};
 use redoubt_clock::steady_ms;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context, Park};
@@ -142,6 +143,7 @@ impl Session {
             return;
         }
         self.publish(ctx);
+        reach(CallStage::Committed, call.command.full_name);
         ctx.txn.effects.enable(recorded);
         call.state.end();
         call.unpark(&mut ctx.txn);

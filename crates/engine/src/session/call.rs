@@ -2,6 +2,7 @@
 //! connection and nothing else.
 
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::stages::{CallStage, reach};
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
@@ -150,10 +151,12 @@ impl Session {
     ) -> Result<Option<CommandError>, ()> {
         let Run::Data(handler) = command.spec.run else { unreachable!("only data commands are called") };
         self.touched.set(true);
+        reach(CallStage::Locked, command.full_name);
         ctx.txn.begin_call();
         let position = out.len();
         let called = catch_unwind(AssertUnwindSafe(|| handler(ctx, args, &mut Reply::new(out, resp3))));
         if let Ok(Ok(())) = called {
+            reach(CallStage::Written, command.full_name);
             return Ok(None);
         }
         out.truncate(position);

@@ -3,6 +3,7 @@
 use super::{Batch, Session, stream};
 use crate::commit;
 use crate::output::Output;
+use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
 use redoubt_ha::release::ReleaseSource;
@@ -22,6 +23,7 @@ impl Session {
         if changed {
             self.commit_changes(&mut batch.ctx);
         }
+        reach(CallStage::Committed, self.ran.map_or("", |command| command.full_name));
         if self.core.log.holds_replies() {
             // While the disk refuses, reads go on from memory, and tell of writes that are not safe there yet.
             let spares_disk = !changed && self.core.refusal.append_fails();

@@ -11,6 +11,7 @@ use crate::client::flag;
 use crate::gate::LeaseCheck;
 use crate::local::{PlannedRequest, WorkerLocal, recycled};
 use crate::output::{FLUSH_BYTES, Output};
+use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run, internal};
@@ -328,6 +329,7 @@ impl Session {
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         self.ran = Some(command);
+        reach(CallStage::Admitted, command.full_name);
         match command.spec.run {
             Run::Data(_) if self.long.has_moved() || command.spec.flags.has(internal::SEARCHES) => {
                 self.run_long_call(command, plan, batch)

@@ -10,6 +10,7 @@ use crate::interpreter::{discard_interpreter, log_line, with_interpreter};
 use crate::pubsub::Caller;
 use crate::scripts::{LongCallKind, Script, ScriptRun};
 use crate::situation::Situation;
+use crate::stages::{CallStage, reach};
 use redoubt_acl::DenialContext;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::spec::{Flags, Run, internal};
@@ -357,6 +358,7 @@ impl SessionScriptHost<'_, '_> {
             }
             Run::Engine(_) | Run::Server(_) => {
                 session.run_op(command, args, batch);
+                reach(CallStage::Written, command.full_name);
             }
             Run::Container => unreachable!("refused before"),
         }

@@ -120,6 +120,11 @@ fn subcommand(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
         (b"digest", 2) => digest(call),
         (b"digest-value", 2..) => digest_value(call),
         (b"error", 3) => call.reply().error(&String::from_utf8_lossy(args.get(2))),
+        #[cfg(debug_assertions)]
+        (b"hold-calls", 3) => {
+            super::hold::begin(args.get(2));
+            call.reply().ok();
+        }
         (b"log", 3) => {
             tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(args.get(2)));
             call.reply().ok();

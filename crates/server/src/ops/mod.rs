@@ -10,6 +10,8 @@ pub(crate) mod config;
 mod connection;
 mod debug;
 mod failover;
+#[cfg(debug_assertions)]
+mod hold;
 mod hotkeys;
 mod info;
 mod introspect;
