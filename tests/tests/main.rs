@@ -41,6 +41,7 @@ mod loading_aof;
 mod logins;
 mod long_calls;
 mod manual;
+mod matrix;
 mod maxmemory;
 mod memory;
 mod memory_kept;

@@ -3,13 +3,13 @@
 /// A point on the way of a call from its admission to its reply.
 #[derive(Clone, Copy, Debug)]
 pub enum CallStage {
-    /// It has passed admission, and has no lock yet.
+    /// The call has passed admission, and has no lock yet.
     Admitted,
-    /// It has its partitions, and has changed nothing.
+    /// The call has its partitions, and has changed nothing.
     Locked,
-    /// It has written, and has not committed.
+    /// The call has written, and has not committed.
     Written,
-    /// It is in the log, and its reply is not released.
+    /// The call is in the log, and its reply is not released.
     Committed,
 }
 
