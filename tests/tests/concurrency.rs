@@ -380,7 +380,7 @@ fn a_pipeline_waits_for_one_slow_command_of_others_and_not_for_all() {
     slow.iter_mut().for_each(|client| assert_eq!(client.read().unwrap(), TestReply::Status("OK".into())));
 }
 
-/// One worker; the command that has much to visit moves to a thread of its own.
+/// One worker; the command that has much to visit goes on in the pool.
 #[test]
 fn others_are_served_while_a_command_visits_much_data() {
     let server = TestServer::ours(&[("io-threads", "1")]);

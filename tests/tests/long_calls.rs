@@ -1,4 +1,4 @@
-//! Calls that take long move to a thread of their own, and nothing else about them changes.
+//! Calls that take long go on in a pool of threads, and nothing else about them changes.
 
 mod pauses;
 mod waiting;

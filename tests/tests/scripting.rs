@@ -47,16 +47,14 @@ fn others_are_served_while_a_script_runs_and_it_can_be_killed() {
 fn a_script_that_has_written_is_not_killed() {
     let server = TestServer::ours(&[("io-threads", "2"), ("busy-reply-threshold", "100")]);
     let (mut client, mut other) = (server.client(), server.client());
-    let script = "if ARGV[1] then redis.call('INCR', KEYS[1]) end for i = 1, 100000000 do end return 'done'";
-    // The first run is moved, and says that it takes long; the next one is on a thread of its own from the beginning.
-    assert_eq!(client.call(&["EVAL", script, "1", "n"]).text(), "done");
-    client.send(&["EVAL", script, "1", "n", "write"]).unwrap();
+    let script = "redis.call('INCR', KEYS[1]) for i = 1, 100000000 do end return 'done'";
+    client.send(&["EVAL", script, "1", "n"]).unwrap();
     until("keys are busy", || other.call(&["GET", "n"]).to_string().contains("BUSY"));
     assert!(other.line("SCRIPT KILL").text().starts_with("UNKILLABLE"));
     assert_eq!(client.read().unwrap().text(), "done");
     assert_eq!(other.call(&["GET", "n"]).text(), "1");
-    let moved = "for i = 1, 10000000 do end return redis.call('INCR', KEYS[1])";
-    assert_eq!(client.call(&["EVAL", moved, "1", "n"]).int(), 2, "it was moved, and has run once");
+    let slow = "for i = 1, 10000000 do end return redis.call('INCR', KEYS[1])";
+    assert_eq!(client.call(&["EVAL", slow, "1", "n"]).int(), 2, "it has left its worker, and has run once");
 }
 
 /// A server that is asked to stop does so, and saves.

@@ -1,8 +1,10 @@
 //! The time that a call may take on a worker thread. A handler announces its work before it changes anything. If that is too much, the
-//! call runs again on a thread of its own, and the worker goes on serving other clients.
+//! handler is called on a thread of the pool, with the locks and the permit that the call has, and the worker goes on serving other clients.
 
 use crate::error::{CommandError, HandlerResult};
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Estimated time for an element that is looked up, added, removed or sorted, nanoseconds.
 pub(crate) const LOOK_UP_NS: u64 = 100;
@@ -13,20 +15,23 @@ pub(crate) const COMPARE_NS: u64 = 10;
 /// Bytes of a string that take as long to count or combine as one look-up.
 pub(crate) const BYTES_PER_LOOK_UP: usize = 128;
 
-/// Estimated time from which on a call moves, nanoseconds. The move itself takes a thirtieth of that.
-const WORKER_NS: u64 = 5_000_000;
+/// Time that a call may take on its worker, nanoseconds: estimated for commands and searches, measured for scripts.
+pub const WORKER_BUDGET_NS: u64 = 1_000_000;
 
 /// The estimated work that one call has announced, and the limit for it on a worker thread, both in nanoseconds.
 pub(crate) struct WorkBudget {
     limit_ns: u64,
     spent_ns: Cell<u64>,
+    /// See `Context::cancelled`.
+    cancelled: Option<Arc<AtomicBool>>,
 }
 
 impl WorkBudget {
     /// Creates the budget of a call. One that cannot move has no limit.
     #[inline]
-    pub(crate) fn new(may_move: bool) -> WorkBudget {
-        WorkBudget { limit_ns: if may_move { WORKER_NS } else { u64::MAX }, spent_ns: Cell::new(0) }
+    pub(crate) fn new(may_move: bool, cancelled: Option<Arc<AtomicBool>>) -> WorkBudget {
+        let limit_ns = if may_move { WORKER_BUDGET_NS } else { u64::MAX };
+        WorkBudget { limit_ns, spent_ns: Cell::new(0), cancelled }
     }
 
     /// Charges the budget for work on `count` elements at `each_ns` each, then checks it against the limit.
@@ -55,12 +60,17 @@ impl WorkBudget {
         elements.take_while(move |_| self.spend(1, each_ns).is_ok())
     }
 
-    /// Fails if the work charged so far exceeds the limit.
+    /// Fails if the work charged so far exceeds the limit, or if the call is cancelled.
     ///
     /// # Errors
     /// `OverBudget`, which the handler returns.
     #[inline]
     pub(crate) fn check(&self) -> HandlerResult {
-        if self.spent_ns.get() > self.limit_ns { Err(CommandError::OverBudget) } else { Ok(()) }
+        let is_cancelled = self.cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Relaxed));
+        if self.spent_ns.get() > self.limit_ns || is_cancelled {
+            Err(CommandError::OverBudget)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -5,6 +5,8 @@ use crate::error::CommandError;
 use crate::fieldsets::Fieldsets;
 use crate::search_call::SearchCall;
 use redoubt_store::{Array, Hash, Key, List, Set, SortedSet, Str, StrMut, Stream, Txn, ValueRef};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Settings that change how data commands behave. Copied out of the configuration when it changes.
 #[derive(Clone, Debug)]
@@ -85,8 +87,10 @@ pub struct Context<'t> {
     pub rng: &'t mut fastrand::Rng,
     /// False inside MULTI and scripts: a blocking command then answers as if its timeout had passed.
     pub may_block: bool,
-    /// True on a worker thread, which a call that may block can leave for a thread of its own.
+    /// True while a call that may block can still leave for the pool of long calls.
     pub on_worker: bool,
+    /// For a read in that pool: a flag that is set when its client has left.
+    pub cancelled: Option<Arc<AtomicBool>>,
     /// True if the client may read keys that the call does not name (SORT's patterns).
     pub reads_all: bool,
     /// Fieldsets that this connection has prepared with HIMPORT PREPARE.
@@ -106,6 +110,7 @@ impl<'t> Context<'t> {
             rng,
             may_block: false,
             on_worker: false,
+            cancelled: None,
             reads_all: true,
             fieldsets: None,
             parked: None,
@@ -143,7 +148,7 @@ impl Context<'_> {
         self.txn.key(bytes)
     }
 
-    /// True if the call runs on a worker thread and could run on its own.
+    /// True if the call can leave for the pool of long calls.
     #[inline]
     pub fn may_move(&self) -> bool {
         self.on_worker && self.may_block
@@ -152,7 +157,7 @@ impl Context<'_> {
     /// Returns the budget for the work of this call. Not for blocking commands, which also run when another client wakes them.
     #[inline]
     pub(crate) fn budget(&self) -> WorkBudget {
-        WorkBudget::new(self.may_move())
+        WorkBudget::new(self.may_move(), self.cancelled.clone())
     }
 
     /// Returns the budget of a call that overwrites a key, less the time to free its old value.

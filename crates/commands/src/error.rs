@@ -106,7 +106,7 @@ pub enum CommandError {
     /// A timeout that ends after the last moment there is.
     #[error("ERR timeout is out of range")]
     TimeoutOutOfRange,
-    /// The call takes too long for a worker thread, and has changed nothing. The engine runs it again on a thread of its own.
+    /// The call takes too long for a worker thread, and has changed nothing. The engine goes on with it in the pool of long calls.
     #[error("ERR the call takes too long for this thread")]
     OverBudget,
     /// Any other text, code included.

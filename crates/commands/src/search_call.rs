@@ -4,8 +4,7 @@ use crate::error::CommandError;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Estimated work, in nanoseconds, that a search may do on a worker thread.
-pub const WORKER_BUDGET_NS: u64 = 1_000_000;
+pub use crate::budget::WORKER_BUDGET_NS;
 
 /// Services of the server for the handler of a search command: elapsed time, thread count, and checks of the client's
 /// key permissions and of slot ownership.
@@ -45,7 +44,7 @@ pub trait ShardCaller: Send + Sync {
 pub struct SearchCall {
     /// Services of the server.
     pub services: Arc<dyn CallServices>,
-    /// Set if the call has to ask all shards. It then runs on its own thread and holds no partition.
+    /// Set if the call has to ask all shards. It then runs in the pool and holds no partition.
     pub shards: Option<Arc<dyn ShardCaller>>,
     /// True if the handler may unlock its keys before it ends.
     pub may_unlock: bool,

@@ -547,6 +547,6 @@ impl CommandSpec {
     }
     /// True if a call of `argc` words fits the arity.
     pub const fn arity_fits(&self, argc: usize) -> bool {
-        if self.arity >= 0 { argc == self.arity as usize } else { argc >= (-self.arity) as usize }
+        argc as i64 == self.arity as i64 || (self.arity < 0 && argc as i64 + self.arity as i64 >= 0)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! In a deployment, `session::Host::route` chooses the node that runs a call before these rules apply.
 
-use crate::errors::{BUSY, LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};
+use crate::errors::{LOADING, MASTERDOWN, NO_REPLICAS, OBSERVES, OOM, READ_ONLY, UNSERVED};
 use crate::situation::Situation;
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -22,15 +22,13 @@ pub enum AdmissionVerdict {
     AwaitHandover,
     /// Delay the call until CLIENT PAUSE has ended.
     AwaitPause,
-    /// Delay the call until a long script has ended.
-    AwaitScript,
 }
 
 /// Rule of admission: while any of these conditions holds, calls with any of these preconditions get this verdict.
 struct AdmissionRule(Situation, Needs, AdmissionVerdict);
 
 /// All rules, in Redis's order. The first that applies decides.
-static RULES: [AdmissionRule; 14] = [
+static RULES: [AdmissionRule; 12] = [
     AdmissionRule(Situation::FULL, Needs::MEMORY, AdmissionVerdict::Refuse(OOM)),
     AdmissionRule(
         Situation::DISK_REFUSES,
@@ -47,12 +45,10 @@ static RULES: [AdmissionRule; 14] = [
         Needs::LOADED,
         AdmissionVerdict::Refuse(LOADING),
     ),
-    AdmissionRule(Situation::BUSY, Needs::ANY, AdmissionVerdict::Refuse(BUSY)),
     AdmissionRule(Situation::OBSERVER, Needs::LOG.union(Needs::READ), AdmissionVerdict::Refuse(OBSERVES)),
     AdmissionRule(Situation::HANDOVER, Needs::LOG, AdmissionVerdict::AwaitHandover),
     AdmissionRule(Situation::PAUSED, Needs::ANY, AdmissionVerdict::AwaitPause),
     AdmissionRule(Situation::WRITES_PAUSED, Needs::LOG, AdmissionVerdict::AwaitPause),
-    AdmissionRule(Situation::OCCUPIED, Needs::ANY, AdmissionVerdict::AwaitScript),
 ];
 
 /// Returns the verdict of the first admission rule that matches the call's needs and the situation, or `Run` if none does.
@@ -103,12 +99,7 @@ mod tests {
     #[test]
     fn a_refusal_comes_before_any_wait() {
         let waits = |verdict: &AdmissionVerdict| {
-            matches!(
-                verdict,
-                AdmissionVerdict::AwaitHandover
-                    | AdmissionVerdict::AwaitPause
-                    | AdmissionVerdict::AwaitScript
-            )
+            matches!(verdict, AdmissionVerdict::AwaitHandover | AdmissionVerdict::AwaitPause)
         };
         for situation in situations() {
             for needs in all_needs().filter(|needs| waits(decide(*needs, situation))) {

@@ -91,6 +91,11 @@ impl Mailbox {
         self.woken.load(Acquire) && self.woken.swap(false, AcqRel)
     }
 
+    /// True if `Mail::Kill` is among the messages.
+    pub fn has_kill(&self) -> bool {
+        self.mail.lock().iter().any(|mail| matches!(mail, Mail::Kill))
+    }
+
     /// Takes the messages.
     pub fn take(&self) -> Vec<Mail> {
         std::mem::take(&mut self.mail.lock())
@@ -136,7 +141,7 @@ pub mod flag {
         CAPA_REDIRECT,
         /// The link to the primary.
         PRIMARY,
-        /// Held up by CLIENT PAUSE, or by work of another thread (SHUTDOWN).
+        /// Held up by CLIENT PAUSE, or by work of another thread (SHUTDOWN, a long call).
         HELD,
         /// The program that the server is part of: it need not say a password.
         EMBEDDING,

@@ -3,15 +3,18 @@
 
 use crate::core::Core;
 use crate::parked::post_rechecks;
+use crate::permit::Permit;
 use crate::pubsub::Delivery;
+use crate::situation::Situation;
 use redoubt_store::Txn;
 
 /// Appends the effects to the log. Returns where the log ends after them, if there are any.
-pub(crate) fn append(core: &Core, txn: &mut Txn<'_>) -> Option<u64> {
+pub(crate) fn append(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> {
     if txn.effects.is_empty() {
         return None;
     }
-    let end = core.log.append(&txn.effects);
+    let end =
+        if core.situation.any(Situation::TORN) { core.log.end() } else { core.log.append(&txn.effects) };
     txn.effects.clear();
     txn.set_log_offset(end);
     Some(end)
@@ -32,8 +35,8 @@ pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Deliver
 
 /// Commits a change made by the server itself and unlocks the partitions. Blocked clients that need a removed key rerun
 /// their calls in their own sessions.
-pub(crate) fn by_server(core: &Core, txn: &mut Txn<'_>) {
-    append(core, txn);
+pub(crate) fn by_server(core: &Core, permit: Permit, txn: &mut Txn<'_>) {
+    append(core, &permit, txn);
     let mut delivery = Delivery::default();
     tell_events(core, txn, &mut delivery, 0);
     post_rechecks(txn);

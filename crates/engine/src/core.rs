@@ -11,6 +11,7 @@ use crate::local_expiries::LocalExpiries;
 use crate::log::Log;
 use crate::memory::{self, Memory};
 use crate::pause::Pause;
+use crate::pool::CallPool;
 use crate::pubsub::{Delivery, Hub, Tracking};
 use crate::rates::Rates;
 use crate::refusal::Refusal;
@@ -25,7 +26,7 @@ use parking_lot::{Mutex, RwLock};
 use redoubt_acl::Users;
 use redoubt_clock::unix_ms;
 use redoubt_config::{Config, Values};
-use redoubt_store::{EvictionPolicy, EvictionPool, Garbage, Keyspace, PartitionSet, Txn};
+use redoubt_store::{CallKind, EvictionPolicy, EvictionPool, Garbage, Keyspace, PartitionSet, Txn};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
@@ -92,6 +93,10 @@ pub struct Core {
     pub acl: Acl,
     /// CLIENT PAUSE.
     pub pause: Pause,
+    /// Number of `WriteHold`s.
+    pub(crate) write_holds: Mutex<isize>,
+    /// The calls that have left their workers.
+    pub pool: Arc<CallPool>,
     /// Memory figures.
     pub memory: Memory,
     /// Lua scripts.
@@ -177,6 +182,8 @@ impl Core {
             next_order: AtomicU64::new(1),
             acl,
             pause: Pause::default(),
+            write_holds: Mutex::new(0),
+            pool: CallPool::new(workers),
             memory: Memory::default(),
             scripts: Scripts::default(),
             lazy_freed: Arc::clone(bin.freed()),
@@ -283,9 +290,42 @@ impl Core {
     /// Ends CLIENT PAUSE and wakes all clients, so that those it held up continue.
     pub fn end_pause(&self) {
         self.pause.until_ms.store(0, Relaxed);
-        for client in &self.clients {
-            client.mailbox.wake();
+        self.renew();
+        self.wake_clients();
+    }
+
+    /// Wakes all clients, so that those who wait check whether they still have to.
+    pub fn wake_clients(&self) {
+        self.clients.iter().for_each(|client| client.mailbox.wake());
+    }
+
+    /// True while CLIENT PAUSE or a `WriteHold` makes writes wait.
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_on() || self.situation.any(Situation::WRITES_PAUSED)
+    }
+
+    /// Returns the server-wide conditions, with those of CLIENT PAUSE and of the gate.
+    #[inline(always)]
+    pub(crate) fn conditions(&self) -> Situation {
+        let mut now = self.situation.now();
+        if self.pause.is_on() {
+            now |= if self.pause.writes_only.load(Relaxed) {
+                Situation::WRITES_PAUSED
+            } else {
+                Situation::PAUSED
+            };
         }
+        if now.intersects(Situation::GATED) {
+            now |= self.gate.as_ref().map_or(Situation::empty(), |gate| gate.situation());
+        }
+        now
+    }
+
+    /// As `conditions`, for changes that no new request asks for. These do not wait for replicas to catch up.
+    pub(crate) fn write_conditions(&self) -> Situation {
+        let mut now = self.conditions();
+        now.set(Situation::HANDOVER, self.gate.as_ref().is_some_and(|gate| gate.holds_writes()));
+        now
     }
 
     /// Closes a connection from outside. CLIENT LIST shows it no more, even if its task has yet to end.
@@ -347,46 +387,27 @@ impl Core {
         work(&mut txn)
     }
 
-    /// Does short work on these partitions: at once, or, while somebody holds them for long, on a thread that waits for them.
+    /// Does short work on these partitions: at once, or, while somebody holds them for long, in the pool.
     pub(crate) fn with_locked(
         self: &Arc<Core>,
         partitions: PartitionSet,
         work: impl FnOnce(&mut Txn<'_>) + Send + 'static,
     ) {
-        let mut txn = Txn::new(&self.keyspace, unix_ms(), fastrand::Rng::with_seed(0));
-        if txn.acquire_in_time(partitions) {
-            return work(&mut txn);
-        }
-        let core = Arc::clone(self);
-        let waits = move || {
+        let (core, mut work) = (Arc::clone(self), Some(work));
+        let mut is_left = move || {
             let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::with_seed(0));
-            txn.acquire(partitions);
-            work(&mut txn);
+            let is_locked = txn.acquire_in_time(partitions);
+            work.take_if(|_| is_locked).map(|work| work(&mut txn)).is_none()
         };
-        if let Err(error) = std::thread::Builder::new().name("late".into()).spawn(waits) {
-            tracing::error!("could not start a thread: {error}");
+        if is_left() {
+            let ticket = self.pool.enter(CallKind::Cleanup, partitions);
+            self.pool.submit(ticket.id(), Box::new(move || (is_left(), &ticket).0));
         }
     }
 
-    /// Registers a worker, so that `quiesce` waits for it.
+    /// Registers a worker, so that `drain` waits for it.
     pub fn add_worker(&self, barrier: Barrier) {
         self.barriers.lock().push(barrier);
-    }
-
-    /// Waits until every worker has been between two batches. Then all requests have ended that were admitted before a
-    /// flag was set.
-    pub async fn quiesce(&self) {
-        for worker in self.ask_workers() {
-            // A worker that is gone runs nothing any more.
-            let _ = worker.await;
-        }
-    }
-
-    /// As `quiesce`, on a thread that is no worker and runs no tasks.
-    pub fn quiesce_blocking(&self) {
-        for worker in self.ask_workers() {
-            let _ = worker.blocking_recv();
-        }
     }
 
     /// Asks every worker to answer when it is between two batches of requests.
@@ -439,6 +460,7 @@ impl Core {
     /// Asks the server to end. Returns at once.
     pub fn request_stop(&self) {
         self.stop.send_replace(true);
+        self.pool.close();
     }
 
     /// Ends the server because it cannot go on. The first reason is kept.

@@ -55,3 +55,8 @@ pub(crate) fn subscribers_only(command: &str) -> CommandError {
         "ERR Can't execute '{command}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
     ))
 }
+/// The answer of a pause or a handover that has waited in vain for a call.
+pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script is still running");
+/// The answer of a long read whose client has closed its side of the connection.
+pub const CANCELLED: CommandError =
+    CommandError::text("ERR cancelled, because the client has closed its connection");

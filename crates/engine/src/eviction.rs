@@ -3,6 +3,8 @@
 use crate::client::flag;
 use crate::commit;
 use crate::core::Core;
+use crate::permit::UpkeepPermit;
+use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::{steady_ms, unix_ms};
 use redoubt_config::Values;
@@ -41,16 +43,18 @@ pub fn make_room(core: &Core, txn: &mut Txn<'_>, values: &Values, worker: usize)
         txn.garbage.drain(..).for_each(|garbage| core.free_lazily(garbage));
         core.memory.report();
     }
-    core.memory.note_exhausted(is_exhausted);
+    // Behind a call that holds every key nothing is known: writes wait for it, and make room then.
+    let is_locked_out = || core.pool.read(|queue| queue.claimed(true)) == core.keyspace.all_partitions();
+    core.memory.note_exhausted(is_exhausted && !is_locked_out());
     core.stats.evicted(worker, removed as u64);
     txn.set_db(db);
     core.note_latency("eviction-cycle", started);
 }
 
-/// True if keys may be evicted here now. While clients are paused the data stays as it is, and a replica has what its primary has.
+/// True if keys may be evicted here now. During a pause or a handover the data stays as it is, and a replica has what its primary has.
 pub fn is_allowed(core: &Core, values: &Values) -> bool {
     let ignores_maxmemory = values.replication.replica_ignore_maxmemory && core.follows();
-    !core.pause.is_on() && !ignores_maxmemory
+    !core.write_conditions().intersects(Situation::STANDS_STILL) && !ignores_maxmemory
 }
 
 /// Evicts keys if memory has stayed above `maxmemory` although no command asks for any, as after the limit was lowered.
@@ -149,17 +153,17 @@ fn evict(
     values: &Values,
     candidate: &Candidate,
 ) -> bool {
+    let partition = core.keyspace.partition_of(txn.key(&candidate.key).slot);
+    let upkeep = UpkeepPermit::request(core, partition).ok();
     reach(CallStage::Admitted, "eviction");
-    if !txn.acquire_one_in_time(core.keyspace.partition_of(txn.key(&candidate.key).slot)) {
-        return false;
-    }
+    let Some(upkeep) = upkeep.filter(|_| txn.acquire_one_in_time(partition)) else { return false };
     txn.effects.enable(core.log.is_active() && !core.follows());
     let started = core.start_latency(values);
     reach(CallStage::Locked, "eviction");
     let evicted = txn.evict_candidate(policy, candidate);
     reach(CallStage::Written, "eviction");
     core.note_latency("eviction-del", started);
-    commit::by_server(core, txn);
+    commit::by_server(core, upkeep.permit, txn);
     reach(CallStage::Committed, "eviction");
     evicted
 }

@@ -2,6 +2,7 @@
 
 use crate::commit;
 use crate::core::Core;
+use crate::permit::UpkeepPermit;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_config::Values;
@@ -20,7 +21,9 @@ pub fn sample_ttls(core: &Core) {
     let mut missing: Vec<usize> = (0..databases).collect();
     let first = txn.rng.usize(0..core.keyspace.partitions());
     for step in 0..core.keyspace.partitions() {
-        txn.acquire_one((first + step) % core.keyspace.partitions());
+        if !txn.acquire_one_in_time((first + step) % core.keyspace.partitions()) {
+            return;
+        }
         missing.retain(|db| {
             let (count, sum) = txn.sample_ttl(*db, TTL_SAMPLES);
             if count > 0 {
@@ -55,13 +58,13 @@ pub struct ExpiryStep {
 pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastrand::Rng) -> ExpiryStep {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), rng);
     txn.lazy = values.lazy();
-    reach(CallStage::Admitted, "expiry");
-    txn.acquire_one(partition);
+    let Some(permit) = UpkeepPermit::lock(core, &mut txn, partition, false) else {
+        return ExpiryStep { waits: true, ..ExpiryStep::default() };
+    };
     // DEBUG SET-ACTIVE-EXPIRE may have come while the lock was waited for.
     if core.follows() || !core.active_expire.load(Relaxed) {
         return ExpiryStep::default();
     }
-    txn.effects.enable(core.log.is_active());
     let databases = || 0..core.keyspace.databases();
     let volatile = databases().map(|db| txn.expires(db)).sum();
     let waits = volatile > 0 || databases().any(|db| txn.expiring_hashes(db) > 0);
@@ -71,7 +74,7 @@ pub fn expire_slice(core: &Core, values: &Values, partition: usize, rng: fastran
     reach(CallStage::Locked, name);
     let (removed, more) = txn.expire_partition(partition, EXPIRE_SLICE);
     reach(CallStage::Written, name);
-    settle(core, txn);
+    settle(core, permit, txn);
     reach(CallStage::Committed, name);
     core.note_latency("expire-cycle", started);
     ExpiryStep { removed, volatile, waits, more }
@@ -93,20 +96,22 @@ fn expire_if_due(core: &Core, values: &Values, db: usize, name: &[u8]) -> Option
     txn.lazy = values.lazy();
     txn.set_db(db);
     let key = txn.key(name);
-    txn.acquire_one(core.keyspace.partition_of(key.slot));
+    let partition = core.keyspace.partition_of(key.slot);
+    let Some(permit) = UpkeepPermit::lock(core, &mut txn, partition, false) else {
+        return Some(txn.now_ms() + 1);
+    };
     // Whoever leads looks after all keys; what is being taken over is not ours.
     if !core.follows() || core.situation.any(crate::situation::Situation::LOADING) {
         return None;
     }
-    txn.effects.enable(core.log.is_active());
     let later = txn.expire_at(&key).flatten();
-    settle(core, txn);
+    settle(core, permit, txn);
     later
 }
 
 /// Commits the expirations, unlocks the partition, and frees the removed values.
-pub(crate) fn settle(core: &Core, mut txn: Txn<'_>) {
-    commit::by_server(core, &mut txn);
+pub(crate) fn settle(core: &Core, upkeep: UpkeepPermit, mut txn: Txn<'_>) {
+    commit::by_server(core, upkeep.permit, &mut txn);
     core.log.wake_reader();
     let counters = std::mem::take(&mut txn.counters);
     core.stats.add(core.stats.background(), &counters);

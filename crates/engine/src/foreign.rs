@@ -2,6 +2,8 @@
 
 use crate::core::Core;
 use crate::expiry::settle;
+use crate::permit::UpkeepPermit;
+use crate::situation::Situation;
 use redoubt_clock::unix_ms;
 use redoubt_store::{Class, Key, Txn};
 
@@ -30,23 +32,22 @@ pub fn filled_slots(core: &Core, mut wanted: impl FnMut(u16) -> bool) -> Vec<u16
     found
 }
 
-/// Removes some keys of a slot, and tells the replicas. True if more are left.
-pub fn remove_slice(core: &Core, slot: u16) -> bool {
+/// Removes some keys of a slot, and tells the replicas. True if more are left. While writes are paused or handed over, it
+/// waits if `waits` is set, and returns false otherwise.
+pub fn remove_slice(core: &Core, slot: u16, waits: bool) -> bool {
+    let partition = core.keyspace.partition_of(slot);
     for db in 0..core.keyspace.databases() {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
         txn.set_db(db);
-        txn.acquire_one(core.keyspace.partition_of(slot));
-        if core.follows() {
-            return false;
-        }
-        txn.effects.enable(core.log.is_active());
+        let permit = UpkeepPermit::lock(core, &mut txn, partition, waits);
+        let Some(permit) = permit.filter(|_| !core.follows()) else { return false };
         let names = txn.held_slot_keys(slot, SLICE);
         for name in &names {
             let key = txn.key(name);
             txn.unlink_key(&key);
             txn.effect(&[b"UNLINK", name]);
         }
-        settle(core, txn);
+        settle(core, permit, txn);
         if !names.is_empty() {
             return true;
         }
@@ -55,23 +56,24 @@ pub fn remove_slice(core: &Core, slot: u16) -> bool {
 }
 
 /// Removes a key if `may_go` returns true, and replicates the removal. The key is locked meanwhile. Returns the result
-/// of `may_go`.
+/// of `may_go`, or `None` if this server is not the primary any more.
 pub fn remove_if(
     core: &Core,
     db: usize,
     name: &[u8],
     may_go: impl FnOnce(&mut Txn<'_>, &Key<'_>) -> bool,
-) -> bool {
+) -> Option<bool> {
     let mut txn = Txn::new(&core.keyspace, unix_ms(), fastrand::Rng::new());
     txn.set_db(db);
     let key = txn.key(name);
-    txn.acquire_one(core.keyspace.partition_of(key.slot));
-    txn.effects.enable(core.log.is_active());
+    let partition = core.keyspace.partition_of(key.slot);
+    let permit = UpkeepPermit::lock(core, &mut txn, partition, true);
+    let permit = permit.filter(|_| !core.conditions().intersects(Situation::READ_ONLY))?;
     let goes = may_go(&mut txn, &key);
     if goes && txn.unlink_key(&key) {
         txn.effect(&[b"DEL", name]);
         txn.changed(&key, Class::Generic, "del");
     }
-    settle(core, txn);
-    goes
+    settle(core, permit, txn);
+    Some(goes)
 }

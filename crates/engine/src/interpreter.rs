@@ -1,31 +1,22 @@
-//! Each thread's interpreter of Lua: it has the present libraries of functions, and the scripts that were compiled here.
+//! Interpreters of Lua, each with the present libraries of functions and the scripts that it has compiled.
 
 use crate::core::Core;
 use crate::functions::{LibraryChanges, library_name};
-use crate::scripts::{InterpreterActivity, Script, Scripts};
+use crate::scripts::{Interpreter, Script, Scripts};
 use crate::version::REDIS_VERSION;
-use crate::vm_memory::VmUsage;
 use redoubt_commands::spec::{BeginSearch, FindKeys, Run, internal};
 use redoubt_commands::table;
 use redoubt_script::{ArgumentRole, Engine, ScriptHost};
-use std::cell::RefCell;
-use std::sync::Arc;
+use std::cell::Cell;
+
+/// Most interpreters that are kept beside those of the threads.
+const SPARE_MAX: usize = 4;
+/// Most bytes beside its libraries that such an interpreter has. Lua collects garbage only while it runs.
+const GARBAGE_MAX: usize = 4 << 20;
 
 thread_local! {
-    /// Each thread has an interpreter of its own: nobody waits for another's.
-    static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
-}
-
-/// One thread's Lua interpreter, with its activity, its memory use, and the versions of the functions and scripts that
-/// it has.
-pub(crate) struct Interpreter {
-    pub(crate) engine: Engine,
-    pub(crate) activity: Arc<InterpreterActivity>,
-    pub(crate) usage: Arc<VmUsage>,
-    /// Version of the function libraries that are loaded.
-    pub(crate) functions: Option<u64>,
-    /// Generation of the script cache that the compiled scripts belong to.
-    pub(crate) generation: u64,
+    /// The interpreter for this thread's next script. A script that is suspended takes it along.
+    static INTERPRETER: Cell<Option<Box<Interpreter>>> = const { Cell::new(None) };
 }
 
 impl Interpreter {
@@ -37,6 +28,32 @@ impl Interpreter {
         let (activity, usage) = (scripts.interpreter(), scripts.memory.usage());
         Ok(Interpreter { engine, activity, usage, functions: None, generation })
     }
+
+    /// Takes this thread's interpreter, or a spare or new one.
+    pub(crate) fn take(core: &Core) -> Result<Box<Interpreter>, String> {
+        let taken = INTERPRETER.take().or_else(|| core.scripts.spare.lock().pop());
+        let mut interpreter = taken.map_or_else(|| Interpreter::begin(&core.scripts).map(Box::new), Ok)?;
+        let generation = core.scripts.generation();
+        if std::mem::replace(&mut interpreter.generation, generation) != generation {
+            interpreter.engine.forget();
+        }
+        Ok(interpreter)
+    }
+
+    /// Leaves the interpreter to this thread, or with `is_spare` to the next one that has none.
+    pub(crate) fn give_back(self: Box<Self>, core: &Core, is_spare: bool) {
+        self.usage.note(&self.engine);
+        if !is_spare {
+            return INTERPRETER.set(Some(self));
+        }
+        let mut spare = core.scripts.spare.lock();
+        match spare.len() < SPARE_MAX
+            && self.engine.used_memory() < self.engine.functions_memory() + GARBAGE_MAX
+        {
+            true => spare.push(self),
+            false => core.free_lazily(redoubt_store::Garbage::Other(self)),
+        }
+    }
 }
 
 /// Calls `work` with this thread's Lua interpreter, after bringing its function libraries up to date.
@@ -47,7 +64,7 @@ pub fn with_functions<R>(
     core: &Core,
     work: impl FnOnce(&mut Engine) -> Result<R, String>,
 ) -> Result<R, String> {
-    with_interpreter(&core.scripts, |interpreter| {
+    with_interpreter(core, |interpreter| {
         if interpreter.functions != Some(core.loading.functions().version()) {
             let changes = core.loading.functions().changes(interpreter.functions);
             interpreter.functions = Some(changes.version);
@@ -101,27 +118,15 @@ fn update_libraries(engine: &mut Engine, changes: &LibraryChanges) {
     }
 }
 
-/// Calls `work` with this thread's Lua interpreter, creating it if needed. Fails if a script is running on this thread.
-pub(crate) fn with_interpreter<R>(
-    scripts: &Scripts,
+/// Calls `work` with this thread's Lua interpreter.
+fn with_interpreter<R>(
+    core: &Core,
     work: impl FnOnce(&mut Interpreter) -> Result<R, String>,
 ) -> Result<R, String> {
-    INTERPRETER.with(|slot| {
-        // A script may ask for what another would have to tell.
-        let mut slot = slot.try_borrow_mut().map_err(|_| "ERR a script runs on this thread")?;
-        let interpreter = match &mut *slot {
-            Some(interpreter) => interpreter,
-            none => none.insert(Interpreter::begin(scripts)?),
-        };
-        let generation = scripts.generation();
-        if interpreter.generation != generation {
-            interpreter.engine.forget();
-            interpreter.generation = generation;
-        }
-        let result = work(interpreter);
-        interpreter.usage.note(&interpreter.engine);
-        result
-    })
+    let mut interpreter = Interpreter::take(core)?;
+    let result = work(&mut interpreter);
+    interpreter.give_back(core, false);
+    result
 }
 
 /// Classifies a command's argument for the check that a script uses only its declared keys.
@@ -157,13 +162,8 @@ fn read_script(body: &[u8], loaded: bool) -> Result<Script, String> {
 ///
 /// # Errors
 /// When it does not.
-pub(crate) fn compile_script(
-    scripts: &Scripts,
-    sha: &str,
-    body: &[u8],
-    loaded: bool,
-) -> Result<Script, String> {
-    with_interpreter(scripts, |interpreter| interpreter.engine.compile(body, sha))?;
+pub(crate) fn compile_script(core: &Core, sha: &str, body: &[u8], loaded: bool) -> Result<Script, String> {
+    with_interpreter(core, |interpreter| interpreter.engine.compile(body, sha))?;
     read_script(body, loaded)
 }
 
@@ -172,9 +172,4 @@ pub fn remember_script(core: &Core, body: &[u8]) {
     if let Ok(script) = read_script(body, true) {
         core.scripts.add(&redoubt_script::sha1_hex(body), script);
     }
-}
-
-/// Discards this thread's interpreter after a script was aborted.
-pub(crate) fn discard_interpreter() {
-    INTERPRETER.set(None);
 }

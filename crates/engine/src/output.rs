@@ -174,9 +174,12 @@ impl Output {
         })
     }
 
-    /// Returns the wait conditions of all held replies.
-    pub fn all_holds(&self) -> Vec<ReplyWait> {
-        self.holds.iter().map(|(_, held)| *held).collect()
+    /// Appends another output of which nothing was sent, with its holds.
+    pub fn extend(&mut self, mut other: Output) {
+        let end = self.end();
+        self.holds.extend(other.holds.into_iter().map(|(offset, held)| (end + offset, held)));
+        other.front.into_iter().for_each(|bytes| self.append_shared(bytes));
+        self.append(&mut other.buffer);
     }
 
     /// Returns the wait condition of the first held byte.

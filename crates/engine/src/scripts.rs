@@ -1,18 +1,14 @@
 //! Scripts that the server knows, and those that run.
 
-use crate::client::Client;
-use crate::vm_memory::VmMemory;
+use crate::vm_memory::{VmMemory, VmUsage};
 use parking_lot::{Mutex, RwLock};
-use redoubt_script::{AbortReason, ScriptFlags};
-use redoubt_store::PartitionSet;
+use redoubt_script::{Engine, ScriptFlags};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{
     AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed,
-    Ordering::SeqCst,
 };
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
 
 /// Scripts that are kept although nobody has loaded them: programs that make a new one for each call would fill the memory.
 const PASSING_MAX: usize = 500;
@@ -25,94 +21,56 @@ pub struct Script {
     pub(crate) flags: ScriptFlags,
     /// True if the script can touch only its declared keys.
     pub(crate) keeps_to_keys: bool,
-    /// True if the script is known to be slow. It then runs on its own thread, so that other clients are served
-    /// meanwhile.
-    pub(crate) is_slow: AtomicBool,
     /// SCRIPT LOAD has brought it: it stays.
     pub(crate) loaded: AtomicBool,
 }
 
-/// The atomic state of one thread's Lua interpreter, as other threads see it: idle, running a script that has or has
-/// not written, or told to abort. One of the constants below.
+/// A Lua interpreter, with its activity, its memory use, and the versions of the functions and scripts that it has.
+pub(crate) struct Interpreter {
+    pub(crate) engine: Engine,
+    pub(crate) activity: Arc<InterpreterActivity>,
+    pub(crate) usage: Arc<VmUsage>,
+    /// Version of the function libraries that are loaded.
+    pub(crate) functions: Option<u64>,
+    /// Generation of the script cache that the compiled scripts belong to.
+    pub(crate) generation: u64,
+}
+
+/// The atomic state of a Lua interpreter, as other threads see it: one of the constants below.
 #[derive(Debug, Default)]
 pub(crate) struct InterpreterActivity(AtomicU8);
 
 const IDLE: u8 = 0;
 const READS: u8 = 1;
-/// Reads only so far, as part of a transaction, which cannot begin again on another node.
-const READS_HERE: u8 = 2;
 /// The script has called a write command, so it must run to its end.
-const WRITES: u8 = 3;
-/// Has to end because of SCRIPT KILL.
-const KILLED: u8 = 4;
-/// Has to end and to begin again on the node that gets its keys.
-const LEAVES: u8 = 5;
-
-/// Guard that marks an interpreter as running a script.
-pub(crate) struct ScriptRun<'a>(&'a InterpreterActivity);
+const WRITES: u8 = 2;
+/// The script has to end.
+const KILLED: u8 = 3;
 
 impl InterpreterActivity {
-    /// Marks a script as running until the returned guard is dropped. `is_part`: it is part of a transaction.
-    pub(crate) fn begin(&self, is_part: bool) -> ScriptRun<'_> {
-        self.0.store(if is_part { READS_HERE } else { READS }, Relaxed);
-        ScriptRun(self)
+    /// Marks a script as running. `has_written`: the transaction that it is part of has.
+    pub(crate) fn begin(&self, has_written: bool) {
+        self.0.store(if has_written { WRITES } else { READS }, Relaxed);
     }
 
-    /// Asks the running script to abort. Returns whether it will (not if it has written, for example), or `None` if no
-    /// script runs.
-    fn end(&self, ending: AbortReason) -> Option<bool> {
-        let ended = |state| match (state, ending) {
-            (READS | READS_HERE, AbortReason::Killed) => Some(KILLED),
-            (READS, AbortReason::Moved) => Some(LEAVES),
-            _ => None,
-        };
-        match self.0.fetch_update(AcqRel, Acquire, ended) {
-            Err(IDLE) => None,
-            Err(KILLED | LEAVES) | Ok(_) => Some(true),
-            Err(_) => Some(false),
-        }
+    pub(crate) fn end(&self) {
+        self.0.store(IDLE, Relaxed);
     }
-}
 
-impl ScriptRun<'_> {
-    /// Marks the script as writing, after which it cannot be aborted. Returns false if it has already been told to abort.
+    /// Asks the running script to abort. Returns whether it will (not if it has written), or `None` if no script runs.
+    pub(crate) fn kill(&self) -> Option<bool> {
+        let before = self.0.compare_exchange(READS, KILLED, AcqRel, Acquire).unwrap_or_else(|state| state);
+        (before != IDLE).then_some(before != WRITES)
+    }
+
+    /// Marks the script as writing, after which it cannot be killed. Returns false if it has been.
     pub(crate) fn may_write(&self) -> bool {
-        let writes = |state| matches!(state, READS | READS_HERE).then_some(WRITES);
-        !matches!(self.0.0.fetch_update(AcqRel, Acquire, writes), Err(KILLED | LEAVES))
+        self.0.compare_exchange(READS, WRITES, AcqRel, Acquire) != Err(KILLED)
     }
 
-    /// Returns the reason if the script has to end.
-    pub(crate) fn ending(&self) -> Option<AbortReason> {
-        match self.0.0.load(Relaxed) {
-            KILLED => Some(AbortReason::Killed),
-            LEAVES => Some(AbortReason::Moved),
-            _ => None,
-        }
+    pub(crate) fn is_killed(&self) -> bool {
+        self.0.load(Relaxed) == KILLED
     }
-}
-
-impl Drop for ScriptRun<'_> {
-    fn drop(&mut self) {
-        self.0.0.store(IDLE, Relaxed);
-    }
-}
-
-/// Kind of call that holds partitions for long.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LongCallKind {
-    /// A script: after `busy-reply-threshold` others are refused instead of waiting.
-    Script,
-    /// A command on many elements: others wait, as in Redis.
-    Command,
-}
-
-/// Partitions that a long call holds, and since when.
-struct LongCallLocks {
-    occupant: LongCallKind,
-    partitions: PartitionSet,
-    since: Instant,
-    /// Clients whose next call needs one of the partitions, by id.
-    waiting: HashMap<u64, Arc<Client>>,
 }
 
 /// Lua scripts by their SHA-1 hashes.
@@ -130,23 +88,16 @@ pub struct Scripts {
     generation: AtomicU64,
     /// Memory of the interpreters.
     pub memory: VmMemory,
-    /// Of all threads that run scripts.
+    /// Interpreters that long scripts have left.
+    #[expect(clippy::vec_box, reason = "they change hands in their boxes")]
+    pub(crate) spare: Mutex<Vec<Box<Interpreter>>>,
+    /// The state of each interpreter.
     interpreters: Mutex<Vec<Weak<InterpreterActivity>>>,
-    occupied: Mutex<Vec<LongCallLocks>>,
-    /// Number of entries in `occupied`.
-    occupations: AtomicUsize,
-}
-
-impl LongCallLocks {
-    fn meets(&self, needed: &PartitionSet) -> bool {
-        needed.iter().any(|partition| self.partitions.contains(partition))
-    }
 }
 
 impl Script {
     pub(crate) fn new(body: &[u8], flags: ScriptFlags, keeps_to_keys: bool, loaded: bool) -> Script {
-        let (is_slow, loaded) = (AtomicBool::new(false), AtomicBool::new(loaded));
-        Script { body: body.into(), flags, keeps_to_keys, is_slow, loaded }
+        Script { body: body.into(), flags, keeps_to_keys, loaded: AtomicBool::new(loaded) }
     }
 
     /// Creates the stand-in script through which a function with these flags runs.
@@ -212,55 +163,7 @@ impl Scripts {
         flushed
     }
 
-    /// Records that a long call holds these partitions from now on.
-    pub(crate) fn occupy(&self, partitions: PartitionSet, occupant: LongCallKind) {
-        self.occupied.lock().push(LongCallLocks {
-            occupant,
-            partitions,
-            since: Instant::now(),
-            waiting: HashMap::new(),
-        });
-        self.occupations.fetch_add(1, SeqCst);
-    }
-
-    /// Records that a long call no longer holds these partitions.
-    pub(crate) fn vacate(&self, partitions: &PartitionSet) {
-        let mut occupied = self.occupied.lock();
-        if let Some(at) = occupied.iter().position(|one| one.partitions == *partitions) {
-            let ended = occupied.swap_remove(at);
-            self.occupations.fetch_sub(1, SeqCst);
-            drop(occupied);
-            // They go first. If they only looked now and then, one long call after another could keep them out.
-            ended.waiting.values().for_each(|client| client.mailbox.wake());
-        }
-    }
-
-    /// True if a long call holds any partition.
-    #[inline]
-    pub(crate) fn occupies(&self) -> bool {
-        self.occupations.load(SeqCst) != 0
-    }
-
-    /// True if a long call holds any of these partitions. The client is then woken when that call ends.
-    pub(crate) fn wait_if_occupied(&self, needed: &PartitionSet, client: &Arc<Client>) -> bool {
-        let mut occupied = self.occupied.lock();
-        let call = occupied.iter_mut().find(|one| one.meets(needed));
-        call.map(|call| call.waiting.insert(client.id, Arc::clone(client))).is_some()
-    }
-
-    /// True if a long call holds any of these partitions.
-    pub(crate) fn are_occupied(&self, needed: &PartitionSet) -> bool {
-        self.occupied.lock().iter().any(|one| one.meets(needed))
-    }
-
-    /// Returns how long the oldest long script that holds any of these partitions has held them, or `None` if there is none.
-    pub(crate) fn longest_script(&self, needed: &PartitionSet) -> Option<Duration> {
-        let occupied = self.occupied.lock();
-        let scripts = occupied.iter().filter(|one| one.occupant == LongCallKind::Script && one.meets(needed));
-        scripts.map(|one| one.since.elapsed()).max()
-    }
-
-    /// Registers a thread's interpreter and returns the cell in which it reports its state.
+    /// Registers an interpreter and returns the cell in which it reports its state.
     pub(crate) fn interpreter(&self) -> Arc<InterpreterActivity> {
         let activity = Arc::default();
         let mut interpreters = self.interpreters.lock();
@@ -271,19 +174,15 @@ impl Scripts {
 
     /// Kills all running scripts that have written nothing. Returns the number of running scripts and the number killed.
     pub fn end_harmless(&self) -> (usize, usize) {
-        self.end(AbortReason::Killed)
-    }
-
-    /// Aborts all scripts that have not written yet, so that they restart on whichever server then has their keys.
-    /// Called before this server hands keys over.
-    pub fn send_away(&self) {
-        self.end(AbortReason::Moved);
-    }
-
-    fn end(&self, ending: AbortReason) -> (usize, usize) {
         let interpreters = self.interpreters.lock();
-        let ends = interpreters.iter().filter_map(|one| one.upgrade()?.end(ending));
+        let ends = interpreters.iter().filter_map(|one| one.upgrade()?.kill());
         ends.fold((0, 0), |(run, ended), ends| (run + 1, ended + usize::from(ends)))
+    }
+
+    /// Kills the scripts that have written nothing.
+    #[deprecated(note = "no script begins again on another node: use `end_harmless`")]
+    pub fn send_away(&self) {
+        self.end_harmless();
     }
 
     /// Returns all cached scripts.
@@ -321,39 +220,19 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_long_call_wakes_the_clients_that_need_its_partitions() {
-        let (scripts, held) = (Scripts::default(), PartitionSet::of(1));
-        let clients = [1, 2].map(|id| Arc::new(Client::new(id, String::new(), String::new(), -1, 0)));
-        let woken = || clients.each_ref().map(|client| client.mailbox.poll(std::task::Waker::noop()));
-        scripts.occupy(held, LongCallKind::Command);
-        assert!(scripts.wait_if_occupied(&held, &clients[0]));
-        assert!(!scripts.wait_if_occupied(&PartitionSet::of(2), &clients[1]));
-        assert_eq!(woken(), [false, false]);
-        scripts.vacate(&held);
-        assert_eq!(woken(), [true, false]);
-    }
-
-    #[test]
     fn only_the_run_that_was_on_is_ended_and_only_if_it_has_written_nothing() {
         let scripts = Scripts::default();
-        let (one, other) = (scripts.interpreter(), scripts.interpreter());
+        let (reads, writes) = (scripts.interpreter(), scripts.interpreter());
         assert_eq!(scripts.end_harmless(), (0, 0));
-        let run = one.begin(false);
-        let writes = other.begin(false);
+        [&reads, &writes].into_iter().for_each(|one| one.begin(false));
         assert!(writes.may_write());
         assert_eq!(scripts.end_harmless(), (2, 1));
-        assert!(run.ending() == Some(AbortReason::Killed) && !run.may_write());
-        assert!(writes.ending().is_none() && writes.may_write());
-        drop((run, writes));
-        let (next, part) = (one.begin(false), other.begin(true));
-        assert!(next.ending().is_none());
-        scripts.send_away();
-        assert!(next.ending() == Some(AbortReason::Moved) && !next.may_write());
-        assert!(part.ending().is_none(), "a transaction cannot begin again");
-        assert_eq!(scripts.end_harmless(), (2, 2));
-        assert_eq!(part.ending(), Some(AbortReason::Killed));
-        drop((next, part));
-        drop((one, other));
+        assert!(reads.is_killed() && !reads.may_write() && !writes.is_killed() && writes.may_write());
+        writes.end();
+        reads.begin(true);
+        assert!(!reads.is_killed());
+        assert_eq!(scripts.end_harmless(), (1, 0), "its transaction has written");
+        drop(reads);
         assert_eq!(scripts.end_harmless(), (0, 0));
     }
 }

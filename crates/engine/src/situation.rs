@@ -1,7 +1,7 @@
 //! Conditions of the server and of a client under which some calls are refused or have to wait. Usually none of them holds.
 
 use bitflags::bitflags;
-use std::sync::atomic::{AtomicU32, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
+use std::sync::atomic::{AtomicU32, Ordering::Acquire, Ordering::Release};
 
 bitflags! {
     /// Set of conditions under which some calls are refused or have to wait. The rules in `admission` say which calls each of them
@@ -34,20 +34,22 @@ bitflags! {
         const DISK_REFUSES = 1 << 11;
         /// CLIENT PAUSE ALL is in force.
         const PAUSED = 1 << 12;
-        /// CLIENT PAUSE WRITE is in force.
+        /// CLIENT PAUSE WRITE or a `WriteHold` is in force.
         const WRITES_PAUSED = 1 << 13;
         /// The client has subscriptions and speaks RESP2.
         const SUBSCRIBED = 1 << 14;
         /// The client is a replica, or has sent MONITOR.
         const OBSERVER = 1 << 15;
-        /// A long script has held the call's keys for longer than `busy-reply-threshold`.
-        const BUSY = 1 << 16;
-        /// A long script holds the call's keys.
-        const OCCUPIED = 1 << 17;
+        /// The server stops, and has aborted a script after its first write. The data are neither logged, saved nor shown any more.
+        const TORN = 1 << 16;
     }
 }
 
 impl Situation {
+    /// Conditions under which the data stay as they are: no key is removed because it has expired, or evicted.
+    pub const STANDS_STILL: Situation =
+        Situation::PAUSED.union(Situation::WRITES_PAUSED).union(Situation::HANDOVER);
+
     /// Adds conditions if `holds` is true.
     #[inline]
     pub fn add_if(&mut self, holds: bool, more: Situation) {
@@ -65,7 +67,7 @@ impl SharedSituation {
     /// Returns the present conditions.
     #[inline]
     pub fn now(&self) -> Situation {
-        Situation::from_bits_retain(self.0.load(Relaxed))
+        Situation::from_bits_retain(self.0.load(Acquire))
     }
 
     /// True if any of these conditions holds.

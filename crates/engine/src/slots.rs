@@ -35,14 +35,9 @@ impl OwnedSlots {
         self.open.has(slot)
     }
 
-    /// Returns the slots that a running call may use. With `was_admitted`, these include slots held since its
-    /// admission, because a migration waits for such calls; it does not wait for calls on other threads.
-    pub fn snapshot(&self, was_admitted: bool) -> SlotSnapshot {
-        let mut slots = self.open.snapshot();
-        if was_admitted {
-            slots.add(&self.held.snapshot());
-        }
-        slots
+    /// Returns the slots whose commands run here now.
+    pub fn snapshot(&self) -> SlotSnapshot {
+        self.open.snapshot()
     }
 
     /// True if commands on the slot wait for the end of its migration.
@@ -84,7 +79,7 @@ mod tests {
         let slots = OwnedSlots::default();
         slots.set(vec![(0, 9)]);
         slots.hold(vec![(5, 6)]);
-        assert!(slots.snapshot(true).has(5) && !slots.snapshot(false).has(5));
+        assert!(slots.snapshot().has(4) && !slots.snapshot().has(5));
         assert!(slots.has(4) && !slots.has(5) && slots.is_held(5) && !slots.is_held(4));
         slots.set(vec![(0, 9), (20, 20)]);
         assert!(!slots.has(6) && slots.has(20), "who owns them is another question");

@@ -43,6 +43,8 @@ struct WorkerStats {
     expired_fields: AtomicU64,
     evicted: AtomicU64,
     dirty: AtomicU64,
+    /// In the background slot, the lock by which its several writers take turns.
+    writer: Option<Mutex<()>>,
 }
 
 /// The server's statistics for INFO: a set of counters for each worker, and server-wide ones for connections, errors
@@ -71,7 +73,7 @@ pub struct Stats {
     pub protocol_errors: AtomicU64,
     /// Errors that commands of the primary's stream were answered with.
     pub stream_errors: AtomicU64,
-    /// Calls that have moved to a thread of their own.
+    /// Calls that have left their worker because they take long.
     pub long_calls: AtomicU64,
     /// Panics caught.
     pub panics: AtomicU64,
@@ -91,12 +93,16 @@ fn add(counter: &AtomicU64, by: u64) {
 }
 
 impl Stats {
-    /// Zeroes for `workers` workers (two more slots serve the background thread and the thread that applies a stream).
+    /// Zeroes for `workers` workers (two more slots serve the background threads and the thread that applies a stream).
     pub fn new(workers: usize) -> Stats {
         let commands = || (0..table::table().len()).map(|_| CommandStats::default()).collect();
         Stats {
             workers: (0..workers + 2)
-                .map(|_| WorkerStats { commands: commands(), ..WorkerStats::default() })
+                .map(|slot| WorkerStats {
+                    commands: commands(),
+                    writer: (slot > workers).then(Mutex::default),
+                    ..WorkerStats::default()
+                })
                 .collect(),
             errors: DashMap::new(),
             connections: AtomicU64::new(0),
@@ -128,16 +134,27 @@ impl Stats {
         self.workers.len() - 2
     }
 
+    /// Changes the counters of a slot.
+    #[inline(always)]
+    fn write(&self, worker: usize, change: impl FnOnce(&WorkerStats)) {
+        let stats = &self.workers[worker];
+        let Some(writer) = &stats.writer else { return change(stats) };
+        let _turn = writer.lock();
+        change(stats);
+    }
+
     /// Counts one call of a command and its duration in `ticks`. Adds `nanos`, if given (`latency-tracking`), to its
     /// histogram.
     #[inline]
     pub fn ran(&self, worker: usize, command: usize, ticks: u64, nanos: Option<u64>) {
-        let stats = &self.workers[worker].commands[command];
-        add(&stats.calls, 1);
-        add(&stats.ticks, ticks);
-        if let Some(nanos) = nanos {
-            stats.times.get_or_init(Histogram::default).record(nanos);
-        }
+        self.write(worker, |stats| {
+            let stats = &stats.commands[command];
+            add(&stats.calls, 1);
+            add(&stats.ticks, ticks);
+            if let Some(nanos) = nanos {
+                stats.times.get_or_init(Histogram::default).record(nanos);
+            }
+        });
     }
 
     /// Returns the latency distribution of a command since the last reset.
@@ -177,14 +194,14 @@ impl Stats {
     /// Counts a refused call: its error code, and the rejected calls of `command` if that is known.
     pub fn rejected(&self, worker: usize, command: Option<usize>, text: &str) {
         if let Some(command) = command {
-            add(&self.workers[worker].commands[command].rejected, 1);
+            self.write(worker, |stats| add(&stats.commands[command].rejected, 1));
         }
         self.error(text);
     }
 
     /// Counts an error reply: its error code, and the failed calls of the command.
     pub fn failed(&self, worker: usize, command: usize, text: &str) {
-        add(&self.workers[worker].commands[command].failed, 1);
+        self.write(worker, |stats| add(&stats.commands[command].failed, 1));
         self.error(text);
     }
 
@@ -202,19 +219,20 @@ impl Stats {
 
     /// Adds a batch's counts.
     pub fn add(&self, worker: usize, counters: &Counters) {
-        let stats = &self.workers[worker];
-        add(&stats.hits, counters.hits);
-        add(&stats.misses, counters.misses);
-        if counters.dirty != 0 || counters.expired != 0 || counters.expired_fields != 0 {
-            add(&stats.expired, counters.expired);
-            add(&stats.expired_fields, counters.expired_fields);
-            add(&stats.dirty, counters.dirty);
-        }
+        self.write(worker, |stats| {
+            add(&stats.hits, counters.hits);
+            add(&stats.misses, counters.misses);
+            if counters.dirty != 0 || counters.expired != 0 || counters.expired_fields != 0 {
+                add(&stats.expired, counters.expired);
+                add(&stats.expired_fields, counters.expired_fields);
+                add(&stats.dirty, counters.dirty);
+            }
+        });
     }
 
     /// Adds `keys` to the `evicted_keys` counter.
     pub fn evicted(&self, worker: usize, keys: u64) {
-        add(&self.workers[worker].evicted, keys);
+        self.write(worker, |stats| add(&stats.evicted, keys));
     }
 
     /// Increments the counter of accepted connections.

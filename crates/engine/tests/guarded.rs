@@ -11,6 +11,7 @@ use redoubt_engine::core::Core;
 use redoubt_engine::local::WorkerLocal;
 use redoubt_engine::log::Consumer;
 use redoubt_engine::output::Output;
+use redoubt_engine::permit::Permit;
 use redoubt_engine::session::{
     Admission, Batch, Flow, Host, OpResult, Rights, RunStatus, Session, SessionStart,
 };
@@ -22,7 +23,14 @@ use std::sync::atomic::Ordering::Relaxed;
 struct PanickingHost;
 
 impl Host for PanickingHost {
-    fn run(&mut self, session: &mut Session, op: ServerOp, _: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
+    fn run(
+        &mut self,
+        session: &mut Session,
+        op: ServerOp,
+        _: &Args<'_>,
+        _: &Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
         session.reply(batch).simple("half an answer");
         let all = session.core().keyspace.all_partitions();
         match op {
@@ -57,10 +65,6 @@ impl Host for PanickingHost {
     }
 
     fn emptied(&self) {}
-
-    fn another(&self) -> Box<dyn Host + Send> {
-        Box::new(PanickingHost)
-    }
 }
 
 /// Keeps what the log hands on.

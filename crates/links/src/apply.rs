@@ -8,6 +8,7 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::client::Client;
+use redoubt_engine::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, RunStatus, Session};
 use redoubt_files::snapshot::emptied;
 use std::ops::{Deref, DerefMut};
@@ -41,6 +42,7 @@ impl Host for StreamHost {
         session: &mut Session,
         op: ServerOp,
         args: &Args<'_>,
+        _permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult {
         let replication = &self.0.replication;
@@ -78,10 +80,6 @@ impl Host for StreamHost {
 
     fn emptied(&self) {
         emptied(&self.0);
-    }
-
-    fn another(&self) -> Box<dyn Host + Send> {
-        Box::new(StreamHost(Arc::clone(&self.0)))
     }
 }
 

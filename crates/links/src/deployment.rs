@@ -18,6 +18,10 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::sync::atomic::{Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Time for which a change of role waits for scripts that have written nothing.
+const SCRIPT_GRACE: Duration = Duration::from_millis(200);
 
 /// Identifies the replication stream that this server leads or follows: deployment, shard, epoch and own process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -337,6 +341,7 @@ impl Replication {
 
     /// Becomes the primary of an epoch, which begins with a record in the log.
     pub fn lead_epoch(&self, shared: &Arc<Replicated>, membership: Membership) {
+        shared.hurry_scripts(SCRIPT_GRACE);
         let _change = self.change.lock();
         if self.deployment.role() == StreamRole::Leads(membership) {
             return;
@@ -448,7 +453,8 @@ impl Replication {
         port: u16,
     ) -> io::Result<()> {
         self.begin_to_follow(&shared.values());
-        settle_writes(shared);
+        shared.hurry_scripts(SCRIPT_GRACE);
+        shared.quiesce_blocking();
         let _change = self.change.lock();
         let db = self.end_link();
         self.clear_refusal();
@@ -584,15 +590,6 @@ impl Replication {
 /// Returns the process that a handshake identifies.
 pub(super) fn process(member: &MemberIdentity) -> Process {
     Process { node: NodeId(member.node), incarnation: Incarnation(member.incarnation) }
-}
-
-/// Waits until all writes have ended that were admitted before this server became a replica.
-pub(super) fn settle_writes(shared: &Replicated) {
-    // Scripts that have written are waited for; the others begin again at the next primary.
-    shared.scripts.send_away();
-    shared.quiesce_blocking();
-    // Expiry and eviction look at the role when they have a partition.
-    shared.while_all_held(|_| ());
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use super::external_stream::OutsideStream;
 use super::link::PrimaryAddress;
-use super::{OF_REPLICAS, Replication, deployment::settle_writes};
+use super::{OF_REPLICAS, Replication};
 use crate::Replicated;
 use parking_lot::Mutex;
 use redoubt_config::Source;
@@ -92,7 +92,7 @@ impl Replication {
         match wanted {
             Some(source) => {
                 self.begin_to_follow(&shared.values());
-                settle_writes(shared);
+                shared.quiesce_blocking();
                 let _change = self.change.lock();
                 self.link_outside(shared, source);
             }

@@ -7,12 +7,16 @@ use super::feed::Feed;
 use crate::Replicated;
 use parking_lot::Mutex;
 use redoubt_commands::CommandError;
+use redoubt_engine::drain::WriteHold;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Acquire, Ordering::Release};
 use std::time::{Duration, Instant};
 
 /// The answer where FAILOVER names somebody else.
 pub const NOT_A_REPLICA: &str = "ERR FAILOVER target HOST and PORT is not a replica.";
+
+/// Least time that FAILOVER waits for running calls, whatever its TIMEOUT is.
+const DRAIN_MIN: Duration = Duration::from_secs(1);
 
 /// Parsed arguments of FAILOVER.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +45,9 @@ struct RunningFailover {
     stage: FailoverStage,
     /// True once the commands from before the pause have ended and the replicas were asked for their offsets.
     asked: bool,
+    /// Tells this failover from a later one.
+    began: Instant,
+    _hold: WriteHold,
 }
 
 /// State of the FAILOVER command in progress, if any.
@@ -79,11 +86,16 @@ impl ManualFailover {
 }
 
 impl Replication {
-    /// Begins a failover: from now on writes wait.
+    /// Begins a failover: from now on writes wait. It goes on once the returned function has drained the running ones,
+    /// which blocks, and is called off if that fails.
     ///
     /// # Errors
     /// With Redis's answers.
-    pub fn begin_failover(&self, shared: &Replicated, request: FailoverArgs) -> Result<(), CommandError> {
+    pub fn begin_failover(
+        &self,
+        shared: &Arc<Replicated>,
+        request: FailoverArgs,
+    ) -> Result<impl FnOnce() -> Result<(), CommandError> + use<>, CommandError> {
         let error = |text| Err(CommandError::text(text));
         let mut running = self.failover.running.lock();
         if running.is_some() {
@@ -107,10 +119,38 @@ impl Replication {
                 return error("ERR FAILOVER target replica is not online.");
             }
         }
-        let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
-        shared.pause.hold_writes();
-        *running = Some(RunningFailover { request, deadline, stage: FailoverStage::Waits, asked: false });
-        Ok(())
+        let (began, limit) = (Instant::now(), request.timeout.map(|timeout| timeout.max(DRAIN_MIN)));
+        let (deadline, _hold) = (request.timeout.map(|timeout| began + timeout), WriteHold::new(shared));
+        *running = Some(RunningFailover {
+            request,
+            deadline,
+            stage: FailoverStage::Waits,
+            asked: false,
+            began,
+            _hold,
+        });
+        let shared = Arc::clone(shared);
+        Ok(move || shared.replication.drain_for_failover(&shared, began, limit))
+    }
+
+    fn drain_for_failover(
+        &self,
+        shared: &Replicated,
+        began: Instant,
+        limit: Option<Duration>,
+    ) -> Result<(), CommandError> {
+        let drained = shared.drain(shared.keyspace.all_partitions(), limit);
+        self.ask_acks(shared);
+        let mut running = self.failover.running.lock();
+        // It may have been aborted meanwhile.
+        if let Some(own) = running.as_mut().filter(|running| running.began == began) {
+            own.asked = true;
+            if let Err(error) = &drained {
+                tracing::warn!("Failover aborted: {error}");
+                *running = None;
+            }
+        }
+        drained
     }
 
     /// Cancels the running FAILOVER, for FAILOVER ABORT.
@@ -121,7 +161,8 @@ impl Replication {
         let Some(running) = self.failover.running.lock().take() else {
             return Err(CommandError::text("ERR No failover in progress."));
         };
-        self.end_failover(shared, running.stage == FailoverStage::Hands);
+        let back = running.stage == FailoverStage::Hands;
+        self.end_failover(shared, running, back);
         Ok(())
     }
 
@@ -130,15 +171,15 @@ impl Replication {
         self.failover.is_running()
     }
 
-    /// Ends the FAILOVER. With `back`, this server becomes the primary again.
-    fn end_failover(&self, shared: &Arc<Replicated>, back: bool) {
+    /// Ends the FAILOVER. With `back`, this server becomes the primary again. Writes go on after that.
+    fn end_failover(&self, shared: &Arc<Replicated>, running: RunningFailover, back: bool) {
         self.failover.takes_over.store(false, Release);
         self.failover.refused.store(false, Release);
         if back {
             self.lead(shared);
             shared.note("replicaof", "no one");
         }
-        shared.end_pause();
+        drop(running);
     }
 
     /// Takes the running failover a step on.
@@ -148,14 +189,7 @@ impl Replication {
             return;
         };
         match stage {
-            FailoverStage::Waits if !asked => {
-                // Writes that were let through before the pause are done once every worker is between two batches.
-                shared.quiesce().await;
-                self.ask_acks(shared);
-                if let Some(running) = &mut *self.failover.running.lock() {
-                    running.asked = true;
-                }
-            }
+            FailoverStage::Waits if !asked => {}
             FailoverStage::Waits => self.await_replica(shared),
             FailoverStage::Hands => self.await_takeover(shared).await,
         }
@@ -186,9 +220,7 @@ impl Replication {
             }
             None if late => {
                 *guard = None;
-                drop(guard);
                 tracing::warn!("Failover timed out before a replica had everything, aborting");
-                self.end_failover(shared, false);
             }
             None => {}
         }
@@ -211,11 +243,13 @@ impl Replication {
         if !up && !refused {
             return;
         }
-        if self.failover.running.lock().take().is_some() {
+        let running = self.failover.running.lock().take();
+        if let Some(running) = running {
             tracing::info!("Failover {}", if up { "completed" } else { "was refused, aborting" });
             let shared = Arc::clone(shared);
             // It waits for partitions, which this thread never does.
-            let ended = tokio::task::spawn_blocking(move || shared.replication.end_failover(&shared, !up));
+            let ended =
+                tokio::task::spawn_blocking(move || shared.replication.end_failover(&shared, running, !up));
             // A panic in it has been logged.
             let _ = ended.await;
         }

@@ -12,8 +12,8 @@
 //!   offset, and replicas of this server read the primary's bytes. What clients of a writable replica do is told aside
 //!   (`Consumer::aside`): to the append-only file, without an offset, and to no replica.
 //! - **The role changes** under `Replication::change`. Whose stream the log is (`Log::set_foreign`) changes while all partitions are held.
-//!   Whoever stops a link takes `PrimaryLinkState::busy`: nothing of the primary is applied afterwards. FAILOVER pauses writes, waits until every
-//!   worker has been between two batches and one replica has the last byte, and asks that replica to take over.
+//!   Whoever stops a link takes `PrimaryLinkState::busy`: nothing of the primary is applied afterwards. FAILOVER holds and drains writes, waits
+//!   until one replica has the last byte, and asks that replica to take over.
 //! - **In a deployment** (`deployment`) the control plane decides. A stream belongs to an epoch: both sides say their deployment, shard and
 //!   epoch before PSYNC, and close the stream when theirs is another. A primary begins its epoch with a record in the stream
 //!   (`PING redoubt-epoch:<n>`), so that whoever has applied it knows the epoch of what it holds.

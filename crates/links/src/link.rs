@@ -371,11 +371,16 @@ impl Replication {
         host: &str,
         port: u16,
     ) -> std::io::Result<ReplicaofOutcome> {
-        if self.link.lock().as_ref().is_some_and(|link| link.is_to(host, port)) {
+        if self.is_linked_to(host, port) {
             return Ok(ReplicaofOutcome::Same);
         }
         self.begin_to_follow(&shared.values());
         self.follow_settled(shared, host, port)
+    }
+
+    /// True if this server follows the primary at this address.
+    pub fn is_linked_to(&self, host: &str, port: u16) -> bool {
+        self.link.lock().as_ref().is_some_and(|link| link.is_to(host, port))
     }
 
     pub(super) fn begin_to_follow(&self, values: &Values) {
@@ -409,7 +414,6 @@ impl Replication {
         if state.is_stopped() {
             return;
         }
-        // Expiry and eviction look at the role when they have a partition.
         shared.while_all_held(|_| shared.log.set_foreign(true));
         if shared.gate.is_none() || state.outside().is_some() {
             let blocked = shared.clients.iter().filter(|client| client.has(flag::BLOCKED));

@@ -6,7 +6,7 @@ use crate::number::{self, to_int};
 use crate::sha::sha1_hex;
 use crate::state::ScriptState;
 use crate::{bits, commands, json, library, msgpack, readonly, structs};
-use mlua::{Function, Lua, MultiValue, Table, Value};
+use mlua::{Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -138,15 +138,6 @@ fn random(lua: &Lua, native: &Table, state: &Rc<ScriptState>) -> mlua::Result<()
     native.raw_set("randomseed", seed)
 }
 
-/// Creates the Lua function `os.clock`. A script that is restarted on another thread gets the values that it had before.
-fn clock(lua: &Lua, state: &Rc<ScriptState>) -> mlua::Result<Function> {
-    let (read, state) = (lua.globals().get::<Table>("os")?.get::<Function>("clock")?, Rc::clone(state));
-    lua.create_function(move |_, ()| {
-        let now: f64 = read.call(())?;
-        Ok(state.host.borrow(|host| host.clock(now)).unwrap_or(now))
-    })
-}
-
 /// Builds the table of native functions that `prelude.lua` needs.
 pub(crate) fn native(
     lua: &Lua,
@@ -162,7 +153,6 @@ pub(crate) fn native(
     native.raw_set("bit", bits::library(lua)?)?;
     native.raw_set("register_function", library::register(lua, state)?)?;
     random(lua, &native, state)?;
-    native.raw_set("clock", clock(lua, state)?)?;
     native.raw_set("lock", readonly::lock(lua)?)?;
     native.raw_set("give", lua.create_function(readonly::give)?)?;
     // What pcall returns of an error.

@@ -68,6 +68,8 @@ pub(crate) fn add(lua: &Lua, redis: &Table, state: &Rc<ScriptState>) -> mlua::Re
     for (name, raises) in [("call", true), ("pcall", false)] {
         let state = Rc::clone(state);
         let command = lua.create_function(move |lua, values: MultiValue| {
+            // Commands may take long without many instructions between them.
+            state.look(lua)?;
             lua.set_memory_limit(0)?;
             let result = run_command(lua, &state, &values).or_else(|fault| match raises {
                 true => Err(fault.raised()),

@@ -8,6 +8,7 @@ use crate::json::CjsonSettings;
 use crate::libraries::{Libraries, key};
 use crate::library::Library;
 use crate::return_value::ReturnValueWriter;
+use crate::stack::ScriptStack;
 use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, SCRIPT, ScriptState};
 use mlua::chunk::ChunkMode;
 use mlua::debug::Debug;
@@ -37,16 +38,18 @@ pub struct ScriptCall<'c> {
     pub args: &'c [&'c [u8]],
 }
 
-/// Reason why a script returned no result: an error for the client, or an abort by the server.
+/// Reason why a script returned no result: an error for the client, or an abort or a suspension by the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScriptError {
     /// The error for the client.
     Error(String),
     /// The host has ended it. The interpreter is not to be used again.
     Ended(AbortReason),
+    /// The host has suspended it. The interpreter serves nothing else until `Engine::resume` has run it to its end.
+    Suspended,
 }
 
-/// A Lua interpreter with its compiled scripts and loaded function libraries. Each thread that runs scripts has its own.
+/// A Lua interpreter with its compiled scripts and loaded function libraries. It runs one script at a time.
 pub struct Engine {
     lua: Lua,
     /// Entry points from `prelude.lua`.
@@ -65,7 +68,13 @@ pub struct Engine {
     /// Settings of `cjson`, reset for the next script.
     json: Rc<Cell<CjsonSettings>>,
     state: Rc<ScriptState>,
+    stack: ScriptStack<ScriptOutcome>,
+    /// Name of the last script or function that was suspended or has failed, for its errors.
+    script_name: String,
 }
+
+/// The reply that a script has returned; `None` if it has failed.
+type ScriptOutcome = mlua::Result<Option<Vec<u8>>>;
 
 impl Engine {
     /// Creates an interpreter. `version` is the server version reported to scripts.
@@ -104,6 +113,8 @@ impl Engine {
             functions_memory: 0,
             compiled: HashMap::new(),
             json,
+            stack: ScriptStack::new(Rc::clone(&state.suspension)),
+            script_name: String::new(),
             state,
         })
     }
@@ -232,17 +243,6 @@ impl Engine {
         self.lua.used_memory()
     }
 
-    /// Returns the state of `math.random`.
-    #[must_use]
-    pub fn random(&self) -> u64 {
-        self.state.random.get()
-    }
-
-    /// Sets the state of `math.random`.
-    pub fn set_random(&mut self, random: u64) {
-        self.state.random.set(random);
-    }
-
     /// Clears the cache of compiled scripts.
     pub fn forget(&mut self) {
         self.compiled.clear();
@@ -251,7 +251,7 @@ impl Engine {
     /// Runs a script and writes what it returns.
     ///
     /// # Errors
-    /// When it does not compile, fails, or is ended.
+    /// When it does not compile, fails, or is ended or suspended.
     pub fn run(
         &mut self,
         call: &ScriptCall<'_>,
@@ -266,35 +266,53 @@ impl Engine {
             }
         };
         let function = function.map_err(ScriptError::Error)?;
-        let position = reply.position();
-        let ran = self.run_function(&function, call, host, reply);
+        let ran = match self.begin_script(function, call, reply.is_resp3()) {
+            Ok(()) => self.state.host.lend(host, || self.stack.resume()),
+            Err(error) => Some(Err(error)),
+        };
+        if let Some(Ok(Some(answer))) = &ran
+            && self.state.ended.get().is_none()
+        {
+            reply.raw(answer);
+            return Ok(());
+        }
+        let info = self.function_info(call.name).filter(|_| call.body.is_none());
+        self.script_name = info.map_or(call.name, |info| &info.name).to_owned();
+        self.conclude(ran, reply)
+    }
+
+    /// Goes on with the suspended script, and writes what it returns.
+    ///
+    /// # Errors
+    /// As of `run`.
+    pub fn resume(&mut self, host: &mut dyn ScriptHost, reply: &mut Reply<'_>) -> Result<(), ScriptError> {
+        let ran = self.state.host.lend(host, || self.stack.resume());
+        self.conclude(ran, reply)
+    }
+
+    fn conclude(&self, ran: Option<ScriptOutcome>, reply: &mut Reply<'_>) -> Result<(), ScriptError> {
+        let ran = ran.ok_or(ScriptError::Suspended)?;
         let failure = self.state.failure.take();
         if let Some(ending) = self.state.ended.take() {
-            reply.truncate(position);
             return Err(ScriptError::Ended(ending));
         }
         let (text, location) = match (ran, failure) {
-            (Ok(true), _) => return Ok(()),
+            (Ok(Some(answer)), _) => {
+                reply.raw(&answer);
+                return Ok(());
+            }
             (_, Some(failure)) => failure,
             (Err(error), None) => (RaisedError::of(&error).text().to_vec(), None),
-            (Ok(false), None) => (b"ERR the script failed".to_vec(), None),
+            (Ok(None), None) => (b"ERR the script failed".to_vec(), None),
         };
-        reply.truncate(position);
         let location = location.map(|location| format!(", on {location}.")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).replace(['\r', '\n'], " ");
-        let info = self.function_info(call.name).filter(|_| call.body.is_none());
-        let name = info.map_or(call.name, |info| &info.name);
-        Err(ScriptError::Error(format!("{text} script: {name}{location}")))
+        Err(ScriptError::Error(format!("{text} script: {}{location}", self.script_name)))
     }
 
-    fn run_function(
-        &self,
-        function: &Function,
-        call: &ScriptCall<'_>,
-        host: &mut dyn ScriptHost,
-        reply: &mut Reply<'_>,
-    ) -> mlua::Result<bool> {
-        let (lua, state) = (&self.lua, &*self.state);
+    /// Puts the call of a script on the stack. `resp3`: the protocol of its reply.
+    fn begin_script(&mut self, function: Function, call: &ScriptCall<'_>, resp3: bool) -> mlua::Result<()> {
+        let (lua, state) = (self.lua.clone(), Rc::clone(&self.state));
         state.resp3.set(false);
         self.json.set(CjsonSettings::default());
         let table = |words: &[&[u8]]| {
@@ -305,21 +323,35 @@ impl Engine {
             Ok::<Table, mlua::Error>(table)
         };
         let (keys, args) = (table(call.keys)?, table(call.args)?);
-        state.host.lend(host, || {
+        let run = if call.body.is_some() { &self.run } else { &self.call }.clone();
+        let work = move || {
             // Only while Lua runs: with a limit every call into it costs more.
             lua.set_memory_limit(MEMORY_MAX)?;
-            let run = if call.body.is_some() { &self.run } else { &self.call };
             let ran = run.call((function, keys, args));
             lua.set_memory_limit(0)?;
             let (ok, value): (bool, Value) = ran?;
+            let mut answer = Vec::new();
             if ok {
-                ReturnValueWriter { lua, reply, resp3: state.resp3.get() }.value(&value, 0)?;
+                let reply = &mut Reply::new(&mut answer, resp3);
+                ReturnValueWriter { lua: &lua, reply, resp3: state.resp3.get() }.value(&value, 0)?;
+                state.failure.take();
             } else if state.failure.borrow().is_none() {
                 // Without memory nobody is told where it happened.
-                state.fail(lua, &RaisedError::of_value(&value));
+                state.fail(&lua, &RaisedError::of_value(&value));
             }
-            Ok(ok)
-        })
+            Ok(ok.then_some(answer))
+        };
+        Ok(self.stack.begin(work)?)
+    }
+}
+
+impl Drop for Engine {
+    /// Aborts a suspended script by an error of Lua, because no panic may unwind its frames in C.
+    fn drop(&mut self) {
+        if self.stack.has_begun() {
+            self.state.ended.set(Some(AbortReason::Killed));
+            self.stack.resume();
+        }
     }
 }
 

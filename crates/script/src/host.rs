@@ -13,14 +13,14 @@ pub trait ScriptHost {
     /// Writes to the server's log: 0 is debug, 3 is a warning.
     fn log(&mut self, level: u8, text: &[u8]);
 
-    /// Returns the reason if the script has to end now. Called every few microseconds.
+    /// Returns the reason if the script has to end now. Called every few microseconds, and before each command.
     fn look(&mut self) -> Option<AbortReason> {
         None
     }
 
-    /// Returns the value of `os.clock()`. `now` is the processor time of this program, in seconds.
-    fn clock(&mut self, now: f64) -> f64 {
-        now
+    /// True if the script is to be suspended now, until `Engine::resume`. Called before each `look`.
+    fn suspends(&mut self) -> bool {
+        false
     }
 
     /// True if the user may run this command; none if there is no such command.
@@ -29,14 +29,11 @@ pub trait ScriptHost {
     }
 }
 
-/// The reason why the server aborts a running script: it was killed on request, or it has run long without writing
-/// and restarts on another thread.
+/// The reason why the server aborts a running script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AbortReason {
     /// The script was killed on request.
     Killed,
-    /// The script runs long, has written nothing yet, and restarts on another thread.
-    Moved,
 }
 
 /// A slot with a pointer to the `ScriptHost` of the running script, through which Lua callbacks reach it. Empty between

@@ -22,6 +22,7 @@ mod reply;
 mod return_value;
 mod sha;
 mod shebang;
+mod stack;
 mod state;
 mod structs;
 

@@ -35,7 +35,7 @@ local globals = {
   cmsgpack = lock(native.cmsgpack),
   coroutine = lock(lua.coroutine),
   math = lock(lua.math),
-  os = lock({ clock = native.clock }),
+  os = lock({ clock = os.clock }),
   redis = lock(native.redis),
   string = lock(lua.string),
   struct = lock(native.struct),

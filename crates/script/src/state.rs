@@ -3,6 +3,7 @@
 use crate::fault::RaisedError;
 use crate::function::RegisteredFunction;
 use crate::host::{AbortReason, HostCell};
+use crate::stack::SuspendHandle;
 use mlua::{HookTriggers, Lua};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -34,6 +35,7 @@ pub(crate) struct ScriptState {
     pub(crate) resp3: Cell<bool>,
     pub(crate) random: Cell<u64>,
     pub(crate) host: HostCell,
+    pub(crate) suspension: Rc<SuspendHandle>,
     pub(crate) ended: Cell<Option<AbortReason>>,
     pub(crate) buffers: Cell<CallBuffers>,
     /// Steps of work outside Lua until the next look at whether the script is to end.
@@ -47,12 +49,16 @@ pub(crate) struct ScriptState {
 }
 
 impl ScriptState {
-    /// Raises an error if the script must be aborted.
+    /// Suspends the script if its host says so, and raises an error if the script must be aborted.
     pub(crate) fn look(&self, lua: &Lua) -> mlua::Result<()> {
         if self.loads_until.get().is_some_and(|until| Instant::now() > until) {
             return Err(RaisedError::Ended("ERR FUNCTION LOAD timeout").raised());
         }
-        let Some(ending) = self.host.borrow(|host| host.look()).flatten() else { return Ok(()) };
+        if self.host.borrow(|host| host.suspends()) == Some(true) {
+            self.suspension.suspend();
+        }
+        let ending = self.ended.get().or_else(|| self.host.borrow(|host| host.look())?);
+        let Some(ending) = ending else { return Ok(()) };
         self.ended.set(Some(ending));
         // Whatever the script catches: the next instruction ends it again.
         let always = HookTriggers::new().every_nth_instruction(1);

@@ -97,7 +97,7 @@ fn run(shared: &Arc<Shared>) {
             totals
         });
         // While clients are paused the data stays as it is; while it is loaded it comes to be.
-        let idle = shared.pause.is_on() || shared.loading.is_on() || values.import_mode;
+        let idle = shared.is_paused() || shared.loading.is_on() || values.import_mode;
         if shared.active_expire.load(Relaxed) && !idle {
             let share = EXPIRE_SHARE + 0.02 * f64::from(values.active_expire_effort - 1);
             let budget = period.mul_f64(share);

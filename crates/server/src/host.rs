@@ -10,6 +10,7 @@ use redoubt_deployment::cluster;
 use redoubt_deployment::forward::{ForwardingState, may_split};
 use redoubt_deployment::{Shared, admit};
 use redoubt_engine::client::flag;
+use redoubt_engine::permit::Permit;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, Session};
 use redoubt_links::ReplicaState;
 use std::sync::Arc;
@@ -46,10 +47,11 @@ impl Host for ClientState {
         session: &mut Session,
         op: ServerOp,
         args: &Args<'_>,
+        permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult {
         let ClientState { shared, replica, forwarding } = self;
-        ops::run(op, &mut ServerCall { shared, replica, forwarding, session, args, batch })
+        ops::run(op, &mut ServerCall { shared, replica, forwarding, session, args, permit, batch })
     }
 
     fn route(
@@ -79,12 +81,6 @@ impl Host for ClientState {
 
     fn emptied(&self) {
         redoubt_files::snapshot::emptied(&self.shared);
-    }
-
-    fn another(&self) -> Box<dyn Host + Send> {
-        let mut other = ClientState::new(Arc::clone(&self.shared));
-        other.forwarding.reads_here = self.forwarding.reads_here;
-        Box::new(other)
     }
 
     fn shards(&self) -> Option<Arc<dyn ShardCaller>> {

@@ -100,6 +100,7 @@ impl Builder {
         shared.loading.begin(0);
         shared.memory.recalibrate();
         shared.port.store(port, Relaxed);
+        shared.pool.start().map_err(|error| abandon(&shared, error))?;
         let started = (0..values.io_threads)
             .map(|index| worker::start(index, Arc::clone(&shared)))
             .collect::<Result<Vec<_>, _>>()

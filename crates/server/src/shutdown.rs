@@ -2,11 +2,11 @@
 //! everything stops.
 //! <https://redis.io/docs/latest/commands/shutdown/>
 
-use redoubt_clock::{steady_ms, unix_ms};
+use redoubt_clock::steady_ms;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::linger;
+use redoubt_engine::drain::WriteHold;
 use redoubt_files::snapshot;
-use redoubt_store::Txn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -25,6 +25,8 @@ pub struct Shutdown {
 /// Intervals for asking the replicas for their offsets, and for checking their answers.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// Time that running calls get before scripts are killed, or before a server that saves nothing ends without them.
+const GRACE: Duration = Duration::from_secs(1);
 
 impl Shutdown {
     /// Parses the words of `shutdown-on-sigterm` and similar settings.
@@ -39,31 +41,6 @@ impl Shutdown {
     }
 }
 
-/// Guard that pauses clients' writes during a shutdown, and restores the earlier CLIENT PAUSE state when dropped.
-struct HeldWrites<'s>(&'s Shared, (i64, bool));
-
-impl<'s> HeldWrites<'s> {
-    fn new(shared: &'s Shared) -> HeldWrites<'s> {
-        let pause = &shared.pause;
-        let before = (pause.until_ms.load(Relaxed), pause.writes_only.load(Relaxed));
-        if before.0 == 0 {
-            pause.writes_only.store(true, Relaxed);
-        }
-        pause.until_ms.store(i64::MAX, Relaxed);
-        HeldWrites(shared, before)
-    }
-}
-
-impl Drop for HeldWrites<'_> {
-    fn drop(&mut self) {
-        let pause = &self.0.pause;
-        pause.writes_only.store(self.1.1, Relaxed);
-        pause.until_ms.store(self.1.0, Relaxed);
-        // Whoever waits looks again.
-        self.0.clients.iter().for_each(|client| client.mailbox.wake());
-    }
-}
-
 /// Saves where that is wanted, and asks the server to end. Returns when it is about to.
 ///
 /// # Errors
@@ -74,8 +51,8 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let _turn = state.turn.lock();
     state.aborted.store(false, Relaxed);
     state.running.store(true, Relaxed);
-    // The last save needs the keys that a script holds.
-    shared.scripts.end_harmless();
+    // The handover and the last save wait for scripts.
+    shared.hurry_scripts(if how.save == Some(false) { Duration::ZERO } else { GRACE });
     if let Some(ha) = &shared.ha {
         loop {
             let is_copied = await_copies(shared, how);
@@ -87,7 +64,7 @@ pub fn shut_down(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         }
         linger(shared);
     }
-    let hold = HeldWrites::new(shared);
+    let hold = WriteHold::new(shared);
     let outcome = prepare(shared, how);
     state.running.store(false, Relaxed);
     state.hurried.store(false, Relaxed);
@@ -134,11 +111,7 @@ fn save(shared: &Arc<Shared>) -> bool {
 /// the deployment has already done that.
 fn await_replicas(shared: &Shared, how: Shutdown) {
     let (state, replication) = (&shared.snapshots.ending, &shared.replication);
-    // Writes that are under way belong to it.
-    let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::with_seed(0));
-    txn.acquire(shared.keyspace.all_partitions());
     let (end, timeout) = (shared.log.end(), shared.values().shutdown_timeout);
-    drop(txn);
     let is_lagging = || !replication.lagging(end).0.is_empty();
     if how.now || shared.ha.is_some() || !is_lagging() {
         return;
@@ -189,10 +162,30 @@ fn await_copies(shared: &Shared, how: Shutdown) -> bool {
     !is_called_off()
 }
 
+/// Waits for the calls that are under way, and returns true if they have ended. For a script that has written it waits up to
+/// `shutdown-timeout` if the data are to be saved, and otherwise only for a moment.
+fn await_calls(shared: &Shared, saves: bool) -> bool {
+    let (state, began) = (&shared.snapshots.ending, Instant::now());
+    while shared.drain(shared.keyspace.all_partitions(), Some(GRACE)).is_err() {
+        let (running, killed) = shared.scripts.end_harmless();
+        let is_late = running > killed && began.elapsed() >= shared.values().shutdown_timeout;
+        if !saves || is_late || state.is_aborted() || *shared.stop.borrow() {
+            return false;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    true
+}
+
 fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let state = &shared.snapshots.ending;
     let aborted = || state.is_aborted();
     state.save_failed.store(false, Relaxed);
+    let saves = how.save.unwrap_or(!shared.values().snapshot.save.is_empty());
+    let is_drained = await_calls(shared, saves);
+    if !is_drained {
+        tracing::warn!("A command or script is still running. Nothing of it is saved or replicated");
+    }
     await_replicas(shared, how);
     if shared.aof.awaits_base() {
         // A start would read the file, and find nothing.
@@ -202,13 +195,14 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         }
         tracing::warn!("Writing initial AOF. Exit anyway.");
     }
-    cancel_running(shared);
+    if is_drained {
+        // Otherwise a snapshot may be waiting for that script.
+        cancel_running(shared);
+    }
     // What is half loaded must not take the place of the file it comes from.
-    let wanted =
-        shared.lineage.is_whole(shared) && how.save.unwrap_or(!shared.values().snapshot.save.is_empty());
-    if wanted && !aborted() {
+    if saves && shared.lineage.is_whole(shared) && !aborted() {
         tracing::info!("Saving the final RDB snapshot before exiting.");
-        if !save(shared) && !aborted() {
+        if !(is_drained && save(shared)) && !aborted() {
             if !how.force {
                 tracing::warn!("Error trying to save the DB, can't exit.");
                 state.save_failed.store(true, Relaxed);

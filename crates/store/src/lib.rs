@@ -4,6 +4,7 @@ mod access;
 mod alloc_size;
 mod buckets;
 mod buffer;
+mod call_queue;
 mod cut;
 mod effects;
 mod encoding;
@@ -35,6 +36,7 @@ mod watchers;
 mod whole;
 
 pub use access::AccessClock;
+pub use call_queue::{CallKind, CallQueue};
 pub use cut::{CutBudget, CutWalk};
 pub use effects::Effects;
 pub use encoding::EncodingLimits;

@@ -27,11 +27,6 @@ impl SlotSnapshot {
     pub fn has(&self, slot: u16) -> bool {
         self.0[usize::from(slot) / 64] & (1 << (slot % 64)) != 0
     }
-
-    /// Adds all slots of `others`.
-    pub fn add(&mut self, others: &SlotSnapshot) {
-        self.0.iter_mut().zip(others.0).for_each(|(word, more)| *word |= more);
-    }
 }
 
 impl SlotSet {

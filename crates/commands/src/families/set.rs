@@ -349,7 +349,7 @@ fn combine(how: SetOperation, sets: &[Option<&Set>], limits: &EncodingLimits) ->
         SetOperation::Inter => {
             let smallest = sets.iter().copied().flatten().min_by_key(|set| set.len());
             let mut result = collector(smallest, limits);
-            intersect(sets, &WorkBudget::new(false), |member| {
+            intersect(sets, &WorkBudget::new(false, None), |member| {
                 result.insert(member, limits);
                 true
             });
@@ -422,7 +422,7 @@ pub fn sinter(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> 
     announce(&ctx.budget(), SetOperation::Inter, sizes(&sets))?;
     let open = reply.open();
     let mut found = 0;
-    intersect(&sets, &WorkBudget::new(false), |member| {
+    intersect(&sets, &WorkBudget::new(false, None), |member| {
         reply.bulk(member);
         found += 1;
         true

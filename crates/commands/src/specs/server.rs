@@ -5,13 +5,17 @@ use super::row::{ADMIN_ANY_STATE, ALL_NODES, ANY_STATE, NONDETERMINISTIC, UNORDE
 use crate::operation::{CommandOp, ConfigOp, LatencyOp, PersistenceOp, PubsubOp, ServerOp, SlowlogOp};
 use crate::spec::{Arg, Categories, CommandSpec, Doc, Flags, internal};
 
+/// A snapshot begins with all partitions locked.
+const STARTS_SNAPSHOT: Flags =
+    Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING).with(internal::ALL_PARTITIONS);
+
 /// Commands on the server itself, by name.
 pub const SERVER: &[CommandSpec] = &[
     server("bgrewriteaof", 1, ServerOp::Persistence(PersistenceOp::Bgrewriteaof))
-        .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING))
+        .flags(STARTS_SNAPSHOT)
         .doc("1.0.0", "Rewrites the append-only file in the background."),
     server("bgsave", -1, ServerOp::Persistence(PersistenceOp::Bgsave))
-        .flags(Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING))
+        .flags(STARTS_SNAPSHOT)
         .doc("1.0.0", "Saves the data to a file while the server goes on.")
         .history(&[("3.2.2", "option `SCHEDULE`")])
         .args(&[Arg::one_of(

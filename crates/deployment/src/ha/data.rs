@@ -64,8 +64,8 @@ impl DataPlaneEvents {
         self.arrived.notify_one();
     }
 
-    /// Records that drain `number` is complete, and wakes the driver: every worker has been between two batches since it
-    /// began.
+    /// Records that drain `number` is complete, and wakes the driver: all calls that had a permit when it
+    /// began have ended.
     pub(super) fn drained(&self, number: u64) {
         self.drained.fetch_max(number, Release);
         self.arrived.notify_one();

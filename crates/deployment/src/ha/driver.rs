@@ -693,21 +693,19 @@ impl HaDriver {
     /// Sets `GATED` unless the gate is fully open, and wakes all clients so that waiting ones check again.
     fn refresh_gate(&self) {
         self.shared.situation.set(Situation::GATED, !self.ha().gate.is_open());
-        for client in &self.shared.clients {
-            client.mailbox.wake();
-        }
+        self.shared.wake_clients();
     }
 
-    /// Starts drain `number`: asks every worker to answer between two batches, and reports to `DataPlaneEvents` once all
-    /// have. All commands admitted before have ended by then.
+    /// Starts drain `number` on another thread, which reports to `DataPlaneEvents` if it succeeds. Otherwise the node gives
+    /// the handover up when its time is over.
     fn drain(&self, number: u64) {
-        let (workers, data_events) = (self.shared.ask_workers(), Arc::clone(&self.data_events));
-        tokio::spawn(async move {
-            for worker in workers {
-                // A worker that is gone runs nothing any more.
-                let _ = worker.await;
+        let (shared, data_events) = (Arc::clone(&self.shared), Arc::clone(&self.data_events));
+        let limit = std::time::Duration::from_micros(self.timing.handover.0);
+        tokio::task::spawn_blocking(move || {
+            match shared.drain(shared.keyspace.all_partitions(), Some(limit)) {
+                Ok(()) => data_events.drained(number),
+                Err(error) => tracing::warn!("This node does not hand over: {error}"),
             }
-            data_events.drained(number);
         });
     }
 }

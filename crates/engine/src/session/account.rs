@@ -74,10 +74,10 @@ impl Session {
         txn.clock.touch = !self.client.has(flag::NO_TOUCH);
         self.record(txn);
         txn.lazy = values.lazy();
-        // A replica's data expire when its primary says so.
+        // A replica's data expire when its primary says so. Admission decides this anew for each call of a client.
         let situation = &self.core.situation;
         let follows = situation.any(Situation::FOLLOWS);
-        txn.keep_expired = follows || values.import_mode || self.core.pause.is_on();
+        txn.keep_expired = follows || values.import_mode;
         if self.repeats() || (values.import_mode && self.client.has(flag::IMPORT_SOURCE)) {
             txn.judge_nothing();
         } else if follows {

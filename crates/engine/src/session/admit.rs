@@ -1,13 +1,14 @@
 //! Admission of calls: login, rights and transaction of the client are checked here, the state of the server by the rules in
 //! `admission`, and the node that has to run the call is chosen by the host.
 
-use super::{Batch, Session};
-use crate::admission::{AdmissionVerdict, decide};
+use super::{Batch, RunStatus, Session};
+use crate::admission::AdmissionVerdict;
 use crate::client::flag;
 use crate::errors::{NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
 use crate::eviction::{self, evict_clients_first, make_room};
 use crate::interpreter::with_functions;
 use crate::local::PlannedRequest;
+use crate::permit::Permit;
 use crate::situation::Situation;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::{ConnectionOp, EngineOp, ScriptOp, ServerOp};
@@ -32,20 +33,51 @@ pub enum Admission {
     Elsewhere,
 }
 
+/// The outcome of admission for a call that is not refused: its permit, or what becomes of it instead.
+type Admitted = Result<Permit, Admission>;
+
+/// Grants a permit for a call that changes no data here, or was admitted by another server: no condition concerns it.
+fn unconditionally(admission: Admission, needs: Needs, batch: &Batch<'_>) -> Admitted {
+    let permit = Permit::request(needs, Situation::empty(), batch.tenure, batch.ctx.now_ms()).ok();
+    permit.filter(|_| admission == Admission::Run).ok_or(admission)
+}
+
 impl Session {
-    #[inline]
+    /// Returns the permit of a call, or its status if it is refused, queued, delayed or for another node.
+    #[inline(always)]
     pub(super) fn admit(
         &mut self,
         command: &'static Command,
         plan: &PlannedRequest<'_>,
         batch: &mut Batch<'_>,
-    ) -> Result<Admission, CommandError> {
+    ) -> Result<Permit, RunStatus> {
+        match self.judge(command, plan, batch) {
+            Ok(Ok(permit)) => Ok(permit),
+            Ok(Err(Admission::Queue)) => Err(self.queue(command, &plan.args, batch)),
+            Ok(Err(Admission::Elsewhere)) => Err(RunStatus::Elsewhere),
+            Ok(Err(_)) => Err(RunStatus::NotYet),
+            Err(error) => Err(self.refuse(&error, Some(command), &plan.args, batch)),
+        }
+    }
+
+    #[inline(always)]
+    fn judge(
+        &mut self,
+        command: &'static Command,
+        plan: &PlannedRequest<'_>,
+        batch: &mut Batch<'_>,
+    ) -> Result<Admitted, CommandError> {
         if self.stream.is_some() {
-            return self.admit_applied(command);
+            return Ok(unconditionally(self.admit_applied(command)?, command.needs, batch));
+        }
+        if self.long.is_some()
+            && let Some(permit) = self.resume(command, batch)
+        {
+            return Ok(Ok(permit));
         }
         // It was admitted before, and its work is done: it comes for the answer.
-        if self.long.is_admitted() || self.waits.job.is_some() {
-            return Ok(Admission::Run);
+        if self.waits.job.is_some() {
+            return Ok(unconditionally(Admission::Run, Needs::empty(), batch));
         }
         let flags = command.spec.flags;
         if !self.is_authenticated() && !flags.has(Flags::NO_AUTH) {
@@ -55,7 +87,7 @@ impl Session {
             return Err(self.refuse_call(denial, command, &plan.args));
         }
         if self.is_sentinel() {
-            return self.admit_sentinel(command);
+            return Ok(unconditionally(self.admit_sentinel(command)?, Needs::empty(), batch));
         }
         if self.multi().is_some() && flags.has(Flags::NO_MULTI) {
             return Err(NO_MULTI);
@@ -63,17 +95,22 @@ impl Session {
         if self.core.gate.is_some()
             && let Some(admission) = self.admit_unserved(command, plan, batch)?
         {
-            return Ok(admission);
+            return Ok(unconditionally(admission, Needs::empty(), batch));
         }
         if self.core.memory.limit.load(Relaxed) != 0 {
             self.keep_within_memory(batch);
         }
         let queues = self.multi().is_some() && !controls_transaction(command);
         let situation = self.situation(batch.values);
-        if !situation.is_empty() || self.core.scripts.occupies() {
+        if !situation.is_empty() {
             return self.admit_closely(command, (plan, queues), situation, batch);
         }
-        Ok(if queues { Admission::Queue } else { Admission::Run })
+        if queues {
+            return Ok(Err(Admission::Queue));
+        }
+        batch.ctx.txn.keep_expired = batch.values.import_mode;
+        Ok(Permit::request(command.needs, situation, batch.tenure, batch.ctx.now_ms())
+            .map_err(|_| Admission::Wait))
     }
 
     /// Lets the host route a command whose data this server does not serve. Returns `None` if the usual admission
@@ -104,17 +141,10 @@ impl Session {
     #[inline(always)]
     pub(super) fn situation(&self, values: &Values) -> Situation {
         let core = &self.core;
-        let mut now = core.situation.now();
+        let mut now = core.conditions();
         now.add_if(core.refusal.is_on(), Situation::DISK_REFUSES);
         now.add_if(core.loading.is_on(), Situation::LOADING);
         now.add_if(core.memory.limit.load(Relaxed) != 0 && self.is_full(values), Situation::FULL);
-        if core.pause.until_ms.load(Relaxed) != 0 && core.pause.is_on() {
-            let writes_only = core.pause.writes_only.load(Relaxed);
-            now |= if writes_only { Situation::WRITES_PAUSED } else { Situation::PAUSED };
-        }
-        if now.intersects(Situation::GATED) {
-            now |= core.gate.as_ref().map_or(Situation::empty(), |gate| gate.situation());
-        }
         if self.is_restricted() {
             now.add_if(self.is_subscribed() && !self.resp3, Situation::SUBSCRIBED);
             now.add_if(self.client.has(flag::MONITOR) || self.is_replica(), Situation::OBSERVER);
@@ -129,51 +159,51 @@ impl Session {
         &mut self,
         command: &'static Command,
         (plan, queues): (&PlannedRequest<'_>, bool),
-        mut situation: Situation,
+        situation: Situation,
         batch: &mut Batch<'_>,
-    ) -> Result<Admission, CommandError> {
+    ) -> Result<Admitted, CommandError> {
         // It may have served when that was asked before, and be a replica by now: the next primary answers.
         let is_fenced = self.core.gate.as_ref().is_some_and(|gate| !gate.is_serving());
         if is_fenced && let Some(admission) = self.admit_unserved(command, plan, batch)? {
-            return Ok(admission);
+            return Ok(unconditionally(admission, Needs::empty(), batch));
         }
         let mut needs = self.needs_of(command, &plan.args);
-        if situation.intersects(Situation::OWN_WRITES) {
-            // As in Redis: what a write finds expired goes, whoever wrote it.
-            batch.ctx.txn.keep_expired = !needs.intersects(Needs::WRITE) || self.core.pause.is_on();
-        }
-        if queues {
-            // A queue takes memory without bound, so none grows while there is none.
-            needs |= Needs::MEMORY;
-        } else if !self.long.on_own_thread {
-            situation |= self.occupation(command, &plan.args, batch);
-        }
-        match decide(needs, situation) {
-            AdmissionVerdict::Run if queues => Ok(Admission::Queue),
-            AdmissionVerdict::Run => Ok(Admission::Run),
-            verdict => self.hold_up(command, verdict),
+        // As in Redis: what a write of a replica's own client finds expired goes, whoever wrote it.
+        let is_own_write = situation.intersects(Situation::OWN_WRITES) && needs.intersects(Needs::WRITE);
+        let is_left_to_others = situation.intersects(Situation::FOLLOWS) || batch.values.import_mode;
+        batch.ctx.txn.keep_expired =
+            situation.intersects(Situation::STANDS_STILL) || (is_left_to_others && !is_own_write);
+        // A queue takes memory without bound, so none grows while there is none.
+        needs.set(Needs::MEMORY, queues || needs.intersects(Needs::MEMORY));
+        match Permit::request(needs, situation, batch.tenure, batch.ctx.now_ms()) {
+            Ok(_) if queues => Ok(Err(Admission::Queue)),
+            Ok(mut permit) => {
+                // Whatever flags a script declares, its reply may show data.
+                permit.add_needs(command.needs);
+                Ok(Ok(permit))
+            }
+            Err(verdict) => self.hold_up(command, verdict).map(|()| Err(Admission::Wait)),
         }
     }
 
-    /// Carries out an admission verdict: returns `Run`, returns the refusal as an error, or sets up the wait and
-    /// returns `Wait`.
-    fn hold_up(&mut self, command: &Command, verdict: &AdmissionVerdict) -> Result<Admission, CommandError> {
+    /// Carries out a verdict of admission: returns the refusal as an error, or sets up the wait.
+    fn hold_up(&mut self, command: &Command, verdict: &AdmissionVerdict) -> Result<(), CommandError> {
         match verdict {
-            AdmissionVerdict::Run => return Ok(Admission::Run),
+            AdmissionVerdict::Run => {}
             AdmissionVerdict::Refuse(error) => return Err(error.clone()),
-            // Unless the disk takes data again by now.
-            AdmissionVerdict::RefuseForDisk => {
-                return self.core.refusal.error().map_or(Ok(Admission::Run), Err);
-            }
+            AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
             AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
             AdmissionVerdict::AwaitHandover => self.waits.handover = true,
             AdmissionVerdict::AwaitPause => {
-                self.pause(Some(self.core.pause.until_ms.load(Relaxed)));
+                self.pause(self.pause_end());
                 self.client.last_command.store(command.id + 1, Relaxed);
             }
-            AdmissionVerdict::AwaitScript => drop(self.retry_soon()),
         }
-        Ok(Admission::Wait)
+        if !self.is_waiting() {
+            // The condition has just ended, so nobody else would wake the client.
+            self.client.mailbox.wake();
+        }
+        Ok(())
     }
 
     /// Admits a command on the Sentinel port, which works whatever state the data are in.

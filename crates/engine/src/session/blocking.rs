@@ -3,13 +3,14 @@
 //! A call is parked under the locks of its keys. Whoever later signals one of them runs it there and then, under the
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
 
-use super::{Batch, RunStatus, Session, StatsSlot};
+use super::{Batch, Flow, RunStatus, Session, StatsSlot};
 use crate::client::{Blocked, Mail, flag};
 use crate::errors::{DEMOTED, UNBLOCKED};
 use crate::job::BackgroundJob;
 use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::parked::{CallState, ParkedCall, steady_deadline};
+use crate::permit::{ON_DATA, Permit};
 use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::steady_ms;
@@ -21,7 +22,7 @@ use std::any::Any;
 use std::sync::atomic::{AtomicI64, Ordering::AcqRel, Ordering::Relaxed, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 
-/// Milliseconds until a call is run again whose keys were locked for long.
+/// Milliseconds until a call is run again that could not run.
 const RECHECK_AGAIN_MS: i64 = 5;
 
 /// Converts a Unix time to `steady_ms`, at least one millisecond ahead. `now_ms` is the current Unix time.
@@ -73,7 +74,7 @@ impl Session {
     }
 
     /// Runs the calls that wait for the signalled keys, in order of arrival, until the keys hold nothing for them.
-    pub(super) fn serve_parked(&self, ctx: &mut Context<'_>) {
+    pub(super) fn serve_parked(&self, permit: &Permit, ctx: &mut Context<'_>) {
         let before = ctx.txn.db();
         let may_block = std::mem::replace(&mut ctx.may_block, true);
         while !ctx.txn.signalled.is_empty() {
@@ -96,7 +97,7 @@ impl Session {
                 if let Some(call) = (&*waiter as &dyn Any).downcast_ref::<ParkedCall>()
                     && (group == Some(call.command.group) || signal.lost && call.needs_keys)
                 {
-                    self.serve(ctx, call);
+                    self.serve(permit, ctx, call);
                 }
                 ctx.txn.set_db(signal.db);
             }
@@ -105,11 +106,14 @@ impl Session {
         ctx.txn.set_db(before);
     }
 
-    /// Tries to answer one parked call.
-    fn serve(&self, ctx: &mut Context<'_>, call: &ParkedCall) {
+    /// Tries to answer one parked call, under the permit of the call that has woken it.
+    fn serve(&self, permit: &Permit, ctx: &mut Context<'_>, call: &ParkedCall) {
         let needed = call.with_args(|args| self.partitions_of(call.command, args));
-        if self.core.scripts.occupies() && self.core.scripts.are_occupied(&needed) {
-            // A long script holds another of its keys: its client tries by itself.
+        let (own, pool) = (ctx.txn.held(), &self.core.pool);
+        if pool.has_claims()
+            && !own.contains_all(&pool.read(|queue| queue.claimed(true)).intersection(&needed))
+        {
+            // Another long call holds another of its keys: its client tries by itself.
             return call.client.mailbox.post(Mail::Recheck);
         }
         self.hold(&mut ctx.txn, &needed);
@@ -142,7 +146,7 @@ impl Session {
             }
             return;
         }
-        self.publish(ctx);
+        self.publish(permit, ctx);
         reach(CallStage::Committed, call.command.full_name);
         ctx.txn.effects.enable(recorded);
         call.state.end();
@@ -156,6 +160,10 @@ impl Session {
         }
         let log = &self.core.log;
         let hold = log.held(log.end());
+        // After the hold is taken, which a later fence makes void.
+        if permit.is_void(&self.core) {
+            return self.core.kill(&call.client);
+        }
         self.delivery().serve(&call.client, &frames, hold);
     }
 
@@ -270,27 +278,33 @@ impl Session {
     }
 
     /// Runs the parked call again, because a stream that it needs was removed while nobody could run the call. Returns
-    /// false if it panicked, so that the connection must end.
+    /// false if it panicked or its reply is void, so that the connection must end.
     pub fn recheck(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let Some(call) = self.waits.parked.clone() else { return true };
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
+        let end = output.end();
         let mut batch = Batch::new(&core, &values, local, output);
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.txn.set_db(call.db);
-        if !self.lock(&mut batch.ctx.txn, call.with_args(|args| self.partitions_of(call.command, args))) {
+        let situation = core.write_conditions();
+        batch.ctx.txn.keep_expired |= situation.intersects(Situation::STANDS_STILL);
+        let permit =
+            Permit::request(call.command.needs & ON_DATA, situation, batch.tenure, batch.ctx.now_ms());
+        let partitions = call.with_args(|args| self.partitions_of(call.command, args));
+        let may_run = |_: &Permit| self.lost_slot().is_none() && self.lock(&mut batch.ctx.txn, partitions);
+        let Some(permit) = permit.ok().filter(may_run) else {
             self.waits.recheck_at = Some(steady_ms() + RECHECK_AGAIN_MS);
             return true;
-        }
-        self.record(&mut batch.ctx.txn);
-        let goes_on = self.recheck_held(&call, &mut batch);
+        };
+        let goes_on = self.recheck_held(&call, permit, &mut batch);
         batch.ctx.txn.release();
         self.settle(&mut batch, 0);
-        goes_on
+        self.confirm(&mut batch, end, Flow::Continue) != Flow::Lost && goes_on
     }
 
     /// Runs the parked call, the partitions of whose keys are held.
-    fn recheck_held(&mut self, call: &ParkedCall, batch: &mut Batch<'_>) -> bool {
-        if self.is_refused(call) || !call.state.begin() {
+    fn recheck_held(&mut self, call: &ParkedCall, permit: Permit, batch: &mut Batch<'_>) -> bool {
+        if !call.state.begin() {
             return true;
         }
         let position = batch.output.buffer.len();
@@ -308,7 +322,7 @@ impl Session {
             let failed = called.ok().flatten().map(|error| error.to_string());
             self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
-        self.commit(batch, position);
+        self.commit(permit, batch, position);
         goes_on
     }
 
@@ -345,6 +359,11 @@ impl Session {
         RunStatus::NotYet
     }
 
+    /// True while the next call waits for a job, or comes for its result.
+    pub fn awaits_job(&self) -> bool {
+        self.waits.job.is_some()
+    }
+
     /// Takes the result of the background job that this command waited for, if any.
     pub fn job_done(&mut self) -> Option<Result<(), CommandError>> {
         let outcome = self.waits.job.as_ref()?.outcome().cloned();
@@ -354,7 +373,7 @@ impl Session {
 
     /// Sets or clears the background job that the client waits for. The client counts as blocked while there is one.
     pub(super) fn set_job(&mut self, job: Option<Arc<BackgroundJob>>) {
-        self.show_held(self.waits.job.is_some(), job.is_some());
         self.waits.job = job;
+        self.show_held();
     }
 }

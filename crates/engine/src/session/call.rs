@@ -2,13 +2,15 @@
 //! connection and nothing else.
 
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::errors::CANCELLED;
+use crate::permit::Permit;
 use crate::stages::{CallStage, reach};
 use redoubt_commands::keys::{KeyList, keys_of};
-use redoubt_commands::spec::{Propagate, Run, internal};
+use redoubt_commands::spec::{Flags, Propagate, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use redoubt_resp::Reply;
-use redoubt_store::{Counters, Key, PartitionSet, Txn, slot_of};
+use redoubt_store::{CallKind, Class, Counters, Key, PartitionSet, Txn, slot_of};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -28,9 +30,8 @@ impl Session {
             let partition = self.core.keyspace.partition_of(key.slot);
             if !txn.holds_only(partition) {
                 txn.release();
-                if !txn.acquire_one_in_time(partition)
-                    && !self.lock_patiently(txn, PartitionSet::of(partition))
-                {
+                let is_locked = !self.core.pool.has_claims() && txn.acquire_one_in_time(partition);
+                if !is_locked && !self.lock(txn, PartitionSet::of(partition)) {
                     return false;
                 }
                 self.record(txn);
@@ -38,29 +39,23 @@ impl Session {
             return true;
         }
         txn.release();
-        if !command.spec.flags.has(internal::WALKS) {
-            if !self.lock(txn, self.partitions_of(command, args)) {
-                return false;
-            }
-            self.record(txn);
+        match command.spec.flags.has(internal::WALKS) {
+            true => !self.is_behind_others(|| self.core.keyspace.all_partitions()),
+            false => self.lock(txn, self.partitions_of(command, args)),
         }
-        true
     }
 
-    /// Locks partitions. Nothing is held. False if somebody holds one for long.
+    /// Locks partitions. Nothing is held. False if the call has to wait for its turn.
     #[must_use]
+    #[inline(never)]
     pub(super) fn lock(&self, txn: &mut Txn<'_>, partitions: PartitionSet) -> bool {
-        txn.acquire_in_time(partitions) || self.lock_patiently(txn, partitions)
-    }
-
-    /// Locks the partitions. Waits as long as it takes if this thread serves nobody else.
-    #[cold]
-    fn lock_patiently(&self, txn: &mut Txn<'_>, partitions: PartitionSet) -> bool {
-        let waits = self.stream.is_some() || self.long.on_own_thread;
-        if waits {
+        if !self.may_leave {
             txn.acquire(partitions);
+        } else if self.is_behind_others(|| partitions) || !txn.acquire_in_time(partitions) {
+            return false;
         }
-        waits
+        self.record(txn);
+        true
     }
 
     /// Partitions of all keys of a call.
@@ -79,12 +74,20 @@ impl Session {
         partitions
     }
 
-    /// Runs a data command over the held partitions and commits it.
+    /// Returns the partitions of these keys.
+    pub(super) fn partitions_of_keys(&self, keys: &[&[u8]]) -> PartitionSet {
+        let mut partitions = PartitionSet::EMPTY;
+        keys.iter().for_each(|key| partitions.insert(self.core.keyspace.partition_of(slot_of(key))));
+        partitions
+    }
+
+    /// Runs a data command over the held partitions.
     #[inline(always)]
     pub(super) fn run_data(
         &mut self,
         command: &'static Command,
         sent: &Args<'_>,
+        permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let position = batch.output.buffer.len();
@@ -95,24 +98,53 @@ impl Session {
         match self.call(&mut batch.ctx, command, args, self.resp3, &mut batch.output.buffer) {
             Ok(None) => {}
             Ok(Some(CommandError::OverBudget)) => {
-                return self.leave_worker(sent, (hits, misses), position, batch);
+                return self.over_budget(command, (hits, misses), position, permit, batch);
             }
             Ok(Some(error)) if self.failed(batch, command, args, &error.to_string()) != RunStatus::Close => {}
             Ok(Some(_)) | Err(()) => return RunStatus::Close,
         }
         if let Some(park) = batch.ctx.parked.take() {
             self.park(&mut batch.ctx, command, args, park);
-            self.commit(batch, position);
             return RunStatus::Parked;
         }
         if command.spec.propagate == Propagate::Verbatim && batch.ctx.txn.counters.dirty != dirty {
             batch.ctx.txn.effect(args.words());
         }
         if !batch.ctx.txn.lapsed.is_empty() {
-            self.remove_lapsed(&mut batch.ctx);
+            self.remove_lapsed(permit, &mut batch.ctx);
         }
-        self.commit(batch, position);
         RunStatus::Done
+    }
+
+    /// Takes a call to the pool whose handler has announced long work, before it changed anything. Before the handler the
+    /// transaction had counted these hits and misses, and the output ended at `position`.
+    #[cold]
+    fn over_budget(
+        &mut self,
+        command: &Command,
+        (hits, misses): (u64, u64),
+        position: usize,
+        permit: &Permit,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
+        batch.output.buffer.truncate(position);
+        if self.has_begun() {
+            // In the pool only a cancelled read has a limit.
+            self.reply(batch).error(&CANCELLED.to_string());
+            return RunStatus::Done;
+        }
+        let (held, txn) = (batch.ctx.txn.held(), &mut batch.ctx.txn);
+        (txn.counters.hits, txn.counters.misses) = (hits, misses);
+        txn.events.retain(|event| event.class != Class::KeyMiss);
+        if command.spec.flags.has(internal::SEARCHES) {
+            // It may have removed an expired key.
+            self.publish(permit, &mut batch.ctx);
+            batch.ctx.txn.release();
+            self.leave(CallKind::Search, held);
+        } else {
+            self.leave(CallKind::Holder, held);
+        }
+        RunStatus::Long
     }
 
     /// Returns the words of a call with the command's original name, or `None` if `rename-command` is not in use. The
@@ -131,10 +163,10 @@ impl Session {
 
     /// Removes what a scan has found expired, each key under the lock of its partition, as if somebody had asked for it.
     #[cold]
-    fn remove_lapsed(&self, ctx: &mut Context<'_>) {
+    fn remove_lapsed(&self, permit: &Permit, ctx: &mut Context<'_>) {
         for name in std::mem::take(&mut ctx.txn.lapsed) {
             ctx.txn.remove_lapsed(&name, |txn| self.record(txn));
-            self.publish(ctx);
+            self.publish(permit, ctx);
         }
     }
 
@@ -150,7 +182,6 @@ impl Session {
         out: &mut Vec<u8>,
     ) -> Result<Option<CommandError>, ()> {
         let Run::Data(handler) = command.spec.run else { unreachable!("only data commands are called") };
-        self.touched.set(true);
         reach(CallStage::Locked, command.full_name);
         ctx.txn.begin_call();
         let position = out.len();
@@ -197,11 +228,34 @@ impl Session {
         }
     }
 
+    /// Runs an operation that a client has sent itself. One of the server that looks at keys waits for its turn first.
+    pub(super) fn run_own_op(
+        &mut self,
+        command: &'static Command,
+        args: &Args<'_>,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
+        if !self.has_begun() {
+            batch.ctx.txn.release();
+        }
+        if let Run::Server(op) = command.spec.run
+            && command.spec.flags.any(Flags::WRITE.with(internal::ALL_PARTITIONS))
+            && self.waits.job.is_none()
+            && self.is_behind_others(|| self.partitions_of(command, args))
+            && batch.host.as_ref().is_none_or(|host| host.looks_at_keys(op, args))
+        {
+            return self.wait_turn(self.partitions_of(command, args));
+        }
+        self.run_op(command, args, permit, batch)
+    }
+
     /// Runs an operation of the engine or of the server. No partition is held, unless a transaction or a script runs it.
     pub(super) fn run_op(
         &mut self,
         command: &'static Command,
         args: &Args<'_>,
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         // CLIENT LIST shows the command that asks.
@@ -209,9 +263,8 @@ impl Session {
         // It may tell of what was counted, or forget it.
         self.tally(&mut batch.ctx.txn, batch.worker);
         let position = batch.output.buffer.len();
-        let is_part = !batch.ctx.txn.held().is_empty();
         let touched = std::mem::take(&mut batch.ctx.txn.touched);
-        let step = match self.operate(command, args, batch) {
+        let step = match self.operate(command, args, permit, batch) {
             Ok(Ok(step)) => step,
             Ok(Err(error)) => {
                 let text = error.to_string();
@@ -222,11 +275,6 @@ impl Session {
             Err(_) => {
                 batch.output.buffer.truncate(position);
                 self.panicked(batch.ctx.txn.touched, command);
-                if !is_part {
-                    // What it has done before that is whole, and must not be missing in the log.
-                    self.publish(&mut batch.ctx);
-                    batch.ctx.txn.release();
-                }
                 RunStatus::Close
             }
         };
@@ -239,15 +287,16 @@ impl Session {
         &mut self,
         command: &'static Command,
         args: &Args<'_>,
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> std::thread::Result<OpResult> {
         match command.spec.run {
-            Run::Engine(op) => catch_unwind(AssertUnwindSafe(|| self.engine_op(op, args, batch))),
+            Run::Engine(op) => catch_unwind(AssertUnwindSafe(|| self.engine_op(op, args, permit, batch))),
             Run::Server(op) => {
                 let Some(host) = batch.host.take() else {
                     unreachable!("the server runs one command at a time")
                 };
-                let called = catch_unwind(AssertUnwindSafe(|| host.run(self, op, args, batch)));
+                let called = catch_unwind(AssertUnwindSafe(|| host.run(self, op, args, permit, batch)));
                 batch.host = Some(host);
                 called
             }

@@ -1,18 +1,21 @@
 //! Commit of a command while its partitions are locked: the log, parked clients, keyspace events and held replies.
 
-use super::{Batch, Session, stream};
+use super::{Batch, Flow, Session, stream};
 use crate::commit;
+use crate::gate::LeaseCheck;
 use crate::output::Output;
+use crate::permit::Permit;
+use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
-use redoubt_ha::release::ReleaseSource;
+use redoubt_ha::release::{ReleaseSource, ReplyWait};
 
 impl Session {
     /// Commits the changes of a command or transaction, and holds its reply, which begins at `position` of the output,
     /// until the log has released what it could show.
     #[inline(always)]
-    pub(super) fn commit(&mut self, batch: &mut Batch<'_>, position: usize) {
+    pub(super) fn commit(&mut self, permit: Permit, batch: &mut Batch<'_>, position: usize) {
         if let Some(source) = &mut batch.source
             && self.transaction.multi().is_none()
         {
@@ -21,31 +24,54 @@ impl Session {
         let txn = &batch.ctx.txn;
         let changed = !(txn.effects.is_empty() && txn.signalled.is_empty() && txn.events.is_empty());
         if changed {
-            self.commit_changes(&mut batch.ctx);
+            self.commit_changes(&permit, &mut batch.ctx);
         }
         reach(CallStage::Committed, self.ran.map_or("", |command| command.full_name));
-        if self.core.log.holds_replies() {
+        if self.core.log.holds_replies()
+            && let Some(offset) = permit.shown_offset(&self.core, || batch.ctx.txn.log_offset())
+        {
             // While the disk refuses, reads go on from memory, and tell of writes that are not safe there yet.
             let spares_disk = !changed && self.core.refusal.append_fails();
-            self.hold_reply(batch.output, position, batch.ctx.txn.log_offset(), spares_disk);
+            self.hold_reply(batch.output, position, offset, spares_disk);
+        }
+        if let Some(tenure) = permit.tenure() {
+            batch.unconfirmed = Some(tenure);
+        }
+    }
+
+    /// Checks the tenure of the permits that a batch has consumed, once for all of them, after they have run. Its replies,
+    /// which begin at `end`, may have to wait for the next lease or be lost. Returns how the connection goes on.
+    #[inline]
+    pub(super) fn confirm(&self, batch: &mut Batch<'_>, end: u64, flow: Flow) -> Flow {
+        if self.core.situation.any(Situation::TORN) {
+            return Flow::Lost;
+        }
+        let Some((own, gate)) = batch.unconfirmed.zip(self.core.gate.as_ref()) else { return flow };
+        match gate.confirm(own.tenure) {
+            LeaseCheck::Sound => flow,
+            LeaseCheck::ByLease(number) => {
+                batch.output.hold_since(end, ReplyWait::for_lease(number, own.life));
+                if flow == Flow::Continue { Flow::Late } else { flow }
+            }
+            LeaseCheck::Void => Flow::Lost,
         }
     }
 
     #[inline(never)]
-    fn commit_changes(&mut self, ctx: &mut Context<'_>) {
-        self.publish(ctx);
+    fn commit_changes(&mut self, permit: &Permit, ctx: &mut Context<'_>) {
+        self.publish(permit, ctx);
         if !ctx.txn.signalled.is_empty() {
             // A transaction may have taken long, and what it left may have expired.
             ctx.txn.set_now_ms(unix_ms());
-            self.serve_parked(ctx);
+            self.serve_parked(permit, ctx);
             // Replicas are told what of it has expired, although it served nobody.
-            self.publish(ctx);
+            self.publish(permit, ctx);
         }
     }
 
     /// Appends the effects to the log, updates the search indexes and publishes the keyspace events.
-    pub fn publish(&self, ctx: &mut Context<'_>) {
-        if let Some(end) = commit::append(&self.core, &mut ctx.txn) {
+    pub fn publish(&self, permit: &Permit, ctx: &mut Context<'_>) {
+        if let Some(end) = commit::append(&self.core, permit, &mut ctx.txn) {
             self.written.set(end);
         }
         // A client that hears of a change may search for it at once.
@@ -71,13 +97,11 @@ impl Session {
         }
     }
 
-    /// Holds a reply about scripts or libraries, which begins at `position`, until the whole log is released: another
-    /// client may just have added one, and the reply must stay true after a failover. With `reads`, it does not wait
-    /// for a disk that refuses writes. Does nothing outside a deployment.
-    pub(super) fn hold_beside_keys(&self, batch: &mut Batch<'_>, position: usize, reads: bool) {
+    /// Makes a reply about scripts or libraries wait for the whole log, in a deployment: another client may just have added
+    /// one, and the reply must stay true after a failover.
+    pub(super) fn show_scripts(&self, permit: &mut Permit) {
         if self.core.gate.is_some() && self.stream.is_none() {
-            let spares_disk = reads && self.core.refusal.append_fails();
-            self.hold_reply(batch.output, position, self.core.log.end(), spares_disk);
+            permit.show_log();
         }
     }
 

@@ -1,9 +1,8 @@
 //! EVAL and SCRIPT. <https://redis.io/docs/latest/develop/programmability/eval-intro/>
 
-use super::script::ScriptStatus;
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::interpreter::{compile_script, with_functions};
-use crate::pubsub::Caller;
+use crate::permit::Permit;
 use crate::scripts::Script;
 use redoubt_commands::operation::{EngineOp, ScriptOp};
 use redoubt_commands::spec::Run;
@@ -12,7 +11,6 @@ use redoubt_commands::{Args, CommandError, Context};
 use redoubt_script::sha1_hex;
 use redoubt_store::Garbage;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -30,20 +28,29 @@ fn key_count(count: i64, args: &Args<'_>) -> Result<usize, CommandError> {
 }
 
 impl Session {
-    pub(super) fn script_op(&mut self, op: ScriptOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
-        let (core, position) = (Arc::clone(&self.core), batch.output.buffer.len());
+    pub(super) fn script_op(
+        &mut self,
+        op: ScriptOp,
+        args: &Args<'_>,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
+        if let Some(running) = self.long.as_mut().and_then(|long| long.script.take()) {
+            return self.run_slice(running, None, permit, batch);
+        }
+        let core = Arc::clone(&self.core);
         let scripts = &core.scripts;
         match op {
             ScriptOp::Eval | ScriptOp::EvalRo => {
                 let sha = sha1_hex(args.get(1));
-                return self.eval(&sha, args, (false, op == ScriptOp::EvalRo), batch);
+                return self.eval(&sha, args, (false, op == ScriptOp::EvalRo), permit, batch);
             }
             ScriptOp::Evalsha | ScriptOp::EvalshaRo => {
                 let sha = String::from_utf8_lossy(args.get(1)).to_ascii_lowercase();
-                return self.eval(&sha, args, (true, op == ScriptOp::EvalshaRo), batch);
+                return self.eval(&sha, args, (true, op == ScriptOp::EvalshaRo), permit, batch);
             }
             ScriptOp::Fcall | ScriptOp::FcallRo => {
-                return self.fcall(args, op == ScriptOp::FcallRo, batch);
+                return self.fcall(args, op == ScriptOp::FcallRo, permit, batch);
             }
             ScriptOp::Debug => match args.is(2, "NO") {
                 true => self.reply(batch).ok(),
@@ -59,7 +66,7 @@ impl Session {
                     let sha = String::from_utf8_lossy(sha).to_ascii_lowercase();
                     reply.int(i64::from(scripts.get(&sha).is_some()));
                 }
-                self.hold_beside_keys(batch, position, true);
+                self.show_scripts(permit);
             }
             ScriptOp::Flush => {
                 if args.len() > 3 || (args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC")) {
@@ -71,19 +78,18 @@ impl Session {
                 if is_lazy && flushed.len() > LAZY_FLUSH_ABOVE {
                     core.free_lazily(Garbage::Other(Box::new(flushed)));
                 }
-                self.tell_of_scripts(&mut batch.ctx, &[b"SCRIPT", b"FLUSH"]);
+                self.tell_of_scripts(permit, &mut batch.ctx, &[b"SCRIPT", b"FLUSH"]);
                 self.reply(batch).ok();
-                self.hold_beside_keys(batch, position, false);
+                self.show_scripts(permit);
             }
             ScriptOp::Kill => self.kill_script(batch)?,
             ScriptOp::Load => {
                 let sha = sha1_hex(args.get(2));
-                let is_known = scripts.keep(&sha);
-                if !is_known {
-                    self.learn_script(&mut batch.ctx, &sha, args.get(2), true)?;
+                if !scripts.keep(&sha) {
+                    self.learn_script(permit, &mut batch.ctx, &sha, args.get(2), true)?;
                 }
                 self.reply(batch).bulk(sha.as_bytes());
-                self.hold_beside_keys(batch, position, is_known);
+                self.show_scripts(permit);
             }
             ScriptOp::Show => {
                 let sha = String::from_utf8_lossy(args.get(2)).to_ascii_lowercase();
@@ -109,18 +115,24 @@ impl Session {
         self.core.scripts.get(&sha).map(|script| (by_text, script))
     }
 
-    fn fcall(&mut self, args: &Args<'_>, read_only: bool, batch: &mut Batch<'_>) -> OpResult {
-        if let Some(step) = self.take_long_reply(batch) {
-            return step;
+    fn fcall(
+        &mut self,
+        args: &Args<'_>,
+        read_only: bool,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
+        // First: libraries change only while all partitions are locked.
+        if let Some(status) = self.lock_unless_part(self.core.keyspace.all_partitions(), batch) {
+            return Ok(status);
         }
         let name = String::from_utf8_lossy(args.get(1));
         let flags =
             with_functions(&self.core, |engine| Ok(engine.function_info(&name).map(|found| found.flags)));
         let flags = flags.map_err(CommandError::owned)?;
-        let script =
-            Arc::new(Script::of_function(flags.ok_or(CommandError::text("ERR Function not found"))?));
+        let script = Script::of_function(flags.ok_or(CommandError::text("ERR Function not found"))?);
         let count = args.int(2).map_err(|_| CommandError::text("ERR Bad number of keys provided"))?;
-        self.call_script((&name, &script), (key_count(count, args)?, args), read_only, batch)
+        self.run_script((&name, &script), (key_count(count, args)?, args), read_only, permit, batch)
     }
 
     pub(super) fn kill_script(&mut self, batch: &mut Batch<'_>) -> Result<(), CommandError> {
@@ -142,75 +154,40 @@ impl Session {
         sha: &str,
         args: &Args<'_>,
         (by_hash, read_only): (bool, bool),
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult {
-        if let Some(step) = self.take_long_reply(batch) {
-            return step;
+        let count = key_count(args.int(2)?, args)?;
+        let known = self.core.scripts.get(sha);
+        // A call that has waited for its turn may have brought the script before.
+        if known.is_none() || self.long.is_some() {
+            self.show_scripts(permit);
         }
-        let (count, position) = (key_count(args.int(2)?, args)?, batch.output.buffer.len());
-        // One that goes on here may have been forgotten meanwhile.
-        let moved = self.long.moved.as_ref().map(|moved| Arc::clone(&moved.script));
-        let known = moved.or_else(|| self.core.scripts.get(sha));
-        let is_new = known.is_none() || self.long.on_own_thread;
         let script = match known {
             Some(script) => script,
             None if by_hash => return Err(NO_SCRIPT),
-            None => self.learn_script(&mut batch.ctx, sha, args.get(1), false)?,
+            None => self.learn_script(permit, &mut batch.ctx, sha, args.get(1), false)?,
         };
-        let outcome = self.call_script((sha, &script), (count, args), read_only, batch);
-        if is_new {
-            self.hold_beside_keys(batch, position, false);
-        }
-        outcome
-    }
-
-    /// Runs a script on this thread, or on its own thread if it is slow.
-    fn call_script(
-        &mut self,
-        named: (&str, &Arc<Script>),
-        (count, args): (usize, &Args<'_>),
-        read_only: bool,
-        batch: &mut Batch<'_>,
-    ) -> OpResult {
-        let script = named.1;
-        // What others wait for, or begin, runs where it stands.
-        let may_move = batch.ctx.may_block && !self.long.on_own_thread;
-        if may_move && script.is_slow.load(Relaxed) {
-            return Ok(self.run_on_own_thread(args, None, batch));
-        }
-        let words = args.rest(3).split_at(count);
-        if self.core.hub.is_monitored()
-            && self.long.moved.is_none()
-            && let Some(command) = self.ran
-        {
-            // Before what the script calls.
-            self.show(command, args, Caller::WithScript);
-        }
-        match self.run_script(named, words, (read_only, may_move), batch)? {
-            ScriptStatus::Status(status) => Ok(status),
-            ScriptStatus::Moves(moved) => {
-                script.is_slow.store(true, Relaxed);
-                Ok(self.run_on_own_thread(args, Some(moved), batch))
-            }
-        }
+        self.run_script((sha, &script), (count, args), read_only, permit, batch)
     }
 
     /// Compiles a script, propagates it to the other nodes of a deployment, and caches it. Returns the cached script.
     fn learn_script(
         &mut self,
+        permit: &Permit,
         ctx: &mut Context<'_>,
         sha: &str,
         body: &[u8],
         loaded: bool,
     ) -> Result<Arc<Script>, CommandError> {
-        let script = compile_script(&self.core.scripts, sha, body, loaded).map_err(CommandError::owned)?;
-        // The log has it before anybody finds it here: see `hold_beside_keys`.
-        self.tell_of_scripts(ctx, &[b"SCRIPT", b"LOAD", body]);
+        let script = compile_script(&self.core, sha, body, loaded).map_err(CommandError::owned)?;
+        // The log has it before anybody finds it here: see `show_scripts`.
+        self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]);
         Ok(self.core.scripts.add(sha, script))
     }
 
     /// Propagates a change of the script cache in a deployment, so that EVALSHA works after a failover.
-    fn tell_of_scripts(&mut self, ctx: &mut Context<'_>, words: &[&[u8]]) {
+    fn tell_of_scripts(&mut self, permit: &Permit, ctx: &mut Context<'_>, words: &[&[u8]]) {
         let leads = self.core.gate.as_ref().is_some_and(|gate| gate.leads());
         if leads && self.stream.is_none() {
             let is_own = ctx.txn.held().is_empty();
@@ -219,7 +196,7 @@ impl Session {
             }
             ctx.txn.effect(words);
             if is_own {
-                self.publish(ctx);
+                self.publish(permit, ctx);
             }
         }
     }

@@ -2,7 +2,9 @@
 
 use super::{Batch, Multi, OpResult, RunStatus, Session};
 use crate::errors::EXECABORT;
+use crate::permit::Permit;
 use redoubt_acl::{Denial, DenialContext};
+use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Propagate, Run, internal};
 use redoubt_commands::table::Command;
@@ -21,13 +23,26 @@ fn lacking(denial: Denial) -> &'static str {
     }
 }
 
+/// A transaction whose script has left for the pool: its commands, the index of that script, and the reply so far.
+pub(super) struct SuspendedExec {
+    multi: Multi,
+    next: usize,
+    reply: Vec<u8>,
+}
+
 impl Session {
     /// Runs a command that the engine implements itself.
-    pub(super) fn engine_op(&mut self, op: EngineOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
+    pub(super) fn engine_op(
+        &mut self,
+        op: EngineOp,
+        args: &Args<'_>,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
         match op {
-            EngineOp::Exec => return self.exec(batch),
-            EngineOp::Function(op) => return self.function_op(op, args, batch),
-            EngineOp::Script(op) => return self.script_op(op, args, batch),
+            EngineOp::Exec => return self.exec(permit, batch),
+            EngineOp::Function(op) => return self.function_op(op, args, permit, batch),
+            EngineOp::Script(op) => return self.script_op(op, args, permit, batch),
             EngineOp::Publish => return self.send(false, args, batch).map(|()| RunStatus::Done),
             EngineOp::Spublish => return self.send(true, args, batch).map(|()| RunStatus::Done),
             EngineOp::Help(container) => {
@@ -106,11 +121,18 @@ impl Session {
     }
 
     /// Runs the queue as one transaction over all its keys, unless a WATCHed key has changed.
-    fn exec(&mut self, batch: &mut Batch<'_>) -> OpResult {
+    fn exec(&mut self, permit: &mut Permit, batch: &mut Batch<'_>) -> OpResult {
+        let position = batch.output.buffer.len();
+        if let Some(SuspendedExec { multi, next, mut reply }) =
+            self.long.as_mut().and_then(|long| long.exec.take())
+        {
+            batch.output.append(&mut reply);
+            return Ok(self.run_transaction(multi, (next, position), permit, batch));
+        }
         let runs = |multi: &&Multi| !multi.is_doomed() && !self.transaction.has_lost_watches();
         let partitions = self.multi().filter(runs).map(|multi| self.partitions_of_queue(multi));
-        if !self.lock(&mut batch.ctx.txn, partitions.unwrap_or_default()) {
-            return Ok(self.retry_soon());
+        if let Some(status) = self.lock_unless_part(partitions.unwrap_or_default(), batch) {
+            return Ok(status);
         }
         let Some(multi) = self.transaction.end(&self.client) else {
             return Err(CommandError::text("ERR EXEC without MULTI"));
@@ -125,32 +147,60 @@ impl Session {
             self.reply(batch).null_array();
             return Ok(RunStatus::Done);
         }
-        let position = batch.output.buffer.len();
-        self.record(&mut batch.ctx.txn);
+        let watched = if self.transaction.has_watches() { Needs::READ } else { Needs::empty() };
+        permit.add_needs(multi.needs | watched);
         let changed = self.transaction.has_changed(&mut batch.ctx.txn);
         self.transaction.unwatch(&mut batch.ctx.txn, &self.client);
         if changed {
             self.reply(batch).null_array();
-            self.commit(batch, position);
             return Ok(RunStatus::Done);
         }
         self.reply(batch).array(multi.queue().len());
-        let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
-        let exec = self.ran;
-        self.permit = Some(self.new_permit(batch.values));
-        let step = self.run_queue(&multi, batch);
-        (self.ran, self.permit) = (exec, None);
-        batch.ctx.may_block = may_block;
-        // Whatever its commands say of their own effects.
-        batch.ctx.txn.effects.set_apart(false);
-        self.commit(batch, position);
-        batch.ctx.txn.set_db(self.db);
-        Ok(step)
+        Ok(self.run_transaction(multi, (0, position), permit, batch))
     }
 
-    fn run_queue(&mut self, multi: &Multi, batch: &mut Batch<'_>) -> RunStatus {
+    /// Locks partitions, unless the command is part of a transaction, which has. Returns the status if it has to wait.
+    pub(super) fn lock_unless_part(
+        &mut self,
+        partitions: PartitionSet,
+        batch: &mut Batch<'_>,
+    ) -> Option<RunStatus> {
+        let is_locked = !batch.ctx.txn.held().is_empty() || self.lock(&mut batch.ctx.txn, partitions);
+        (!is_locked).then(|| self.wait_turn(partitions))
+    }
+
+    /// Runs the queue from the command at `next` on. The reply of EXEC begins at `position`.
+    fn run_transaction(
+        &mut self,
+        multi: Multi,
+        (mut next, position): (usize, usize),
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
+        let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
+        let exec = self.ran;
+        let step = self.run_queue(&multi, &mut next, permit, batch);
+        (self.ran, batch.ctx.may_block) = (exec, may_block);
+        // Whatever its commands say of their own effects.
+        batch.ctx.txn.effects.set_apart(false);
+        batch.ctx.txn.set_db(self.db);
+        if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
+            let reply = batch.output.buffer.split_off(position.min(batch.output.buffer.len()));
+            long.exec = Some(SuspendedExec { multi, next, reply });
+        }
+        step
+    }
+
+    fn run_queue(
+        &mut self,
+        multi: &Multi,
+        next: &mut usize,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> RunStatus {
         let mut step = RunStatus::Done;
-        for queued in multi.queue() {
+        for (index, queued) in multi.queue().iter().enumerate().skip(*next) {
+            *next = index;
             let words = queued.words();
             let args = Args::new(&words);
             let started = batch.clock.raw();
@@ -162,20 +212,20 @@ impl Session {
                 self.core.stats.rejected(batch.worker, Some(queued.command.id), &text);
                 continue;
             }
+            if queued.command.spec.is_write() {
+                permit.note_write();
+            }
             match queued.command.spec.run {
                 Run::Data(_) => {
-                    if let Some(permit) = self.permit.as_mut().filter(|_| queued.command.spec.is_write()) {
-                        permit.note_write();
-                    }
                     if self.run_part(queued.command, &args, batch).is_err() {
                         return RunStatus::Close;
                     }
                 }
-                Run::Engine(_) | Run::Server(_) => {
-                    if self.run_op(queued.command, &args, batch) == RunStatus::Close {
-                        step = RunStatus::Close;
-                    }
-                }
+                Run::Engine(_) | Run::Server(_) => match self.run_op(queued.command, &args, permit, batch) {
+                    RunStatus::Long => return RunStatus::Long,
+                    RunStatus::Close => step = RunStatus::Close,
+                    _ => {}
+                },
                 Run::Container => unreachable!("containers are not queued"),
             }
             self.note_reads(queued.command, &args, false);
@@ -231,19 +281,10 @@ impl Session {
         if self.multi().is_some() {
             return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
         }
-        for name in args.rest(1) {
-            if self.transaction.watches(self.db, name) {
-                continue;
-            }
-            let partition = self.core.keyspace.partition_of(batch.ctx.txn.key(name).slot);
-            if !self.lock(&mut batch.ctx.txn, PartitionSet::of(partition)) {
-                return Ok(self.retry_soon());
-            }
-            self.record(&mut batch.ctx.txn);
-            self.transaction.watch(&mut batch.ctx.txn, name, &self.client);
-            self.publish(&mut batch.ctx);
-            batch.ctx.txn.release();
+        if let Some(status) = self.lock_unless_part(self.partitions_of_keys(args.rest(1)), batch) {
+            return Ok(status);
         }
+        args.rest(1).iter().for_each(|name| self.transaction.watch(&mut batch.ctx.txn, name, &self.client));
         self.reply(batch).ok();
         Ok(RunStatus::Done)
     }

@@ -4,6 +4,7 @@
 
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::interpreter::{LibraryLoadHost, with_functions};
+use crate::permit::Permit;
 use redoubt_commands::operation::FunctionOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_persistence::rdb;
@@ -13,17 +14,26 @@ use redoubt_store::glob;
 use std::sync::Arc;
 
 impl Session {
-    pub(super) fn function_op(&mut self, op: FunctionOp, args: &Args<'_>, batch: &mut Batch<'_>) -> OpResult {
+    pub(super) fn function_op(
+        &mut self,
+        op: FunctionOp,
+        args: &Args<'_>,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
         if self.stream.is_some() {
             return self.apply_function(op, args).map(|()| RunStatus::Done);
         }
-        let position = batch.output.buffer.len();
-        let outcome = self.answer_function(op, args, batch);
+        let changes =
+            matches!(op, FunctionOp::Load | FunctionOp::Delete | FunctionOp::Flush | FunctionOp::Restore);
+        if changes && let Some(status) = self.lock_unless_part(self.core.keyspace.all_partitions(), batch) {
+            return Ok(status);
+        }
         // An error may tell of libraries too: that one is there, or is not.
         if op != FunctionOp::Kill {
-            self.hold_beside_keys(batch, position, true);
+            self.show_scripts(permit);
         }
-        outcome.map(|()| RunStatus::Done)
+        self.answer_function(op, args, batch).map(|()| RunStatus::Done)
     }
 
     fn answer_function(
@@ -75,11 +85,6 @@ impl Session {
         args: &Args<'_>,
         batch: &mut Batch<'_>,
     ) -> Result<(), CommandError> {
-        let (position, is_own) = (batch.output.buffer.len(), batch.ctx.txn.held().is_empty());
-        if is_own {
-            batch.ctx.txn.acquire(self.core.keyspace.all_partitions());
-            self.record(&mut batch.ctx.txn);
-        }
         let functions = self.core.loading.functions();
         match op {
             FunctionOp::Load => {
@@ -103,9 +108,6 @@ impl Session {
         }
         let own = self.own_words(args);
         batch.ctx.txn.effect(own.as_deref().unwrap_or(args.words()));
-        if is_own {
-            self.commit(batch, position);
-        }
         Ok(())
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The state is in parts, each with a file of its own: `transaction`, `subscriber`, `waits`, `stream`, `reply_mode`. The way of a
 //! request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
-//! what it has changed, `blocking` parks calls and serves them, `exec` and `script` run other commands.
+//! what it has changed, `blocking` parks calls and serves them, `exec` and `script` run other commands, `long_call`
+//! takes a call to the pool.
 //!
 //! What a server adds to that (files, replicas, other nodes) stands behind [`Host`]: the engine knows none of it.
 
@@ -15,10 +16,8 @@ mod eval;
 mod exec;
 mod function;
 mod long_call;
-mod permit;
 mod placement;
 mod publish;
-mod replay;
 mod reply_mode;
 mod rights;
 mod run;
@@ -42,12 +41,12 @@ use crate::client::{Client, flag};
 use crate::core::Core;
 use crate::local::WorkerLocal;
 use crate::output::Output;
+use crate::permit::{Permit, PermitTenure};
 use crate::pubsub::{ChannelKind, Delivery, Hub, confirm};
 use crate::situation::Situation;
 use bytes::Bytes;
-use long_call::LongCallState;
-use permit::Permit;
-use redoubt_clock::{steady_ms, unix_ms};
+use long_call::LongCall;
+use redoubt_clock::unix_ms;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_commands::operation::ServerOp;
 use redoubt_commands::table::{self, Audience, Command, Index};
@@ -75,6 +74,8 @@ pub enum RunStatus {
     NotYet,
     /// Another node has to run it.
     Elsewhere,
+    /// It goes on in the pool.
+    Long,
 }
 
 /// The result of running an engine or server command: its `RunStatus` (done, close the connection, blocked, retry
@@ -92,6 +93,8 @@ pub enum Flow {
     Wait,
     /// With the next request, which another node has to execute.
     Elsewhere,
+    /// With the next request, in the pool (`Session::long_call`).
+    Long,
     /// Not at all: close once the output is out.
     Close,
     /// With the next request. The lease of this node was over while the batch ran: what it has answered waits for the next lease.
@@ -112,6 +115,7 @@ pub trait Host {
         session: &mut Session,
         op: ServerOp,
         args: &Args<'_>,
+        permit: &Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult;
 
@@ -143,9 +147,6 @@ pub trait Host {
     /// Called after a client has flushed all data, before it gets the reply.
     fn emptied(&self);
 
-    /// Creates a host of the same server for another session.
-    fn another(&self) -> Box<dyn Host + Send>;
-
     /// Returns connections to all shards, in a cluster.
     fn shards(&self) -> Option<Arc<dyn redoubt_commands::search_call::ShardCaller>> {
         None
@@ -172,6 +173,12 @@ pub struct Batch<'b> {
     noted_nanos: u64,
     /// The same of large ones, bytes.
     noted_bytes: u64,
+    /// Ticks of the clock in a millisecond.
+    millisecond: u64,
+    /// The tenure that its permits get.
+    tenure: Option<PermitTenure>,
+    /// The tenure of the permits that its commits have consumed, which its replies need.
+    unconfirmed: Option<PermitTenure>,
 }
 
 /// The worker index, settings and clock needed to count a call in the statistics.
@@ -219,16 +226,16 @@ pub struct Session {
     waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
     stream: Option<Box<CommandStream>>,
-    /// State of a call that has left its worker.
-    long: LongCallState,
-    /// Permit of the running transaction.
-    permit: Option<Permit>,
+    /// The call that is in the pool.
+    long: Option<Box<LongCall>>,
+    /// Calls may leave for the pool.
+    may_leave: bool,
+    /// The client counts as blocked, for a pause, a job or a long call.
+    is_held: bool,
     /// The command that ran and is not accounted for yet.
     ran: Option<&'static Command>,
     /// End of the log after the last of its writes.
     written: Cell<u64>,
-    /// A command on data has run in this batch.
-    touched: Cell<bool>,
     /// Clients that the running batch has sent messages to.
     delivery: RefCell<Option<Box<Delivery>>>,
 }
@@ -255,11 +262,11 @@ impl Session {
             read_elsewhere: None,
             waits: SessionWaits::default(),
             stream: None,
-            long: LongCallState::default(),
-            permit: None,
+            long: None,
+            may_leave: false,
+            is_held: false,
             ran: None,
             written: Cell::new(0),
-            touched: Cell::new(false),
             delivery: RefCell::default(),
         }
     }
@@ -496,17 +503,31 @@ impl Session {
 
     /// True if the next request must wait, for example for a parked call or the end of a pause.
     pub fn is_waiting(&mut self) -> bool {
-        if let Some(until) = self.waits.paused_until
-            && (until <= steady_ms() || self.core.pause.until_ms.load(Relaxed) == 0)
-        {
+        if self.waits.paused_until.is_some_and(|until| Some(until) != self.pause_end()) {
             self.pause(None);
         }
         if self.waits.handover {
             self.waits.handover = self.core.situation.any(Situation::HANDOVER)
                 || self.core.gate.as_ref().is_some_and(|gate| gate.holds_writes());
         }
-        self.waits.partitions_at = self.waits.partitions_at.filter(|at| *at > steady_ms());
         self.waits.any()
+    }
+
+    /// True if the client waits for other clients or for the end of a pause, which it gives up by closing its side of
+    /// the connection, as in Redis. `Some(false)` if it waits only for the server, and `None` if it does not wait.
+    pub fn is_blocked(&mut self) -> Option<bool> {
+        self.is_waiting()
+            .then(|| self.is_parked() || self.waits_for_word() || self.waits.paused_until.is_some())
+    }
+
+    /// Returns the time by `steady_ms` at which a paused client is admitted anew; `None` without a pause.
+    fn pause_end(&self) -> Option<i64> {
+        /// Later than any `WriteHold` ends, and no overflow for a timer.
+        const NEVER_MS: i64 = 1 << 40;
+        match self.core.pause.is_on() {
+            true => Some(self.core.pause.until_ms.load(Relaxed)),
+            false => self.core.is_paused().then_some(NEVER_MS),
+        }
     }
 
     /// Returns the time of the session's next timeout or retry, by `steady_ms`.
@@ -556,13 +577,14 @@ impl Session {
     /// Sets or clears the time until which CLIENT PAUSE holds this client up. Meanwhile it counts as blocked, as in
     /// Redis, but CLIENT UNBLOCK does nothing for it.
     fn pause(&mut self, until: Option<i64>) {
-        self.show_held(self.waits.paused_until.is_some(), until.is_some());
         self.waits.paused_until = until;
+        self.show_held();
     }
 
     /// Marks the client as blocked, or not, for CLIENT LIST.
-    fn show_held(&self, was: bool, is: bool) {
-        if was != is {
+    fn show_held(&mut self) {
+        let is = self.waits.paused_until.is_some() || self.waits.job.is_some() || self.long.is_some();
+        if std::mem::replace(&mut self.is_held, is) != is {
             self.client.set(flag::HELD, is);
             self.core.stats.parked(if is { 1 } else { -1 });
         }
@@ -570,7 +592,7 @@ impl Session {
 
     /// Puts what others have sent into the output, in the middle of a batch.
     pub fn take_inbox(&mut self, output: &mut Output, stats_slot: StatsSlot<'_>) {
-        if !self.client.inbox.is_filled() || self.holds_back_invalidations() {
+        if !self.client.inbox.is_filled() {
             return;
         }
         let taken = self.client.inbox.copy(output);
@@ -602,6 +624,10 @@ impl Session {
 
     /// Cleans up when the connection ends: cancels the client's waits, subscriptions, tracking and watches.
     pub fn close(&mut self) {
+        if !self.abandon_long_call() {
+            tracing::error!("a script was left after its first write: stopping at once");
+            std::process::abort();
+        }
         self.abandon_parked();
         self.pause(None);
         self.set_job(None);
@@ -629,17 +655,7 @@ impl<'b> Batch<'b> {
         let mut txn = Txn::new(&core.keyspace, unix_ms(), local.rng.fork());
         txn.request = local.request.take();
         Batch {
-            ctx: Context {
-                txn,
-                settings: &values.commands,
-                rng: &mut local.rng,
-                may_block: true,
-                on_worker: false,
-                reads_all: true,
-                fieldsets: None,
-                parked: None,
-                search_call: None,
-            },
+            ctx: Context { may_block: true, ..Context::new(txn, &values.commands, &mut local.rng) },
             values,
             worker: local.index,
             clock: &local.clock,
@@ -648,6 +664,9 @@ impl<'b> Batch<'b> {
             host: None,
             noted_nanos: account::noted_nanos(values),
             noted_bytes: account::noted_bytes(values),
+            millisecond: local.millisecond,
+            tenure: PermitTenure::now(core),
+            unconfirmed: None,
         }
     }
 

@@ -47,18 +47,13 @@ impl Session {
         log.held(if ctx.txn.effects.is_empty() { self.written.get().min(end) } else { end + 1 })
     }
 
-    /// On a primary, propagates a published message to the replicas, which have subscribers too. In a transaction it is
-    /// logged with the other effects.
+    /// On a primary, propagates a published message to the replicas, which have subscribers too. The commit logs it.
     fn tell_replicas(&self, args: &Args<'_>, ctx: &mut Context<'_>) {
         // Nobody but a primary writes a stream, whatever is known of the next one yet.
         let leads = !self.core.follows() && self.core.gate.as_ref().is_none_or(|gate| gate.leads());
         if self.core.log.is_read() && leads {
             let own = self.own_words(args);
             ctx.txn.effect(own.as_deref().unwrap_or(args.words()));
-            // Outside of a transaction nothing is held.
-            if ctx.txn.held().is_empty() {
-                self.publish(ctx);
-            }
         }
     }
 }

@@ -4,20 +4,17 @@
 //! and entry), then runs its requests one by one.
 
 use super::account::about_bytes;
-use super::admit::Admission;
 use super::placement::says_where;
 use super::{Batch, Flow, Host, RunStatus, Session, StreamProgress};
-use crate::client::flag;
-use crate::gate::LeaseCheck;
 use crate::local::{PlannedRequest, WorkerLocal, recycled};
 use crate::output::{FLUSH_BYTES, Output};
+use crate::permit::Permit;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::{self, Command};
 use redoubt_commands::{Args, CommandError};
-use redoubt_ha::release::ReplyWait;
 use redoubt_store::{Key, Lookahead, Txn};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -51,68 +48,63 @@ impl Session {
         source: Option<&mut dyn StreamProgress>,
     ) -> (usize, Flow) {
         local.refresh(&self.core);
-        self.follow_rights(local.generation);
+        // A call that has begun keeps the rights that it was admitted with.
+        if !self.has_begun() {
+            self.follow_rights(local.generation);
+        }
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
         // A single request would only wait for what it asks for.
         let ahead = (ranges.len() > 1).then(|| core.keyspace.lookahead(self.db));
         let mut plans = recycled(std::mem::take(&mut local.plans));
         self.plan(words, ranges, ahead.as_ref(), &mut plans);
-        let tenure = core.gate.as_ref().filter(|_| self.stream.is_none()).map(|gate| gate.tenure());
-        // Before the gate is looked at again: whoever makes void what waits closes it first.
-        let (life, end) = (core.log.life(), output.end());
-        let (generation, millisecond) = (local.generation, local.millisecond);
+        let (generation, end) = (local.generation, output.end());
         let mut batch = Batch::new(&core, &values, local, output);
         batch.host = Some(host);
         batch.ctx.may_block = self.stream.is_none();
-        // The commands that fill a slot are admitted only on their own connection.
-        batch.ctx.on_worker = !self.long.on_own_thread && !self.client.has(flag::FILLS_SLOTS);
+        batch.ctx.on_worker = self.may_leave;
+        batch.tenure = batch.tenure.filter(|_| self.stream.is_none());
         batch.source = source.map(|source| source as &mut dyn StreamProgress);
         self.prepare(&mut batch.ctx.txn, &values);
         batch.ctx.fieldsets = self.fieldsets.take();
-        let mut outcome = self.run_plans(&mut batch, &plans, ahead.as_ref(), (generation, millisecond));
-        if outcome.0 > 0 {
+        let (ran, flow) = self.run_plans(&mut batch, &plans, ahead.as_ref(), generation);
+        if ran > 0 {
             self.waits.end_postponement();
         }
         batch.ctx.txn.release();
         self.fieldsets = batch.ctx.fieldsets.take();
-        self.settle(&mut batch, outcome.0);
+        self.settle(&mut batch, ran);
+        let has_ended = flow != Flow::Long;
+        let flow = self.confirm(&mut batch, end, flow);
+        // Last: a drain waits for the check of the tenure too.
+        if self.long.is_some() && has_ended {
+            self.end_long_call();
+        }
         drop(batch);
         local.plans = recycled(plans);
-        // Only now: what was executed after the lease had ended is told under the next. What concerns no data needs no lease.
-        if self.touched.replace(false)
-            && let Some((tenure, gate)) = tenure.zip(core.gate.as_ref())
-        {
-            match gate.confirm(tenure) {
-                LeaseCheck::Sound => {}
-                LeaseCheck::ByLease(number) => {
-                    output.hold_since(end, ReplyWait::for_lease(number, life));
-                    if outcome.1 == Flow::Continue {
-                        outcome.1 = Flow::Late;
-                    }
-                }
-                LeaseCheck::Void => outcome.1 = Flow::Lost,
-            }
-        }
-        outcome
+        (ran, flow)
     }
 
     /// Runs the planned requests in order until one has to wait or ends the batch. Returns the number finished and the
     /// connection's next step.
-    #[inline]
+    #[inline(always)]
     fn run_plans(
         &mut self,
         batch: &mut Batch<'_>,
         plans: &[PlannedRequest<'_>],
         ahead: Option<&Lookahead<'_>>,
-        (generation, millisecond): (u64, u64),
+        generation: u64,
     ) -> (usize, Flow) {
-        let mut started = batch.clock.raw();
-        let mut clock = BatchClock { since: started, millisecond };
+        let mut started = batch.clock.raw() - self.long.as_ref().map_or(0, |long| long.spent);
+        let mut clock = BatchClock { since: started, millisecond: batch.millisecond };
         for (index, plan) in plans.iter().enumerate() {
             clock.follow(started, &mut batch.ctx.txn);
             self.fetch(&mut batch.ctx.txn, plans, index, ahead);
             let position = batch.output.buffer.len();
             let step = self.run_one(plan, batch);
+            if step == RunStatus::Long {
+                self.long.iter_mut().for_each(|long| long.spent = batch.clock.raw().saturating_sub(started));
+                return (index, Flow::Long);
+            }
             let reply = batch.output.buffer.len().saturating_sub(position) as u64;
             if reply.max(about_bytes(&plan.args)) >= batch.noted_bytes {
                 self.note_large(self.ran, &plan.args, reply);
@@ -139,7 +131,7 @@ impl Session {
                 RunStatus::Done => (index + 1, Flow::Flush),
                 RunStatus::Close => (plans.len(), Flow::Close),
                 RunStatus::Parked => (index + 1, Flow::Wait),
-                RunStatus::NotYet => (index, Flow::Wait),
+                RunStatus::NotYet | RunStatus::Long => (index, Flow::Wait),
                 RunStatus::Elsewhere => (index, Flow::Elsewhere),
             };
         }
@@ -251,7 +243,9 @@ impl Session {
         // Confirmations of subscriptions are pushes, not replies.
         let pushes = Flags::PUBSUB.with(Flags::NOSCRIPT);
         let subscribes = plan.command.is_some_and(|command| command.spec.flags.has(pushes));
-        if !matches!(step, RunStatus::NotYet | RunStatus::Elsewhere) && self.reply_mode.step() && !subscribes
+        if !matches!(step, RunStatus::NotYet | RunStatus::Elsewhere | RunStatus::Long)
+            && self.reply_mode.step()
+            && !subscribes
         {
             batch.output.buffer.truncate(position);
         }
@@ -281,11 +275,8 @@ impl Session {
             return self.refuse(&error, Some(command), &plan.args, batch);
         }
         match self.admit(command, plan, batch) {
-            Ok(Admission::Run) => self.execute(command, plan, batch),
-            Ok(Admission::Queue) => self.queue(command, &plan.args, batch),
-            Ok(Admission::Wait) => RunStatus::NotYet,
-            Ok(Admission::Elsewhere) => RunStatus::Elsewhere,
-            Err(error) => self.refuse(&error, Some(command), &plan.args, batch),
+            Ok(permit) => self.execute(command, plan, permit, batch),
+            Err(status) => status,
         }
     }
 
@@ -321,35 +312,45 @@ impl Session {
         RunStatus::Done
     }
 
-    #[inline]
+    /// Runs an admitted call of any kind and commits it, or keeps its permit while it goes on in the pool.
+    #[inline(always)]
     fn execute(
         &mut self,
         command: &'static Command,
         plan: &PlannedRequest<'_>,
+        mut permit: Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         self.ran = Some(command);
         reach(CallStage::Admitted, command.full_name);
-        match command.spec.run {
-            Run::Data(_) if self.long.has_moved() || command.spec.flags.has(internal::SEARCHES) => {
-                self.run_long_call(command, plan, batch)
+        let position = batch.output.buffer.len();
+        let status = match command.spec.run {
+            Run::Data(_) if command.spec.flags.has(internal::SEARCHES) => {
+                self.run_search(command, plan, &mut permit, batch)
             }
-            Run::Data(_) => {
-                if !self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) {
-                    return self.retry_soon();
-                }
+            Run::Data(_)
+                if self.has_begun()
+                    || self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) =>
+            {
                 batch.ctx.txn.prime(plan.key.as_ref());
-                self.run_data(command, &plan.args, batch)
+                self.run_data(command, &plan.args, &permit, batch)
             }
-            Run::Engine(_) | Run::Server(_) => {
-                batch.ctx.txn.release();
-                self.run_op(command, &plan.args, batch)
-            }
+            Run::Data(_) => self.wait_turn(self.partitions_of(command, &plan.args)),
+            Run::Engine(_) | Run::Server(_) => self.run_own_op(command, &plan.args, &mut permit, batch),
             Run::Container => {
                 let error = CommandError::WrongArity(command.full_name.into());
-                self.refuse(&error, Some(command), &plan.args, batch)
+                return self.refuse(&error, Some(command), &plan.args, batch);
             }
+        };
+        match status {
+            RunStatus::Long => return self.suspend(permit, command, &plan.args, batch),
+            // A handler has failed, or an operation that changes no data ends the connection.
+            RunStatus::Close
+                if matches!(command.spec.run, Run::Data(_)) || batch.ctx.txn.held().is_empty() => {}
+            RunStatus::Done | RunStatus::Parked | RunStatus::Close => self.commit(permit, batch, position),
+            RunStatus::NotYet | RunStatus::Elsewhere => {}
         }
+        status
     }
 }
 

@@ -1,309 +1,182 @@
-//! Running a script: it is a transaction over its keys, or over all where it could touch others.
+//! Running a script: it is a transaction over its keys, or over all where it could touch others. It runs in slices, the
+//! first on its worker and the others in the pool, and keeps its interpreter and its stack between them.
 
-use super::long_call::{HeldTxn, LongCallGuard, MovedScript};
-use super::permit::Permit;
 use super::placement::slot_of_call;
-use super::replay::{CallJournal, Replay};
-use super::{Batch, RunStatus, Session};
-use crate::errors::{FOREIGN_KEY, MASTERDOWN, NO_REPLICAS};
-use crate::interpreter::{discard_interpreter, log_line, with_interpreter};
+use super::{Batch, OpResult, RunStatus, Session};
+use crate::admission::{AdmissionVerdict, decide};
+use crate::errors::{FOREIGN_KEY, MASTERDOWN, READ_ONLY};
+use crate::interpreter::log_line;
+use crate::permit::Permit;
 use crate::pubsub::Caller;
-use crate::scripts::{LongCallKind, Script, ScriptRun};
+use crate::scripts::{Interpreter, InterpreterActivity, Script};
 use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_acl::DenialContext;
 use redoubt_commands::needs::Needs;
+use redoubt_commands::search_call::WORKER_BUDGET_NS;
 use redoubt_commands::spec::{Flags, Run, internal};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_resp::Reply;
-use redoubt_script::{AbortReason, ScriptCall, ScriptError, ScriptHost};
-use redoubt_store::{PartitionSet, slot_of};
-use std::sync::Arc;
+use redoubt_script::{AbortReason, ScriptCall, ScriptError, ScriptFlags, ScriptHost};
+use redoubt_store::{CallKind, SlotSnapshot, slot_of};
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
 
-/// Time that a script may run on its client's worker before it moves to its own thread.
-const WORKER_TIME: Duration = Duration::from_millis(5);
-
-/// State of a running script: its permit to write, and what it needs to restart on another thread, such as its recorded
-/// calls.
-struct ScriptProgress {
-    permit: Permit,
-    /// Its calls, where it may have to begin again on another thread.
-    calls: Option<Box<CallJournal>>,
-    /// Calls that it made before it came here.
-    replay: Option<Replay>,
-    /// Others know that it holds its partitions for long.
-    occupation: Option<LongCallGuard>,
-    /// True if the script has to end because this server is about to hand over its keys.
-    is_sent_away: bool,
-    random: u64,
+/// A script between two of its slices: its interpreter, and what it may do.
+pub(super) struct RunningScript {
+    interpreter: Box<Interpreter>,
+    limits: ScriptLimits,
+    /// The database that the client has selected. The script may select others.
+    client_db: usize,
 }
 
-/// Outcome of `run_script`.
-pub(super) enum ScriptStatus {
-    /// The script has ended, or cannot begin yet.
-    Status(RunStatus),
-    /// The script takes long and moves to a thread of its own.
-    Moves(Box<MovedScript>),
+/// The limits on the commands of a script, fixed at its beginning.
+struct ScriptLimits {
+    refuses_writes: bool,
+    allows_oom: bool,
+    /// In a cluster, the hash slots that this server had, and that of the script's keys, for which it was admitted.
+    slots: Option<Box<(SlotSnapshot, Option<u16>)>>,
+}
+
+impl RunningScript {
+    pub(super) fn client_db(&self) -> usize {
+        self.client_db
+    }
 }
 
 impl Session {
-    /// Runs a script and answers what it returns. `words`: its keys, then its other arguments.
+    /// Begins a script, whose first `count` arguments are its keys.
     pub(super) fn run_script(
         &mut self,
-        (sha, script): (&str, &Arc<Script>),
-        words: (&[&[u8]], &[&[u8]]),
-        (read_only, may_move): (bool, bool),
-        batch: &mut Batch<'_>,
-    ) -> Result<ScriptStatus, CommandError> {
-        let (position, db) = (batch.output.buffer.len(), self.db);
-        // Within EXEC everything is held already, and committed there.
-        let is_own = self.permit.is_none();
-        let Some(mut progress) = self.begin_script(script, words.0, read_only, batch)? else {
-            return Ok(ScriptStatus::Status(self.retry_soon()));
-        };
-        let began = Instant::now();
-        progress.calls = may_move.then(|| self.long.journal.take().unwrap_or_default().begin_anew());
-        let mut answer = Vec::new();
-        let refuses_writes = read_only || script.flags.no_writes;
-        let outcome = self.interpret(
-            (sha, script),
-            words,
-            (refuses_writes, !is_own),
-            &mut progress,
-            &mut answer,
-            batch,
-        );
-        if matches!(outcome, Err(ScriptError::Ended(AbortReason::Moved)))
-            && !progress.is_sent_away
-            && let Some(calls) = progress.calls.take()
-        {
-            discard_interpreter();
-            let occupation = LongCallGuard::begin(&self.core, batch.ctx.txn.held(), LongCallKind::Script);
-            let txn = HeldTxn::of(&self.core, &mut batch.ctx.txn);
-            self.db = db;
-            batch.ctx.txn.set_db(db);
-            let ScriptProgress { permit, random, .. } = progress;
-            let script = Arc::clone(script);
-            let moved = MovedScript { script, calls, random, permit, txn, occupation };
-            return Ok(ScriptStatus::Moves(Box::new(moved)));
-        }
-        if let Some(calls) = progress.calls.take() {
-            self.long.journal = Some(calls);
-        }
-        if std::mem::replace(&mut self.db, db) != db {
-            batch.ctx.txn.set_db(db);
-        }
-        batch.output.buffer.extend_from_slice(&answer);
-        if is_own {
-            batch.ctx.txn.effects.set_apart(false);
-            self.commit(batch, position);
-        } else {
-            self.permit = Some(progress.permit);
-        }
-        let occupation = progress.occupation.take();
-        if occupation.is_some() && is_own {
-            batch.ctx.txn.release();
-            script.is_slow.store(began.elapsed() > WORKER_TIME, Relaxed);
-        }
-        self.end_script(outcome, is_own, batch)
-    }
-
-    /// Locks the script's partitions and checks that it may begin. Returns its running state, or `None` if it has to wait.
-    fn begin_script(
-        &mut self,
-        script: &Script,
-        keys: &[&[u8]],
+        (name, script): (&str, &Script),
+        (count, words): (usize, &Args<'_>),
         read_only: bool,
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
-    ) -> Result<Option<ScriptProgress>, CommandError> {
-        let progress = |permit, replay, occupation, random| ScriptProgress {
-            permit,
-            calls: None,
-            replay,
-            occupation,
-            is_sent_away: false,
-            random,
+    ) -> OpResult {
+        let (keys, args) = words.rest(3).split_at(count);
+        let partitions = match script.keeps_to_keys && !keys.is_empty() {
+            true => self.partitions_of_keys(keys),
+            false => self.core.keyspace.all_partitions(),
         };
-        if let Some(moved) = self.long.moved.take() {
-            let MovedScript { calls, random, permit, txn, occupation, .. } = *moved;
-            txn.resume(&mut batch.ctx.txn);
-            self.db = batch.ctx.txn.db();
-            return Ok(Some(progress(permit, Some(Replay::new(*calls)), Some(occupation), random)));
+        if let Some(status) = self.lock_unless_part(partitions, batch) {
+            return Ok(status);
         }
-        if let Some(mut permit) = self.permit.take() {
-            permit.keep_slots(&self.core, true);
-            let fits = self.check_flags(script, read_only, &permit);
-            if let Err(error) = fits {
-                self.permit = Some(permit);
-                return Err(error);
-            }
-            return Ok(Some(progress(permit, None, None, 0)));
-        }
-        let partitions = self.partitions_of_script(script, keys);
-        if !self.lock(&mut batch.ctx.txn, partitions) {
-            return Ok(None);
-        }
-        self.record(&mut batch.ctx.txn);
-        let mut permit = self.new_permit(batch.values);
-        permit.keep_slots(&self.core, !self.long.on_own_thread);
-        let fits = self.check_flags(script, read_only, &permit);
-        // Nobody waits for what is admitted on another thread: the keys may be another server's by now.
-        let is_late = self.long.on_own_thread && !self.has_data_of(keys);
-        if fits.is_err() || is_late {
-            batch.ctx.txn.release();
-            return fits.map(|()| None);
-        }
-        let occupation = self
-            .long
-            .on_own_thread
-            .then(|| LongCallGuard::begin(&self.core, partitions, LongCallKind::Script));
-        Ok(Some(progress(permit, None, occupation, 0)))
-    }
-
-    /// True if this server serves these keys.
-    pub(super) fn has_data_of(&self, keys: &[&[u8]]) -> bool {
-        self.core.gate.as_ref().is_none_or(|gate| gate.is_serving())
-            && keys.iter().all(|key| self.core.has_slot(slot_of(key)))
-    }
-
-    /// Has this thread's interpreter run the script.
-    fn interpret(
-        &mut self,
-        (sha, script): (&str, &Script),
-        (keys, args): (&[&[u8]], &[&[u8]]),
-        (refuses_writes, is_part): (bool, bool),
-        progress: &mut ScriptProgress,
-        answer: &mut Vec<u8>,
-        batch: &mut Batch<'_>,
-    ) -> Result<(), ScriptError> {
-        let (resp3, ran) = (self.resp3, self.ran);
-        let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
-        let position = batch.output.buffer.len();
-        let core = Arc::clone(&self.core);
-        // A function is known by its name, and has no body of its own.
-        let call =
-            ScriptCall { body: Some(&*script.body).filter(|body| !body.is_empty()), name: sha, keys, args };
-        let outcome = with_interpreter(&core.scripts, |interpreter| {
-            match &progress.replay {
-                Some(_) => interpreter.engine.set_random(progress.random),
-                None => progress.random = interpreter.engine.random(),
-            }
-            let run = interpreter.activity.begin(is_part);
-            let has_written = progress.permit.has_written();
-            let mut runner = SessionScriptHost {
-                refuses_writes,
-                allows_oom: script.flags.allow_oom,
-                long_at: Some(Instant::now() + WORKER_TIME).filter(|_| progress.occupation.is_none()),
-                progress,
-                session: self,
-                batch: &mut *batch,
-                run,
-            };
-            // Whoever wants to end it, now or in a moment, has to know.
-            if has_written && !runner.run.may_write() {
-                return Ok(Err(ScriptError::Error(KILLED.into())));
-            }
-            Ok(interpreter.engine.run(&call, &mut runner, &mut Reply::new(answer, resp3)))
-        });
-        (self.resp3, self.ran, batch.ctx.may_block) = (resp3, ran, may_block);
-        batch.output.buffer.truncate(position);
-        if progress.is_sent_away {
-            // Whatever it made of that: it has written nothing, and begins again.
-            return Err(ScriptError::Ended(AbortReason::Moved));
-        }
-        outcome.unwrap_or_else(|text| Err(ScriptError::Error(text)))
-    }
-
-    fn end_script(
-        &mut self,
-        outcome: Result<(), ScriptError>,
-        is_own: bool,
-        batch: &mut Batch<'_>,
-    ) -> Result<ScriptStatus, CommandError> {
-        let ending = match outcome {
-            Ok(()) => return Ok(ScriptStatus::Status(RunStatus::Done)),
-            Err(ScriptError::Error(text)) => return Err(CommandError::owned(text)),
-            Err(ScriptError::Ended(ending)) => ending,
-        };
-        // It was ended before it had changed anything but what it found expired.
-        discard_interpreter();
-        if is_own {
-            batch.ctx.txn.release();
-        }
-        match ending {
-            AbortReason::Moved if is_own => Ok(ScriptStatus::Status(self.retry_soon())),
-            AbortReason::Moved | AbortReason::Killed => Err(CommandError::text(KILLED)),
-        }
-    }
-
-    /// The partitions that the script needs: those of its keys, or all if it could touch other keys.
-    fn partitions_of_script(&self, script: &Script, keys: &[&[u8]]) -> PartitionSet {
-        let space = &self.core.keyspace;
-        if !script.keeps_to_keys || keys.is_empty() {
-            return space.all_partitions();
-        }
-        let mut partitions = PartitionSet::EMPTY;
-        keys.iter().for_each(|key| partitions.insert(space.partition_of(slot_of(key))));
-        partitions
-    }
-
-    /// Checks the flags that the script declares against the conditions at its beginning.
-    fn check_flags(&self, script: &Script, read_only: bool, permit: &Permit) -> Result<(), CommandError> {
-        let (flags, situation) = (script.flags, permit.situation());
-        if permit.has_written() {
-            return Ok(());
-        }
-        if situation.intersects(Situation::STALE) && !flags.allow_stale {
-            return Err(MASTERDOWN);
-        }
-        if !flags.declared || flags.no_writes {
-            return Ok(());
-        }
-        if read_only {
-            return Err(CommandError::text(
-                "ERR Can not execute a script with write flag using *_ro command.",
-            ));
-        }
-        if situation.intersects(Situation::READ_ONLY) {
-            return Err(CommandError::text(
-                "READONLY Can not run script with write flag on readonly replica.",
-            ));
-        }
-        if situation.intersects(Situation::DISK_REFUSES)
-            && let Some(error) = self.core.refusal.error()
+        if self.core.hub.is_monitored()
+            && let Some(command) = self.ran
         {
-            return Err(error);
+            // Before what the script calls.
+            self.show(command, words, Caller::WithScript);
         }
-        if situation.intersects(Situation::FEW_REPLICAS) {
-            return Err(NO_REPLICAS);
+        check_flags(script.flags, read_only, permit)?;
+        let slots = self.core.slots.as_ref().filter(|_| self.stream.is_none());
+        let limits = ScriptLimits {
+            refuses_writes: read_only || script.flags.no_writes,
+            allows_oom: script.flags.allow_oom,
+            slots: slots.map(|slots| Box::new((slots.snapshot(), keys.first().map(|key| slot_of(key))))),
+        };
+        let interpreter = Interpreter::take(&self.core).map_err(CommandError::owned)?;
+        interpreter.activity.begin(permit.has_written());
+        // A function is known by its name, and has no body of its own.
+        let call = ScriptCall { body: Some(&*script.body).filter(|body| !body.is_empty()), name, keys, args };
+        self.run_slice(RunningScript { interpreter, limits, client_db: self.db }, Some(&call), permit, batch)
+    }
+
+    /// Runs a script from its beginning, or without a `call` from where it was, until it ends or its time is up.
+    pub(super) fn run_slice(
+        &mut self,
+        mut running: RunningScript,
+        call: Option<&ScriptCall<'_>>,
+        permit: &mut Permit,
+        batch: &mut Batch<'_>,
+    ) -> OpResult {
+        let Interpreter { engine, activity, .. } = &mut *running.interpreter;
+        let is_cancelled = batch.ctx.cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Relaxed));
+        if call.is_none() && (is_cancelled || permit.is_void(&self.core)) {
+            activity.kill();
         }
-        if situation.intersects(Situation::FULL) && !flags.allow_oom {
-            return Err(CommandError::text(
-                "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'",
-            ));
+        let stops = call.is_none() && *self.core.stop.borrow();
+        let (resp3, ran, mut answer) = (self.resp3, self.ran, Vec::new());
+        let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
+        let slice = batch.millisecond * WORKER_BUDGET_NS / 1_000_000;
+        let until = if self.may_leave { batch.clock.raw() + slice } else { u64::MAX };
+        let limits = &running.limits;
+        let mut host = SessionScriptHost { session: self, batch, permit, limits, activity, until, stops };
+        let outcome = match call {
+            Some(call) => engine.run(call, &mut host, &mut Reply::new(&mut answer, resp3)),
+            None => engine.resume(&mut host, &mut Reply::new(&mut answer, resp3)),
+        };
+        (self.resp3, self.ran, batch.ctx.may_block) = (resp3, ran, may_block);
+        if outcome == Err(ScriptError::Suspended) {
+            self.leave(CallKind::Holder, batch.ctx.txn.held()).script = Some(running);
+            return Ok(RunStatus::Long);
+        }
+        activity.end();
+        self.db = running.client_db;
+        batch.ctx.txn.set_db(self.db);
+        batch.ctx.txn.effects.set_apart(false);
+        if let Err(ScriptError::Ended(_)) = outcome {
+            // Only the end of the server ends a script that has written.
+            if permit.has_written() {
+                self.core.situation.set(Situation::TORN, true);
+            }
+            return Err(CommandError::text(KILLED));
+        }
+        running.interpreter.give_back(&self.core, call.is_none());
+        batch.output.buffer.extend_from_slice(&answer);
+        match outcome {
+            Err(ScriptError::Error(text)) => Err(CommandError::owned(text)),
+            _ => Ok(RunStatus::Done),
+        }
+    }
+
+    /// Checks a command of a script against the conditions at its admission. After its first write none is refused.
+    fn check_permit(&self, permit: &Permit, needs: Needs) -> Result<(), CommandError> {
+        // Who the client is has been looked at.
+        let situation = permit.situation() - Situation::SUBSCRIBED - Situation::OBSERVER;
+        if permit.has_written() || situation.is_empty() {
+            return Ok(());
+        }
+        // In scripts, Redis looks at memory last.
+        for needs in [needs - Needs::HEALTH - Needs::MEMORY, needs - Needs::HEALTH] {
+            match decide(needs, situation) {
+                AdmissionVerdict::Refuse(error) => return Err(error.clone()),
+                AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
+                // It was admitted as a function that does not write, and has been replaced since.
+                AdmissionVerdict::AwaitPause | AdmissionVerdict::AwaitHandover => return Err(READ_ONLY),
+                AdmissionVerdict::Run | AdmissionVerdict::RefuseSubscriber => {}
+            }
         }
         Ok(())
     }
 }
 
-const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
-const DIVERGED: CommandError = CommandError::text(
-    "ERR The script was moved to a thread of its own, and made other calls there than before",
-);
+/// Checks what admission has not: it knows neither a script without flags, nor the command that runs one with them.
+fn check_flags(flags: ScriptFlags, read_only: bool, permit: &Permit) -> Result<(), CommandError> {
+    if permit.has_written() {
+        Ok(())
+    } else if permit.situation().intersects(Situation::STALE) && !flags.allow_stale {
+        Err(MASTERDOWN)
+    } else if read_only && flags.declared && !flags.no_writes {
+        Err(CommandError::text("ERR Can not execute a script with write flag using *_ro command."))
+    } else {
+        Ok(())
+    }
+}
 
-/// Script host that runs a script's commands in the client's session.
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
+
+/// Script host that runs a script's commands in the client's session, for one slice.
 struct SessionScriptHost<'r, 'b> {
     session: &'r mut Session,
     batch: &'r mut Batch<'b>,
-    refuses_writes: bool,
-    allows_oom: bool,
-    progress: &'r mut ScriptProgress,
-    /// Time at which the script is moved to its own thread, or, as part of a transaction, marked as long.
-    long_at: Option<Instant>,
-    run: ScriptRun<'r>,
+    permit: &'r mut Permit,
+    limits: &'r ScriptLimits,
+    activity: &'r InterpreterActivity,
+    /// End of the slice, in ticks of the batch's clock.
+    until: u64,
+    /// The server stops, so the script ends whatever it has done.
+    stops: bool,
 }
 
 impl SessionScriptHost<'_, '_> {
@@ -327,20 +200,18 @@ impl SessionScriptHost<'_, '_> {
         if flags.has(Flags::NOSCRIPT) || matches!(command.spec.run, Run::Container) {
             return Err(CommandError::text("ERR This Redis command is not allowed from script"));
         }
-        if self.refuses_writes && flags.any(Flags::WRITE.with(internal::MAY_REPLICATE)) {
+        if self.limits.refuses_writes && flags.any(Flags::WRITE.with(internal::MAY_REPLICATE)) {
             return Err(CommandError::text("ERR Write commands are not allowed from read-only scripts."));
         }
-        let permit = &self.progress.permit;
-        let ignored = if self.allows_oom { Needs::MEMORY } else { Needs::empty() };
-        session.check_permit(permit, command.needs - ignored)?;
-        if session.core.slots.is_some() && session.stream.is_none() {
-            slot_of_call(command.spec, args)
-                .map_err(|_| FOREIGN_KEY)?
-                .map_or(Ok(()), |slot| permit.check_slot(slot))?;
+        let ignored = if self.limits.allows_oom { Needs::MEMORY } else { Needs::empty() };
+        session.check_permit(self.permit, command.needs - ignored)?;
+        if let Some((slots, own)) = self.limits.slots.as_deref() {
+            let slot = slot_of_call(command.spec, args).map_err(|_| FOREIGN_KEY)?;
+            if slot != *own && slot.is_some_and(|slot| !slots.has(slot)) {
+                return Err(FOREIGN_KEY);
+            }
         }
-        let needed = session.partitions_of(command, args);
-        let held = self.batch.ctx.txn.held();
-        if !needed.iter().all(|partition| held.contains(partition)) {
+        if !self.batch.ctx.txn.held().contains_all(&session.partitions_of(command, args)) {
             return Err(CommandError::text("ERR Script attempted to access a key that it was not given"));
         }
         Ok(command)
@@ -357,7 +228,7 @@ impl SessionScriptHost<'_, '_> {
                 }
             }
             Run::Engine(_) | Run::Server(_) => {
-                session.run_op(command, args, batch);
+                session.run_op(command, args, self.permit, batch);
                 reach(CallStage::Written, command.full_name);
             }
             Run::Container => unreachable!("refused before"),
@@ -374,81 +245,39 @@ impl SessionScriptHost<'_, '_> {
         let counted = batch.values.latency_tracking.then_some(nanos);
         session.core.stats.ran(batch.worker, command.id, spent, counted);
     }
-
-    /// Appends the recorded reply of a call that the script made before it moved to this thread, and returns true.
-    /// Returns false if nothing is left to replay, so that the call must really run.
-    fn repeat(&mut self, words: &[&[u8]], resp3: bool, answer: &mut Vec<u8>) -> bool {
-        let Some(replay) = self.progress.replay.as_mut().filter(|replay| !replay.is_over()) else {
-            return false;
-        };
-        match replay.answer(words) {
-            Ok(reply) => answer.extend_from_slice(reply),
-            // It asks for what is another each time. Nobody knows what its further calls would mean.
-            Err(_) => Reply::new(answer, resp3).error(&DIVERGED.to_string()),
-        }
-        true
-    }
 }
 
 impl ScriptHost for SessionScriptHost<'_, '_> {
     fn call(&mut self, words: &[&[u8]], resp3: bool, answer: &mut Vec<u8>) {
-        if self.repeat(words, resp3, answer) {
-            return;
-        }
         let args = Args::new(words);
         let position = self.batch.output.buffer.len();
         self.session.resp3 = resp3;
         match self.admit(&args) {
-            Ok(command) if command.spec.flags.has(Flags::WRITE) && !self.run.may_write() => {
-                self.progress.is_sent_away = self.run.ending() == Some(AbortReason::Moved);
+            Ok(command) if command.spec.flags.has(Flags::WRITE) && !self.activity.may_write() => {
                 Reply::new(&mut self.batch.output.buffer, resp3).error(KILLED);
             }
             Ok(command) => {
                 if command.spec.flags.has(Flags::WRITE) {
-                    self.progress.permit.note_write();
+                    self.permit.note_write();
                 }
                 self.run_command(command, &args);
             }
             Err(error) => Reply::new(&mut self.batch.output.buffer, resp3).error(&error.to_string()),
         }
-        let reply = &self.batch.output.buffer[position..];
-        answer.extend_from_slice(reply);
-        if let Some(calls) = &mut self.progress.calls {
-            calls.add(words, reply);
-        }
+        answer.extend_from_slice(&self.batch.output.buffer[position..]);
         self.batch.output.buffer.truncate(position);
     }
 
+    fn suspends(&mut self) -> bool {
+        self.batch.clock.raw() >= self.until && self.look().is_none()
+    }
+
     fn look(&mut self) -> Option<AbortReason> {
-        if let Some(ending) = self.run.ending() {
-            self.progress.is_sent_away = ending == AbortReason::Moved;
-            return Some(ending);
-        }
-        if self.long_at.is_none_or(|until| Instant::now() < until) {
-            return None;
-        }
-        self.long_at = None;
-        if self.progress.calls.is_some() {
-            return Some(AbortReason::Moved);
-        }
-        // Part of a transaction, which cannot move: others need not wait for the locks at least.
-        let held = self.batch.ctx.txn.held();
-        self.progress.occupation = Some(LongCallGuard::begin(&self.session.core, held, LongCallKind::Script));
-        None
+        (self.stops || self.activity.is_killed()).then_some(AbortReason::Killed)
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {
-        if self.progress.replay.as_ref().is_none_or(Replay::is_over) {
-            log_line(level, text);
-        }
-    }
-
-    fn clock(&mut self, now: f64) -> f64 {
-        let time = self.progress.replay.as_mut().and_then(Replay::time).unwrap_or(now);
-        if let Some(calls) = &mut self.progress.calls {
-            calls.add_time(time);
-        }
-        time
+        log_line(level, text);
     }
 
     fn may_run(&mut self, words: &[&[u8]]) -> Option<bool> {

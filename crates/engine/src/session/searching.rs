@@ -1,14 +1,16 @@
 //! Searches (FT.SEARCH, VSIM). Their handlers get services of the server, and may unlock their keys early. In a cluster a call that asks
-//! all shards always runs on a thread of its own.
+//! all shards always runs in the pool.
 
 use super::{Batch, RunStatus, Session};
 use crate::core::Core;
 use crate::local::PlannedRequest;
+use crate::permit::Permit;
 use redoubt_acl::User;
 use redoubt_commands::Args;
 use redoubt_commands::search_call::{CallServices, SearchCall};
 use redoubt_commands::spec::internal;
 use redoubt_commands::table::Command;
+use redoubt_store::{CallKind, PartitionSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
@@ -60,8 +62,10 @@ impl Session {
         let user = self.user().filter(|user| !user.may_do_all()).cloned();
         let (core, threads) = (Arc::clone(&self.core), batch.values.io_threads);
         let index = user.as_ref().and(args.words().get(1)).map_or_else(Vec::new, |word| word.to_vec());
-        let services =
-            Arc::new(SearchServices { core, command, user, index, began: Instant::now(), threads });
+        // The wait for a thread counts towards TIMEOUT.
+        let left = self.long.as_ref().and_then(|long| long.since).filter(|_| batch.ctx.may_block);
+        let began = left.unwrap_or_else(Instant::now);
+        let services = Arc::new(SearchServices { core, command, user, index, began, threads });
         SearchCall { services, shards: None, may_unlock: false }
     }
 
@@ -70,35 +74,37 @@ impl Session {
         &mut self,
         command: &'static Command,
         plan: &PlannedRequest<'_>,
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
         let is_sharded = self.stream.is_none() && !self.core.keyspace.hidden().is_empty();
         let mut shards = None;
         if is_sharded && command.spec.flags.has(internal::ALL_SHARDS) {
             batch.ctx.txn.release();
-            if !self.long.on_own_thread {
-                return self.run_on_own_thread(&plan.args, None, batch);
+            if self.may_leave && !self.has_begun() {
+                self.leave(CallKind::Coordinator, PartitionSet::EMPTY);
+                return RunStatus::Long;
             }
             shards = batch.host.as_ref().and_then(|host| host.shards());
-        } else if !self.acquire_if_served(command, plan, batch) {
-            return self.retry_soon();
+        } else if self.has_begun() {
+            plan.key
+                .iter()
+                .for_each(|key| batch.ctx.txn.acquire_one(self.core.keyspace.partition_of(key.slot)));
+            self.record(&mut batch.ctx.txn);
+        } else if !self.acquire(&mut batch.ctx.txn, command, &plan.args, plan.key.as_ref()) {
+            return self.wait_turn(self.partitions_of(command, &plan.args));
         }
-        let (position, reads_index) = (batch.output.buffer.len(), plan.key.is_none() && shards.is_none());
+        if plan.key.is_none() && shards.is_none() {
+            // An index shows the writes of all partitions.
+            permit.show_log();
+        }
         // The keys that a caching client reads are noted under their locks.
         let may_unlock = self.stream.is_none() && (plan.key.is_none() || self.tracking.is_none());
         batch.ctx.search_call =
             Some(SearchCall { shards, may_unlock, ..self.search_call(command, &plan.args, batch) });
         batch.ctx.txn.prime(plan.key.as_ref());
-        let status = self.run_data(command, &plan.args, batch);
+        let status = self.run_data(command, &plan.args, permit, batch);
         batch.ctx.search_call = None;
-        if self.long.on_own_thread {
-            self.note_reads(command, &plan.args, false);
-        }
-        if reads_index && status != RunStatus::NotYet && self.core.log.holds_replies() {
-            // An index shows the writes of all partitions.
-            let spares_disk = !command.spec.is_write() && self.core.refusal.append_fails();
-            self.hold_reply(batch.output, position, self.core.log.end(), spares_disk);
-        }
         status
     }
 }

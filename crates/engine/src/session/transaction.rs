@@ -152,20 +152,13 @@ impl Transaction {
 
     /// Watches a key from now on, unless it is watched already. Its partition is held.
     pub(super) fn watch(&mut self, txn: &mut Txn<'_>, name: &[u8], client: &Client) {
-        let db = txn.db();
-        if self.watches(db, name) {
+        if !self.watched.keys.insert((txn.db(), Box::from(name))) {
             return;
         }
         let key = txn.key(name);
         txn.watch(&key, &self.watched.mark);
-        self.watched.keys.insert((db, Box::from(name)));
         self.watched.memory += 2 * (size_of::<(usize, Box<[u8]>)>() + name.len());
         client.watch.store(self.watched.keys.len(), Relaxed);
-    }
-
-    /// True if the key is watched on this node.
-    pub(super) fn watches(&self, db: usize, name: &[u8]) -> bool {
-        !self.watched.keys.is_empty() && self.watched.keys.contains(&(db, Box::from(name)))
     }
 
     /// True if any key is watched on this node.

@@ -29,8 +29,6 @@ pub(super) struct SessionWaits {
     pub(super) handover: bool,
     /// Work that another thread does for the client.
     pub(super) job: Option<Arc<BackgroundJob>>,
-    /// Time of the next check whether a script has freed the partitions that the client needs.
-    pub(super) partitions_at: Option<i64>,
     /// The client waits for an event that the server will report: until when, if it has a limit.
     told: Option<Option<i64>>,
     postponed: Option<PostponedCall>,
@@ -42,7 +40,6 @@ impl SessionWaits {
         let works = self.job.as_ref().is_some_and(|job| job.outcome().is_none());
         let is_postponed = self.postponed.is_some_and(|it| it.again_ms > steady_ms());
         is_postponed
-            || self.partitions_at.is_some()
             || self.handover
             || self.parked.is_some()
             || self.told.is_some()
@@ -57,7 +54,7 @@ impl SessionWaits {
             (None, Some(deadline_ms)) => deadline_ms,
             (None, None) => {
                 let postponed = self.postponed.map(|it| it.again_ms);
-                self.paused_until.into_iter().chain(postponed).chain(self.partitions_at).min()
+                self.paused_until.into_iter().chain(postponed).min()
             }
         }
     }
@@ -81,9 +78,8 @@ impl SessionWaits {
         self.postponed = None;
     }
 
-    /// Makes a postponed command, or one that waits for partitions, due for another attempt.
+    /// Makes a postponed command due for another attempt.
     pub(super) fn look_again(&mut self) {
-        self.partitions_at = None;
         if let Some(it) = &mut self.postponed {
             it.again_ms = 0;
         }

@@ -6,6 +6,7 @@ use crate::Storage;
 use redoubt_clock::unix_ms;
 use redoubt_engine::core::Core;
 use redoubt_engine::memory::Buffers;
+use redoubt_engine::situation::Situation;
 use redoubt_engine::version::REDIS_VERSION;
 use redoubt_persistence::rdb;
 use redoubt_store::search::codec::{DEFINITIONS_FIELD, IMAGE_FIELD, encode};
@@ -51,6 +52,7 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
     let mut txn = Txn::new(&shared.keyspace, unix_ms(), fastrand::Rng::new());
     txn.acquire(shared.keyspace.all_partitions());
     let held = Instant::now();
+    let is_torn = shared.situation.any(Situation::TORN);
     let format = settled(format, &mut txn);
     let sink = Arc::new(Sink::new(format, facts, staged_max(shared), Arc::clone(&shared.memory.buffers)));
     let walk = txn.begin_cut(Arc::clone(&sink) as Arc<dyn CutSink>);
@@ -72,7 +74,10 @@ pub(super) fn run(shared: &Storage, job: SnapshotJob) {
         spare: Vec::new(),
         delayed: 0,
     };
-    let outcome = writing.file(walk, format, &aux, &sizes);
+    let outcome = match is_torn {
+        true => Err(SnapshotError::Cancelled),
+        false => writing.file(walk, format, &aux, &sizes),
+    };
     writing.end(outcome);
     drop(sink);
     Buffers::note(&shared.memory.buffers.snapshot, 0);

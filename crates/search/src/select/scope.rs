@@ -28,17 +28,21 @@ pub struct SearchScope<'a> {
     pub is_hidden: &'a (dyn Fn(u16) -> bool + Sync),
     /// Returns the milliseconds since the command began.
     pub elapsed_ms: &'a (dyn Fn() -> f64 + Sync),
+    /// Tells if nobody waits for the result any more. The search then ends with `SearchError::OverBudget`.
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
     /// Estimated work, in nanoseconds, beyond which the search ends with `SearchError::OverBudget`.
     pub budget_ns: u64,
     /// Threads that may share a long scan.
     pub threads: usize,
-    /// True if the search runs on a thread of its own and holds no keys, so that workers may have its core between slices.
+    /// True if the search has left its worker and holds no keys, so that workers may have its core between slices.
     pub yields: bool,
 }
 
 impl SearchScope<'_> {
     pub(crate) fn check_timeout(&self, timeout_ms: u64) -> Result<()> {
-        if timeout_ms > 0 && (self.elapsed_ms)() > timeout_ms as f64 {
+        if (self.is_cancelled)() {
+            Err(SearchError::OverBudget)
+        } else if timeout_ms > 0 && (self.elapsed_ms)() > timeout_ms as f64 {
             Err(refusal!("Timeout limit was reached"))
         } else {
             Ok(())

@@ -27,6 +27,7 @@ pub(super) const SCOPE: SearchScope<'static> = SearchScope {
     now_ms: 0,
     is_hidden: &|_| false,
     elapsed_ms: &|| 0.0,
+    is_cancelled: &|| false,
     budget_ns: u64::MAX,
     threads: 2,
     yields: false,

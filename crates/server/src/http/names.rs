@@ -231,7 +231,7 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
     ("redoubt_ha_node_silent_seconds", "For each node: seconds since this one has heard it"),
     ("redoubt_tls_certificate_expires_seconds", "Seconds for which the server's certificate is valid"),
     ("redoubt_memory_limit_bytes", "Bytes of memory that the machine or the container offers"),
-    ("redoubt_long_calls_total", "Commands and scripts that took long enough to get a thread of their own"),
+    ("redoubt_long_calls_total", "Commands and scripts that took long enough to leave their worker"),
     (
         "redoubt_protocol_errors_total",
         "Clients that were disconnected because they did not speak the protocol",

@@ -8,6 +8,8 @@ use redoubt_commands::CommandError;
 use redoubt_commands::operation::ClientOp;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::client_line::describe;
+use redoubt_engine::core::Core;
+use redoubt_engine::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -54,11 +56,9 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
         }
         ClientOp::Reply => reply(call)?,
         ClientOp::Pause | ClientOp::Unpause if call.session.is_sentinel() => return Err(NO_PAUSE),
-        ClientOp::Pause => pause(call)?,
+        ClientOp::Pause => return pause(call),
         ClientOp::Unpause => {
-            shared.pause.until_ms.store(0, Relaxed);
-            shared.renew();
-            wake_paused(call);
+            shared.end_pause();
             call.reply().ok();
         }
         ClientOp::Unblock => unblock(call)?,
@@ -192,8 +192,12 @@ fn reply(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Runs CLIENT PAUSE timeout [WRITE | ALL]. A pause that is already in force is never shortened or relaxed.
-fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
+/// Runs CLIENT PAUSE timeout [WRITE | ALL]. The pause begins when the running writes have ended; in a transaction, which
+/// cannot wait, at once.
+fn pause(call: &mut ServerCall<'_, '_>) -> OpResult {
+    if let Some(outcome) = call.job_answered() {
+        return outcome;
+    }
     let (shared, args) = (call.shared, call.args);
     let writes_only = match args.len() {
         3 => false,
@@ -207,6 +211,22 @@ fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
         return Err(CommandError::NegativeTimeout);
     }
     call.batch.ctx.now_ms().checked_add(timeout).ok_or(CommandError::TimeoutOutOfRange)?;
+    if !call.batch.ctx.may_block {
+        begin_pause(shared, timeout, writes_only);
+        call.reply().ok();
+        return Ok(RunStatus::Done);
+    }
+    let (shared, hold) = (Arc::clone(shared), WriteHold::new(shared));
+    Ok(call.session.wait_for("pause", move || {
+        let _hold = hold;
+        shared.drain(shared.keyspace.all_partitions(), None)?;
+        begin_pause(&shared, timeout, writes_only);
+        Ok(())
+    }))
+}
+
+/// Pauses clients for `timeout` milliseconds. A pause that is already in force is never shortened or relaxed.
+fn begin_pause(shared: &Core, timeout: i64, writes_only: bool) {
     let now = steady_ms();
     let until = now.saturating_add(timeout);
     let pause = &shared.pause;
@@ -215,14 +235,6 @@ fn pause(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     pause.writes_only.store(writes_only && (!in_force || pause.writes_only.load(Relaxed)), Relaxed);
     pause.until_ms.store(until.max(before), Relaxed);
     shared.renew();
-    call.reply().ok();
-    Ok(())
-}
-
-/// Wakes every connection to check whether it is still paused.
-fn wake_paused(call: &ServerCall<'_, '_>) {
-    let shared = call.shared;
-    shared.clients.iter().for_each(|client| client.mailbox.wake());
 }
 
 fn unblock(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {

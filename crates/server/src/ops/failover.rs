@@ -5,6 +5,7 @@ use redoubt_commands::CommandError;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Runs a planned failover where failover is built in; any node may be asked. Replies OK once another node leads, or, in a
 /// transaction, which cannot wait, once the failover has begun.
@@ -19,6 +20,12 @@ pub(super) fn fail_over_to(call: &mut ServerCall<'_, '_>, to: Option<NodeId>) ->
     }
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("failover", move || {
-        shared.ha.as_ref().map_or(Ok(()), |ha| ha.fail_over_blocking(to).map_err(refused))
+        let Some(ha) = &shared.ha else { return Ok(()) };
+        if ha.gate.is_serving() {
+            // First without holding writes, which would wait as long as a script that runs now.
+            let limit = Duration::from_micros(ha.view().timing.handover.0);
+            shared.drain(shared.keyspace.all_partitions(), Some(limit))?;
+        }
+        ha.fail_over_blocking(to).map_err(refused)
     }))
 }

@@ -9,6 +9,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::host_and_port;
 use redoubt_deployment::Shared;
 use redoubt_deployment::ha::View;
+use redoubt_engine::errors::READ_ONLY;
 use redoubt_engine::foreign::remove_if;
 use redoubt_engine::session::{OpResult, RunStatus};
 use redoubt_ha::NodeId;
@@ -173,7 +174,8 @@ fn send(
         let is_unchanged = remove_if(shared, db, name, |txn, key| {
             txn.unwatch(key, &mark);
             sent.is_ok() && !mark.load(Acquire)
-        });
+        })
+        .ok_or(READ_ONLY)?;
         if is_unchanged || sent.is_err() {
             return sent;
         }
@@ -184,7 +186,8 @@ fn send(
     remove_if(shared, db, name, |txn, key| {
         sent = pack(txn, key).and_then(|packed| restore(client, name, packed, true));
         sent.is_ok()
-    });
+    })
+    .ok_or(READ_ONLY)?;
     sent
 }
 

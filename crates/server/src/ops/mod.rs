@@ -30,6 +30,7 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::ForwardingState;
 use redoubt_engine::client::Client;
+use redoubt_engine::permit::Permit;
 use redoubt_engine::session::{Batch, OpResult, RunStatus, Session};
 use redoubt_links::ReplicaState;
 use redoubt_resp::Reply;
@@ -43,6 +44,7 @@ pub(crate) struct ServerCall<'r, 'b> {
     pub(crate) forwarding: &'r mut ForwardingState,
     pub(crate) session: &'r mut Session,
     pub(crate) args: &'r Args<'r>,
+    pub(crate) permit: &'r Permit,
     pub(crate) batch: &'r mut Batch<'b>,
 }
 

@@ -10,7 +10,9 @@ use redoubt_deployment::cluster;
 use redoubt_deployment::ha::{FOLLOW, Ha, agree};
 use redoubt_deployment::{Shared, reported_role};
 use redoubt_engine::client::flag;
+use redoubt_engine::drain::WriteHold;
 use redoubt_engine::errors::LOADING;
+use redoubt_engine::job::BackgroundJob;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
 use redoubt_ha::NodeId;
 use redoubt_links::{
@@ -28,6 +30,7 @@ const NO_LINK: CommandError =
 /// Error for REPLICAOF on a server whose role the control plane decides.
 const MANAGED: CommandError =
     CommandError::text("ERR REPLICAOF not allowed while high availability is on: use FAILOVER");
+const FAILING_OVER: CommandError = CommandError::text("ERR REPLICAOF not allowed while failing over.");
 const NO_REPLICAOF: CommandError = CommandError::text("ERR REPLICAOF not allowed in cluster mode.");
 const NO_FAILOVER: CommandError =
     CommandError::text("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.");
@@ -52,7 +55,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ReplicationOp) -> OpResult 
         }
         ReplicationOp::Replicaof if call.shared.ha.is_some() => return follow_outside(call),
         ReplicationOp::Failover => return failover(call),
-        ReplicationOp::Replicaof => change_role(call)?,
+        ReplicationOp::Replicaof => return change_role(call),
         ReplicationOp::Role => role(call),
         ReplicationOp::Wait => return wait(call),
         ReplicationOp::Waitaof => return waitaof(call),
@@ -252,7 +255,12 @@ fn failover(call: &mut ServerCall<'_, '_>) -> OpResult {
     if abort {
         shared.replication.abort_failover(shared)?;
     } else {
-        shared.replication.begin_failover(shared, request)?;
+        let drain = shared.replication.begin_failover(shared, request)?;
+        if call.batch.ctx.may_block {
+            return Ok(call.session.wait_for("failover", drain));
+        }
+        // A transaction cannot wait.
+        BackgroundJob::start(call.client(), "failover", drain);
     }
     call.reply().ok();
     Ok(RunStatus::Done)
@@ -276,20 +284,41 @@ fn successor(ha: &Ha, request: &FailoverRequest, abort: bool) -> Result<Option<N
     found.copied().map(Some).ok_or(CommandError::text(NOT_A_REPLICA))
 }
 
-/// Runs REPLICAOF. Inside a transaction, first publishes the changes so far and releases the partitions, because the change
-/// of role waits for others that may need them. Locks them again afterwards.
-fn change_role(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
+/// Runs REPLICAOF, once the running calls have ended. A transaction cannot wait: there it first publishes the changes so far
+/// and releases the partitions, because the change of role waits for others that may need them, and locks them again.
+fn change_role(call: &mut ServerCall<'_, '_>) -> OpResult {
+    if let Some(outcome) = call.job_answered() {
+        return outcome;
+    }
+    let (shared, by) = (Arc::clone(call.shared), call.client().addr.clone());
+    if shared.replication.is_watched() {
+        return Err(MANAGED);
+    }
+    if shared.replication.is_failing_over() {
+        return Err(FAILING_OVER);
+    }
+    let primary = read_primary(call.args)?;
+    if primary.as_ref().is_some_and(|(host, port)| shared.replication.is_linked_to(host, *port)) {
+        call.reply().simple("OK Already connected to specified master");
+        return Ok(RunStatus::Done);
+    }
+    if call.batch.ctx.may_block {
+        let hold = WriteHold::new(&shared);
+        return Ok(call.session.wait_for("replicaof", move || {
+            let _hold = hold;
+            shared.drain(shared.keyspace.all_partitions(), None)?;
+            replicaof(&shared, primary, &by)
+        }));
+    }
     let held = call.batch.ctx.txn.held();
-    if !held.is_empty() {
-        call.session.publish(&mut call.batch.ctx);
-        call.batch.ctx.txn.release();
-    }
-    let outcome = replicaof(call);
-    if !held.is_empty() {
-        call.batch.ctx.txn.acquire(held);
-        call.session.record(&mut call.batch.ctx.txn);
-    }
-    outcome
+    call.session.publish(call.permit, &mut call.batch.ctx);
+    call.batch.ctx.txn.release();
+    let outcome = replicaof(&shared, primary, &by);
+    call.batch.ctx.txn.acquire(held);
+    call.session.record(&mut call.batch.ctx.txn);
+    outcome?;
+    call.reply().ok();
+    Ok(RunStatus::Done)
 }
 
 /// Runs REPLICAOF where failover is built in: makes the whole deployment follow an external primary, or stop following one.
@@ -354,34 +383,23 @@ fn read_primary(args: &Args<'_>) -> Result<Option<(String, u16)>, CommandError> 
     Ok(Some((String::from_utf8_lossy(host).into_owned(), port)))
 }
 
-fn replicaof(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let (shared, args) = (call.shared, call.args);
-    if shared.replication.is_watched() {
-        return Err(MANAGED);
-    }
+/// Makes this server a replica of `primary`, or without one a primary. `by`: the address of the client that asks.
+fn replicaof(shared: &Shared, primary: Option<(String, u16)>, by: &str) -> Result<(), CommandError> {
     if shared.replication.is_failing_over() {
-        return Err(CommandError::text("ERR REPLICAOF not allowed while failing over."));
+        return Err(FAILING_OVER);
     }
-    let Some((host, port)) = read_primary(args)? else {
+    let Some((host, port)) = primary else {
         if shared.replication.lead(shared) {
-            tracing::info!("MASTER MODE enabled (user request from '{}')", call.client().addr);
+            tracing::info!("MASTER MODE enabled (user request from '{by}')");
             shared.note("replicaof", "no one");
-            shared.renew();
         }
-        call.reply().ok();
         return Ok(());
     };
-    match shared.replication.follow(shared, &host, port) {
-        Ok(ReplicaofOutcome::Changed) => {
-            tracing::info!("REPLICAOF {host}:{port} enabled (user request from '{}')", call.client().addr);
-            shared.note("replicaof", &format!("{host} {port}"));
-            shared.renew();
-            call.reply().ok();
-        }
-        Ok(ReplicaofOutcome::Same) => call.reply().simple("OK Already connected to specified master"),
-        Err(error) => {
-            return Err(CommandError::owned(format!("ERR the link could not be started: {error}")));
-        }
+    let followed = shared.replication.follow(shared, &host, port);
+    let failed = |error| CommandError::owned(format!("ERR the link could not be started: {error}"));
+    if followed.map_err(failed)? == ReplicaofOutcome::Changed {
+        tracing::info!("REPLICAOF {host}:{port} enabled (user request from '{by}')");
+        shared.note("replicaof", &format!("{host} {port}"));
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ pub const PARTITIONS_MAX: usize = 256;
 /// Most databases a keyspace can have.
 pub(crate) const DATABASES_MAX: usize = 1 << 15;
 /// Time that a thread which serves clients waits for a partition. Then it serves other clients first.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 /// Time to wait for a partition that has been held for longer than `LOCK_TIMEOUT` already.
 const LOCK_TIMEOUT_SLOW: Duration = Duration::from_micros(50);
 
@@ -67,6 +67,17 @@ impl PartitionSet {
     #[inline]
     pub fn contains_all(&self, other: &PartitionSet) -> bool {
         self.words.iter().zip(&other.words).all(|(mine, theirs)| mine & theirs == *theirs)
+    }
+
+    /// Returns the members that are also in `other`.
+    #[must_use]
+    pub fn intersection(&self, other: &PartitionSet) -> PartitionSet {
+        PartitionSet { words: std::array::from_fn(|at| self.words[at] & other.words[at]) }
+    }
+
+    /// True if the sets have a member in common.
+    pub fn intersects(&self, other: &PartitionSet) -> bool {
+        !self.intersection(other).is_empty()
     }
 
     /// Adds all members of `other`.

@@ -24,6 +24,7 @@ pub struct SuspendedTxn {
     counters: Counters,
     walked_offset: u64,
     touched: bool,
+    keep_expired: bool,
 }
 
 impl SuspendedTxn {
@@ -54,6 +55,7 @@ impl Txn<'_> {
             counters: std::mem::take(&mut self.counters),
             walked_offset: std::mem::take(&mut self.walked_offset),
             touched: std::mem::take(&mut self.touched),
+            keep_expired: self.keep_expired,
         }
     }
 
@@ -65,7 +67,7 @@ impl Txn<'_> {
         if !held.is_empty() {
             (self.single, self.many) = (MANY, held);
         }
-        self.db = suspended.db;
+        (self.db, self.keep_expired) = (suspended.db, suspended.keep_expired);
         (self.effects, self.events, self.signalled) = (effects, events, signalled);
         (self.garbage, self.garbage_of_caller, self.lapsed) = (garbage, garbage_of_caller, lapsed);
         if suspended.own_expiries.is_some() {

@@ -13,6 +13,7 @@ use redoubt_store::search::{
     SearchKind, SearchRequest, SearchScope, reply_info, reply_name,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 const SHARD_READ: &str = "FT._SHARDREAD";
 /// The queries by their names in FT._SHARDREAD.
@@ -65,10 +66,12 @@ fn run(
             ));
         }
     }
+    let cancelled = ctx.cancelled.clone();
     let scope = SearchScope {
         now_ms: ctx.judged_ms(),
         is_hidden: &|slot| slots.is_some_and(|slots| !slots.has(slot)),
         elapsed_ms: &|| services.as_ref().map_or(0.0, |services| services.elapsed_ms()),
+        is_cancelled: &|| cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Relaxed)),
         budget_ns: if may_move { WORKER_BUDGET_NS } else { u64::MAX },
         threads: services.as_ref().map_or(1, |services| services.threads()),
         yields: !may_move && ctx.txn.held().is_empty(),

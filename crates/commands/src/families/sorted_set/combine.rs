@@ -184,7 +184,7 @@ impl<'a> CombineArgs<'a> {
             SetOperation::Inter => {
                 sources.sort_by_key(|(source, _)| source.len());
                 let mut found = Vec::new();
-                intersect(&sources, self.aggregate, &WorkBudget::new(false), |member, score| {
+                intersect(&sources, self.aggregate, &WorkBudget::new(false, None), |member, score| {
                     found.push((member.to_vec(), score));
                     true
                 });

@@ -6,6 +6,7 @@ use super::coverage::{CopyCoverage, MigratingKey};
 use super::link::MigrationLink;
 use super::task::MigrationTask;
 use crate::Shared;
+use redoubt_clock::unix_ms;
 use redoubt_engine::slots::SlotBounds;
 use redoubt_persistence::{PartPlace, aof, rdb};
 use redoubt_store::{Lasting, Txn, Value};
@@ -65,15 +66,18 @@ impl<'m> SlotCopy<'m> {
             self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
             link.flow().map_err(|error| error.to_string())?;
         }
-        let (shared, first) = (self.shared, self.slots.0);
+        let space = &self.shared.keyspace;
+        let (partition, mut txn) =
+            (space.partition_of(self.slots.0), Txn::new(space, unix_ms(), fastrand::Rng::new()));
+        self.shared.lock_in_turn(&mut txn, partition).map_err(|error| error.to_string())?;
         // Nobody changes these slots meanwhile: what is read here is all, and comes before what is copied here.
-        let copied = shared.look_at(first, 0, |txn| {
-            txn.judge_nothing();
-            self.changes.read(self.changes.lag(), &mut self.coverage, link)?;
-            self.walk(txn, link)?;
-            let lacking = self.coverage.take_lacking().into_iter();
-            Ok::<Vec<CopiedKey>, String>(lacking.map(|name| copy(txn, name)).collect())
-        })?;
+        txn.judge_nothing();
+        txn.keep_expired = true;
+        self.changes.read(self.changes.lag(), &mut self.coverage, link)?;
+        self.walk(&mut txn, link)?;
+        let lacking = self.coverage.take_lacking().into_iter();
+        let copied: Vec<CopiedKey> = lacking.map(|name| copy(&mut txn, name)).collect();
+        drop(txn);
         link.flow().map_err(|error| error.to_string())?;
         copied.into_iter().try_for_each(|copied| self.send(copied, link))
     }

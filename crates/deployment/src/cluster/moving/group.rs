@@ -11,6 +11,7 @@ use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::{Epoch, ShardId};
 use redoubt_replication::NodeCommand;
+use redoubt_store::PartitionSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -141,16 +142,14 @@ impl GroupMigration<'_> {
     /// the slots' owner. False if the data was flushed meanwhile.
     fn hand_over(&self, copy: &mut SlotCopy<'_>, link: &mut MigrationLink) -> Result<bool, String> {
         let Some(slots) = &self.shared.slots else { return Err("this is no cluster".into()) };
+        let partition = PartitionSet::of(self.shared.keyspace.partition_of(self.slots.0));
+        let drain = |limit| self.shared.drain(partition, limit).map_err(|error| error.to_string());
         // Clients would wait as long as a script that holds the partition now.
-        self.shared.scripts.send_away();
-        self.shared.look_at(self.slots.0, 0, |_| ());
+        drain(None)?;
         let began = Instant::now();
         slots.hold(vec![self.slots]);
-        self.shared.scripts.send_away();
-        // What was admitted before has ended then, scripts on other threads too: they have the partition.
-        self.shared.renew();
-        self.shared.quiesce_blocking();
-        let outcome = self.finish(copy, link).and_then(|is_whole| match is_whole {
+        let drained = drain(Some(Duration::from_micros(self.ha.view().timing.handover.0 / 2)));
+        let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
             true => self.agree().map(|()| true),
             false => Ok(false),
         });

@@ -193,7 +193,8 @@ fn clean_slot(shared: &Shared, slot: u16) {
     loop {
         let imports = shared.jobs.imports().all.lock();
         let is_foreign = shared.keyspace.hidden().has(slot) && leads();
-        if !is_foreign || imports.iter().any(|import| import.has(slot)) || !remove_slice(shared, slot) {
+        if !is_foreign || imports.iter().any(|import| import.has(slot)) || !remove_slice(shared, slot, false)
+        {
             return;
         }
     }
@@ -202,6 +203,6 @@ fn clean_slot(shared: &Shared, slot: u16) {
 /// Removes all keys from these slots before they are imported.
 pub fn empty(shared: &Shared, slots: SlotBounds) {
     for slot in filled_slots(shared, |slot| (slots.0..=slots.1).contains(&slot)) {
-        while remove_slice(shared, slot) {}
+        while remove_slice(shared, slot, true) {}
     }
 }

@@ -2,6 +2,7 @@
 
 mod certified;
 mod feeding;
+mod long_call;
 mod placed;
 mod reading;
 mod relayed;
@@ -90,7 +91,8 @@ impl ClientConnection {
         client: Arc<Client>,
         worker: Rc<WorkerState>,
     ) -> ClientConnection {
-        let session = Session::new(shared.core(), Arc::clone(&client), beginning(&shared, &client));
+        let mut session = Session::new(shared.core(), Arc::clone(&client), beginning(&shared, &client));
+        session.allow_long_calls();
         let is_surplus = client.has(flag::SURPLUS);
         let connection = ClientConnection {
             socket,
@@ -123,8 +125,8 @@ impl ClientConnection {
                 Ok(ConnectionEvent::Closed) => self.drains(),
                 Err(_) => false,
             };
-            let is_over = self.closing || (self.draining && !self.drains());
-            if !goes_on || (is_over && self.replies.output.pending() == 0) {
+            let is_sent = self.closing && self.replies.output.pending() == 0;
+            if !goes_on || is_sent || (self.draining && !self.drains()) {
                 break;
             }
         }
@@ -263,7 +265,14 @@ impl ClientConnection {
             if self.requests.input.is_empty() && !self.requests.read_on() {
                 break;
             }
-            let goes_on = self.run_batch() || self.is_blocked_relay();
+            let mut goes_on = self.run_batch() || self.is_blocked_relay();
+            if self.session.long_call().is_some() {
+                // Boxed, so that the tasks of other connections need no room for it.
+                goes_on = Box::pin(self.run_long_call()).await;
+                if !goes_on {
+                    return false;
+                }
+            }
             requests += self.requests.batch.len();
             let has_more = if goes_on { !self.requests.is_empty() } else { self.read_on() };
             if !has_more {
@@ -281,6 +290,13 @@ impl ClientConnection {
         if self.relay.is_some() && (!self.steer() || !self.push_upstream().await) {
             return false;
         }
+        self.finish_work(held_up, requests).await
+    }
+
+    /// Writes the replies of `requests` unless the client is `held_up`, and prepares to wait. False when the connection
+    /// must end at once.
+    #[inline]
+    async fn finish_work(&mut self, held_up: bool, requests: usize) -> bool {
         // Limits hold for what a batch produced, not for what the socket did not take at once. Written right here:
         // waiting for the next poll would cost a pass through the scheduler.
         if !held_up && self.replies.output.pending() > 0 {
@@ -400,7 +416,7 @@ impl ClientConnection {
         local.request.clone_from(&lent);
         let ranges: SmallVec<[(usize, usize); BATCH]> = self.requests.ranges().collect();
         let end = self.replies.output.end();
-        let (ran, mut flow) =
+        let (ran, flow) =
             self.session.run(&mut local, &words, &ranges, &mut self.replies.output, &mut self.state);
         output::empty(&mut words);
         local.words = recycled(words);
@@ -408,8 +424,14 @@ impl ClientConnection {
         if let Some(lent) = lent {
             self.requests.take_back(lent, ran > 0 && !matches!(flow, Flow::Late | Flow::Lost));
         }
+        self.conclude((ran, flow), end)
+    }
+
+    /// Acts on the outcome of a batch whose replies begin at `end`, and returns what is left of it.
+    #[inline]
+    fn conclude(&mut self, (ran, mut flow): (usize, Flow), end: u64) -> (usize, Flow) {
         match flow {
-            Flow::Continue | Flow::Wait | Flow::Flush | Flow::Elsewhere => {}
+            Flow::Continue | Flow::Wait | Flow::Flush | Flow::Elsewhere | Flow::Long => {}
             Flow::Close => self.closing = true,
             Flow::Late | Flow::Lost if self.takes_back(ran, end) => {
                 // The lease is over, and the control thread is yet to say so: a process that wakes up may be that quick.
@@ -420,6 +442,7 @@ impl ClientConnection {
             Flow::Lost => {
                 tracing::debug!("closing {}: the lease ended while its commands ran", self.client.addr);
                 self.replies.output.discard();
+                self.session.abandon_long_call();
                 self.closing = true;
             }
         }
@@ -537,7 +560,7 @@ impl ClientConnection {
     /// Moves the inbox to the output. False if the output limit was exceeded.
     fn read_inbox(&mut self) -> bool {
         let is_within_reply = self.relay.as_ref().is_some_and(|relay| relay.machine.is_within_reply());
-        if !self.client.inbox.is_filled() || is_within_reply || self.session.holds_back_invalidations() {
+        if !self.client.inbox.is_filled() || is_within_reply {
             return true;
         }
         if self.closing {

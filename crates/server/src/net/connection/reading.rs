@@ -165,9 +165,10 @@ impl RequestBuffer {
         self.batch.clear();
         // What a client may send changes with AUTH: until then, look again after each request.
         let most = if limits.authenticated { BATCH } else { 1 };
+        let start = self.parser.consumed();
         while self.batch.len() < most {
             let quoted = self.is_quoted_line();
-            if quoted && !self.batch.is_empty() {
+            if quoted && self.parser.consumed() > start {
                 break;
             }
             let first = self.spans.len();
@@ -234,7 +235,12 @@ impl RequestBuffer {
 
     /// The words of one request.
     pub(super) fn words_of(&self, request: ParsedRequest) -> impl Iterator<Item = &[u8]> {
-        self.spans[request.first..request.first + request.count].iter().map(|span| span.of(&self.input))
+        self.spans_of(request).iter().map(|span| span.of(&self.input))
+    }
+
+    /// The places of one request's words in the input.
+    pub(super) fn spans_of(&self, request: ParsedRequest) -> &[WordSpan] {
+        &self.spans[request.first..request.first + request.count]
     }
 
     /// Removes the first `end` bytes from the read buffer. Unless they are `all` that was parsed, the rest is parsed

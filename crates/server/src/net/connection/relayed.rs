@@ -71,11 +71,14 @@ impl ClientConnection {
         !self.requests.is_empty() && self.relay.as_deref().is_some_and(waits)
     }
 
-    /// Notes that the client has closed its side. Returns true if replies are still due. A blocking command is not
-    /// waited for, since the element it got would be lost.
+    /// Notes that the client has closed its side. Returns true if requests are still to run, or replies to be sent. A
+    /// blocking command is not waited for, since the element it got would be lost.
     pub(super) fn drains(&mut self) -> bool {
         self.draining = true;
-        self.relay.as_ref().is_some_and(|relay| !relay.machine.is_idle() && !relay.machine.may_block())
+        let relay = self.relay.as_ref().filter(|relay| !relay.machine.is_idle());
+        let has_replies = self.replies.output.pending() > 0 && !self.session.is_restricted();
+        let is_blocked = relay.map(|relay| relay.machine.may_block()).or_else(|| self.session.is_blocked());
+        is_blocked.map_or(has_replies, |is_blocked| !is_blocked)
     }
 
     /// Connects, disconnects or fails requests as the state of the deployment requires. False if the connection must
@@ -303,7 +306,7 @@ impl ClientConnection {
             // Blank lines, or part of a request.
             let blank = self.requests.parsed();
             self.discard(blank, true);
-            return false;
+            return blank > 0;
         }
         if !idle {
             // Nothing was changed by looking at it.
@@ -326,7 +329,7 @@ impl ClientConnection {
         let mut shares = true;
         let mut aim = self.aim();
         let routing = self.worker.local.borrow().values.ha.route;
-        // A call that has run on another thread comes for its reply, also if its slot has moved since.
+        // A call whose job has run on another thread comes for its reply, also if its slot has moved since.
         if self.session.awaits_job()
             || !carries_freely(&self.state.shared, &self.state.forwarding, &self.session, routing)
         {
@@ -412,12 +415,13 @@ impl ClientConnection {
         };
         let session = &self.session;
         let is_plain = session.multi().is_none() && !session.listens() && !session.mutes();
-        // A call that has moved to another thread is taken back too, or the first request would get its reply.
-        let moved = usize::from(ran > 0 && session.awaits_job());
+        // A call on its way to the pool is taken back too, or the first request would get its reply.
+        let long = usize::from(session.long_call().is_some());
         let is_revoked = is_plain
-            && self.requests.batch[..ran + moved].iter().all(reads)
+            && !session.awaits_job()
+            && self.requests.batch[..ran + long].iter().all(reads)
             && self.replies.output.revoke(end);
-        if is_revoked && moved > 0 {
+        if is_revoked {
             self.session.abandon_long_call();
         }
         is_revoked

@@ -52,7 +52,6 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     Ok(call.session.wait_for("slots", move || {
         if replaces {
             // What the other connection was admitted with before has ended then.
-            shared.renew();
             shared.quiesce_blocking();
         }
         empty(&shared, slots);
