@@ -6,6 +6,7 @@
 
 mod call;
 mod cell;
+mod cutover;
 mod event;
 mod hook;
 mod site;

@@ -4,6 +4,7 @@ use super::Cutover;
 use super::profile::ServerProfile;
 use super::sentinels;
 use super::server::{ENCRYPTS, RemoteServer, can_follow};
+use redis_protocol::resp2::types::OwnedFrame;
 use redoubt_server::config::Source;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -281,7 +282,7 @@ impl ServerMigration {
         if matches!(arrived, Ok(true)) {
             before = self.fence()?;
             // The pause may have run out if a node was away meanwhile. The fence does not.
-            arrived = self.arrived();
+            arrived = self.wait_for_running_writes().and_then(|()| self.arrived());
         }
         if is_fenced && !matches!(arrived, Ok(true)) {
             arrived?;
@@ -358,6 +359,17 @@ impl ServerMigration {
             );
         }
         Ok(())
+    }
+
+    /// Waits for the writes that the old server admitted before the fence. Redoubt answers a pause only when they have
+    /// ended; in Redis none runs beside a command, so it does not matter if a Redis lacks or forbids CLIENT PAUSE.
+    fn wait_for_running_writes(&mut self) -> Result<(), String> {
+        match self.from.call(&["CLIENT", "PAUSE", "0", "WRITE"])? {
+            OwnedFrame::Error(error) if error.starts_with("BUSY") => {
+                Err(format!("{} still runs a script: {error}", self.from.address.shown()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Waits until the new server has all earlier writes. False on timeout.
