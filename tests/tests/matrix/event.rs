@@ -52,6 +52,8 @@ pub(super) struct RunningEvent {
     /// The connection on which the event's command was sent.
     client: TestClient,
     reply: Option<TestReply>,
+    /// The connection of a write that shows if memory counts as full. It may wait for a held call.
+    probe: Option<TestClient>,
     /// The primary's replication offset when the command had been answered.
     offset: String,
     /// The server that REPLICAOF names.
@@ -81,6 +83,7 @@ impl RunningEvent {
             successor: other.unwrap_or(usize::from(primary == 0)),
             client: site.nodes()[primary].client(),
             reply: None,
+            probe: None,
             offset: String::new(),
             silent: TcpListener::bind("127.0.0.1:0").unwrap(),
             came_first: false,
@@ -157,6 +160,16 @@ impl RunningEvent {
         self.reply.is_some()
     }
 
+    /// Sends a write unless one is under way, and returns true if that has been refused.
+    fn refuses_writes(&mut self, node: &LoopbackNode) -> bool {
+        let probe = self.probe.get_or_insert_with(|| {
+            let mut probe = node.client();
+            probe.send_raw(&request("SET probe 1")).unwrap();
+            probe
+        });
+        probe.has_data(Duration::ZERO).unwrap() && self.probe.take().unwrap().read().unwrap().is_error()
+    }
+
     fn has_ended(&mut self, site: &mut Site) -> bool {
         let (node, successor) = (&site.nodes()[self.primary], &site.nodes()[self.successor]);
         let event = self.event;
@@ -178,7 +191,7 @@ impl RunningEvent {
             }
             Event::Snapshot => node.field("persistence", "rdb_bgsave_in_progress") == "0",
             // The first write that is refused makes the memory count as full.
-            Event::FullMemory => node.ask("SET probe 1").is_some_and(|reply| reply.is_error()),
+            Event::FullMemory => self.refuses_writes(node),
             _ => true,
         }
     }
