@@ -20,7 +20,9 @@ const REFUSALS: &[&str] = &[
 
 /// True if an error promises that nothing was done.
 pub fn is_refusal(text: &str) -> bool {
-    text.split([' ', ':']).next().is_some_and(|word| REFUSALS.contains(&word))
+    // NOREPLICAS also answers a write that has run and that no replica has confirmed in time.
+    !text.ends_with("is unknown")
+        && text.split([' ', ':']).next().is_some_and(|word| REFUSALS.contains(&word))
 }
 
 /// Returns the outcome and error text for a reply, or for its absence.
