@@ -86,6 +86,8 @@ const NOTHING: usize = usize::MAX;
 const MANY: usize = usize::MAX - 1;
 /// Before every expiry, Unix ms.
 const NEVER_MS: i64 = i64::MIN;
+/// Times that `acquire` gives its partitions back to wait for another. Then it keeps them, so that it cannot starve.
+const YIELDS_MAX: usize = 8;
 
 /// A transaction over the keys of the partitions that it holds. Unlocks what it holds when dropped.
 ///
@@ -185,16 +187,19 @@ impl<'k> Txn<'k> {
 
     // --- locks ---------------------------------------------------------------------------------------------------
 
-    /// Locks the partitions, in ascending order. Nothing may be held.
+    /// Locks the partitions. Nothing may be held. It waits for a slow holder without the other partitions, whose clients
+    /// would otherwise wait too, unless it keeps meeting slow holders.
     #[inline]
     pub fn acquire(&mut self, partitions: PartitionSet) {
-        assert!(self.single == NOTHING, "acquiring while holding could deadlock");
-        partitions.iter().for_each(|partition| self.space.lock(partition));
-        if !partitions.is_empty() {
-            self.single = MANY;
-            self.many = partitions;
+        for _ in 0..YIELDS_MAX {
+            let Err(slow) = self.lock_all(partitions, Keyspace::lock_in_time) else { return };
+            self.acquire_one(slow);
+            self.release();
         }
-        self.touched = false;
+        let _ = self.lock_all(partitions, |space, partition| {
+            space.lock(partition);
+            true
+        });
     }
 
     /// Locks one partition. Nothing may be held.
@@ -209,13 +214,23 @@ impl<'k> Txn<'k> {
     /// Locks the partitions, unless one of them is held for long. Returns true if they are locked.
     #[must_use]
     pub fn acquire_in_time(&mut self, partitions: PartitionSet) -> bool {
+        self.lock_all(partitions, Keyspace::lock_in_time).is_ok()
+    }
+
+    /// Locks all partitions in ascending order, or none. Returns the one for which `lock` has failed.
+    #[inline]
+    fn lock_all(
+        &mut self,
+        partitions: PartitionSet,
+        lock: impl Fn(&Keyspace, usize) -> bool,
+    ) -> Result<(), usize> {
         assert!(self.single == NOTHING, "acquiring while holding could deadlock");
         let mut taken = PartitionSet::EMPTY;
         for partition in partitions.iter() {
-            if !self.space.lock_in_time(partition) {
+            if !lock(self.space, partition) {
                 // SAFETY: locked a moment ago by this loop.
                 taken.iter().for_each(|partition| unsafe { self.space.unlock(partition) });
-                return false;
+                return Err(partition);
             }
             taken.insert(partition);
         }
@@ -224,7 +239,7 @@ impl<'k> Txn<'k> {
             self.many = partitions;
         }
         self.touched = false;
-        true
+        Ok(())
     }
 
     /// Locks a partition, unless it is held for long. Returns true if it is locked.
