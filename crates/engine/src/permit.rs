@@ -3,7 +3,7 @@
 use crate::admission::{AdmissionVerdict, decide};
 use crate::core::Core;
 use crate::gate::{LeaseCheck, Tenure};
-use crate::pool::Ticket;
+use crate::pool::PoolTicket;
 use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_clock::unix_ms;
@@ -40,6 +40,8 @@ pub struct Permit {
     needs: Needs,
     has_written: bool,
     shows_log: bool,
+    /// The server has ended a script of this call, so the commands behind it must not run.
+    pub(crate) is_discarded: bool,
 }
 
 impl Permit {
@@ -54,7 +56,8 @@ impl Permit {
         let verdict = if situation.is_empty() { &AdmissionVerdict::Run } else { decide(needs, situation) };
         match verdict {
             AdmissionVerdict::Run => {
-                Ok(Permit { tenure, now_ms, situation, needs, has_written: false, shows_log: false })
+                let [has_written, shows_log, is_discarded] = [false; 3];
+                Ok(Permit { tenure, now_ms, situation, needs, has_written, shows_log, is_discarded })
             }
             verdict => Err(verdict),
         }
@@ -66,10 +69,10 @@ impl Permit {
         self.tenure.filter(|_| self.needs.intersects(ON_DATA))
     }
 
-    /// True if the tenure has ended, so that the call will never be answered.
+    /// True if the tenure has ended or the log takes no more, so that the call will never be answered.
     pub(crate) fn is_void(&self, core: &Core) -> bool {
         let checked = self.tenure.zip(core.gate.as_ref()).map(|(own, gate)| gate.confirm(own.tenure));
-        checked == Some(LeaseCheck::Void)
+        checked == Some(LeaseCheck::Void) || core.situation.any(Situation::TORN)
     }
 
     pub(crate) fn now_ms(&self) -> i64 {
@@ -111,7 +114,7 @@ impl Permit {
 /// permits that drains wait for.
 pub(crate) struct UpkeepPermit {
     pub(crate) permit: Permit,
-    pub(crate) _ticket: Ticket,
+    pub(crate) _ticket: PoolTicket,
 }
 
 impl UpkeepPermit {

@@ -31,18 +31,18 @@ pub struct CallPool {
 }
 
 /// A call's place in the pool's queue, which it leaves when this is dropped.
-pub(crate) struct Ticket {
+pub(crate) struct PoolTicket {
     pool: Arc<CallPool>,
     id: u64,
 }
 
-impl Ticket {
+impl PoolTicket {
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 }
 
-impl Drop for Ticket {
+impl Drop for PoolTicket {
     fn drop(&mut self) {
         self.pool.update(|queue| queue.leave(self.id));
     }
@@ -70,8 +70,8 @@ impl CallPool {
     }
 
     /// Adds a call to the queue.
-    pub(crate) fn enter(self: &Arc<Self>, kind: CallKind, partitions: PartitionSet) -> Ticket {
-        Ticket { pool: Arc::clone(self), id: self.update(|queue| queue.enter(kind, partitions)) }
+    pub(crate) fn enter(self: &Arc<Self>, kind: CallKind, partitions: PartitionSet) -> PoolTicket {
+        PoolTicket { pool: Arc::clone(self), id: self.update(|queue| queue.enter(kind, partitions)) }
     }
 
     /// Has the job of the call with this id (`Session::long_call`) run when its turn comes.

@@ -44,8 +44,10 @@ const IDLE: u8 = 0;
 const READS: u8 = 1;
 /// The script has called a write command, so it must run to its end.
 const WRITES: u8 = 2;
-/// The script has to end.
-const KILLED: u8 = 3;
+/// The script has to end. As in Redis, the rest of its transaction runs.
+pub(crate) const KILLED: u8 = 3;
+/// The server ends the script, and with it the transaction.
+pub(crate) const DISCARDED: u8 = 4;
 
 impl InterpreterActivity {
     /// Marks a script as running. `has_written`: the transaction that it is part of has.
@@ -53,23 +55,24 @@ impl InterpreterActivity {
         self.0.store(if has_written { WRITES } else { READS }, Relaxed);
     }
 
-    pub(crate) fn end(&self) {
-        self.0.store(IDLE, Relaxed);
+    /// Marks the script as ended, and returns the state that it had.
+    pub(crate) fn end(&self) -> u8 {
+        self.0.swap(IDLE, Relaxed)
     }
 
     /// Asks the running script to abort. Returns whether it will (not if it has written), or `None` if no script runs.
-    pub(crate) fn kill(&self) -> Option<bool> {
-        let before = self.0.compare_exchange(READS, KILLED, AcqRel, Acquire).unwrap_or_else(|state| state);
+    pub(crate) fn kill(&self, how: u8) -> Option<bool> {
+        let before = self.0.compare_exchange(READS, how, AcqRel, Acquire).unwrap_or_else(|state| state);
         (before != IDLE).then_some(before != WRITES)
     }
 
     /// Marks the script as writing, after which it cannot be killed. Returns false if it has been.
     pub(crate) fn may_write(&self) -> bool {
-        self.0.compare_exchange(READS, WRITES, AcqRel, Acquire) != Err(KILLED)
+        !matches!(self.0.compare_exchange(READS, WRITES, AcqRel, Acquire), Err(KILLED | DISCARDED))
     }
 
     pub(crate) fn is_killed(&self) -> bool {
-        self.0.load(Relaxed) == KILLED
+        self.0.load(Relaxed) >= KILLED
     }
 }
 
@@ -115,12 +118,6 @@ impl Scripts {
 
     pub(crate) fn get(&self, sha: &str) -> Option<Arc<Script>> {
         self.known.read().get(sha).cloned()
-    }
-
-    /// Pins a cached script until the cache is flushed. False if it is not cached.
-    pub(crate) fn keep(&self, sha: &str) -> bool {
-        // Looked up for as long as that takes: whoever evicts it meanwhile would not see this.
-        self.known.read().get(sha).map(|script| script.loaded.store(true, Relaxed)).is_some()
     }
 
     /// Adds a script to the cache. Returns the cached instance.
@@ -174,8 +171,12 @@ impl Scripts {
 
     /// Kills all running scripts that have written nothing. Returns the number of running scripts and the number killed.
     pub fn end_harmless(&self) -> (usize, usize) {
+        self.kill(DISCARDED)
+    }
+
+    pub(crate) fn kill(&self, how: u8) -> (usize, usize) {
         let interpreters = self.interpreters.lock();
-        let ends = interpreters.iter().filter_map(|one| one.upgrade()?.kill());
+        let ends = interpreters.iter().filter_map(|one| one.upgrade()?.kill(how));
         ends.fold((0, 0), |(run, ended), ends| (run + 1, ended + usize::from(ends)))
     }
 

@@ -20,6 +20,7 @@ mod number;
 mod readonly;
 mod reply;
 mod return_value;
+mod send;
 mod sha;
 mod shebang;
 mod stack;

@@ -2,7 +2,6 @@
 //! frames of its interpreter, and any thread may resume it.
 #![allow(unsafe_code)]
 
-use crate::engine::Engine;
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use std::cell::Cell;
@@ -11,11 +10,6 @@ use std::rc::Rc;
 
 /// Address space of a stack, bytes: twice that of a thread. Only the pages that scripts have used take memory.
 const STACK_BYTES: usize = 4 << 20;
-
-// SAFETY: every `Rc` and every handle of Lua in an engine is shared only with other parts of the same engine, the frames of a
-// suspended script included, so they all change threads together. Those frames belong to Lua, `mlua` and this crate, none of which
-// uses thread-local state. No frame of the host is among them, because `SuspendHandle::suspend` is never called from within the host.
-unsafe impl Send for Engine {}
 
 /// The means to suspend the work that runs on a `ScriptStack`, from anywhere inside that work.
 #[derive(Default)]

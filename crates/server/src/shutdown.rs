@@ -186,7 +186,11 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     if !is_drained {
         tracing::warn!("A command or script is still running. Nothing of it is saved or replicated");
     }
-    await_replicas(shared, how);
+    // A replica that waits for a snapshot would wait for that call too.
+    await_replicas(
+        shared,
+        Shutdown { now: how.now || (!is_drained && shared.snapshots.running().is_some()), ..how },
+    );
     if shared.aof.awaits_base() {
         // A start would read the file, and find nothing.
         if !how.force {
@@ -202,7 +206,8 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     // What is half loaded must not take the place of the file it comes from.
     if saves && shared.lineage.is_whole(shared) && !aborted() {
         tracing::info!("Saving the final RDB snapshot before exiting.");
-        if !(is_drained && save(shared)) && !aborted() {
+        let is_saved = is_drained && save(shared);
+        if !is_saved && !aborted() {
             if !how.force {
                 tracing::warn!("Error trying to save the DB, can't exit.");
                 state.save_failed.store(true, Relaxed);

@@ -76,6 +76,73 @@ fn a_script_in_a_transaction_is_killed_on_the_only_worker() {
 }
 
 #[test]
+fn sigterm_discards_a_transaction_whose_script_it_kills() {
+    let folder = TestDir::empty();
+    let options = [SOON_BUSY, ("dir", folder.path()), ("save", "3600 1")];
+    let mut server = TestServer::ours(&options);
+    let (mut client, mut operator) = (server.client(), server.client());
+    client.run_all(&["SET k before", "MULTI", &format!("EVAL '{ENDLESS}' 1 k"), "SET k after"]);
+    client.send(&["EXEC"]).unwrap();
+    until_busy(&mut operator);
+    server.signal("TERM");
+    let reply = client.read().unwrap();
+    assert!(reply.is_error() && reply.text().starts_with("EXECABORT"), "{reply}");
+    assert!(matches!(server.wait_exit(Duration::from_secs(20)), Ok(Some(0))));
+    assert_eq!(TestServer::ours(&options).client().line("GET k").text(), "before");
+}
+
+#[test]
+fn a_transaction_that_has_begun_goes_on_after_client_kill() {
+    let server = TestServer::ours(&[SOON_BUSY]);
+    let (mut client, mut operator) = (server.client(), server.client());
+    let id = client.run("CLIENT ID").int();
+    client.run_all(&["MULTI", "PUBLISH news sent", &format!("EVAL '{ENDLESS}' 1 k"), "SET k after"]);
+    client.send(&["EXEC"]).unwrap();
+    until_busy(&mut operator);
+    operator.run(&format!("CLIENT KILL ID {id}"));
+    assert!(client.read().is_err());
+    operator.run("SCRIPT KILL");
+    until("the rest of the transaction has run", || operator.line("GET k").to_string().contains("after"));
+}
+
+#[test]
+fn a_snapshot_that_waits_for_a_script_holds_up_no_other_partition() {
+    let server = TestServer::ours(&[SOON_BUSY, ("io-threads", "1")]);
+    let (mut client, mut operator, mut waiter) = (server.client(), server.client(), server.client());
+    // The partitions of `b` and `f` come before that of `k`.
+    waiter.send(&["BLPOP", "b", "f", "0"]).unwrap();
+    until("BLPOP waits", || info_field(&mut operator, "clients", "blocked_clients") == "1");
+    send_eval(&mut client, "redis.call('GET', KEYS[1]) while true do end", &["k"]);
+    until_busy(&mut operator);
+    operator.run("CONFIG SET appendonly yes");
+    until("the snapshot waits", || {
+        info_field(&mut operator, "persistence", "aof_rewrite_in_progress") == "1"
+    });
+    (0..100).for_each(|_| assert!(operator.run("GET f").is_nil()));
+    operator.run("RPUSH b element");
+    assert_eq!(waiter.read().unwrap().list()[1].text(), "element");
+    operator.run("SCRIPT KILL");
+}
+
+#[test]
+fn scripts_and_libraries_of_a_running_transaction_are_shown_only_if_they_are_safe() {
+    let deployment = LoopbackDeployment::start(3, &[SOON_BUSY]);
+    let primary = deployment.wait_ready();
+    let (mut client, mut other) = (deployment.nodes[primary].client(), deployment.nodes[primary].client());
+    client.run("MULTI");
+    client.call(&["FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)"]);
+    client.run_all(&["EVAL 'return 42' 0", &format!("EVAL '{ENDLESS}' 1 k")]);
+    client.send(&["EXEC"]).unwrap();
+    until_busy(&mut other);
+    assert!(other.line("FUNCTION LIST").to_string().contains("BUSY"));
+    let sha = other.run("SCRIPT LOAD 'return 42'").text();
+    deployment.nodes[primary].signal("KILL");
+    let next = &deployment.nodes[(primary + 1) % 3];
+    let run = || next.ask(&format!("EVALSHA {sha} 0")).filter(|reply| !reply.is_error());
+    until("the next primary knows the script", || run().is_some_and(|reply| reply.int() == 42));
+}
+
+#[test]
 fn a_script_that_only_reads_ends_when_its_client_leaves() {
     let server = TestServer::ours(&[SOON_BUSY]);
     let (mut client, mut other) = (server.client(), server.client());

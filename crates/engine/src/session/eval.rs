@@ -1,16 +1,18 @@
 //! EVAL and SCRIPT. <https://redis.io/docs/latest/develop/programmability/eval-intro/>
 
 use super::{Batch, OpResult, RunStatus, Session};
+use crate::commit;
 use crate::interpreter::{compile_script, with_functions};
 use crate::permit::Permit;
-use crate::scripts::Script;
+use crate::scripts::{KILLED, Script};
+use crate::situation::Situation;
 use redoubt_commands::operation::{EngineOp, ScriptOp};
 use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use redoubt_script::sha1_hex;
 use redoubt_store::Garbage;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 const NO_SCRIPT: CommandError = CommandError::text("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -52,13 +54,11 @@ impl Session {
             ScriptOp::Fcall | ScriptOp::FcallRo => {
                 return self.fcall(args, op == ScriptOp::FcallRo, permit, batch);
             }
-            ScriptOp::Debug => match args.is(2, "NO") {
-                true => self.reply(batch).ok(),
-                false if args.is(2, "YES") || args.is(2, "SYNC") => {
-                    return Err(CommandError::text("ERR there is no debugger for scripts"));
-                }
-                false => return Err(CommandError::text("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
-            },
+            ScriptOp::Debug if args.is(2, "NO") => self.reply(batch).ok(),
+            ScriptOp::Debug if args.is(2, "YES") || args.is(2, "SYNC") => {
+                return Err(CommandError::text("ERR there is no debugger for scripts"));
+            }
+            ScriptOp::Debug => return Err(CommandError::text("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
             ScriptOp::Exists => {
                 let mut reply = self.reply(batch);
                 reply.array(args.len() - 2);
@@ -85,7 +85,7 @@ impl Session {
             ScriptOp::Kill => self.kill_script(batch)?,
             ScriptOp::Load => {
                 let sha = sha1_hex(args.get(2));
-                if !scripts.keep(&sha) {
+                if !scripts.get(&sha).is_some_and(|script| script.loaded.load(Relaxed)) {
                     self.learn_script(permit, &mut batch.ctx, &sha, args.get(2), true)?;
                 }
                 self.reply(batch).bulk(sha.as_bytes());
@@ -136,7 +136,7 @@ impl Session {
     }
 
     pub(super) fn kill_script(&mut self, batch: &mut Batch<'_>) -> Result<(), CommandError> {
-        match self.core.scripts.end_harmless() {
+        match self.core.scripts.kill(KILLED) {
             (0, _) => Err(CommandError::text("NOTBUSY No scripts in execution right now.")),
             (_, 0) => Err(CommandError::text(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. You can either \
@@ -182,7 +182,9 @@ impl Session {
     ) -> Result<Arc<Script>, CommandError> {
         let script = compile_script(&self.core, sha, body, loaded).map_err(CommandError::owned)?;
         // The log has it before anybody finds it here: see `show_scripts`.
-        self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]);
+        if loaded || !permit.situation().intersects(Situation::STANDS_STILL) {
+            self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]);
+        }
         Ok(self.core.scripts.add(sha, script))
     }
 
@@ -190,14 +192,12 @@ impl Session {
     fn tell_of_scripts(&mut self, permit: &Permit, ctx: &mut Context<'_>, words: &[&[u8]]) {
         let leads = self.core.gate.as_ref().is_some_and(|gate| gate.leads());
         if leads && self.stream.is_none() {
-            let is_own = ctx.txn.held().is_empty();
-            if is_own {
-                self.record(&mut ctx.txn);
-            }
+            // Others see the cache at once, so the change does not wait for the end of its transaction.
+            let uncommitted = std::mem::take(&mut ctx.txn.effects);
+            self.record(&mut ctx.txn);
             ctx.txn.effect(words);
-            if is_own {
-                self.publish(permit, ctx);
-            }
+            commit::append(&self.core, permit, &mut ctx.txn).inspect(|end| self.written.set(*end));
+            ctx.txn.effects = uncommitted;
         }
     }
 }

@@ -187,6 +187,10 @@ impl Session {
         if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
             let reply = batch.output.buffer.split_off(position.min(batch.output.buffer.len()));
             long.exec = Some(SuspendedExec { multi, next, reply });
+        } else if permit.is_discarded {
+            batch.output.buffer.truncate(position);
+            self.reply(batch)
+                .error("EXECABORT Transaction discarded because of: the server has ended its script");
         }
         step
     }
@@ -224,6 +228,7 @@ impl Session {
                 Run::Engine(_) | Run::Server(_) => match self.run_op(queued.command, &args, permit, batch) {
                     RunStatus::Long => return RunStatus::Long,
                     RunStatus::Close => step = RunStatus::Close,
+                    _ if permit.is_discarded => break,
                     _ => {}
                 },
                 Run::Container => unreachable!("containers are not queued"),

@@ -24,9 +24,13 @@ impl Session {
         if self.stream.is_some() {
             return self.apply_function(op, args).map(|()| RunStatus::Done);
         }
-        let changes =
-            matches!(op, FunctionOp::Load | FunctionOp::Delete | FunctionOp::Flush | FunctionOp::Restore);
-        if changes && let Some(status) = self.lock_unless_part(self.core.keyspace.all_partitions(), batch) {
+        let waits = match op {
+            FunctionOp::Kill | FunctionOp::Stats => false,
+            // A running transaction may have changed the libraries.
+            FunctionOp::List | FunctionOp::Dump => batch.ctx.may_block,
+            _ => true,
+        };
+        if waits && let Some(status) = self.lock_unless_part(self.core.keyspace.all_partitions(), batch) {
             return Ok(status);
         }
         // An error may tell of libraries too: that one is there, or is not.

@@ -7,7 +7,7 @@ use super::{Batch, RunStatus, Session};
 use crate::commit;
 use crate::errors::BUSY;
 use crate::permit::Permit;
-use crate::pool::Ticket;
+use crate::pool::PoolTicket;
 use redoubt_commands::Args;
 use redoubt_commands::spec::Flags;
 use redoubt_commands::table::Command;
@@ -18,7 +18,7 @@ use std::time::Instant;
 
 /// The state of a session's call that is in the pool.
 pub(super) struct LongCall {
-    ticket: Ticket,
+    ticket: PoolTicket,
     kind: CallKind,
     partitions: PartitionSet,
     /// Permit and transaction of a call that has begun, between two of its runs.

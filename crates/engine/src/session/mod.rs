@@ -74,7 +74,7 @@ pub enum RunStatus {
     NotYet,
     /// Another node has to run it.
     Elsewhere,
-    /// It goes on in the pool.
+    /// The request goes on in the pool.
     Long,
 }
 

@@ -8,7 +8,7 @@ use crate::errors::{FOREIGN_KEY, MASTERDOWN, READ_ONLY};
 use crate::interpreter::log_line;
 use crate::permit::Permit;
 use crate::pubsub::Caller;
-use crate::scripts::{Interpreter, InterpreterActivity, Script};
+use crate::scripts::{DISCARDED, Interpreter, InterpreterActivity, KILLED, Script};
 use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
 use redoubt_acl::DenialContext;
@@ -93,7 +93,7 @@ impl Session {
         let Interpreter { engine, activity, .. } = &mut *running.interpreter;
         let is_cancelled = batch.ctx.cancelled.as_ref().is_some_and(|cancelled| cancelled.load(Relaxed));
         if call.is_none() && (is_cancelled || permit.is_void(&self.core)) {
-            activity.kill();
+            activity.kill(DISCARDED);
         }
         let stops = call.is_none() && *self.core.stop.borrow();
         let (resp3, ran, mut answer) = (self.resp3, self.ran, Vec::new());
@@ -111,16 +111,18 @@ impl Session {
             self.leave(CallKind::Holder, batch.ctx.txn.held()).script = Some(running);
             return Ok(RunStatus::Long);
         }
-        activity.end();
+        let state = activity.end();
         self.db = running.client_db;
         batch.ctx.txn.set_db(self.db);
         batch.ctx.txn.effects.set_apart(false);
-        if let Err(ScriptError::Ended(_)) = outcome {
+        // It may have caught the refusal of a write, and ended before it has noticed the kill.
+        if matches!(state, KILLED | DISCARDED) || matches!(outcome, Err(ScriptError::Ended(_))) {
             // Only the end of the server ends a script that has written.
             if permit.has_written() {
                 self.core.situation.set(Situation::TORN, true);
             }
-            return Err(CommandError::text(KILLED));
+            permit.is_discarded = state != KILLED;
+            return Err(CommandError::text(WAS_KILLED));
         }
         running.interpreter.give_back(&self.core, call.is_none());
         batch.output.buffer.extend_from_slice(&answer);
@@ -164,7 +166,7 @@ fn check_flags(flags: ScriptFlags, read_only: bool, permit: &Permit) -> Result<(
     }
 }
 
-const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
+const WAS_KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
 
 /// Script host that runs a script's commands in the client's session, for one slice.
 struct SessionScriptHost<'r, 'b> {
@@ -254,7 +256,7 @@ impl ScriptHost for SessionScriptHost<'_, '_> {
         self.session.resp3 = resp3;
         match self.admit(&args) {
             Ok(command) if command.spec.flags.has(Flags::WRITE) && !self.activity.may_write() => {
-                Reply::new(&mut self.batch.output.buffer, resp3).error(KILLED);
+                Reply::new(&mut self.batch.output.buffer, resp3).error(WAS_KILLED);
             }
             Ok(command) => {
                 if command.spec.flags.has(Flags::WRITE) {

@@ -20,6 +20,7 @@ const UNSAFE_ALLOWED: &[&str] = &[
     "crates/redoubt/src/allocator.rs",
     "crates/script/src/readonly.rs",
     "crates/script/src/host.rs",
+    "crates/script/src/send.rs",
     "crates/script/src/stack.rs",
     "crates/store/src/buffer.rs",
     "crates/store/src/cut/mod.rs",

@@ -51,7 +51,8 @@ fn job(lent: Box<LentSession>, back: oneshot::Sender<Box<LentSession>>) -> PoolJ
     Box::new(move || {
         let Some((lent, back)) = &mut parts else { return false };
         let LentSession { session, state, input, words, output, outcome, .. } = &mut **lent;
-        if back.is_closed() && session.abandon_long_call() {
+        // What has begun goes on without its client. A read ends by its `cancelled` flag.
+        if back.is_closed() && !session.has_begun() && session.abandon_long_call() {
             return false;
         }
         let (words, began) = (words.iter().map(|word| word.of(input)).collect::<Vec<_>>(), Instant::now());
