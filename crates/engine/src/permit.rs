@@ -30,7 +30,7 @@ impl PermitTenure {
 }
 
 /// The right of one call to run to its end and commit. The call is judged once, by the conditions at its admission.
-/// Whoever changes these waits for the permits that are out (`Core::drain`).
+/// Code that changes these waits for the permits that are out (`Core::drain`).
 #[must_use = "a call ends with a commit"]
 pub struct Permit {
     tenure: Option<PermitTenure>,
@@ -40,8 +40,6 @@ pub struct Permit {
     needs: Needs,
     has_written: bool,
     shows_log: bool,
-    /// The server has ended a script of this call, so the commands behind it must not run.
-    pub(crate) is_discarded: bool,
 }
 
 impl Permit {
@@ -56,8 +54,7 @@ impl Permit {
         let verdict = if situation.is_empty() { &AdmissionVerdict::Run } else { decide(needs, situation) };
         match verdict {
             AdmissionVerdict::Run => {
-                let [has_written, shows_log, is_discarded] = [false; 3];
-                Ok(Permit { tenure, now_ms, situation, needs, has_written, shows_log, is_discarded })
+                Ok(Permit { tenure, now_ms, situation, needs, has_written: false, shows_log: false })
             }
             verdict => Err(verdict),
         }

@@ -142,7 +142,7 @@ impl Replication {
         let drained = shared.drain(shared.keyspace.all_partitions(), limit);
         self.ask_acks(shared);
         let mut running = self.failover.running.lock();
-        // It may have been aborted meanwhile.
+        // The failover may have been aborted meanwhile.
         if let Some(own) = running.as_mut().filter(|running| running.began == began) {
             own.asked = true;
             if let Err(error) = &drained {

@@ -137,7 +137,7 @@ impl Session {
         (txn.counters.hits, txn.counters.misses) = (hits, misses);
         txn.events.retain(|event| event.class != Class::KeyMiss);
         if command.spec.flags.has(internal::SEARCHES) {
-            // It may have removed an expired key.
+            // The search may have removed an expired key.
             self.publish(permit, &mut batch.ctx);
             batch.ctx.txn.release();
             self.leave(CallKind::Search, held);

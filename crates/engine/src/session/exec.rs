@@ -179,6 +179,7 @@ impl Session {
     ) -> RunStatus {
         let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
         let exec = self.ran;
+        self.is_discarded = false;
         let step = self.run_queue(&multi, &mut next, permit, batch);
         (self.ran, batch.ctx.may_block) = (exec, may_block);
         // Whatever its commands say of their own effects.
@@ -187,7 +188,7 @@ impl Session {
         if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
             let reply = batch.output.buffer.split_off(position.min(batch.output.buffer.len()));
             long.exec = Some(SuspendedExec { multi, next, reply });
-        } else if permit.is_discarded {
+        } else if self.is_discarded {
             batch.output.buffer.truncate(position);
             self.reply(batch)
                 .error("EXECABORT Transaction discarded because of: the server has ended its script");
@@ -228,7 +229,7 @@ impl Session {
                 Run::Engine(_) | Run::Server(_) => match self.run_op(queued.command, &args, permit, batch) {
                     RunStatus::Long => return RunStatus::Long,
                     RunStatus::Close => step = RunStatus::Close,
-                    _ if permit.is_discarded => break,
+                    _ if self.is_discarded => break,
                     _ => {}
                 },
                 Run::Container => unreachable!("containers are not queued"),

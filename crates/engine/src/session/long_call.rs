@@ -83,7 +83,7 @@ impl Session {
         args: &Args<'_>,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
-        // It is counted when it ends.
+        // The call is counted when it ends.
         self.ran = None;
         self.show_held();
         let (core, long) = (&self.core, self.long.as_mut().expect("the call has left"));
@@ -126,7 +126,7 @@ impl Session {
     pub fn abandon_long_call(&mut self) -> bool {
         let Some(long) = &mut self.long else { return true };
         if let Some((permit, suspended)) = long.begun.take_if(|(permit, _)| !permit.has_written()) {
-            // It may have removed expired keys.
+            // The call may have removed expired keys.
             let mut txn = Txn::new(&self.core.keyspace, permit.now_ms(), fastrand::Rng::new());
             txn.resume(suspended);
             commit::by_server(&self.core, permit, &mut txn);

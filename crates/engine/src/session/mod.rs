@@ -230,6 +230,8 @@ pub struct Session {
     long: Option<Box<LongCall>>,
     /// Calls may leave for the pool.
     may_leave: bool,
+    /// The server has ended a script of the running transaction, so the commands behind it must not run.
+    is_discarded: bool,
     /// The client counts as blocked, for a pause, a job or a long call.
     is_held: bool,
     /// The command that ran and is not accounted for yet.
@@ -264,6 +266,7 @@ impl Session {
             stream: None,
             long: None,
             may_leave: false,
+            is_discarded: false,
             is_held: false,
             ran: None,
             written: Cell::new(0),

@@ -115,13 +115,13 @@ impl Session {
         self.db = running.client_db;
         batch.ctx.txn.set_db(self.db);
         batch.ctx.txn.effects.set_apart(false);
-        // It may have caught the refusal of a write, and ended before it has noticed the kill.
+        // A killed script may catch the refusal of a write, and return before its hook sees the kill.
         if matches!(state, KILLED | DISCARDED) || matches!(outcome, Err(ScriptError::Ended(_))) {
             // Only the end of the server ends a script that has written.
             if permit.has_written() {
                 self.core.situation.set(Situation::TORN, true);
             }
-            permit.is_discarded = state != KILLED;
+            self.is_discarded = state != KILLED;
             return Err(CommandError::text(WAS_KILLED));
         }
         running.interpreter.give_back(&self.core, call.is_none());
@@ -134,7 +134,7 @@ impl Session {
 
     /// Checks a command of a script against the conditions at its admission. After its first write none is refused.
     fn check_permit(&self, permit: &Permit, needs: Needs) -> Result<(), CommandError> {
-        // Who the client is has been looked at.
+        // Admission has checked the kind of client.
         let situation = permit.situation() - Situation::SUBSCRIBED - Situation::OBSERVER;
         if permit.has_written() || situation.is_empty() {
             return Ok(());
@@ -144,7 +144,7 @@ impl Session {
             match decide(needs, situation) {
                 AdmissionVerdict::Refuse(error) => return Err(error.clone()),
                 AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
-                // It was admitted as a function that does not write, and has been replaced since.
+                // The function did not write at its admission, and has been replaced since.
                 AdmissionVerdict::AwaitPause | AdmissionVerdict::AwaitHandover => return Err(READ_ONLY),
                 AdmissionVerdict::Run | AdmissionVerdict::RefuseSubscriber => {}
             }

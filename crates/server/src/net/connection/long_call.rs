@@ -51,7 +51,7 @@ fn job(lent: Box<LentSession>, back: oneshot::Sender<Box<LentSession>>) -> PoolJ
     Box::new(move || {
         let Some((lent, back)) = &mut parts else { return false };
         let LentSession { session, state, input, words, output, outcome, .. } = &mut **lent;
-        // What has begun goes on without its client. A read ends by its `cancelled` flag.
+        // A call that has begun goes on without its client. A read ends by its `cancelled` flag.
         if back.is_closed() && !session.has_begun() && session.abandon_long_call() {
             return false;
         }
