@@ -149,6 +149,15 @@ fn definitions_reach_every_shard_of_a_cluster() {
     {
         assert!(second.line(line).to_string().starts_with("-NOPERM"), "{line}");
     }
+    // Without the rights, an error does not tell which fields the index has.
+    for line in ["FT.SEARCH j * SORTBY absent", "FT.AGGREGATE j * SORTBY 1 @absent"] {
+        assert!(second.line(line).to_string().starts_with("-NOPERM"), "{line}");
+    }
+    run(&mut second, "ACL SETUSER careful on nopass +@all -@dangerous ~*");
+    run(&mut second, "AUTH careful any");
+    for line in ["FT.DROPINDEX h DD", "FT._DROPINDEXIFX h DD", "FT._SHARDWRITE 0-1 DROPINDEX h DD"] {
+        assert!(second.line(line).to_string().starts_with("-NOPERM"), "{line}");
+    }
     run(&mut first, "FT.DROPINDEX half DD");
     assert_eq!((count(&mut first, "h"), count(&mut first, "j")), (0, 50));
 }

@@ -13,6 +13,9 @@ const WRITE_HERE: CommandSpec = ON_INDEX.with(Flags::WRITE).propagate(Propagate:
 const READ: CommandSpec = READ_HERE.with(internal::ALL_SHARDS);
 const WRITE: CommandSpec = WRITE_HERE.with(internal::ALL_SHARDS);
 
+/// Categories of the commands that can drop an index with all its documents.
+const DROPS: Categories = Categories::SEARCH.with(Categories::DANGEROUS);
+
 const INDEX: Arg = Arg::string("index");
 const ALIAS: Arg = Arg::string("alias");
 const OPTIONS: Arg = Arg::string("option").optional().multiple();
@@ -49,7 +52,7 @@ pub const SEARCH: &[CommandSpec] = &[
         .doc("8.0.0", "Creates an index on this server, unless it exists.")
         .args(CREATE)
         .system(),
-    data("ft._dropindexifx", -2, of_kind!(change::repeatable, DropIndex), WRITE_HERE)
+    data("ft._dropindexifx", -2, of_kind!(change::repeatable, DropIndex), WRITE_HERE.categories(DROPS))
         .doc("8.0.0", "Drops an index on this server, if it exists.")
         .args(DROP)
         .system(),
@@ -61,7 +64,7 @@ pub const SEARCH: &[CommandSpec] = &[
         .complexity(BY_MATCHES)
         .args(SHARD)
         .system(),
-    data("ft._shardwrite", -4, change::shard_write, WRITE_HERE)
+    data("ft._shardwrite", -4, change::shard_write, WRITE_HERE.categories(DROPS))
         .doc("8.0.0", "Changes the indexes of one shard of a cluster.")
         .args(SHARD)
         .system(),
@@ -84,7 +87,7 @@ pub const SEARCH: &[CommandSpec] = &[
     data("ft.create", -5, of_kind!(change::change, Create), WRITE.with(Flags::DENYOOM))
         .doc("8.0.0", "Creates a search index over hashes or JSON documents.")
         .args(CREATE),
-    data("ft.dropindex", -2, of_kind!(change::change, DropIndex), WRITE)
+    data("ft.dropindex", -2, of_kind!(change::change, DropIndex), WRITE.categories(DROPS))
         .doc("8.0.0", "Drops an index, and with DD its documents.")
         .complexity("O(1), or with DD O(N), N = documents")
         .args(DROP),

@@ -158,6 +158,10 @@ pub fn query(
     reply: &mut Reply<'_>,
 ) -> Result<(), CommandError> {
     let (request, hits) = if let Some(shards) = shards(ctx)? {
+        if services(ctx).is_some_and(|services| !services.may_access(b"", false)) {
+            // The rights come first, because the shards' errors about a query name the fields of the index.
+            describe(ctx, args.get(1))?.ok_or_else(|| no_index(args.get(1)))?;
+        }
         let (name, _) = QUERIES.iter().find(|(_, known)| *known == kind).expect("each query has a name");
         let answer = ask_shards(ctx, &*shards, &[&[name.as_bytes()], args.rest(1)].concat(), false)?
             .ok_or_else(|| no_index(args.get(1)))?;
