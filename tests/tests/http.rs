@@ -92,6 +92,44 @@ fn only_users_who_may_look_do() {
 }
 
 #[test]
+fn the_name_of_an_index_hides_no_metric() {
+    let (server, port) = start(&[]);
+    let names = ["orders # 1", "x,documents=7", "z"];
+    for name in names {
+        assert_eq!(server.client().call(&["FT.CREATE", name, "SCHEMA", "t", "TAG"]).text(), "OK");
+    }
+    let (_, metrics) = get(port, "/metrics");
+    let lines: Vec<&str> =
+        metrics.lines().filter(|line| line.starts_with("redoubt_search_documents{")).collect();
+    assert!(lines.len() == names.len() && lines.iter().all(|line| line.ends_with("} 0")), "{lines:?}");
+    assert!(lines.contains(&"redoubt_search_documents{index=\"orders # 1\"} 0"), "{lines:?}");
+}
+
+#[test]
+fn the_text_of_a_client_begins_no_line_in_info_or_the_log() {
+    for format in ["legacy", "logfmt"] {
+        let (server, port) = start(&[("log-format", format), ("repl-diskless-sync-delay", "0")]);
+        let (mut client, mut replica) = (server.client(), server.client());
+        client.call(&["EVAL", "redis.log(redis.LOG_WARNING, ARGV[1])", "0", "note\nforged\rforged"]);
+        client.call(&["EVAL", "return {err=ARGV[1]}", "0", "CODE\r\nforged:1"]);
+        replica.call(&["REPLCONF", "ip-address", "host,port=1\r\nforged:1\r\n\r\n# Keyspace\r\ndb0:keys=9"]);
+        // The log shows the announced address only together with a port.
+        replica.run("REPLCONF listening-port 7");
+        replica.send(&["PSYNC", "?", "-1"]).unwrap();
+        let mut info = || client.line("INFO everything").text();
+        until("the replica is listed", || info().contains("slave0:"));
+        until("both texts are in the log", || {
+            server.log().contains("note") && server.log().contains("host,")
+        });
+        for text in [info(), server.log()] {
+            assert!(!text.split(['\r', '\n']).any(|line| line.starts_with("forged")), "{text}");
+        }
+        assert!(!info().contains(",port=1"));
+        assert!(get(port, "/metrics").1.contains("redis_db_keys{db=\"db0\"} 0"));
+    }
+}
+
+#[test]
 fn metrics_are_those_of_redis_exporter() {
     let (server, port) = start(&[]);
     let mut client = server.client();

@@ -3,7 +3,7 @@
 use super::{Replication, ReportedRole, incompatible};
 use crate::Replicated;
 use redoubt_config::Values;
-use redoubt_system::page::InfoPage;
+use redoubt_system::page::{InfoPage, escape_part};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Prints the section.
@@ -57,7 +57,7 @@ impl Replication {
             let lag = if feed.is_online() { standing.lag_seconds(now) } else { 0 };
             let line = format_args!(
                 "ip={},port={},state={},offset={},lag={lag}",
-                feed.ip(),
+                escape_part(feed.ip()),
                 feed.peer().port,
                 feed.state(),
                 standing.offset

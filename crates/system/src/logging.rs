@@ -3,6 +3,7 @@
 //! One line is `PID:ROLE DATE MARK MESSAGE`; marks are `.` debug, `-` verbose, `*` notice, `#` warning. In code these are
 //! `trace!`, `debug!`, `info!`, and `warn!` or `error!`.
 
+use crate::page::OneLine;
 use crate::process::LocalTime;
 use redoubt_config::{LogFormat, LogLevel, Values};
 use redoubt_engine::core::Core;
@@ -186,7 +187,7 @@ where
             now.subsec_millis(),
             mark(event.metadata().level())
         )?;
-        ctx.format_fields(line.by_ref(), event)?;
+        ctx.format_fields(Writer::new(&mut OneLine(&mut line)), event)?;
         line.write_char('\n')
     }
 }
@@ -208,7 +209,7 @@ where
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = LocalTime::at(now.as_secs() as i64);
         let mut message = String::new();
-        ctx.format_fields(Writer::new(&mut message), event)?;
+        ctx.format_fields(Writer::new(&mut OneLine(&mut message)), event)?;
         let role = match role() {
             'C' => "starting",
             'S' => "replica",
@@ -231,7 +232,7 @@ where
             time.minute,
             time.second,
             now.subsec_millis(),
-            message.replace('"', "'").replace(['\r', '\n'], " ")
+            message.replace('"', "'")
         )
     }
 }
@@ -259,7 +260,7 @@ where
         mut line: Writer<'_>,
         event: &Event<'_>,
     ) -> std::fmt::Result {
-        ctx.format_fields(line.by_ref(), event)
+        ctx.format_fields(Writer::new(&mut OneLine(&mut line)), event)
     }
 }
 

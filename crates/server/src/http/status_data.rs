@@ -86,7 +86,11 @@ fn fields(text: &str) -> Vec<(String, String)> {
 }
 
 fn sections(info: &str) -> Vec<(String, Vec<(String, String)>)> {
-    let parts = info.split("# ").filter_map(|part| part.split_once("\r\n"));
+    // Only a heading begins with `#` and follows an empty line. Values may contain `# ` too.
+    let parts = info.split("\r\n\r\n").filter_map(|part| {
+        let part = part.strip_prefix("# ")?;
+        Some(part.split_once("\r\n").unwrap_or((part, "")))
+    });
     parts.map(|(title, text)| (title.to_owned(), fields(text))).collect()
 }
 

@@ -7,6 +7,7 @@ use redoubt_commands::specs::module::BUILT_IN;
 use redoubt_config::Values;
 use redoubt_engine::version::{REDOUBT_VERSION, announced};
 use redoubt_files::snapshot::Purpose;
+use redoubt_system::page::escape_part;
 use redoubt_system::process::{Whose, cpu_seconds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -67,8 +68,7 @@ pub(super) fn search(context: &InfoContext<'_>, page: &mut InfoPage) {
     let indexes = redoubt_engine::indexes::all(context.shared);
     page.field("search_number_of_indexes", indexes.len());
     for (number, index) in indexes.iter().enumerate() {
-        let name =
-            index.schema().name().escape_debug().to_string().replace(',', "\\x2c").replace('=', "\\x3d");
+        let name = escape_part(index.schema().name());
         let statistics = index.statistics();
         let (documents, bytes, failures) = (statistics.documents, statistics.bytes(), statistics.failures);
         page.field(
