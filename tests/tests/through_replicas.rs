@@ -108,10 +108,11 @@ fn other_nodes_take_no_place_of_a_client() {
             client.send(&["BLPOP", "queue", "0"]).unwrap();
             waiting.push(client);
         }
+        // One node after the other: a node's connection takes a client's place until it has said whose it is.
+        until("all wait at the primary", || {
+            field(&all.nodes[all.primary()], "clients", "blocked_clients") == waiting.len().to_string()
+        });
     }
-    until("all wait at the primary", || {
-        field(&all.nodes[all.primary()], "clients", "blocked_clients") == "45"
-    });
     let primary = all.primary();
     // A replica that comes back finds a place, too.
     assert_eq!(all.nodes[primary].client().call(&["CLIENT", "KILL", "TYPE", "replica"]), TestReply::Int(2));
