@@ -38,7 +38,14 @@ fn text(text: &[u8]) -> Value {
 
 fn key_line(record: KeyRecord) -> String {
     let KeyRecord { db, key, value, expire_ms, idle_s, frequency, is_blessed } = record;
-    format!("{db} {key:?} {expire_ms:?} {idle_s:?} {frequency:?} {is_blessed} {:?}", dumped(value))
+    let is_unordered = matches!(value, Value::Hash(_) | Value::Set(_));
+    let mut bytes = dumped(value);
+    if is_unordered {
+        // The order of a table depends on the seed of the process and on how the table grew, and so does the checksum.
+        bytes.truncate(bytes.len() - 8);
+        bytes.sort_unstable();
+    }
+    format!("{db} {key:?} {expire_ms:?} {idle_s:?} {frequency:?} {is_blessed} {bytes:?}")
 }
 
 fn line(record: Record) -> String {
