@@ -57,6 +57,18 @@ def counted(call):
     return run
 
 
+def or_restart(call):
+    """The same call, which ends the worker when it fails."""
+
+    def run(*args, **options):
+        try:
+            return call(*args, **options)
+        except Exception:
+            os._exit(1)
+
+    return run
+
+
 def end_with_parent():
     sys.stdin.read()
     os._exit(0)
@@ -67,6 +79,8 @@ def work():
     # These take tasks from the queue.
     transport.Channel._brpop_read = counted(transport.Channel._brpop_read)
     transport.Channel._poll_error = counted(transport.Channel._poll_error)
+    # A task whose acknowledgement meets a broken connection keeps its prefetch slot, so the worker never takes another.
+    transport.QoS.ack = or_restart(transport.QoS.ack)
     quietly = ["--without-gossip", "--without-mingle", "--without-heartbeat", "--loglevel=CRITICAL"]
     app.worker_main(["worker", "--pool=solo", *quietly])
 
