@@ -139,7 +139,7 @@ impl HeldCall {
         let send = || self.client.send_raw(&bytes).unwrap();
         let (stage, name) = (self.cell.stage, self.cell.name_at_stage());
         self.hold = Some(if (self.cell.kind, stage) == (Kind::Long, Stage::Committed) {
-            // It may commit once before it leaves its worker, for keys that it has found expired.
+            // The long command may commit the removal of expired keys before it leaves its worker.
             let written = Hold::next(primary, Stage::Written, name, send);
             Hold::next(primary, stage, name, || drop(written))
         } else {
@@ -223,7 +223,7 @@ fn script(computes_between: bool) -> String {
     if computes_between {
         return format!("{first} {COMPUTE} {SECOND_WRITE}");
     }
-    // It is held at TIME, which touches no data.
+    // The test holds this script at TIME, which touches no data.
     format!("{first} redis.call('INCR', KEYS[2]) {COMPUTE} redis.call('TIME') return 1")
 }
 

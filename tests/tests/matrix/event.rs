@@ -248,7 +248,7 @@ impl RunningEvent {
         if site.topology == Topology::Pair {
             let replica = &site.nodes()[self.successor];
             until("the link has ended", || replica.field("replication", "master_link_status") == "down");
-            // It must not copy the restarted server before the verdict.
+            // The replica must not sync with the restarted server before the verdict.
             replica.client().run("REPLICAOF NO ONE");
             self.heir = Some(self.successor);
         }

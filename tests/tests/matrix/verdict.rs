@@ -97,7 +97,7 @@ fn read_replies(event: Event, call: &mut HeldCall, faults: &mut Vec<String>) -> 
 /// Returns what the next primary must have of a call.
 fn wanted(running: &RunningEvent, call: &HeldCall, told: Acknowledged) -> Wanted {
     match running.event {
-        // It had its locks before FLUSHALL was sent.
+        // The call had its locks before FLUSHALL was sent.
         Event::Flushall if call.cell.stage != Stage::Admitted => Wanted::Absent,
         // Their order is open, or it found nothing to work on.
         Event::Flushall if !running.came_first || call.cell.kind == Kind::Long => Wanted::Either,

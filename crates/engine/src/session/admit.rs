@@ -178,7 +178,7 @@ impl Session {
         match Permit::request(needs, situation, batch.tenure, batch.ctx.now_ms()) {
             Ok(_) if queues => Ok(Err(Admission::Queue)),
             Ok(mut permit) => {
-                // Whatever flags a script declares, its reply may show data.
+                // A script's reply may show data, regardless of the flags that it declares.
                 permit.add_needs(command.needs);
                 Ok(Ok(permit))
             }
