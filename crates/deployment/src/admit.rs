@@ -12,6 +12,7 @@ use redoubt_config::{Values, join_host_port};
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::READ_ONLY;
 use redoubt_engine::session::{Admission, Multi, Session};
+use redoubt_engine::stages::{CallStage, reach};
 
 /// Decides what happens to a command while this node is not the serving primary, or, in a cluster, has not the `slot` of its
 /// keys. None: this node judges it as usual.
@@ -51,6 +52,7 @@ pub fn admit(
         None if state.tells_messages => Placement::Here,
         None => place(call, client, view.route(), values.ha.route),
         Some(slot) => {
+            reach(CallStage::Admitted, "route");
             if let Some(admitted) = cluster::admit_filling(shared, state, session, slot)? {
                 return Ok(admitted);
             }

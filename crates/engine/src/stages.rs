@@ -19,7 +19,7 @@ pub static HOOK: std::sync::OnceLock<fn(CallStage, &str)> = std::sync::OnceLock:
 
 /// Reports that the call with this name has reached a stage.
 #[inline(always)]
-pub(crate) fn reach(_stage: CallStage, _name: &str) {
+pub fn reach(_stage: CallStage, _name: &str) {
     #[cfg(debug_assertions)]
     HOOK.get().inspect(|hook| hook(_stage, _name));
 }

@@ -9,6 +9,7 @@ mod cell;
 mod cutover;
 mod event;
 mod hook;
+mod late_route;
 mod site;
 mod verdict;
 

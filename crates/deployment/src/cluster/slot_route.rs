@@ -81,7 +81,8 @@ pub(crate) fn slot_route(
     if !keeps_to_watched(state, session, call, (view, slot)) {
         return Err(WATCHED_ELSEWHERE);
     }
-    let serves = shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
+    // The view may be older than a handover of the slot. Only the open slots, which a drain follows, let a write run here.
+    let serves = shared.has_slot(slot) && shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
     Ok(direct(view, &values.ha.cluster, serves, slot, intent))
 }
 

@@ -8,6 +8,7 @@ use crate::Shared;
 use crate::ha::{Ha, Request};
 use redoubt_engine::client::Mail;
 use redoubt_engine::slots::SlotBounds;
+use redoubt_engine::stages::{CallStage, reach};
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::{Epoch, ShardId};
 use redoubt_replication::NodeCommand;
@@ -149,6 +150,7 @@ impl GroupMigration<'_> {
         let began = Instant::now();
         slots.hold(vec![self.slots]);
         let drained = drain(Some(Duration::from_micros(self.ha.view().timing.handover.0 / 2)));
+        reach(CallStage::Locked, "handover");
         let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
             true => self.agree().map(|()| true),
             false => Ok(false),
