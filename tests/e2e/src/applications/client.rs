@@ -176,7 +176,7 @@ impl AppContext {
                     }
                 }
             });
-            self.keep(client);
+            self.keep(last, client);
         }
     }
 }

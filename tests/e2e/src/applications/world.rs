@@ -45,7 +45,8 @@ pub struct AppContext {
     login: Mutex<AppLogin>,
     phase: AtomicU8,
     wrong: Mutex<Vec<String>>,
-    clients: Mutex<Vec<JoinHandle<()>>>,
+    /// The threads of clients, each with the last phase in which it works.
+    clients: Mutex<Vec<(RoundPhase, JoinHandle<()>)>>,
     begun: Instant,
 }
 
@@ -70,9 +71,17 @@ impl AppContext {
         self.phase.load(SeqCst) <= phase as u8
     }
 
-    /// Goes on to a phase.
+    /// Goes on to a phase, and waits for the clients of earlier ones. Otherwise the last call of such a client could add work
+    /// after an application has found that none is left.
+    ///
+    /// # Panics
+    /// When one of them did.
     pub fn enter(&self, phase: RoundPhase) {
         self.phase.store(phase as u8, SeqCst);
+        let ending: Vec<_> = lock(&self.clients).extract_if(.., |(last, _)| *last < phase).collect();
+        for (_, client) in ending {
+            client.join().expect("a client does not panic");
+        }
     }
 
     /// Changes the login for new connections.
@@ -96,9 +105,9 @@ impl AppContext {
         lock(&self.wrong).clone()
     }
 
-    /// Keeps a client's thread until the end.
-    pub(super) fn keep(&self, client: JoinHandle<()>) {
-        lock(&self.clients).push(client);
+    /// Keeps a client's thread until the phase `last` is over.
+    pub(super) fn keep(&self, last: RoundPhase, client: JoinHandle<()>) {
+        lock(&self.clients).push((last, client));
     }
 
     /// Ends all clients.
@@ -107,9 +116,26 @@ impl AppContext {
     /// When one of them did.
     pub fn end(&self) {
         self.enter(RoundPhase::Over);
-        let clients = std::mem::take(&mut *lock(&self.clients));
-        for client in clients {
-            client.join().expect("a client does not panic");
-        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closing_begins_after_the_last_call_that_adds_work() {
+        let login = AppLogin { user: String::new(), password: String::new() };
+        let world = AppContext::new(Vec::new(), true, login);
+        let own = Arc::clone(&world);
+        let delayed_call = move || {
+            while own.is_in(RoundPhase::Open) {
+                std::thread::yield_now();
+            }
+            own.calls.fetch_add(1, SeqCst);
+        };
+        world.keep(RoundPhase::Open, std::thread::spawn(delayed_call));
+        world.enter(RoundPhase::Closing);
+        assert_eq!(world.calls.load(SeqCst), 1);
     }
 }
