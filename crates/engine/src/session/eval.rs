@@ -48,7 +48,7 @@ impl Session {
                 return self.eval(&sha, args, (false, op == ScriptOp::EvalRo), permit, batch);
             }
             ScriptOp::Evalsha | ScriptOp::EvalshaRo => {
-                let sha = String::from_utf8_lossy(args.get(1)).to_ascii_lowercase();
+                let sha = String::from_utf8(args.get(1).to_ascii_lowercase()).unwrap_or_default();
                 return self.eval(&sha, args, (true, op == ScriptOp::EvalshaRo), permit, batch);
             }
             ScriptOp::Fcall | ScriptOp::FcallRo => {
@@ -111,7 +111,7 @@ impl Session {
             Run::Engine(EngineOp::Script(ScriptOp::EvalshaRo)) => b"EVAL_RO",
             _ => return None,
         };
-        let sha = String::from_utf8_lossy(args.get(1)).to_ascii_lowercase();
+        let sha = String::from_utf8(args.get(1).to_ascii_lowercase()).unwrap_or_default();
         self.core.scripts.get(&sha).map(|script| (by_text, script))
     }
 

@@ -149,7 +149,7 @@ impl Session {
     ) {
         for (from, to) in ranges {
             let plan = self.plan_one(&words[*from..*to], plans.last());
-            if let Some((ahead, key)) = ahead.zip(plan.key.as_ref()) {
+            if let (Some(ahead), Some(key)) = (ahead, &plan.key) {
                 ahead.slot(key);
             }
             plans.push(plan);
@@ -168,7 +168,7 @@ impl Session {
         index: usize,
         ahead: Option<&Lookahead<'_>>,
     ) {
-        if let Some((ahead, key)) = ahead.zip(key_at(plans, index + LOOK_UP_LAG)) {
+        if let (Some(ahead), Some(key)) = (ahead, key_at(plans, index + LOOK_UP_LAG)) {
             ahead.entry_now(key);
         }
         if plans[index].command.is_some_and(|command| command.spec.element != 0) {
