@@ -38,7 +38,9 @@ async function main() {
   const queue = new Queue("work", { connection: client(), prefix });
   queue.on("error", quietly);
   const tries = new Map();
+  let workedAt = Date.now();
   const work = async (job) => {
+    workedAt = Date.now();
     tries.set(job.id, (tries.get(job.id) ?? 0) + 1);
     await setTimeout(Math.random() * 10);
     // Every tenth fails at first.
@@ -46,8 +48,15 @@ async function main() {
     return job.data.number * 2;
   };
   const options = { concurrency: 4, lockDuration: 3000, stalledInterval: 1000, maxStalledCount: 1000 };
-  const worker = new Worker("work", work, { connection: client(), prefix, ...options });
-  worker.on("error", quietly);
+  const startWorker = () => new Worker("work", work, { connection: client(), prefix, ...options }).on("error", quietly);
+  let worker = startWorker();
+  // After a primary has died, a worker on a cluster client can hang for good, with Redis too. A liveness probe would replace it.
+  setInterval(() => {
+    if (Date.now() - workedAt < 30000) return;
+    console.error("bullmq: the worker has taken no job for 30 s, and is replaced");
+    worker.close(true).catch(quietly);
+    [worker, workedAt] = [startWorker(), Date.now()];
+  }, 1000);
 
   const accepted = new Set();
   const look = async (id) => {
