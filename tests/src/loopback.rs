@@ -7,7 +7,7 @@ use crate::server::ServerKind;
 use crate::wait::{field_in, until, until_some};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The port of clients.
@@ -32,6 +32,14 @@ impl LoopbackNode {
     /// When the program cannot be run.
     pub fn start(&mut self) {
         let program = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
+        self.start_program(&program);
+    }
+
+    /// Starts it with another program, such as an earlier version.
+    ///
+    /// # Panics
+    /// When the program cannot be run.
+    pub fn start_program(&mut self, program: &Path) {
         let log = File::options().create(true).append(true).open(self.dir.join("log")).expect("a log");
         let child = Command::new(program)
             .args(&self.arguments)

@@ -204,7 +204,8 @@ fn slots_that_are_asked_for_twice_move_once() {
 /// Data from a primary's aborted migration may arrive after it has started a new one, and is stale.
 #[test]
 fn only_the_last_connection_fills_a_slot() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let options = [("cluster-auto-rebalance", "no"), ("enable-debug-command", "yes")];
+    let cluster = LoopbackDeployment::start_cluster(2, 0, &options);
     // Slot 3300.
     let (source, target) = (cluster.primary_of(3300), cluster.primary_of(12000));
     let id = cluster.nodes[target].field("ha", "ha_cluster_id");
@@ -215,6 +216,7 @@ fn only_the_last_connection_fills_a_slot() {
         value
     };
     let begin = |client: &mut TestClient| {
+        client.run("DEBUG MARK-INTERNAL-CLIENT");
         let ask = |shard: u8| format!("REPLCONF redoubt-slots {id} {shard} 1 3300 3300 {} 1", 1 - shard);
         (0..2).any(|shard| client.line(&ask(shard)) == ok())
     };

@@ -48,6 +48,8 @@ mod memory_kept;
 mod migrate;
 mod migrate_keys;
 mod migrate_killed;
+mod node_passwords;
+mod node_rights;
 mod notifications;
 mod outside;
 mod packages;

@@ -248,7 +248,7 @@ fn scans_miss_nothing_over_a_failover() {
 
 #[test]
 fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
-    let all = TestDeployment::start(&[]);
+    let all = TestDeployment::start(&[("enable-debug-command", "yes")]);
     until("all speak version 1", || {
         all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1")
     });
@@ -257,6 +257,7 @@ fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
     let id = field(primary, "ha", "ha_cluster_id");
     for prefix in ["REPLCONF redoubt-", "REPLCONF redoubt 1 "] {
         let mut node = primary.client();
+        node.run("DEBUG MARK-INTERNAL-CLIENT");
         assert!(node.line(&format!("{prefix}relay")).is_error());
         assert_eq!(node.line(&format!("{prefix}relay {id}")), ok());
         node.send(&["BLPOP", "queue", "0"]).unwrap();

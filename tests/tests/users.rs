@@ -162,21 +162,13 @@ fn the_table_of_read_keys_is_bounded() {
     }
 }
 
-/// `REPLCONF redoubt-user` is for nodes that relay clients: it must not lead back to rights that were given up.
+/// The categories are those of the manuals of Redis 8 and Valkey 9.
 #[test]
-fn a_login_ends_speaking_for_others() {
-    let all = LoopbackDeployment::start(3, &[]);
-    let server = &all.nodes[all.wait_serving()];
-    let mut client = server.client();
-    assert_eq!(client.line("ACL SETUSER less on >pw ~* +@all -flushall"), ok());
-    for give_up in ["AUTH less pw", "HELLO 2 AUTH less pw"] {
-        let mut client = server.client();
-        assert_eq!(client.line("REPLCONF redoubt-user less"), ok());
-        assert_eq!(client.line("ACL WHOAMI").text(), "less");
-        assert_eq!(client.line("REPLCONF redoubt-user default"), ok(), "as a node that relays does");
-        client.line(give_up);
-        assert!(client.line("REPLCONF redoubt-user default").text().contains("NOPERM"));
-        assert!(client.line("REPLCONF redoubt 1 user default").text().contains("NOPERM"));
-        assert_eq!(client.line("ACL WHOAMI").text(), "less");
+fn newer_commands_for_operators_are_in_admin() {
+    let server = TestServer::ours(&[]);
+    let admin: Vec<String> =
+        server.client().run("ACL CAT admin").list().iter().map(TestReply::text).collect();
+    for name in ["ft._list", "cluster|flushslot", "cluster|migration", "hotkeys|start", "commandlog|get"] {
+        assert!(admin.iter().any(|listed| listed.eq_ignore_ascii_case(name)), "{name}");
     }
 }

@@ -117,6 +117,9 @@ pub enum CommandError {
 impl CommandError {
     /// Error for a cluster command on a server without cluster support.
     pub const NO_CLUSTER: CommandError = CommandError::text("ERR This instance has cluster support disabled");
+    /// A client has sent a command or an option that exists for nodes.
+    pub const ONLY_NODES: CommandError =
+        CommandError::text("NOPERM only a node of the deployment may send this");
 
     /// COUNT of nothing.
     pub const BAD_COUNT: CommandError = CommandError::text("ERR COUNT must be > 0");

@@ -102,6 +102,8 @@ pub mod internal {
     pub const SEARCHES: Flags = Flags(1 << 31);
     /// With `SEARCHES`: in a cluster its handler asks all shards.
     pub const ALL_SHARDS: Flags = Flags(1 << 15);
+    /// With `SEARCHES`, `NOSCRIPT` and `NO_MULTI`: only a connection that has logged in as a node may call it.
+    pub const ONLY_NODES: Flags = Flags(1 << 23);
 }
 
 bits! { Categories, CATEGORY_NAMES:

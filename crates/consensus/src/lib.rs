@@ -4,7 +4,7 @@
 //! - [`codec`]: how everything here becomes bytes, on the disk and between nodes.
 //! - `storage`: vote, log, snapshots and the identity of the node in one file. The log is also in memory, and a thread of its own does
 //!   all the writing.
-//! - `network`: connections on a port of their own. Who calls proves that it knows the secret of the deployment. Requests of Raft and
+//! - `network`: connections on a port of their own. Both ends prove a key of their own or a password. Requests of Raft and
 //!   messages of the control plane share a connection, and snapshots have another.
 //! - `promise`: keeps a voter from voting while a lease may be live.
 //! - `ticker`: the leader's heartbeats.
@@ -35,7 +35,9 @@ mod types;
 
 pub use driver::{Driver, Inbox};
 pub use group::GroupError;
-pub use network::{Connection, Connections, Encryption, Peer, Plain, Secret, Stream, Traffic};
+pub use network::{
+    Connection, Connections, Encryption, MemberKeys, Peer, Plain, PublicKey, Secret, Stream, Traffic,
+};
 pub use node::Node;
 pub use propose::ProposeError;
 pub use redoubt_clock::lease_now as now;

@@ -5,22 +5,22 @@
 
 use super::group::GroupError;
 use super::network::{
-    Connections, Encryption, NetworkTimeouts, Peer, RaftCallError, RaftClientFactory, RaftRequest,
-    RaftTransport, RpcHandler, Secret,
+    Connections, Encryption, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PublicKey, RaftCallError,
+    RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
 };
 use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
 use super::service::{RaftService, proposed};
 use super::settings::{Settings, StartError};
 use super::standing::{self, Standing};
-use super::storage::{DiskThread, IdentityStore, NodeIdentity, StateMachine, StorageParts};
+use super::storage::{DiskThread, IdentityStore, NodeIdentity, PRIVATE_KEY, StateMachine, StorageParts};
 use super::ticker::RaftTicker;
 use super::types::{EncodedOutcome, MemberAddress, Proposal, Types};
 use futures_util::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
 use redoubt_ha::{Incarnation, NodeId, Process, Timing};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -105,12 +105,15 @@ impl Node {
         Box::pin(async move {
             let Settings { listeners, address, secret, timing, .. } = settings;
             let StorageParts { log, machine, identity, identities, disk } = parts;
+            let own = identity.notes.get(PRIVATE_KEY).and_then(|bytes| KeyPair::new(bytes));
+            let own =
+                own.ok_or_else(|| StartError::Storage(io::Error::other("the key in raft.redb is damaged")))?;
             let NodeIdentity { node, incarnation, cluster, .. } = identity;
             let was_member = log.is_initialised();
             let lease = millis(timing.lease);
             let promise = Arc::new(VotePromise::new(lease, was_member));
             let me = Peer { node, incarnation, address, cluster };
-            let net = RaftTransport::new(me, secret, times(&timing), encryption);
+            let net = RaftTransport::new(me, Keyring::new(own, secret), times(&timing), encryption);
             let config = config(&timing, !was_member);
             let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
             let raft = Raft::new(node, Arc::new(config), RaftClientFactory(Arc::clone(&net)), log, machine)
@@ -273,20 +276,48 @@ impl Node {
         self.net.address(node.0)
     }
 
-    /// The secret has changed. Nodes that still have the former one are understood.
+    /// Replaces the password that admits a node. Connections that were made with the former one end.
     pub fn set_secret(&self, secret: Secret) {
-        self.net.set_secret(secret);
+        self.set_secrets(vec![secret]);
     }
 
-    /// Sets the secret that the members of the deployment have agreed on. They authenticate with it whatever happens to
-    /// passwords.
+    /// As `set_secret`, with several passwords that each admit a node.
+    pub fn set_secrets(&self, secrets: Vec<Secret>) {
+        self.net.keyring.send_modify(|keyring| keyring.passwords = secrets);
+    }
+
+    /// Sets a secret that all members share, for those that have no key of their own.
     pub fn set_agreed_secret(&self, secret: Secret) {
-        self.net.set_agreed_secret(secret);
+        self.net.keyring.send_modify(|keyring| keyring.shared = Some(secret));
     }
 
-    /// Sets whether only local nodes and nodes with the agreed secret are accepted.
+    /// Ends the secret that all members share, and the connections that were made with it.
+    pub fn drop_agreed_secret(&self) {
+        self.net.keyring.send_modify(|keyring| keyring.shared = None);
+    }
+
+    /// Returns the public half of this node's own key, which it keeps for as long as it has its file.
+    #[must_use]
+    pub fn public_key(&self) -> PublicKey {
+        self.net.keyring.borrow().own.public
+    }
+
+    /// Returns the secret that only this node and the owner of a key know; `None` for an invalid key.
+    #[must_use]
+    pub fn secret_with(&self, other: &PublicKey) -> Option<Secret> {
+        self.net.keyring.borrow().own.secret_with(other)
+    }
+
+    /// Sets the nodes that their own keys admit whatever the password is, and those that were removed. Connections
+    /// that were made with any other key end.
+    pub fn set_members(&self, mut members: MemberKeys, forgotten: BTreeSet<u64>) {
+        members.remove(&self.me().node.0);
+        self.net.keyring.send_modify(|keyring| (keyring.members, keyring.forgotten) = (members, forgotten));
+    }
+
+    /// Sets whether a password admits only nodes on this machine.
     pub fn protect(&self, on: bool) {
-        self.net.protect(on);
+        self.net.keyring.send_if_modified(|keyring| std::mem::replace(&mut keyring.is_protected, on) != on);
     }
 
     /// Sends a message of the control plane to a node. It may get lost, and is if there is no connection yet.

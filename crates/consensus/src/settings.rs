@@ -14,7 +14,7 @@ pub struct Settings {
     pub listeners: Vec<std::net::TcpListener>,
     /// The address announced to other nodes, `host:port`. It may change with every start.
     pub address: String,
-    /// The deployment's shared secret.
+    /// The secret of the password that admits a node.
     pub secret: Secret,
     /// The durations.
     pub timing: Timing,

@@ -147,8 +147,6 @@ pub mod flag {
         EMBEDDING,
         /// Everything on data is refused: another node was told so, or somebody else does its work.
         CUT_OFF,
-        /// Another node relays its own clients on it.
-        RELAY,
         /// Is told of changes of keys (CLIENT TRACKING).
         TRACKING,
         /// The same, of all keys that begin with a prefix.

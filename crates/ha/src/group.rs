@@ -74,7 +74,9 @@ impl Standing {
             && self.failed == other.failed
     }
 
-    fn knows(&self, node: NodeId) -> bool {
+    /// True if the node is a voter or a learner.
+    #[must_use]
+    pub fn knows(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 }

@@ -35,7 +35,9 @@ impl Heartbeat {
     /// Highest version of the commands between nodes (`REPLCONF redoubt`) that this program understands.
     pub const PROTOCOL: u8 = 1;
     /// Start of `seq`. The version travels there because released nodes refuse a heartbeat with another field.
-    pub(crate) const FIRST_SEQ: u64 = (Heartbeat::PROTOCOL as u64) << 56;
+    pub(crate) const FIRST_SEQ: u64 = (Heartbeat::PROTOCOL as u64) << 56 | Heartbeat::USES_KEYS;
+    /// Bit of `seq` that is set by programs whose nodes log in with keys of their own.
+    pub(crate) const USES_KEYS: u64 = 1 << 55;
 
     /// Returns the highest version of the commands between nodes that the sender understands.
     #[must_use]

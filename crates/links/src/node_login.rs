@@ -1,12 +1,16 @@
-//! Authentication between the nodes of a deployment on the client port. They use a shared key that no change of users
-//! or passwords revokes. Nodes of earlier versions have no key and are sent `masterauth`.
+//! Authentication between the nodes of a deployment on the client port. Each pair of nodes has passwords that come from
+//! their two keys, so no change of users revokes them and no third node knows them. While the deployment has nodes of
+//! earlier versions, all use a key that they share.
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use redoubt_config::ReplicationValues;
+use redoubt_consensus::Secret;
+use redoubt_ha::NodeId;
 use sha2::{Digest, Sha256};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// The name by which a node logs in with the key. It is nobody's among the users.
+/// The user name with which a node logs in.
 const NODE: &str = "redoubt-node";
 
 /// User name and password with which a node logs in to another.
@@ -18,42 +22,107 @@ pub struct NodeCredentials {
     pub password: String,
 }
 
-/// The shared secret with which nodes authenticate each other on the client port.
+/// The passwords between this node and one other. They are derived from secrets, because they can be overheard without TLS.
+struct PairPasswords {
+    outgoing: String,
+    /// The digest of the other node's password.
+    incoming: [u8; 32],
+}
+
+/// The passwords with which this node and the others log in to each other's client ports.
 #[derive(Default)]
 pub struct NodeLogin {
-    /// Made of the key: without TLS it can be overheard, and the key must not be.
-    password: RwLock<Option<String>>,
+    pairs: RwLock<BTreeMap<NodeId, PairPasswords>>,
+    /// The password that comes from the shared key, while there is one.
+    shared: RwLock<Option<String>>,
+    /// The clients that have logged in as a certain node, by client id.
+    clients: Mutex<HashMap<u64, NodeId>>,
+    /// The id of the primary that this node follows.
+    primary: AtomicU64,
     /// Number of logins that the primary has refused.
     refused: AtomicUsize,
 }
 
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 impl NodeLogin {
-    /// Derives the nodes' login password from the key that the deployment has agreed on, and stores it.
-    pub fn agree(&self, key: &str) {
-        let digest = Sha256::digest(format!("redoubt login {key}"));
-        *self.password.write() = Some(digest.iter().map(|byte| format!("{byte:02x}")).collect());
+    /// Sets the key that all members share, or ends it.
+    pub fn set_shared_key(&self, key: Option<&str>) {
+        *self.shared.write() = key.map(|key| hex(&Sha256::digest(format!("redoubt login {key}"))));
     }
 
-    /// True if these are the credentials of another node of the deployment.
-    pub fn accepts(&self, user: &[u8], password: &[u8]) -> bool {
-        let is_it = |own: &String| Sha256::digest(own) == Sha256::digest(password);
-        user == NODE.as_bytes() && self.password.read().as_ref().is_some_and(is_it)
+    /// True while the deployment may have nodes of earlier versions.
+    pub fn has_shared_key(&self) -> bool {
+        self.shared.read().is_some()
     }
 
-    /// Returns this node's credentials for other nodes, most reliable first. Empty if no login is known to be needed.
-    pub fn all(&self, values: &ReplicationValues) -> Vec<NodeCredentials> {
-        let agreed =
-            self.password.read().clone().map(|password| NodeCredentials { user: NODE.into(), password });
+    /// Sets the members, each with the secret that it shares with this node. Returns the ids of the clients that have
+    /// logged in as any other node.
+    pub fn set_members(&self, me: NodeId, secrets: impl Iterator<Item = (NodeId, Secret)>) -> Vec<u64> {
+        let passwords = |(other, secret): (NodeId, Secret)| {
+            let password =
+                |from: NodeId, to: NodeId| hex(&secret.sign(format!("login {} {}", from.0, to.0).as_bytes()));
+            let incoming = Sha256::digest(password(other, me)).into();
+            (other, PairPasswords { outgoing: password(me, other), incoming })
+        };
+        let members = secrets.map(passwords).collect();
+        let mut pairs = self.pairs.write();
+        *pairs = members;
+        self.clients
+            .lock()
+            .extract_if(|_, node| !pairs.contains_key(node))
+            .map(|(client, _)| client)
+            .collect()
+    }
+
+    /// Logs a client in as a node. Returns false if these are not the credentials of one.
+    pub fn log_in(&self, client: u64, user: &[u8], password: &[u8]) -> bool {
+        if user != NODE.as_bytes() {
+            return false;
+        }
+        // Digests are compared, so that the time tells nothing about a password.
+        let (given, pairs): ([u8; 32], _) = (Sha256::digest(password).into(), self.pairs.read());
+        let node = pairs.iter().find(|(_, pair)| pair.incoming == given).map(|(node, _)| *node);
+        self.clients.lock().extend(node.map(|node| (client, node)));
+        node.is_some()
+            || self.shared.read().as_ref().is_some_and(|shared| Sha256::digest(shared)[..] == given)
+    }
+
+    /// Drops the record of a client whose connection has ended.
+    pub fn leave(&self, client: u64) {
+        self.clients.lock().remove(&client);
+    }
+
+    /// Returns this node's credentials for another node, in the order in which to try them. `masterauth` is for versions
+    /// that have no key at all.
+    pub fn all(&self, to: NodeId, values: &ReplicationValues) -> Vec<NodeCredentials> {
+        let as_node = |password| NodeCredentials { user: NODE.into(), password };
+        let shared = self.shared.read().clone();
+        if let Some(pair) = self.pairs.read().get(&to).filter(|_| shared.is_none()) {
+            return vec![as_node(pair.outgoing.clone())];
+        }
         let ReplicationValues { masteruser, masterauth, .. } = values;
         let user = if masteruser.is_empty() { "default" } else { masteruser };
         let own = NodeCredentials { user: user.into(), password: masterauth.clone() };
-        agreed.into_iter().chain(Some(own).filter(|own| !own.password.is_empty())).collect()
+        shared.map(as_node).into_iter().chain(Some(own).filter(|own| !own.password.is_empty())).collect()
+    }
+
+    /// Returns the credentials for another node after this many refusals.
+    pub fn after(&self, refused: usize, to: NodeId, values: &ReplicationValues) -> Option<NodeCredentials> {
+        let mut all = self.all(to, values);
+        (!all.is_empty()).then(|| all.swap_remove(refused % all.len()))
+    }
+
+    /// Records the primary that this node is about to follow.
+    pub fn follow(&self, primary: NodeId) {
+        self.primary.store(primary.0, Relaxed);
     }
 
     /// Returns the credentials to try next at the primary.
     pub(super) fn present(&self, values: &ReplicationValues) -> Option<NodeCredentials> {
-        let mut all = self.all(values);
-        (!all.is_empty()).then(|| all.swap_remove(self.refused.load(Relaxed) % all.len()))
+        self.after(self.refused.load(Relaxed), NodeId(self.primary.load(Relaxed)), values)
     }
 
     /// Notes that the primary refused the credentials, so that the next ones are tried.
@@ -67,27 +136,47 @@ mod tests {
     use super::*;
     use redoubt_config::Config;
 
+    fn values(password: &str) -> ReplicationValues {
+        Config::new().with("masterauth", password).unwrap().values().replication
+    }
+
+    fn secrets(me: u64, members: &[u64]) -> impl Iterator<Item = (NodeId, Secret)> {
+        members.iter().map(move |other| (NodeId(*other), Secret::derive(&(me * other).to_le_bytes())))
+    }
+
+    fn accepts(called: &NodeLogin, client: u64, login: &NodeCredentials) -> bool {
+        called.log_in(client, login.user.as_bytes(), login.password.as_bytes())
+    }
+
     #[test]
-    fn the_key_goes_before_the_password() {
-        let values = |user: &str, password: &str| {
-            let config =
-                Config::new().with("masteruser", user).unwrap().with("masterauth", password).unwrap();
-            config.values().replication
-        };
+    fn a_login_holds_from_one_member_to_one_other_until_the_first_is_removed() {
+        let [one, two, three] = [1, 2, 3].map(|me| {
+            let login = NodeLogin::default();
+            login.set_members(NodeId(me), secrets(me, &[1, 2, 3]));
+            login
+        });
+        let [login] = one.all(NodeId(2), &values("secret")).try_into().unwrap();
+        assert!(accepts(&two, 7, &login) && !accepts(&three, 7, &login) && !accepts(&one, 7, &login));
+        assert!(!two.log_in(7, b"default", login.password.as_bytes()));
+        assert!(accepts(&two, 8, &three.all(NodeId(2), &values(""))[0]));
+        assert_eq!(two.set_members(NodeId(2), secrets(2, &[2, 3])), [7]);
+        assert!(!accepts(&two, 9, &login));
+    }
+
+    #[test]
+    fn the_shared_key_goes_before_the_password_and_admits_no_node_once_it_has_ended() {
         let nodes = NodeLogin::default();
-        assert_eq!(nodes.all(&values("", "")), []);
-        assert!(!nodes.accepts(NODE.as_bytes(), b""));
+        assert_eq!(nodes.present(&values("")), None);
+        assert!(!nodes.log_in(1, NODE.as_bytes(), b""));
+        nodes.set_shared_key(Some("key"));
+        let first = nodes.present(&values("secret")).unwrap();
+        assert!(accepts(&nodes, 1, &first) && !nodes.log_in(1, NODE.as_bytes(), b"key"));
+        nodes.refused();
         let own = NodeCredentials { user: "default".into(), password: "secret".into() };
-        assert_eq!(nodes.present(&values("", "secret")), Some(own.clone()));
-        nodes.agree("key");
-        let first = nodes.present(&values("", "secret")).unwrap();
-        assert!(nodes.accepts(first.user.as_bytes(), first.password.as_bytes()));
-        assert!(
-            !nodes.accepts(b"default", first.password.as_bytes()) && !nodes.accepts(NODE.as_bytes(), b"key")
-        );
+        assert_eq!(nodes.present(&values("secret")), Some(own));
         nodes.refused();
-        assert_eq!(nodes.present(&values("", "secret")), Some(own));
-        nodes.refused();
-        assert_eq!(nodes.present(&values("", "secret")), Some(first));
+        assert_eq!(nodes.present(&values("secret")).as_ref(), Some(&first));
+        nodes.set_shared_key(None);
+        assert!(!accepts(&nodes, 1, &first));
     }
 }

@@ -54,6 +54,11 @@ fn verb_of(option: &str) -> &[u8] {
 }
 
 impl NodeCommand {
+    /// Returns the name of every verb in version 0, from which the other versions' names follow.
+    pub fn options() -> impl Iterator<Item = &'static str> {
+        VERBS.iter().map(|(_, option)| *option)
+    }
+
     /// Returns the words that follow REPLCONF in this version.
     pub fn words<'a>(self, version: u8, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
         let (_, option) = VERBS[self as usize];

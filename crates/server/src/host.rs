@@ -35,6 +35,9 @@ impl ClientState {
         self.replica.end_wait(&self.shared, session);
         self.replica.leave(&self.shared);
         self.forwarding.leave(&self.shared.forward);
+        if self.shared.ha.is_some() {
+            self.shared.replication.nodes().leave(session.client().id);
+        }
         if self.forwarding.filled.is_some() {
             self.shared.jobs.imports().leave(session.client().id);
         }
@@ -81,6 +84,10 @@ impl Host for ClientState {
 
     fn emptied(&self) {
         redoubt_files::snapshot::emptied(&self.shared);
+    }
+
+    fn has_node_rights(&self, session: &Session) -> bool {
+        self.forwarding.has_node_rights(&self.shared, session)
     }
 
     fn shards(&self) -> Option<Arc<dyn ShardCaller>> {

@@ -102,7 +102,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .optional()]),
     data("flushslot", -3, slots::flush, CommandSpec::EMPTY)
         .flags(Flags::WRITE.with(internal::ALL_PARTITIONS))
-        .categories(Categories::KEYSPACE.with(Categories::DANGEROUS))
+        .categories(Categories::KEYSPACE.with(Categories::ADMIN).with(Categories::DANGEROUS))
         .propagate(Propagate::Effects)
         .doc("9.0.0", "Removes the keys of a slot.")
         .complexity("O(N), N = keys of the slot")

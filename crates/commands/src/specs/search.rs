@@ -13,6 +13,8 @@ const WRITE_HERE: CommandSpec = ON_INDEX.with(Flags::WRITE).propagate(Propagate:
 const READ: CommandSpec = READ_HERE.with(internal::ALL_SHARDS);
 const WRITE: CommandSpec = WRITE_HERE.with(internal::ALL_SHARDS);
 
+const FOR_NODES: Flags = internal::ONLY_NODES.with(Flags::NOSCRIPT).with(Flags::NO_MULTI);
+
 /// Categories of the commands that can drop an index with all its documents.
 const DROPS: Categories = Categories::SEARCH.with(Categories::DANGEROUS);
 
@@ -56,15 +58,15 @@ pub const SEARCH: &[CommandSpec] = &[
         .doc("8.0.0", "Drops an index on this server, if it exists.")
         .args(DROP)
         .system(),
-    data("ft._list", 1, read::list, READ)
+    data("ft._list", 1, read::list, READ.categories(Categories::SEARCH.with(Categories::ADMIN)))
         .doc("8.0.0", "Lists the search indexes.")
         .complexity("O(N), N = indexes"),
-    data("ft._shardread", -3, read::shard_read, READ_HERE)
+    data("ft._shardread", -3, read::shard_read, READ_HERE.with(FOR_NODES))
         .doc("8.0.0", "Runs the part of one shard in a search of a cluster.")
         .complexity(BY_MATCHES)
         .args(SHARD)
         .system(),
-    data("ft._shardwrite", -4, change::shard_write, WRITE_HERE.categories(DROPS))
+    data("ft._shardwrite", -4, change::shard_write, WRITE_HERE.with(FOR_NODES).categories(DROPS))
         .doc("8.0.0", "Changes the indexes of one shard of a cluster.")
         .args(SHARD)
         .system(),

@@ -8,51 +8,23 @@
 //!                                      <- Welcome HMAC(secret, "called", both)
 //! ```
 //!
+//! The secret is one of those that `keyring` has for the other node; a caller that is refused connects again with the next.
+//!
 //! The caller proves itself first, so that whoever merely connects learns nothing that depends on the secret. What both
 //! said of themselves is in the proofs: nobody in between can change it. Afterwards frames are not authenticated one by
 //! one; who can change packets needs TLS to be kept out.
 
 use super::super::codec::{self, CodecError, RecordKind};
+use super::keyring::{Credential, Keyring};
+use super::secret::Secret;
 use super::wire::{self, ReadTimeouts, WireError};
-use hmac::{Hmac, Mac};
+use hmac::Mac;
 use serde::{Deserialize, Serialize};
-use sha2::Sha256;
-use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 /// Version of the protocol between nodes.
 pub(super) const PROTOCOL: u16 = 1;
-
-/// Makes guessing the password from an overheard handshake slow.
-const ROUNDS: u32 = 10_000;
-
-/// The shared key with which the nodes of a deployment authenticate each other.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret([u8; 32]);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret")
-    }
-}
-
-impl Secret {
-    /// The secret that belongs to a password (PBKDF2 with HMAC-SHA-256). An empty password makes one that everybody knows.
-    #[must_use]
-    pub fn derive(password: &[u8]) -> Secret {
-        Secret(pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password, b"redoubt raft", ROUNDS))
-    }
-
-    fn mac(&self, role: &str, hello: &[u8], challenge: &[u8]) -> Hmac<Sha256> {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("a key may have any length");
-        mac.update(role.as_bytes());
-        // Both are envelopes, which tell their own length.
-        mac.update(hello);
-        mac.update(challenge);
-        mac
-    }
-}
 
 /// A node's identity and nonce, sent in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +72,9 @@ pub(super) enum HandshakeError {
     /// The other turns this node away; the text is from its point of view.
     #[error("it refuses this node: {0}")]
     Refused(HandshakeRefusal),
+    /// The caller's credential was refused, and it may have another.
+    #[error("the credential was refused")]
+    NextCredential,
     #[error("it does not answer as a node does")]
     Unexpected,
 }
@@ -112,6 +87,7 @@ impl HandshakeError {
             HandshakeError::Wire(WireError::Io(error)) => {
                 matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)
             }
+            HandshakeError::NextCredential => false,
             other => !matches!(other, HandshakeError::Wire(WireError::Closed | WireError::Silent(_))),
         }
     }
@@ -123,12 +99,15 @@ impl From<CodecError> for HandshakeError {
     }
 }
 
-/// Runs the local side of a handshake, with this node's identity and secrets.
+/// Runs the local side of a handshake, with this node's identity and credentials.
 #[derive(Debug)]
 pub(super) struct Authenticator {
     pub(super) me: Introduction,
-    /// Secrets accepted from callers. The first is used for outgoing connections.
-    pub(super) secrets: Vec<Secret>,
+    pub(super) keyring: Keyring,
+    /// False for a caller on another machine.
+    pub(super) is_local: bool,
+    /// Number of credentials that the called node has refused.
+    pub(super) refused: usize,
     pub(super) timeouts: ReadTimeouts,
 }
 
@@ -156,6 +135,12 @@ impl Authenticator {
         }
     }
 
+    fn credentials_of(&self, other: &Introduction) -> impl Iterator<Item = (Credential, Secret)> + use<'_> {
+        let credentials = self.keyring.credentials_of(other.node, self.is_local).into_iter();
+        credentials
+            .filter_map(|credential| self.keyring.secret_of(&credential).map(|secret| (credential, secret)))
+    }
+
     /// Returns the reason, if any, to refuse a peer that has proved the secret.
     fn reason_to_refuse(&self, other: &Introduction) -> Option<HandshakeRefusal> {
         let differ = |(mine, theirs): (u128, u128)| mine != theirs;
@@ -173,12 +158,13 @@ impl Authenticator {
         HandshakeError::Refusing(refusal)
     }
 
-    /// Runs the handshake as the caller and returns the peer's introduction.
+    /// Runs the handshake as the caller, with the next credential that was not refused. Returns the peer's introduction
+    /// and that credential.
     pub(super) async fn call<S>(
         &self,
         stream: &mut S,
         target: Option<u64>,
-    ) -> Result<Introduction, HandshakeError>
+    ) -> Result<(Introduction, Credential), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -190,11 +176,17 @@ impl Authenticator {
             return Err(HandshakeError::Refusing(HandshakeRefusal::Protocol(other.protocol)));
         }
         let challenge = codec::encode(RecordKind::Handshake, &other)?;
-        let Some(secret) = self.secrets.first() else { return Err(HandshakeError::Unexpected) };
+        let mut untried = self.credentials_of(&other).skip(self.refused);
+        let (credential, secret) = untried.next().ok_or(HandshakeError::Unexpected)?;
         let proof = secret.mac("caller", &hello, &challenge).finalize().into_bytes();
         send(stream, &HandshakeStep::Proof(proof.into())).await?;
-        let HandshakeStep::Welcome(proof) = self.next(stream).await? else {
-            return Err(HandshakeError::Unexpected);
+        let proof = match self.next(stream).await {
+            Ok(HandshakeStep::Welcome(proof)) => proof,
+            Ok(_) => return Err(HandshakeError::Unexpected),
+            Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if untried.next().is_some() => {
+                return Err(HandshakeError::NextCredential);
+            }
+            Err(error) => return Err(error),
         };
         let expected = secret.mac("called", &hello, &challenge);
         if expected.verify_slice(&proof).is_err() {
@@ -207,12 +199,12 @@ impl Authenticator {
             Some(target) if target != other.node => {
                 Err(HandshakeError::Refusing(HandshakeRefusal::AnotherNode(other.node)))
             }
-            _ => Ok(other),
+            _ => Ok((other, credential)),
         }
     }
 
-    /// Runs the handshake as the acceptor and returns the caller's introduction.
-    pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<Introduction, HandshakeError>
+    /// Runs the handshake as the acceptor and returns the caller's introduction and credential.
+    pub(super) async fn answer<S>(&self, stream: &mut S) -> Result<(Introduction, Credential), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -229,10 +221,15 @@ impl Authenticator {
         let HandshakeStep::Proof(proof) = self.next(stream).await? else {
             return Err(HandshakeError::Unexpected);
         };
-        let is_proved =
-            |secret: &&Secret| secret.mac("caller", &hello, &challenge).verify_slice(&proof).is_ok();
-        let Some(secret) = self.secrets.iter().find(is_proved) else {
-            return Err(self.refuse(stream, HandshakeRefusal::Secret).await);
+        let is_proved = |(_, secret): &(Credential, Secret)| {
+            secret.mac("caller", &hello, &challenge).verify_slice(&proof).is_ok()
+        };
+        let Some((credential, secret)) = self.credentials_of(other).find(is_proved) else {
+            let refusal = self.refuse(stream, HandshakeRefusal::Secret).await;
+            // A member tries its next credential, and says so itself if none is right.
+            let is_member = other.cluster.is_some() && other.cluster == self.me.cluster;
+            let is_trying = is_member && !self.keyring.forgotten.contains(&other.node);
+            return Err(if is_trying { HandshakeError::NextCredential } else { refusal });
         };
         if let Some(refusal) = self.reason_to_refuse(other) {
             return Err(self.refuse(stream, refusal).await);
@@ -242,6 +239,6 @@ impl Authenticator {
         }
         let proof = secret.mac("called", &hello, &challenge).finalize().into_bytes();
         send(stream, &HandshakeStep::Welcome(proof.into())).await?;
-        Ok(other.clone())
+        Ok((other.clone(), credential))
     }
 }

@@ -2,7 +2,8 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::{FrameQueue, Outbox};
-use super::handshake::{HandshakeError, HandshakeRefusal};
+use super::handshake::HandshakeError;
+use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
 use super::{Peer, RaftTransport, Stream};
 use parking_lot::Mutex;
@@ -202,9 +203,13 @@ async fn keep(
         match timeout(net.times.connect, connect(&net, &target)).await {
             Ok(Ok((stream, peer))) => {
                 let why = tokio::select! {
-                    why = run(&net, stream, peer, class, &state) => why,
+                    why = run(&net, stream, &peer, class, &state) => why,
                     () = state.closed() => return,
                 };
+                if matches!(why, WireError::Revoked) {
+                    // Another credential may do, and a heartbeat without a connection would be lost.
+                    demand.notify_one();
+                }
                 state.send_replace(RaftLinkState::Down(tries, why.to_string()));
             }
             Ok(Err(error)) => {
@@ -237,7 +242,7 @@ impl RaftTransport {
 async fn connect(
     net: &Arc<RaftTransport>,
     target: &LinkTarget,
-) -> Result<(Box<dyn Stream>, Peer), HandshakeError> {
+) -> Result<(Box<dyn Stream>, TrustedPeer), HandshakeError> {
     let (address, node) = match target {
         LinkTarget::Node(node) => (net.address(*node), Some(*node)),
         LinkTarget::Address(address) => (Some(address.clone()), None),
@@ -246,36 +251,29 @@ async fn connect(
     let address = address.ok_or_else(|| WireError::from(unknown()))?;
     let timeouts = ReadTimeouts { silence: net.times.connect, frame: net.times.connect };
     let mut party = net.party(timeouts).map_err(WireError::from)?;
-    let (stream, other) = loop {
+    let (stream, (other, credential)) = loop {
         let stream = TcpStream::connect(&address).await.map_err(WireError::from)?;
         stream.set_nodelay(true).map_err(WireError::from)?;
         let mut stream = net.encryption.call(stream).map_err(WireError::from)?;
         match party.call(&mut stream, node).await {
-            // The other may not know of the new password yet.
-            Err(HandshakeError::Refused(HandshakeRefusal::Secret)) if party.secrets.len() > 1 => {
-                party.secrets.remove(0);
-            }
+            Err(HandshakeError::NextCredential) => party.refused += 1,
             outcome => break (stream, outcome?),
         }
     };
-    if party.secrets.first() == net.agreed.lock().as_ref() {
-        net.warn(format!(
-            "{address} has another password for nodes than this one. Set the same masterauth on all, so that new nodes can join"
-        ));
-    }
     let peer = Peer::from(other);
     net.learn(peer.node, &peer.address, peer.incarnation);
-    Ok((stream, peer))
+    Ok((stream, TrustedPeer { peer, credential, is_local: true }))
 }
 
 /// Runs an established connection until it ends, and returns the reason.
 async fn run(
     net: &RaftTransport,
     stream: Box<dyn Stream>,
-    peer: Peer,
+    other: &TrustedPeer,
     class: TrafficClass,
     state: &watch::Sender<RaftLinkState>,
 ) -> WireError {
+    let peer = &other.peer;
     let (reader, writer) = tokio::io::split(stream);
     let (_listed, out, queue) = net.connections.open(peer.node, true, QUEUE);
     let live = OpenLink {
@@ -286,8 +284,18 @@ async fn run(
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));
+    let revoked = async {
+        net.follow_keyring(other, &live.out).await;
+        // The outcome of a proposal that is under way would be unknown.
+        let end = Instant::now() + GRACE;
+        while live.waiting.lock().as_ref().is_some_and(|waiting| !waiting.is_empty()) && Instant::now() < end
+        {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
     let why = tokio::select! {
-        why = receive(net, reader, &live) => why,
+        why = receive(net, reader, other, &live) => why,
+        () = revoked => WireError::Revoked,
         why = write(net, writer, queue) => why,
         () = live.close.notified() => WireError::Silent(net.times.silence),
     };
@@ -297,7 +305,12 @@ async fn run(
     why
 }
 
-async fn receive(net: &RaftTransport, reader: ReadHalf<Box<dyn Stream>>, live: &OpenLink) -> WireError {
+async fn receive(
+    net: &RaftTransport,
+    reader: ReadHalf<Box<dyn Stream>>,
+    other: &TrustedPeer,
+    live: &OpenLink,
+) -> WireError {
     let mut reader = BufReader::new(reader);
     let timeouts = ReadTimeouts { silence: net.times.idle, frame: net.times.frame };
     loop {
@@ -310,6 +323,7 @@ async fn receive(net: &RaftTransport, reader: ReadHalf<Box<dyn Stream>>, live: &
                 // Nobody, if it took too long.
                 drop(waiter.map(|waiter| waiter.send(response)));
             }
+            Ok(Frame::Keys { members, password }) => net.take_keys(other, members, password),
             Ok(Frame::Request { .. } | Frame::Control(_)) => {
                 let error = io::Error::new(io::ErrorKind::InvalidData, "a question where answers go");
                 return error.into();

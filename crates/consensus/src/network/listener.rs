@@ -2,8 +2,9 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
-use super::handshake::{HandshakeError, HandshakeRefusal};
+use super::handshake::{Authenticator, HandshakeError, HandshakeRefusal};
 use super::link::write;
+use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, Frame, ReadTimeouts, WireError};
 use super::{Peer, RaftTransport, RpcHandler, Stream};
 use parking_lot::Mutex;
@@ -85,7 +86,7 @@ impl RaftTransport {
                 let Ok(_permit) = peers.try_acquire() else {
                     return net.complain(&address.ip(), &"there are too many already");
                 };
-                let why = net.serve(stream, Arc::new(from), &service).await;
+                let why = net.serve(stream, &from, &service).await;
                 if let WireError::Codec(_) | WireError::Slow(_) = why {
                     net.complain(&address.ip(), &why);
                 }
@@ -94,63 +95,62 @@ impl RaftTransport {
         }
     }
 
-    async fn admit(&self, stream: TcpStream, address: SocketAddr) -> Option<(Box<dyn Stream>, Peer)> {
-        let limit = self.times.handshake;
-        let timeouts = ReadTimeouts { silence: limit, frame: limit };
-        let Some(party) = self.party_for(address.ip(), timeouts).transpose() else {
-            self.complain(&address.ip(), &PROTECTED);
-            return None;
-        };
+    async fn admit(&self, stream: TcpStream, address: SocketAddr) -> Option<(Box<dyn Stream>, TrustedPeer)> {
+        let (limit, is_local) = (self.times.handshake, address.ip().to_canonical().is_loopback());
         let outcome = async {
             stream.set_nodelay(true).map_err(WireError::from)?;
             let mut stream = self.encryption.answer(stream).map_err(WireError::from)?;
-            let other = party.map_err(WireError::from)?.answer(&mut stream).await?;
+            let party = self.party(ReadTimeouts { silence: limit, frame: limit }).map_err(WireError::from)?;
+            let other = Authenticator { is_local, ..party }.answer(&mut stream).await?;
             Ok::<_, HandshakeError>((stream, other))
         };
         match tokio::time::timeout(limit, outcome).await {
-            Ok(Ok((stream, other))) => {
+            Ok(Ok((stream, (other, credential)))) => {
                 let peer = Peer::from(other);
                 self.learn(peer.node, &peer.address, peer.incarnation);
-                Some((stream, peer))
+                return Some((stream, TrustedPeer { peer, credential, is_local }));
             }
-            // A member tries the next secret, and says so itself if none is right.
-            Ok(Err(HandshakeError::Refusing(HandshakeRefusal::Secret))) if self.agreed.lock().is_some() => {
-                None
+            Ok(Err(HandshakeError::Refusing(HandshakeRefusal::Secret)))
+                if !is_local && self.keyring.borrow().is_protected =>
+            {
+                self.complain(&address.ip(), &PROTECTED);
             }
-            Ok(Err(error)) => {
-                if error.is_refusal() {
-                    self.complain(&address.ip(), &error);
-                }
-                None
-            }
+            Ok(Err(error)) if error.is_refusal() => self.complain(&address.ip(), &error),
+            Ok(Err(_)) => {}
             Err(_) => {
                 self.complain(&address.ip(), &format_args!("it did not say in {limit:?} which node it is"));
-                None
             }
         }
+        None
     }
 
     async fn serve(
         &self,
         stream: Box<dyn Stream>,
-        from: Arc<Peer>,
+        from: &TrustedPeer,
         service: &Arc<dyn RpcHandler>,
     ) -> WireError {
         let (reader, writer) = tokio::io::split(stream);
-        let (_listed, out, queue) = self.connections.open(from.node, false, REQUESTS_MAX);
+        let (_listed, out, queue) = self.connections.open(from.peer.node, false, REQUESTS_MAX);
+        let revoked = async {
+            self.follow_keyring(from, &out).await;
+            tokio::time::sleep(GRACE).await;
+        };
         tokio::select! {
-            why = self.answer_all(BufReader::new(reader), &from, service, out) => why,
+            why = self.answer_all(BufReader::new(reader), from, service, &out) => why,
             why = write(self, writer, queue) => why,
+            () = revoked => WireError::Revoked,
         }
     }
 
     async fn answer_all(
         &self,
         mut reader: BufReader<ReadHalf<Box<dyn Stream>>>,
-        from: &Arc<Peer>,
+        caller: &TrustedPeer,
         service: &Arc<dyn RpcHandler>,
-        out: Outbox,
+        out: &Outbox,
     ) -> WireError {
+        let from = &Arc::new(caller.peer.clone());
         let timeouts = ReadTimeouts { silence: self.times.idle, frame: self.times.frame };
         let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
         let mut answers = JoinSet::new();
@@ -174,6 +174,7 @@ impl RaftTransport {
                     while answers.try_join_next().is_some() {}
                 }
                 Ok(Frame::Control(bytes)) => service.control(from, bytes),
+                Ok(Frame::Keys { members, password }) => self.take_keys(caller, members, password),
                 Ok(Frame::Response { .. }) => {
                     let text = "an answer where questions go";
                     return std::io::Error::new(std::io::ErrorKind::InvalidData, text).into();

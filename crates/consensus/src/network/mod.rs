@@ -5,17 +5,22 @@ mod client;
 mod connections;
 mod encryption;
 mod handshake;
+mod keyring;
 mod link;
 mod listener;
+mod secret;
 #[cfg(test)]
 mod tests;
+mod trust;
 mod wire;
 
 pub(super) use client::RaftClientFactory;
 pub use connections::{Connection, Connections, Traffic};
 pub use encryption::{Encryption, Plain, Stream};
-pub use handshake::Secret;
+pub(super) use keyring::{KeyPair, Keyring};
+pub use keyring::{MemberKeys, PublicKey};
 pub(super) use link::RaftCallError;
+pub use secret::Secret;
 pub(super) use wire::{RaftRequest, RaftResponse};
 
 use handshake::{Authenticator, Introduction, PROTOCOL};
@@ -25,10 +30,8 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wire::ReadTimeouts;
@@ -37,8 +40,6 @@ use wire::ReadTimeouts;
 const COMPLAINT: Duration = Duration::from_secs(30);
 /// Maximum number of remembered warnings.
 const COMPLAINTS_MAX: usize = 1024;
-/// Passwords that are remembered.
-const SECRETS_MAX: usize = 4;
 /// A link is dropped after this idle time.
 const UNUSED: Duration = Duration::from_secs(300);
 
@@ -102,15 +103,10 @@ struct PeerAddress {
     incarnation: u64,
 }
 
-/// This node's network layer: its identity, secrets, peer addresses and links.
+/// This node's network layer: its identity, credentials, peer addresses and links.
 pub(super) struct RaftTransport {
     me: Mutex<Peer>,
-    /// The present one first, then those before it: the nodes do not change their passwords at the same moment.
-    secrets: Mutex<Vec<Secret>>,
-    /// The secret that the members agreed on. It survives password changes.
-    agreed: Mutex<Option<Secret>>,
-    /// True if only nodes on this machine are accepted.
-    protected: AtomicBool,
+    pub(super) keyring: watch::Sender<Keyring>,
     encryption: Arc<dyn Encryption>,
     times: NetworkTimeouts,
     addresses: Mutex<HashMap<u64, PeerAddress>>,
@@ -129,15 +125,13 @@ impl fmt::Debug for RaftTransport {
 impl RaftTransport {
     pub(super) fn new(
         me: Peer,
-        secret: Secret,
+        keyring: Keyring,
         times: NetworkTimeouts,
         encryption: Arc<dyn Encryption>,
     ) -> Arc<RaftTransport> {
         Arc::new(RaftTransport {
             me: Mutex::new(me),
-            secrets: Mutex::new(vec![secret]),
-            agreed: Mutex::default(),
-            protected: AtomicBool::new(false),
+            keyring: watch::Sender::new(keyring),
             encryption,
             times,
             addresses: Mutex::default(),
@@ -158,27 +152,6 @@ impl RaftTransport {
 
     pub(super) fn set_incarnation(&self, incarnation: u64) {
         self.me.lock().incarnation = incarnation;
-    }
-
-    /// Sets the secret after a change of password. Recent former secrets are still accepted until this process ends.
-    pub(super) fn set_secret(&self, secret: Secret) {
-        let mut secrets = self.secrets.lock();
-        secrets.retain(|former| *former != secret);
-        secrets.insert(0, secret);
-        secrets.truncate(SECRETS_MAX);
-    }
-
-    /// Sets the agreed secret, with which members can also authenticate.
-    pub(super) fn set_agreed_secret(&self, secret: Secret) {
-        *self.agreed.lock() = Some(secret);
-    }
-
-    pub(super) fn protect(&self, on: bool) {
-        self.protected.store(on, Relaxed);
-    }
-
-    fn is_protected(&self, ip: IpAddr) -> bool {
-        self.protected.load(Relaxed) && !ip.to_canonical().is_loopback()
     }
 
     /// Ends all connections.
@@ -206,19 +179,7 @@ impl RaftTransport {
         let Peer { node, incarnation, address, cluster } = self.me();
         let nonce = handshake::nonce()?;
         let me = Introduction { protocol: PROTOCOL, cluster, node, incarnation, address, nonce };
-        let secrets = self.secrets.lock().iter().cloned().chain(self.agreed.lock().clone()).collect();
-        Ok(Authenticator { me, secrets, timeouts })
-    }
-
-    /// Returns the authenticator for a caller from `ip`; `None` if that address is not allowed.
-    fn party_for(&self, ip: IpAddr, timeouts: ReadTimeouts) -> io::Result<Option<Authenticator>> {
-        let party = self.party(timeouts)?;
-        if !self.is_protected(ip) {
-            return Ok(Some(party));
-        }
-        // Without a password, the first secret is one that everybody knows.
-        let agreed = self.agreed.lock().clone();
-        Ok(agreed.map(|secret| Authenticator { secrets: vec![secret], ..party }))
+        Ok(Authenticator { me, keyring: self.keyring.borrow().clone(), is_local: true, refused: 0, timeouts })
     }
 
     /// Returns the link to this target, creating it if needed.

@@ -31,8 +31,38 @@ fn peer(node: u64, cluster: Option<u128>) -> Peer {
     Peer { node, incarnation: 1, address: format!("node-{node}:1"), cluster }
 }
 
+fn key(node: u64) -> KeyPair {
+    KeyPair::new(&[node as u8; 32]).unwrap()
+}
+
+fn keyring(node: u64, password: &str) -> Keyring {
+    Keyring::new(key(node), Secret::derive(password.as_bytes()))
+}
+
 fn net(node: u64, cluster: Option<u128>, password: &str) -> Arc<RaftTransport> {
-    RaftTransport::new(peer(node, cluster), Secret::derive(password.as_bytes()), times(), Arc::new(Plain))
+    RaftTransport::new(peer(node, cluster), keyring(node, password), times(), Arc::new(Plain))
+}
+
+/// Returns a node of deployment 7 that knows the keys of these members.
+fn member(node: u64, password: &str, others: &[u64]) -> Arc<RaftTransport> {
+    let net = net(node, Some(7), password);
+    net.keyring.send_modify(|ring| ring.members = others.iter().map(|id| (*id, key(*id).public)).collect());
+    net
+}
+
+async fn is_refused(called: &TestListener, caller: &Arc<RaftTransport>) -> bool {
+    let node = called.net.me().node;
+    caller.learn(node, &called.address, 9);
+    let outcome = caller.call(node, vote(1), LONG).await;
+    matches!(outcome, Err(RaftCallError::Unreachable(why)) if why.contains("different passwords"))
+}
+
+async fn until(mut done: impl AsyncFnMut() -> bool) {
+    let end = Instant::now() + LONG;
+    while !done().await {
+        assert!(Instant::now() < end, "the condition never holds");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
 /// Answers every vote with a refusal that repeats the term, and keeps messages.
@@ -99,7 +129,8 @@ async fn meet(
 ) -> (Result<Introduction, HandshakeError>, Result<Introduction, HandshakeError>) {
     let (mut near, mut far) = tokio::io::duplex(1 << 16);
     let (calls, answers) = (caller.party(PATIENCE).unwrap(), answerer.party(PATIENCE).unwrap());
-    tokio::join!(calls.call(&mut near, target), answers.answer(&mut far))
+    let (call, answer) = tokio::join!(calls.call(&mut near, target), answers.answer(&mut far));
+    (call.map(|(other, _)| other), answer.map(|(other, _)| other))
 }
 
 #[tokio::test]
@@ -116,7 +147,7 @@ async fn those_that_belong_together_meet() {
 async fn those_that_do_not_are_refused_and_both_know_why() {
     let mine = net(1, Some(7), "secret");
     let cases = [
-        (net(2, Some(7), "another"), Some(2), HandshakeRefusal::Secret),
+        (net(2, None, "another"), Some(2), HandshakeRefusal::Secret),
         (net(2, Some(8), "secret"), Some(2), HandshakeRefusal::Deployment),
         (net(3, Some(7), "secret"), Some(2), HandshakeRefusal::AnotherNode(3)),
     ];
@@ -245,7 +276,7 @@ async fn who_says_nothing_or_too_little_is_closed() {
 async fn the_silent_keep_nobody_out() {
     let times = NetworkTimeouts { handshake: LONG, ..times() };
     let called =
-        called(RaftTransport::new(peer(2, Some(7)), Secret::derive(b"secret"), times, Arc::new(Plain))).await;
+        called(RaftTransport::new(peer(2, Some(7)), keyring(2, "secret"), times, Arc::new(Plain))).await;
     let mut crowd = Vec::new();
     for _ in 0..100 {
         crowd.push(TcpStream::connect(&called.address).await.unwrap());
@@ -255,28 +286,52 @@ async fn the_silent_keep_nobody_out() {
     assert_closed(&mut crowd[0]).await;
 }
 
-/// The nodes get a new password one after the other, and reach each other all the time, in both directions.
 #[tokio::test]
-async fn a_password_changes_node_by_node() {
-    let first = called(net(1, Some(7), "old")).await;
-    let second = called(net(2, Some(7), "old")).await;
-    let reach_each_other = async || {
-        // New connections each time.
-        for net in [&first.net, &second.net] {
-            net.links.lock().clear();
-        }
-        assert_answers(&first, &second.net).await;
-        assert_answers(&second, &first.net).await;
-    };
-    for changed in [&first, &second] {
-        changed.net.set_secret(Secret::derive(b"new"));
-        reach_each_other().await;
+async fn a_former_password_admits_no_node_and_its_connections_end() {
+    let called = called(net(1, Some(7), "old")).await;
+    let connected = net(2, Some(7), "old");
+    assert_answers(&called, &connected).await;
+    called.net.keyring.send_modify(|ring| ring.passwords = vec![Secret::derive(b"new")]);
+    assert!(is_refused(&called, &net(3, None, "old")).await);
+    until(async || is_refused(&called, &connected).await).await;
+    assert_answers(&called, &net(4, None, "new")).await;
+}
+
+#[tokio::test]
+async fn a_key_admits_its_own_member_until_that_is_removed() {
+    let called = called(member(1, "new", &[2, 3])).await;
+    let returned = member(2, "old", &[1, 3]);
+    assert_answers(&called, &returned).await;
+    // The disk of node 2 has the public key of node 3, which is of no use.
+    let impostor =
+        RaftTransport::new(peer(3, Some(7)), returned.keyring.borrow().clone(), times(), Arc::new(Plain));
+    assert!(is_refused(&called, &impostor).await);
+    called.net.keyring.send_modify(|ring| ring.members.retain(|node, _| *node != 2));
+    until(async || is_refused(&called, &returned).await).await;
+}
+
+#[tokio::test]
+async fn a_node_that_was_away_learns_the_key_of_a_new_member_from_another() {
+    let returned = called(member(1, "old", &[2])).await;
+    let (known, new) = (member(2, "new", &[1, 3]), member(3, "new", &[1, 2]));
+    assert!(is_refused(&returned, &new).await);
+    assert_answers(&returned, &known).await;
+    until(async || new.call(1, vote(1), LONG).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn keys_from_a_node_that_has_proved_only_a_password_are_ignored() {
+    let called = called(member(1, "secret", &[2])).await;
+    let caller = RaftTransport::new(peer(2, Some(7)), keyring(9, "secret"), times(), Arc::new(Plain));
+    let mut stream = TcpStream::connect(&called.address).await.unwrap();
+    caller.party(PATIENCE).unwrap().call(&mut stream, Some(1)).await.unwrap();
+    for frame in
+        [Frame::Keys { members: [(3, key(3).public)].into(), password: None }, Frame::Control(vec![1])]
+    {
+        stream.write_all(&codec::encode(RecordKind::Frame, &frame).unwrap()).await.unwrap();
     }
-    // One that starts now knows the new one only.
-    assert_answers(&first, &net(3, Some(7), "new")).await;
-    let stranger = net(4, Some(7), "none of them");
-    stranger.learn(1, &first.address, 9);
-    assert!(stranger.call(1, vote(1), LONG).await.is_err());
+    until(async || !called.service.messages.lock().is_empty()).await;
+    assert!(is_refused(&called, &member(3, "another", &[1])).await);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use super::super::codec::{self, CodecError, HEADER, RecordKind};
 use super::super::types::{EncodedOutcome, Proposal, SnapshotMeta, Types, Vote};
+use super::keyring::MemberKeys;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -47,7 +48,7 @@ pub(crate) enum RaftResponse {
     Failed(String),
 }
 
-/// A message after the handshake: a request, a response or a control message.
+/// A message after the handshake: a request, a response, a control message or keys.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Frame {
     Request {
@@ -60,6 +61,13 @@ pub(super) enum Frame {
     },
     /// A message of the control plane. It may get lost.
     Control(Vec<u8>),
+    /// The keys of the members that the sender knows. Sent only to a node that has proved a key of its own, because
+    /// earlier versions cannot read it.
+    Keys {
+        members: MemberKeys,
+        /// In the first such frame: lets the receiver see whether both nodes have the same password.
+        password: Option<[u8; 32]>,
+    },
 }
 
 /// The reason why no more frames can be read from a connection.
@@ -67,6 +75,8 @@ pub(super) enum Frame {
 pub(super) enum WireError {
     #[error("it closed the connection")]
     Closed,
+    #[error("its password or key is no longer valid")]
+    Revoked,
     #[error("nothing came for {0:?}")]
     Silent(Duration),
     #[error("a frame took longer than {0:?}")]

@@ -14,6 +14,6 @@ mod tests;
 
 pub(super) use disk::DiskThread;
 pub(super) use machine::StateMachine;
-pub(super) use open::{IdentityStore, NodeIdentity, RaftStore, StorageParts};
+pub(super) use open::{IdentityStore, NodeIdentity, PRIVATE_KEY, RaftStore, StorageParts};
 pub use open::{discard, has_record, leave, leave_for, refound};
 pub use state::Applied;

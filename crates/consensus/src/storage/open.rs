@@ -12,6 +12,7 @@ use openraft::entry::{EntryPayload, RaftEntry};
 use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 /// The file in the data directory.
 const FILE: &str = "raft.redb";
 const FORGOTTEN: &str = "raft.redb.forgotten";
+
+/// The note of the identity that has the private half of the node's key.
+pub(crate) const PRIVATE_KEY: &str = "private key";
 
 /// Size of redb's cache; the log is in memory anyway.
 const CACHE_BYTES: usize = 4 << 20;
@@ -237,6 +241,9 @@ fn open_with(
 ) -> io::Result<StorageParts> {
     let (state, snapshot, mut identity) = load(&database)?;
     identity.incarnation = next_life(identity.incarnation);
+    if let Entry::Vacant(note) = identity.notes.entry(PRIVATE_KEY.into()) {
+        getrandom::fill(note.insert(vec![0; 32])).map_err(io::Error::other)?;
+    }
     put_identity(&database, &identity)?;
     let (disk, end) = DiskWriter::start(database, space)?;
     let machine = StateMachine::new(facts, snapshot, disk.clone())?;

@@ -72,9 +72,9 @@ async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
         links.retain(|node, _| members.contains_key(node));
         for (node, member) in members.iter().filter(|(node, _)| **node != view.me.node) {
             let address = &member.announcement.clients;
-            let link = links.entry(*node).or_insert_with(|| BroadcastLink::new(&shared, address));
+            let link = links.entry(*node).or_insert_with(|| BroadcastLink::new(&shared, *node, address));
             if link.address != *address {
-                *link = BroadcastLink::new(&shared, address);
+                *link = BroadcastLink::new(&shared, *node, address);
             }
             link.offer(&message);
         }
@@ -90,10 +90,10 @@ struct BroadcastLink {
 }
 
 impl BroadcastLink {
-    fn new(shared: &Arc<Shared>, address: &str) -> BroadcastLink {
+    fn new(shared: &Arc<Shared>, node: NodeId, address: &str) -> BroadcastLink {
         let (queue, messages) = unbounded_channel();
         let unsent = Rc::new(Cell::new(0));
-        let task = deliver(Arc::clone(shared), address.to_owned(), messages, Rc::clone(&unsent));
+        let task = deliver(Arc::clone(shared), (node, address.to_owned()), messages, Rc::clone(&unsent));
         tokio::task::spawn_local(task);
         BroadcastLink { address: address.to_owned(), queue, unsent }
     }
@@ -108,13 +108,13 @@ impl BroadcastLink {
 /// Sends queued messages to the node at `address`, connecting whenever there is one to send.
 async fn deliver(
     shared: Arc<Shared>,
-    address: String,
+    (node, address): (NodeId, String),
     mut messages: UnboundedReceiver<Bytes>,
     unsent: Rc<Cell<usize>>,
 ) {
     while let Some(first) = messages.recv().await {
         unsent.set(unsent.get() - first.len());
-        let connected = tokio::time::timeout(TIMEOUT, connect(&shared, &address)).await;
+        let connected = tokio::time::timeout(TIMEOUT, connect(&shared, node, &address)).await;
         let outcome = match connected {
             Ok(Ok(stream)) => pass_on(stream, first, &mut messages, &unsent).await,
             Ok(Err(error)) => Err(error),
@@ -158,8 +158,8 @@ async fn pass_on(
 }
 
 /// Connects, and logs in with the first credentials that the node accepts.
-async fn connect(shared: &Shared, address: &str) -> io::Result<Socket> {
-    let mut logins = shared.replication.nodes().all(&shared.values().replication).into_iter();
+async fn connect(shared: &Shared, node: NodeId, address: &str) -> io::Result<Socket> {
+    let mut logins = shared.replication.nodes().all(node, &shared.values().replication).into_iter();
     let mut outcome = connect_as(shared, address, logins.next()).await;
     for login in logins {
         if outcome.as_ref().is_err_and(|error| is_about_login(&error.to_string())) {

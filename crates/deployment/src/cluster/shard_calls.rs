@@ -18,8 +18,9 @@ const RETRY_FOR: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Most connections that are kept for later calls.
 const IDLE_MAX: usize = 64;
-/// Errors of a node that is not, or not yet, the serving primary of the slots.
-const TRANSIENT: [&str; 6] = ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "NOAUTH"];
+/// Errors of a node that is not, or not yet, the serving primary of the slots, or that wants another login.
+const TRANSIENT: [&str; 7] =
+    ["TRYAGAIN", "CLUSTERDOWN", "READONLY", "LOADING", "MASTERDOWN", "NOAUTH", "NOPERM"];
 
 /// A pool of idle connections to the primaries of shards, oldest first, for reuse by calls that go to all shards.
 #[derive(Default)]

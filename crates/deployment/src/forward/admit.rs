@@ -13,7 +13,6 @@ use redoubt_engine::client::flag;
 use redoubt_engine::errors::DEMOTED;
 use redoubt_engine::session::{Admission, Multi, QueuedCommand, Session};
 use redoubt_engine::slots::SlotBounds;
-use redoubt_links::NodeCredentials;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Milliseconds after which a waiting command looks again whether there is a primary.
@@ -47,22 +46,14 @@ pub fn may_share(command: &Command) -> bool {
     !command.spec.flags.has(Flags::BLOCKING) && !command.categories.has(Categories::DANGEROUS)
 }
 
-/// The per-client state that forwarding needs: the credentials to present to another node, the client's READONLY mode
-/// and remotely watched slot, and flags that mark a connection from another node. The forwarding connection is not kept
-/// here.
+/// The per-client state that forwarding needs: the client's READONLY mode and remotely watched slot, and flags that mark
+/// a connection from another node. The forwarding connection is not kept here.
 #[derive(Default)]
 pub struct ForwardingState {
-    /// User and password of the client, because the other node asks for them, too.
-    pub(crate) credentials: Option<(Vec<u8>, Vec<u8>)>,
-    /// The user that this node vouches for, because the client's certificate names it or its password has changed: the
-    /// credentials are this node's own then.
-    pub(crate) vouched: Option<Vec<u8>>,
-    /// Another node speaks on this connection, and says for which user.
-    pub speaks_for_others: bool,
+    /// The connection has logged in as a node, and does not act for a user.
+    pub is_node: bool,
     /// Number of users removed by the ACL DELUSER in progress.
     pub removed_users: Option<usize>,
-    /// The client's last password was wrong.
-    pub is_refused: bool,
     /// The client has sent READONLY: this node answers its reads.
     pub reads_here: bool,
     /// Another node relays its own clients on this connection.
@@ -78,36 +69,14 @@ pub struct ForwardingState {
 impl ForwardingState {
     /// Handles RESET. A connection on which another node relays clients stays one.
     pub fn reset(&mut self) {
-        self.end_speaking();
-        let ForwardingState { relays, speaks_for_others, .. } = *self;
-        *self = ForwardingState { relays, speaks_for_others, ..ForwardingState::default() };
+        *self = ForwardingState { relays: self.relays, ..ForwardingState::default() };
     }
 
-    /// Revokes the right to act for other users after a new login, except on a connection that relays clients.
-    pub fn end_speaking(&mut self) {
-        self.speaks_for_others &= self.relays;
-    }
-
-    /// Stores the client's credentials for logging in to other nodes.
-    pub fn log_in(&mut self, name: &[u8], password: &[u8]) {
-        (self.credentials, self.vouched) = (Some((name.to_vec(), password.to_vec())), None);
-    }
-
-    /// Vouches for the client's user: this node logs in to others as itself, with the next untried entry of `logins`.
-    /// Returns false, and starts over, once all were tried.
-    pub fn vouch(&mut self, name: &[u8], logins: Vec<NodeCredentials>) -> bool {
-        let logins = logins
-            .into_iter()
-            .map(|NodeCredentials { user, password }| (user.into_bytes(), password.into_bytes()));
-        let mut logins: Vec<_> = logins.map(Some).collect();
-        if logins.is_empty() {
-            logins.push(None);
-        }
-        let vouched = Some(name.to_vec());
-        let tried = logins.iter().position(|login| self.vouched == vouched && *login == self.credentials);
-        let next = tried.map_or(0, |tried| (tried + 1) % logins.len());
-        (self.credentials, self.vouched) = (logins.swap_remove(next), vouched);
-        next > 0 || tried.is_none()
+    /// True if the client may send the commands that exist for nodes. Nodes of earlier versions may log in with
+    /// `masterauth`, so while the deployment has any, a user who may do everything counts too.
+    pub fn has_node_rights(&self, shared: &Shared, session: &Session) -> bool {
+        let may_do_all = || session.user().is_none_or(|user| user.may_do_all());
+        self.is_node || (shared.replication.nodes().has_shared_key() && may_do_all())
     }
 
     /// Marks this connection as one on which another node relays a client, and counts it in `figures`.

@@ -2,7 +2,6 @@
 
 use super::Figures;
 use super::action::{RelayAction, RelayInputs, RelayTimeouts, RelayTimers, next_action};
-use super::admit::ForwardingState;
 use super::machine::{RelayQueue, RequestTraits};
 use super::shared_connection::{SharedConnHandle, SharedConnections};
 use super::split::SplitCall;
@@ -102,6 +101,7 @@ pub struct Forwarder {
     is_held_up: bool,
     /// Time since which nodes have refused requests, without a reply in between.
     refused_since: Option<Instant>,
+    refused_logins: usize,
     backoff_until: Option<Instant>,
     rest: Duration,
     /// Time of the last decision. Timers that expire later wake the client's task.
@@ -135,6 +135,7 @@ impl Forwarder {
             misrouted_since: None,
             is_held_up: false,
             refused_since: None,
+            refused_logins: 0,
             backoff_until: None,
             rest: REST,
             decided_at: Instant::now(),
@@ -299,11 +300,12 @@ impl Forwarder {
         &mut self,
         endpoint: Endpoint,
         now: Instant,
-        (session, forwarding): (&Session, &ForwardingState),
+        session: &Session,
         shared_connections: &mut SharedConnections,
     ) {
         self.replies.clear();
-        let common = if self.shares { UpstreamState::of(session, forwarding).common() } else { None };
+        let common =
+            if self.shares { UpstreamState::of(session, self.refused_logins).common() } else { None };
         let link = match common {
             Some(state) => UpstreamLink::Shared(shared_connections.board(&self.shared, &endpoint, state)),
             None => UpstreamLink::Connecting(open(&endpoint, self.shared.tls.to_nodes())),
@@ -313,7 +315,7 @@ impl Forwarder {
     }
 
     /// Queues the handshake for a newly made connection.
-    pub fn greet(&mut self, session: &Session, forwarding: &ForwardingState) {
+    pub fn greet(&mut self, session: &Session) {
         let Some(upstream) = &mut self.upstream else { return };
         if matches!(upstream.link, UpstreamLink::Shared(_)) {
             self.machine.attach(Vec::new(), 0);
@@ -321,8 +323,9 @@ impl Forwarder {
             self.changed = true;
             return;
         }
-        upstream.state = UpstreamState::of(session, forwarding);
-        let SetupCommands { bytes, count, .. } = upstream.state.greeting(&self.shared);
+        upstream.state = UpstreamState::of(session, self.refused_logins);
+        let SetupCommands { bytes, count, .. } =
+            upstream.state.greeting(&self.shared, upstream.endpoint.node);
         self.machine.attach(bytes, count);
         self.changed = false;
     }
@@ -330,7 +333,7 @@ impl Forwarder {
     /// Queues the commands that bring the forwarding connection to the client's current session state, once no request
     /// is in flight. For a shared connection whose state differs, marks the client to be moved to another connection
     /// instead.
-    pub fn adjust(&mut self, session: &Session, forwarding: &ForwardingState) {
+    pub fn adjust(&mut self, session: &Session) {
         let Some(upstream) = self.upstream.as_mut().filter(|_| self.changed && self.machine.is_ready())
         else {
             return;
@@ -339,16 +342,13 @@ impl Forwarder {
             return;
         }
         self.changed = false;
-        let wanted = UpstreamState::of(session, forwarding);
+        let wanted = UpstreamState::of(session, self.refused_logins);
         if let UpstreamLink::Shared(handle) = &upstream.link {
             self.moves |= wanted.common().as_ref() != Some(handle.state());
             return;
         }
-        let SetupCommands { bytes, count, .. } = upstream.state.changes(
-            &wanted,
-            self.shared.renamed.as_ref(),
-            self.shared.replication.node_protocol(),
-        );
+        let SetupCommands { bytes, count, .. } =
+            upstream.state.changes(&wanted, &self.shared, upstream.endpoint.node);
         upstream.state = wanted;
         if count > 0 {
             upstream.since = Instant::now();
@@ -408,10 +408,10 @@ impl Forwarder {
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
-    /// Cancels the backoff, so that the next attempt is made at once. Used when the client's login has changed.
+    /// Records that this node's login was refused, so that the next connection tries another.
     #[inline]
-    pub fn rest_no_more(&mut self) {
-        self.backoff_until = None;
+    pub fn note_refused_login(&mut self) {
+        self.refused_logins += 1;
     }
 
     /// Records that the node has refused requests because it is not the primary, and retires a shared connection to it.

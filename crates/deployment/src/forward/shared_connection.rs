@@ -43,7 +43,7 @@ struct SharedConnection {
     phase: Cell<SharedPhase>,
     /// True if no further client may join this connection.
     retired: Cell<bool>,
-    /// The node does not accept how its clients log in.
+    /// The other node has refused this node's login.
     refused: Cell<bool>,
     sharing: RefCell<SharedQueue>,
     clients: RefCell<Vec<Rc<ClientReplies>>>,
@@ -131,7 +131,7 @@ impl SharedConnection {
     /// Performs the handshake. Returns the bytes received after its replies.
     async fn greet(&self, stream: &mut Socket) -> io::Result<Vec<u8>> {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared);
+        let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared, self.endpoint.node);
         stream.write_all(&bytes).await?;
         let mut buf = Vec::with_capacity(READ_BYTES);
         let mut scanner = ReplyScanner::default();

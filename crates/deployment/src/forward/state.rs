@@ -1,13 +1,13 @@
 //! Client state that a connection to the primary must mirror. It is compared before requests are sent, and set by
 //! commands whose replies are discarded.
 
-use super::admit::ForwardingState;
 use crate::Shared;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
 use redoubt_engine::renames::Renames;
 use redoubt_engine::session::Session;
+use redoubt_ha::NodeId;
 use redoubt_replication::NodeCommand;
 use redoubt_resp::write_request;
 use smallvec::SmallVec;
@@ -18,10 +18,10 @@ use smallvec::SmallVec;
 pub(super) struct UpstreamState {
     pub(super) db: usize,
     pub(super) resp3: bool,
-    /// User and password, as the client gave them.
-    credentials: Option<(Vec<u8>, Vec<u8>)>,
-    /// The user that the client's node vouches for.
-    vouched: Option<Vec<u8>>,
+    /// The client's user, whose rights its calls have there too; `None` for a client that may do everything.
+    user: Option<Vec<u8>>,
+    /// Number of this node's logins that were refused. It chooses the next one.
+    refused: usize,
     name: Vec<u8>,
     library: [Vec<u8>; 2],
     /// CLIENT NO-EVICT and NO-TOUCH.
@@ -38,8 +38,8 @@ impl Default for UpstreamState {
         UpstreamState {
             db: 0,
             resp3: false,
-            credentials: None,
-            vouched: None,
+            user: None,
+            refused: 0,
             name: Vec::new(),
             library: Default::default(),
             flags: [false; 2],
@@ -49,9 +49,10 @@ impl Default for UpstreamState {
     }
 }
 
-/// True if this error rejects the client's login, where a node's login would be accepted.
+/// True if this error rejects the login of this node, so that another one may be tried.
 pub fn is_about_login(error: &str) -> bool {
-    error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") || error == TOO_MANY.to_string()
+    ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| error.starts_with(code))
+        || error == TOO_MANY.to_string()
 }
 
 /// The encoded commands that set a client's session state on a forwarding connection, and their count. The target node
@@ -76,14 +77,14 @@ impl<'n> SetupCommands<'n> {
 }
 
 impl UpstreamState {
-    /// Returns the state of a client's connection.
-    pub(super) fn of(session: &Session, forwarding: &ForwardingState) -> UpstreamState {
+    /// Returns the state of a client's connection, after this many refused logins.
+    pub(super) fn of(session: &Session, refused: usize) -> UpstreamState {
         let client = session.client();
         UpstreamState {
             db: session.db(),
             resp3: session.resp3(),
-            credentials: forwarding.credentials.clone(),
-            vouched: forwarding.vouched.clone(),
+            user: session.user().map(|user| user.name().to_vec()),
+            refused,
             name: client.name.lock().clone(),
             library: [client.lib_name.lock().clone(), client.lib_version.lock().clone()],
             flags: [client.has(flag::NO_EVICT), client.has(flag::NO_TOUCH)],
@@ -100,35 +101,54 @@ impl UpstreamState {
         (!own).then_some(self)
     }
 
-    /// Returns the handshake that gives a new connection this state and identifies a node of this deployment.
-    pub(super) fn greeting<'s>(&self, shared: &'s Shared) -> SetupCommands<'s> {
-        let protocol = shared.replication.node_protocol();
-        let mut commands = UpstreamState::default().changes(self, shared.renamed.as_ref(), protocol);
+    /// Returns the handshake that gives a new connection to the node `to` this state, and marks it as a relay.
+    pub(super) fn greeting<'s>(&self, shared: &'s Shared, to: NodeId) -> SetupCommands<'s> {
         let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster);
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
-        commands.add(b"REPLCONF", &NodeCommand::Relay.words(protocol, &[cluster.as_bytes()]));
+        self.as_node(shared, to, |commands, protocol| {
+            UpstreamState::default().add_changes(self, commands);
+            commands.add(b"REPLCONF", &NodeCommand::Relay.words(protocol, &[cluster.as_bytes()]));
+        })
+    }
+
+    /// Returns the commands that change a connection to the node `to` from this state to `wanted`.
+    pub(super) fn changes<'s>(
+        &self,
+        wanted: &UpstreamState,
+        shared: &'s Shared,
+        to: NodeId,
+    ) -> SetupCommands<'s> {
+        let mut needed = SetupCommands::new(None);
+        self.add_changes(wanted, &mut needed);
+        if needed.count == 0 && self.user == wanted.user {
+            return needed;
+        }
+        wanted.as_node(shared, to, |commands, _| self.add_changes(wanted, commands))
+    }
+
+    /// Puts commands between this node's own login and the switch to the client's user. So the state is set with the
+    /// rights of a node, and every call of the client runs with the rights of its user.
+    fn as_node<'s>(
+        &self,
+        shared: &'s Shared,
+        to: NodeId,
+        add: impl FnOnce(&mut SetupCommands<'s>, u8),
+    ) -> SetupCommands<'s> {
+        let (mut commands, protocol) =
+            (SetupCommands::new(shared.renamed.as_ref()), shared.replication.node_protocol());
+        if let Some(login) = shared.replication.nodes().after(self.refused, to, &shared.values().replication)
+        {
+            commands.add(b"AUTH", &[login.user.as_bytes(), login.password.as_bytes()]);
+        }
+        add(&mut commands, protocol);
+        if let Some(user) = &self.user {
+            commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[user]));
+        }
         commands
     }
 
-    /// Returns the commands that change a connection from this state to `wanted`.
-    pub(super) fn changes<'n>(
-        &self,
-        wanted: &UpstreamState,
-        renames: Option<&'n Renames>,
-        protocol: u8,
-    ) -> SetupCommands<'n> {
-        let mut commands = SetupCommands::new(renames);
-        let is_other = self.credentials != wanted.credentials || self.vouched != wanted.vouched;
-        if let Some((user, password)) = wanted.credentials.as_ref().filter(|_| is_other) {
-            commands.add(b"AUTH", &[user, password]);
-        }
-        match &wanted.vouched {
-            Some(user) if is_other => commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[user])),
-            None if is_other && wanted.credentials.is_none() => {
-                commands.add(b"REPLCONF", &NodeCommand::User.words(protocol, &[b"default"]));
-            }
-            _ => {}
-        }
+    /// Adds the commands that change everything but the user from this state to `wanted`.
+    fn add_changes(&self, wanted: &UpstreamState, commands: &mut SetupCommands<'_>) {
         if self.resp3 != wanted.resp3 {
             commands.add(b"HELLO", &[if wanted.resp3 { b"3" } else { b"2" }]);
         }
@@ -161,7 +181,6 @@ impl UpstreamState {
         if self.watches && !wanted.watches {
             commands.add(b"UNWATCH", &[]);
         }
-        commands
     }
 }
 
@@ -169,37 +188,32 @@ impl UpstreamState {
 mod tests {
     use super::*;
 
+    fn changes(from: &UpstreamState, to: &UpstreamState, renames: Option<&Renames>) -> String {
+        let mut commands = SetupCommands::new(renames);
+        from.add_changes(to, &mut commands);
+        String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ")
+    }
+
     #[test]
     fn only_what_differs_is_said() {
         let new = UpstreamState::default();
-        assert_eq!(new.changes(&new, None, 0).count, 0);
+        assert_eq!(changes(&new, &new, None), "");
         let wanted = UpstreamState {
             db: 3,
             resp3: true,
-            credentials: Some((b"default".to_vec(), b"secret".to_vec())),
-            vouched: None,
             name: b"n".to_vec(),
             library: [b"lib".to_vec(), Vec::new()],
             flags: [false, true],
-            fieldsets: Fieldsets::default(),
             watches: true,
+            ..UpstreamState::default()
         };
-        let all = new.changes(&wanted, None, 0);
-        assert_eq!(all.count, 6);
-        let text = String::from_utf8(all.bytes).unwrap().replace("\r\n", " ");
         assert_eq!(
-            text,
-            "*3 $4 AUTH $7 default $6 secret *2 $5 HELLO $1 3 *3 $6 CLIENT $7 SETNAME $1 n \
+            changes(&new, &wanted, None),
+            "*2 $5 HELLO $1 3 *3 $6 CLIENT $7 SETNAME $1 n \
              *4 $6 CLIENT $7 SETINFO $8 LIB-NAME $3 lib *3 $6 CLIENT $8 NO-TOUCH $2 ON *2 $6 SELECT $1 3 "
         );
-        let vouched = UpstreamState { vouched: Some(b"app".to_vec()), ..UpstreamState::default() };
-        let text =
-            |commands: SetupCommands<'_>| String::from_utf8(commands.bytes).unwrap().replace("\r\n", " ");
-        assert_eq!(text(new.changes(&vouched, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $3 app ");
-        assert_eq!(text(vouched.changes(&new, None, 0)), "*3 $8 REPLCONF $12 redoubt-user $7 default ");
-        assert!(!text(vouched.changes(&wanted, None, 0)).contains("REPLCONF"), "it has logged in");
         let unwatched = UpstreamState { watches: false, ..wanted.clone() };
-        assert_eq!(wanted.changes(&unwatched, None, 0).bytes, b"*1\r\n$7\r\nUNWATCH\r\n");
+        assert_eq!(changes(&wanted, &unwatched, None), "*1 $7 UNWATCH ");
     }
 
     #[test]
@@ -208,8 +222,7 @@ mod tests {
         let renames = [rename("select", "choose"), rename("AUTH", ""), rename("hello", "AUTH")];
         let renames = Renames::new(&renames).unwrap();
         let wanted = UpstreamState { db: 3, resp3: true, ..UpstreamState::default() };
-        let all = UpstreamState::default().changes(&wanted, Some(&renames), 0);
-        let text = String::from_utf8(all.bytes).unwrap().replace("\r\n", " ");
+        let text = changes(&UpstreamState::default(), &wanted, Some(&renames));
         assert_eq!(text, "*2 $4 auth $1 3 *2 $6 choose $1 3 ");
         assert_eq!(renames.name_of(b"AUTH"), None);
     }

@@ -1,16 +1,8 @@
-//! This node's address and the deployment's password, derived from the settings.
+//! This node's address, derived from the settings.
 
 use redoubt_config::Values;
 use redoubt_system::listen::look_up;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
-
-/// Returns the password that the nodes share: `masterauth`, or else `requirepass`.
-pub(super) fn password(values: &Values) -> &str {
-    match values.replication.masterauth.as_str() {
-        "" => &values.requirepass,
-        password => password,
-    }
-}
 
 /// True if this address is this node's own.
 pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {

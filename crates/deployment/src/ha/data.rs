@@ -158,7 +158,8 @@ fn carry_out(shared: &Arc<Shared>, task: OrderTask) {
         DataOrder::Lead { me, shard, epoch } => {
             replication.lead_epoch(shared, Membership { cluster, shard, epoch, me });
         }
-        DataOrder::Follow { me, shard, epoch, .. } => {
+        DataOrder::Follow { me, shard, epoch, primary } => {
+            replication.nodes().follow(primary.node);
             let Some((host, port)) = address else {
                 return tracing::error!(
                     "The primary says no address to copy from: see its replica-announce-ip"

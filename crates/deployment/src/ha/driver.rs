@@ -1,18 +1,18 @@
 //! The driver: tells the node (`redoubt_ha::node`) what happens, and carries out what it wants. One task on the control
 //! thread; nothing in it waits for data threads.
 
-use super::address::{is_own, password};
+use super::address::is_own;
 use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
-use super::key::NodeKey;
+use super::logins::NodeLogins;
 use super::own_address::OwnAddress;
 use super::peers::{HaRaftGroup, Invitation};
 use super::published::LastPublished;
 use super::view::is_covered;
 use super::watchdog::Watchdog;
-use super::{Done, Ha, Request, message, peers, settings};
+use super::{Done, Ha, Request, key, message, peers, settings};
 use crate::Shared;
 use redoubt_config::host_and_port;
-use redoubt_consensus::{self, GroupError, Inbox, Peer, Secret, Standing};
+use redoubt_consensus::{self, GroupError, Inbox, Peer, Standing};
 use redoubt_engine::client::Mail;
 use redoubt_engine::situation::Situation;
 use redoubt_ha::entry::TopologyEntry;
@@ -41,8 +41,6 @@ pub(crate) struct HaDriver {
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
     promise: peers::StoredPromise,
-    /// The password from which the nodes' secret was derived.
-    password: String,
     pub(super) addresses: mpsc::Receiver<Vec<String>>,
     /// A step of a change of the group.
     regrouping: Option<JoinHandle<()>>,
@@ -63,7 +61,9 @@ pub(crate) struct HaDriver {
     pub(super) claimed: Option<std::time::Instant>,
     /// Time at which this node began to listen to the others.
     pub(super) began: redoubt_ha::Time,
-    key: NodeKey,
+    logins: NodeLogins,
+    /// The last proposal of a change of keys.
+    key_proposal: Option<JoinHandle<()>>,
     own_address: OwnAddress,
     /// The slots of this node's shard, in a cluster, as the data threads know them.
     slots: Vec<SlotAssignment>,
@@ -154,7 +154,6 @@ impl HaDriver {
             data_events,
             watchdog: Watchdog::default(),
             promise,
-            password: password(&values).to_owned(),
             addresses: peers::look_up(values.ha.peers.clone(), invitation.peers.clone()),
             regrouping: None,
             was_replica: false,
@@ -166,7 +165,8 @@ impl HaDriver {
             asked_for_slots: shared.ha.as_ref().map_or(0, |ha| ha.claims.0.load(Acquire)),
             claimed: None,
             began: redoubt_consensus::now(),
-            key: NodeKey::default(),
+            logins: NodeLogins::default(),
+            key_proposal: None,
             own_address: OwnAddress::new(&shared),
             slots: Vec::new(),
             is_up: false,
@@ -199,6 +199,7 @@ impl HaDriver {
         let mut stop = self.shared.stop.subscribe();
         let data_events = Arc::clone(&self.data_events);
         let mut stopped = std::pin::pin!(stopped(&mut stop));
+        self.follow_logins().await;
         while self.departure.is_none() {
             let period = if self.is_idle() { idle } else { half };
             tokio::select! {
@@ -208,6 +209,7 @@ impl HaDriver {
                     while let Ok(applied) = inbox.applied.try_recv() {
                         self.on_applied(applied).await;
                     }
+                    self.follow_logins().await;
                 }
                 () = data_events.arrived.notified() => self.report_data_events().await,
                 Some((from, bytes)) = inbox.control.recv() => self.on_message(from, &bytes).await,
@@ -297,17 +299,16 @@ impl HaDriver {
     /// Does periodic housekeeping.
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
-        self.guard();
+        self.follow_logins().await;
         self.tune_links();
         self.update_owned_slots();
         self.claim_slots().await;
-        if self.node.standing().leads
-            && let Some(entry) = self.key.missing(self.node.topology())
-        {
-            self.propose(entry);
-        }
         if self.node.topology().shard_of(self.node.me().node).is_some() {
-            self.shared.users.unknown(&self.shared).into_iter().for_each(|user| self.propose_anywhere(user));
+            self.shared
+                .users
+                .unknown(&self.shared)
+                .into_iter()
+                .for_each(|user| drop(self.propose_anywhere(user)));
         }
     }
 
@@ -322,20 +323,18 @@ impl HaDriver {
         self.data_events.defer_acks(defers && self.ha().gate.is_open());
     }
 
-    /// Applies the current password and protected mode to connections between nodes.
-    fn guard(&mut self) {
-        let values = self.shared.values();
-        let password = password(&values);
-        self.group.protect(values.protected_mode && password.is_empty());
-        if password != self.password {
-            password.clone_into(&mut self.password);
-            let (group, password) = (self.group.clone(), self.password.clone());
-            // It takes some milliseconds on purpose.
-            tokio::task::spawn_blocking(move || group.set_secret(Secret::derive(password.as_bytes())));
+    /// Tells the ports which nodes to admit, and proposes the next change of keys.
+    async fn follow_logins(&mut self) {
+        self.logins.follow(&self.shared, &self.group, &self.node).await;
+        if self.key_proposal.as_ref().is_none_or(JoinHandle::is_finished) {
+            let own = (self.node.me().node, self.group.public_key());
+            let all_use_keys = self.node.all_use_keys(redoubt_consensus::now());
+            let entry = key::next_entry(self.node.topology(), self.node.standing(), own, all_use_keys);
+            self.key_proposal = entry.map(|entry| self.propose_anywhere(entry));
         }
     }
 
-    /// Updates this node's state (users, node key, addresses and more) after a Raft entry or snapshot was applied.
+    /// Updates this node's state (users, addresses and more) after a Raft entry or snapshot was applied.
     async fn on_applied(&mut self, applied: redoubt_consensus::Applied<Topology>) {
         self.applied = applied.index;
         if matches!(applied.outcome, Some(Err(_))) {
@@ -347,7 +346,6 @@ impl HaDriver {
             self.claimed = None;
         }
         self.shared.users.take_over(&self.shared, &applied.facts.users);
-        self.key.take_over(&applied.facts, self.shared.replication.nodes(), &self.group);
         for (&node, member) in &applied.facts.members {
             let process = Process { node, incarnation: member.incarnation };
             self.group.learn(process, &member.announcement.peers);
@@ -505,14 +503,15 @@ impl HaDriver {
         });
     }
 
-    pub(super) fn propose_anywhere(&self, entry: TopologyEntry) {
+    pub(super) fn propose_anywhere(&self, entry: TopologyEntry) -> JoinHandle<()> {
         let group = self.group.clone();
         tokio::spawn(async move {
             // What comes of it is seen when it is applied; what is lost is proposed again.
             if let Err(error) = group.propose_anywhere(&entry).await {
-                tracing::debug!("{entry:?} was not proposed: {error}");
+                // The entry may have a key or the digest of a password.
+                tracing::debug!("An entry was not proposed: {error}");
             }
-        });
+        })
     }
 
     async fn tell(&mut self, input: NodeInput) {

@@ -38,7 +38,7 @@ impl HaDriver {
             }
         } else if self.claimed.is_none_or(|at| at.elapsed() > CLAIM_AGAIN) {
             self.claimed = Some(Instant::now());
-            entries.into_iter().for_each(|entry| self.propose_anywhere(entry));
+            entries.into_iter().for_each(|entry| drop(self.propose_anywhere(entry)));
         }
     }
 

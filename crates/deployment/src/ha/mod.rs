@@ -7,6 +7,7 @@
 //! - `driver`: one task on the control thread that tells the node (`redoubt_ha::node`) of Raft's entries, messages, acknowledgements
 //!   and time, and carries out what the node decides.
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
+//! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `peers` finds the other nodes, `settings` brings CONFIG SET to all of them.
 
 mod address;
@@ -15,9 +16,11 @@ mod driver;
 mod encryption;
 mod events;
 mod key;
+mod logins;
 mod manual_cluster;
 mod message;
 mod own_address;
+mod password;
 mod peers;
 mod publish_view;
 mod published;
@@ -354,6 +357,9 @@ impl Ha {
             let asked = self.request_blocking(|done| Request::Forget { node, done });
             for _ in 0..20 {
                 if !self.view().topology.members.contains_key(&node) {
+                    // Its key admits it for as long as it votes. The others remove it by themselves if this takes longer.
+                    let _ =
+                        self.await_view(|view| !view.standing.voters.contains(&node), Duration::from_secs(1));
                     return Ok(());
                 }
                 std::thread::sleep(Duration::from_millis(10));

@@ -1,9 +1,10 @@
 //! Starting a node: its file, its sockets, where it says it is.
 
-use super::address::{is_own, password};
+use super::address::is_own;
 use super::driver::{HaDriver, NodeResources, PreviousNode, ResetReason};
 use super::encryption::NodeEncryption;
 use super::own_address::announcement;
+use super::password::passwords;
 use super::peers::RAFT_PORT_OFFSET;
 use super::{Request, Route, View};
 use crate::Shared;
@@ -157,7 +158,7 @@ async fn open(shared: &Arc<Shared>) -> Result<(NodeResources, Inbox<Topology>), 
     };
     let listeners = open_tcp(&values, port).map_err(|error| error.to_string())?;
     let announcement = announcement(&values, client_port, port);
-    let password = password(&values);
+    let password = passwords(&values, shared.acl.users().default_user(), true).swap_remove(0);
     if password.is_empty() {
         tracing::warn!(
             "Without requirepass or masterauth anybody who reaches port {port} can join the deployment"

@@ -147,6 +147,11 @@ pub trait Host {
     /// Called after a client has flushed all data, before it gets the reply.
     fn emptied(&self);
 
+    /// True if the client may send the commands that exist for nodes.
+    fn has_node_rights(&self, _session: &Session) -> bool {
+        false
+    }
+
     /// Returns connections to all shards, in a cluster.
     fn shards(&self) -> Option<Arc<dyn redoubt_commands::search_call::ShardCaller>> {
         None

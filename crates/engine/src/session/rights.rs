@@ -2,11 +2,10 @@
 //! initially is.
 
 use super::Session;
-use crate::client::flag;
 use crate::pubsub::ChannelKind;
 use redoubt_acl::{DEFAULT, Denial, DenialContext, User};
-use redoubt_commands::operation::{EngineOp, ReplicationOp, ServerOp};
-use redoubt_commands::spec::{Categories, Flags, Run};
+use redoubt_commands::operation::{ReplicationOp, ServerOp};
+use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use std::sync::Arc;
@@ -44,8 +43,7 @@ impl Session {
         user.name().clone_into(&mut self.client.user.lock());
     }
 
-    /// Exempts the client from ACL checks, regardless of later changes of users, because it is another node of the
-    /// deployment.
+    /// Exempts the client from ACL checks, whatever becomes of users, because it is another node of the deployment.
     pub fn become_node(&mut self) {
         self.rights = Rights::default();
         DEFAULT.clone_into(&mut self.client.user.lock());
@@ -96,7 +94,7 @@ impl Session {
     fn check_limited(&self, ctx: &mut Context<'_>, command: &Command, args: &Args<'_>) -> Result<(), Denial> {
         let Some(user) = &self.rights.user else { return Ok(()) };
         if let Err(denial) = user.check(command, args, self.db_of_call(user)) {
-            return if self.is_relays(command, args) { Ok(()) } else { Err(denial) };
+            return if self.is_from_relay(command, args) { Ok(()) } else { Err(denial) };
         }
         if command.spec.flags.has(Flags::MOVABLEKEYS) {
             ctx.reads_all = user.may_read_all(command, args, self.db_of_call(user));
@@ -114,19 +112,12 @@ impl Session {
         }
     }
 
-    /// True if a relaying node sends this call itself, to give the connection its client's state.
+    /// True for the commands that a node sends on a connection with a user's rights. Their handler checks the sender.
     #[cold]
-    fn is_relays(&self, command: &Command, args: &Args<'_>) -> bool {
-        let is_state = command.categories.has(Categories::CONNECTION)
-            && !command.categories.has(Categories::DANGEROUS)
-            || matches!(command.spec.run, Run::Engine(EngineOp::Unwatch));
-        match command.spec.run {
-            Run::Server(ServerOp::Replication(ReplicationOp::Replconf)) => {
-                let is_greeting = args.len() == 5 && args.is(1, "redoubt") && args.is(3, "relay");
-                self.client.has(flag::RELAY) || is_greeting || (args.len() > 1 && args.is(1, RELAY))
-            }
-            _ => is_state && self.client.has(flag::RELAY),
-        }
+    fn is_from_relay(&self, command: &Command, args: &Args<'_>) -> bool {
+        matches!(command.spec.run, Run::Server(ServerOp::Replication(ReplicationOp::Replconf)))
+            && self.core.gate.is_some()
+            && ["redoubt", RELAY, "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
     }
 
     /// Records an ACL denial in the ACL log and returns the text of its error message.

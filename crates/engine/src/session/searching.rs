@@ -6,10 +6,10 @@ use crate::core::Core;
 use crate::local::PlannedRequest;
 use crate::permit::Permit;
 use redoubt_acl::User;
-use redoubt_commands::Args;
 use redoubt_commands::search_call::{CallServices, SearchCall};
 use redoubt_commands::spec::internal;
 use redoubt_commands::table::Command;
+use redoubt_commands::{Args, CommandError};
 use redoubt_store::{CallKind, PartitionSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -77,6 +77,10 @@ impl Session {
         permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> RunStatus {
+        let is_node = || batch.host.as_ref().is_some_and(|host| host.has_node_rights(self));
+        if command.spec.flags.has(internal::ONLY_NODES) && !is_node() {
+            return self.refuse(&CommandError::ONLY_NODES, Some(command), &plan.args, batch);
+        }
         let is_sharded = self.stream.is_none() && !self.core.keyspace.hidden().is_empty();
         let mut shards = None;
         if is_sharded && command.spec.flags.has(internal::ALL_SHARDS) {

@@ -192,12 +192,24 @@ impl Controller {
     /// Returns the highest protocol version that all members are known to understand. A silent member may come back
     /// with an older program, so it counts as version 0.
     pub(crate) fn common_protocol(&self, now: Time) -> u8 {
-        let protocol = |node: &NodeId| {
-            let seen = self.seen.get(node).filter(|seen| now.since(seen.heard) < self.timing.reachable);
-            let seen = seen.filter(|seen| self.topology.is_current(seen.heartbeat.from));
-            seen.map_or(0, |seen| seen.heartbeat.protocol())
-        };
-        self.topology.members.keys().map(protocol).min().unwrap_or(0).min(Heartbeat::PROTOCOL)
+        let protocols = self.recent_heartbeats(now).map(|heartbeat| heartbeat.map_or(0, Heartbeat::protocol));
+        protocols.min().unwrap_or(0).min(Heartbeat::PROTOCOL)
+    }
+
+    /// Returns whether all members run a program with keys for each node; `None` if that depends on a silent member.
+    pub(crate) fn all_use_keys(&self, now: Time) -> Option<bool> {
+        if self.recent_heartbeats(now).flatten().any(|heartbeat| heartbeat.seq & Heartbeat::USES_KEYS == 0) {
+            return Some(false);
+        }
+        self.recent_heartbeats(now).all(|heartbeat| heartbeat.is_some()).then_some(true)
+    }
+
+    /// Returns the last heartbeat of each member, or `None` for one that is silent.
+    fn recent_heartbeats(&self, now: Time) -> impl Iterator<Item = Option<&Heartbeat>> {
+        self.topology.members.keys().map(move |node| {
+            let seen = self.seen.get(node).filter(|seen| now.since(seen.heard) < self.timing.reachable)?;
+            self.topology.is_current(seen.heartbeat.from).then_some(&*seen.heartbeat)
+        })
     }
 
     /// Processes one input and appends the resulting actions to `effects`.

@@ -58,6 +58,12 @@ impl HaNode {
         self.controller.common_protocol(now)
     }
 
+    /// Returns whether all members run a program with keys for each node; `None` if that depends on a silent member.
+    #[must_use]
+    pub fn all_use_keys(&self, now: Time) -> Option<bool> {
+        self.controller.all_use_keys(now)
+    }
+
     /// True if the Raft leader has just reported that it hears no majority, and this node has heard none for `limit`.
     /// Such a leader goes on sending heartbeats.
     pub(super) fn leader_lacks_majority(&self, limit: TimeSpan) -> bool {

@@ -5,6 +5,7 @@ use redoubt_commands::operation::ConfigOp;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::{Config, ConfigError};
 use redoubt_deployment::settings::change;
+use redoubt_deployment::users::agree_on_password;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::LOADING;
 use redoubt_engine::session::{OpResult, RunStatus};
@@ -59,6 +60,7 @@ fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
         return Ok(RunStatus::Done);
     }
     let local = is_local(call);
+    let pairs = with_masterauth(&shared.config.read(), pairs);
     let agreed = shared.config.read().of_deployment(&pairs, local).map_err(in_words)?;
     if !agreed.is_empty() && !call.batch.ctx.may_block {
         return Err(CommandError::text(
@@ -75,9 +77,25 @@ fn set(call: &mut ServerCall<'_, '_>) -> OpResult {
     }
     let shared = Arc::clone(call.shared);
     Ok(call.session.wait_for("config-set", move || {
-        redoubt_deployment::ha::agree(&shared, agreed)
+        let password = agreed.iter().find(|(name, _)| name == "requirepass");
+        password
+            .map_or(Ok(()), |(_, password)| agree_on_password(&shared, password))
+            .and_then(|()| redoubt_deployment::ha::agree(&shared, agreed))
             .map_err(|error| CommandError::owned(format!("ERR {error}")))
     }))
+}
+
+/// Adds `masterauth` to a change of `requirepass` if both are the same, or the former password would go on admitting nodes.
+fn with_masterauth<'p>(config: &Config, mut pairs: Vec<(&'p str, &'p str)>) -> Vec<(&'p str, &'p str)> {
+    let given =
+        |setting| pairs.iter().find(|(name, _)| Config::is_same(name, setting)).map(|(_, value)| *value);
+    if let (Some(password), None) = (given("requirepass"), given("masterauth"))
+        && config.value("masterauth") == config.value("requirepass")
+        && !config.values().requirepass.is_empty()
+    {
+        pairs.push(("masterauth", password));
+    }
+    pairs
 }
 
 fn rewrite(config: &Config) -> Result<(), CommandError> {

@@ -84,13 +84,8 @@ fn auth(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
 
 fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
-    if shared.ha.is_some() && shared.replication.nodes().accepts(name, password) {
-        call.session.set_authenticated(true);
-        call.session.become_node();
-        call.client().set(flag::SURPLUS, false);
-        shared.note_node(call.client(), true);
-        call.batch.ctx.reads_all = true;
-        call.forwarding.is_refused = false;
+    if shared.ha.is_some() && shared.replication.nodes().log_in(call.client().id, name, password) {
+        become_node(call);
         return Ok(());
     }
     if call.client().has(flag::SURPLUS) {
@@ -101,8 +96,7 @@ fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result
         let place =
             if call.session.multi().is_some() { DenialContext::Multi } else { DenialContext::Toplevel };
         shared.acl.refused(call.client(), ("auth", place), call.args.get(0), name);
-        // Another node relays a client that is not who it was: it must not go on as somebody else.
-        call.forwarding.is_refused = true;
+        // The calls that another node relays must not run as the user before.
         if call.forwarding.relays {
             call.session.set_authenticated(false);
         }
@@ -111,12 +105,18 @@ fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result
     call.session.set_authenticated(true);
     call.session.become_user(user);
     call.batch.ctx.reads_all = true;
-    call.forwarding.is_refused = false;
-    call.forwarding.end_speaking();
-    if shared.ha.is_some() {
-        call.forwarding.log_in(name, password);
-    }
+    call.forwarding.is_node = false;
     Ok(())
+}
+
+/// Gives the connection the rights of a node.
+pub(super) fn become_node(call: &mut ServerCall<'_, '_>) {
+    call.session.set_authenticated(true);
+    call.session.become_node();
+    call.client().set(flag::SURPLUS, false);
+    call.shared.note_node(call.client(), true);
+    call.batch.ctx.reads_all = true;
+    call.forwarding.is_node = true;
 }
 
 fn hello(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {

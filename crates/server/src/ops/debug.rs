@@ -37,6 +37,8 @@ const HELP: &[&str] = &[
     "    Writes what the append-only file lacks, removes all data, and loads the append-only file.",
     "LOG <message>",
     "    Writes the message to the log.",
+    "MARK-INTERNAL-CLIENT",
+    "    Gives this connection the rights of a node of the deployment, until its next login.",
     "OBJECT <key>",
     "    Shows how the value of the key is held.",
     "PANIC",
@@ -127,6 +129,10 @@ fn subcommand(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
         }
         (b"log", 3) => {
             tracing::warn!("DEBUG LOG: {}", String::from_utf8_lossy(args.get(2)));
+            call.reply().ok();
+        }
+        (b"mark-internal-client", 2) => {
+            super::connection::become_node(call);
             call.reply().ok();
         }
         (b"object", 3..) => object(call)?,

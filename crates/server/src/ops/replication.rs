@@ -9,7 +9,6 @@ use redoubt_config::Source;
 use redoubt_deployment::cluster;
 use redoubt_deployment::ha::{FOLLOW, Ha, agree};
 use redoubt_deployment::{Shared, reported_role};
-use redoubt_engine::client::flag;
 use redoubt_engine::drain::WriteHold;
 use redoubt_engine::errors::LOADING;
 use redoubt_engine::job::BackgroundJob;
@@ -109,6 +108,15 @@ fn replconf(call: &mut ServerCall<'_, '_>) -> OpResult {
 fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) -> Option<OpResult> {
     call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
+    let is_allowed = match command {
+        NodeCommand::Unblock => call.forwarding.relays,
+        // Nodes of earlier versions log in as the client that they relay.
+        NodeCommand::Relay => call.shared.replication.nodes().has_shared_key(),
+        _ => false,
+    };
+    if !is_allowed && let Err(refusal) = call.require_node() {
+        return Some(Err(refusal));
+    }
     let is_filling = call.forwarding.filled.is_some();
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
@@ -138,22 +146,14 @@ fn check_deployment(call: &ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), Com
     if is_ours { Ok(()) } else { Err(CommandError::text("ERR this node is of another deployment")) }
 }
 
-/// Switches the connection to the user `name`, as whom another node has logged in a client. Only a user with all permissions
-/// may act for others.
+/// Switches a node's connection to the user `name`, as whom that node has logged in a client. The connection has no other
+/// rights than that user's until the node logs in again.
 fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandError> {
-    let may_do_all = call.session.user().is_none_or(|user| user.may_do_all());
-    if !may_do_all && !call.forwarding.speaks_for_others {
-        return Err(CommandError::text("NOPERM only a user who may do everything speaks for others"));
-    }
-    call.forwarding.speaks_for_others = true;
+    // As in Redis, a user that is off keeps the clients it has. A new user may be known here in a moment.
     let users = call.shared.acl.users();
-    // As in Redis, a user that is off keeps the clients it has.
-    let user = users.get(name);
-    call.forwarding.is_refused = user.is_none();
-    match user {
-        Some(user) => call.session.become_user(user),
-        None => call.session.set_authenticated(false),
-    }
+    call.session
+        .become_user(users.get(name).ok_or(CommandError::text("WRONGPASS this node has no such user"))?);
+    call.forwarding.is_node = false;
     call.reply().ok();
     Ok(())
 }
@@ -165,10 +165,6 @@ fn become_relay(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), Com
     check_deployment(call, cluster)?;
     call.forwarding.relay(&shared.forward);
     shared.note_node(call.client(), true);
-    call.client().set(flag::RELAY, true);
-    if call.forwarding.is_refused {
-        call.session.set_authenticated(false);
-    }
     // What the client wrote before went on another connection: WAIT is about that, too.
     call.session.set_written(shared.log.end());
     call.reply().ok();

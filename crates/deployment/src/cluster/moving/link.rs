@@ -40,7 +40,7 @@ pub(crate) struct MigrationLink {
 impl MigrationLink {
     /// Connects, and logs in as a node does.
     pub(crate) fn connect(shared: &Arc<Shared>, to: &Endpoint) -> io::Result<MigrationLink> {
-        let logins = shared.replication.nodes().all(&shared.values().replication);
+        let logins = shared.replication.nodes().all(to.node, &shared.values().replication);
         // A refused login ends its connection: without one, even PING is an error.
         let tries = if logins.is_empty() { vec![None] } else { logins.into_iter().map(Some).collect() };
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");

@@ -20,8 +20,6 @@ impl ClientConnection {
         if let Some(user) = known.find(|user| user.is_on()) {
             self.session.set_authenticated(true);
             self.session.become_user(user);
-            let logins = shared.replication.nodes().all(&values.replication);
-            self.state.forwarding.vouch(user.name(), logins);
         } else if let Some(name) = names.last() {
             shared.acl.refused(&self.client, ("tls-cert", DenialContext::Toplevel), b"", name);
         }

@@ -95,7 +95,7 @@ impl ClientConnection {
             let now = Instant::now();
             match relay.next_action(serving, now) {
                 RelayAction::Keep => {
-                    relay.adjust(&self.session, &self.state.forwarding);
+                    relay.adjust(&self.session);
                     if !relay.is_moving() {
                         return true;
                     }
@@ -106,8 +106,12 @@ impl ClientConnection {
                     }
                 }
                 RelayAction::Connect(endpoint) => {
-                    let client = (&self.session, &self.state.forwarding);
-                    relay.connect(endpoint, now, client, &mut self.worker.shared_connections.borrow_mut());
+                    relay.connect(
+                        endpoint,
+                        now,
+                        &self.session,
+                        &mut self.worker.shared_connections.borrow_mut(),
+                    );
                 }
                 RelayAction::Fail(why) => self.fail(why),
                 RelayAction::ExecuteLocally => self.go_home(),
@@ -203,7 +207,7 @@ impl ClientConnection {
         match happened {
             UpstreamEvent::Wrote => true,
             UpstreamEvent::Connected => {
-                relay.greet(&self.session, &self.state.forwarding);
+                relay.greet(&self.session);
                 true
             }
             UpstreamEvent::Lost => {
@@ -212,7 +216,7 @@ impl ClientConnection {
             }
             UpstreamEvent::Refused => {
                 relay.rest(Instant::now());
-                self.vouch();
+                relay.note_refused_login();
                 self.leave_upstream()
             }
             UpstreamEvent::Read => {
@@ -221,19 +225,6 @@ impl ClientConnection {
                 self.show_blocked();
                 goes_on
             }
-        }
-    }
-
-    /// Switches to logging in to other nodes with this node's credentials on the client's behalf. Used when another node
-    /// rejects the client's login because a password has changed: as in Redis, a connected client stays logged in.
-    fn vouch(&mut self) {
-        let Some(user) = self.session.user().filter(|_| self.session.is_authenticated()) else { return };
-        let values = self.state.shared.values();
-        let logins = self.state.shared.replication.nodes().all(&values.replication);
-        if self.state.forwarding.vouch(user.name(), logins)
-            && let Some(relay) = &mut self.relay
-        {
-            relay.rest_no_more();
         }
     }
 

@@ -37,6 +37,9 @@ pub(super) fn begin(call: &mut ServerCall<'_, '_>, view: &View) -> Result<(), Co
         return Err(NOT_PRIMARY);
     }
     let (plans, name) = plans(call.args, view)?;
+    if name.is_some() {
+        call.require_node()?;
+    }
     let slots = || plans.iter().flat_map(|(ranges, _)| each(ranges));
     if !slots().all(|slot| view.topology.owner_of(slot) == own_shard) {
         return Err(CommandError::text("ERR Slots are not served by this node."));

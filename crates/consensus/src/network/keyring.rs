@@ -1,0 +1,156 @@
+//! The credentials with which this node and the others authenticate each other. No I/O.
+
+use super::secret::Secret;
+use aws_lc_rs::agreement::{PrivateKey, UnparsedPublicKey, X25519, agree};
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The public half of a node's X25519 key.
+pub type PublicKey = [u8; 32];
+
+/// The public keys of nodes, by node id.
+pub type MemberKeys = BTreeMap<u64, PublicKey>;
+
+/// A node's own X25519 key. Its private half never leaves the node.
+#[derive(Debug)]
+pub(crate) struct KeyPair {
+    private: PrivateKey,
+    pub(crate) public: PublicKey,
+}
+
+impl KeyPair {
+    /// Returns the key that these 32 random bytes are the private half of.
+    pub(crate) fn new(bytes: &[u8]) -> Option<KeyPair> {
+        let private = PrivateKey::from_private_key(&X25519, bytes).ok()?;
+        let public = private.compute_public_key().ok()?.as_ref().try_into().ok()?;
+        Some(KeyPair { private, public })
+    }
+
+    /// Returns the secret that only this node and the owner of `other` can compute; `None` for an invalid key.
+    pub(crate) fn secret_with(&self, other: &PublicKey) -> Option<Secret> {
+        let derive = |point: &[u8]| {
+            let (low, high) = (self.public.min(*other), self.public.max(*other));
+            Ok(Secret(Sha256::digest([b"redoubt members", point, &low, &high].concat()).into()))
+        };
+        agree(&self.private, UnparsedPublicKey::new(&X25519, other), (), derive).ok()
+    }
+}
+
+/// The proof with which a connection between two nodes was authenticated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Credential {
+    /// The keys of both nodes. This is the other node's.
+    Member(PublicKey),
+    /// A secret that many know: a password, or the shared key of a deployment with nodes of earlier versions.
+    Common(Secret),
+}
+
+/// All credentials that this node accepts now.
+#[derive(Debug, Clone)]
+pub(crate) struct Keyring {
+    pub(crate) own: Arc<KeyPair>,
+    /// The secrets of the passwords that admit a node.
+    pub(crate) passwords: Vec<Secret>,
+    /// The key that all members share while some have none of their own.
+    pub(crate) shared: Option<Secret>,
+    /// The other members, as far as this node has applied the log.
+    pub(crate) members: MemberKeys,
+    /// Nodes that were removed. Only a password admits them, so that they can be told.
+    pub(crate) forgotten: BTreeSet<u64>,
+    /// For each member, the keys that it knows and this node does not. A node that was away while the leader joined and
+    /// the password changed could not get the log otherwise.
+    introduced: BTreeMap<u64, MemberKeys>,
+    /// True if passwords admit only nodes on this machine.
+    pub(crate) is_protected: bool,
+}
+
+impl Keyring {
+    pub(crate) fn new(own: KeyPair, password: Secret) -> Keyring {
+        Keyring {
+            own: Arc::new(own),
+            passwords: vec![password],
+            shared: None,
+            members: MemberKeys::new(),
+            forgotten: BTreeSet::new(),
+            introduced: BTreeMap::new(),
+            is_protected: false,
+        }
+    }
+
+    /// Returns the credentials that admit this node, in the order in which a caller tries them.
+    pub(super) fn credentials_of(&self, node: u64, is_local: bool) -> Vec<Credential> {
+        let is_forgotten = self.forgotten.contains(&node);
+        let trusted = self.introduced.iter().filter(|(by, _)| !is_forgotten && self.members.contains_key(by));
+        let key = self.members.get(&node).or_else(|| trusted.filter_map(|(_, keys)| keys.get(&node)).next());
+        let passwords = self.passwords.iter().filter(|_| is_local || !self.is_protected);
+        let common = passwords.chain(self.shared.iter().filter(|_| !is_forgotten));
+        key.copied()
+            .map(Credential::Member)
+            .into_iter()
+            .chain(common.cloned().map(Credential::Common))
+            .collect()
+    }
+
+    pub(super) fn secret_of(&self, credential: &Credential) -> Option<Secret> {
+        match credential {
+            Credential::Member(key) => self.own.secret_with(key),
+            Credential::Common(secret) => Some(secret.clone()),
+        }
+    }
+
+    /// Takes over the keys that the node `by` knows. Returns true if that changes anything.
+    pub(super) fn introduce(&mut self, by: u64, mut keys: MemberKeys) -> bool {
+        keys.retain(|node, key| !self.members.contains_key(node) && *key != self.own.public);
+        self.introduced.insert(by, keys.clone()).unwrap_or_default() != keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair(number: u8) -> KeyPair {
+        KeyPair::new(&[number; 32]).unwrap()
+    }
+
+    fn keys(numbers: &[u8]) -> MemberKeys {
+        numbers.iter().map(|number| (u64::from(*number), pair(*number).public)).collect()
+    }
+
+    #[test]
+    fn two_nodes_share_a_secret_that_a_third_cannot_compute() {
+        let [one, two, three] = [1, 2, 3].map(pair);
+        assert_eq!(one.secret_with(&two.public).unwrap(), two.secret_with(&one.public).unwrap());
+        assert_ne!(three.secret_with(&two.public), one.secret_with(&two.public));
+        assert_eq!(one.secret_with(&[0; 32]), None, "everybody could compute the secret with this key");
+    }
+
+    #[test]
+    fn an_introduced_key_counts_while_its_sponsor_is_a_member_and_its_owner_is_not_forgotten() {
+        let mut ring = Keyring::new(pair(1), Secret([0; 32]));
+        ring.members = keys(&[2]);
+        let admits = |ring: &Keyring, number: u8| {
+            ring.credentials_of(number.into(), true).contains(&Credential::Member(pair(number).public))
+        };
+        assert!(!ring.introduce(2, keys(&[1, 2])));
+        assert!(ring.introduce(2, keys(&[1, 3, 4])) && ring.introduce(3, keys(&[5])));
+        assert!(admits(&ring, 3) && admits(&ring, 4) && !admits(&ring, 5));
+        ring.forgotten.insert(4);
+        assert!(admits(&ring, 3) && !admits(&ring, 4));
+        ring.members.clear();
+        assert!(!admits(&ring, 2) && !admits(&ring, 3));
+    }
+
+    #[test]
+    fn protected_mode_leaves_other_machines_the_keys() {
+        let (password, shared) = (Secret([0; 32]), Secret([1; 32]));
+        let mut ring = Keyring::new(pair(1), password.clone());
+        (ring.members, ring.shared, ring.is_protected) = (keys(&[2]), Some(shared.clone()), true);
+        ring.forgotten.insert(3);
+        let expected = [Credential::Member(pair(2).public), Credential::Common(shared)];
+        assert_eq!(ring.credentials_of(2, false), expected);
+        assert_eq!(ring.credentials_of(3, false), []);
+        assert_eq!(ring.credentials_of(3, true), [Credential::Common(password)]);
+    }
+}

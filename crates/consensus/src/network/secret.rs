@@ -1,0 +1,41 @@
+//! Secrets that two nodes both know, and the proofs made with them.
+
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
+use std::fmt;
+
+/// Makes guessing the password from an overheard handshake slow.
+const ROUNDS: u32 = 10_000;
+
+/// A key that two nodes both know, and with which they authenticate each other.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(pub(super) [u8; 32]);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl Secret {
+    /// The secret that belongs to a password (PBKDF2 with HMAC-SHA-256). An empty password makes one that everybody knows.
+    #[must_use]
+    pub fn derive(password: &[u8]) -> Secret {
+        Secret(pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password, b"redoubt raft", ROUNDS))
+    }
+
+    /// Returns the HMAC-SHA-256 of a text, which proves the secret and does not reveal it.
+    #[must_use]
+    pub fn sign(&self, text: &[u8]) -> [u8; 32] {
+        self.mac("sign", text, b"").finalize().into_bytes().into()
+    }
+
+    pub(super) fn mac(&self, role: &str, hello: &[u8], challenge: &[u8]) -> Hmac<Sha256> {
+        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("a key may have any length");
+        mac.update(role.as_bytes());
+        // Both are envelopes, which tell their own length.
+        mac.update(hello);
+        mac.update(challenge);
+        mac
+    }
+}

@@ -1,0 +1,220 @@
+//! Only the present password admits a new node. A member has a key of its own, which CLUSTER FORGET ends.
+
+use redoubt_tests::TestClient;
+use redoubt_tests::data::copy_folder;
+use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::{field_in, until, until_some};
+use std::path::Path;
+
+/// The log of a node that the others have refused.
+const REFUSED: &str = "it refuses this node: the nodes have different passwords";
+
+/// Returns a client that no change of the default user locks out.
+fn admin(node: &LoopbackNode) -> Option<TestClient> {
+    let mut client = TestClient::connect(node.address()).ok()?;
+    (client.try_call(&["AUTH", "admin", "x"]).ok()? == ok()).then_some(client)
+}
+
+#[track_caller]
+fn run(node: &LoopbackNode, words: &[&str]) {
+    let done = || admin(node)?.try_call(words).ok().filter(|reply| !reply.is_error());
+    until_some(&words.join(" "), done);
+}
+
+fn field(node: &LoopbackNode, name: &str) -> Option<String> {
+    field_in(&admin(node)?.try_call(&["INFO", "ha"]).ok()?.text(), name).map(str::to_owned)
+}
+
+/// Waits until these nodes are the ones in sync, and writes are acknowledged through each.
+#[track_caller]
+fn settle(all: &LoopbackDeployment, nodes: &[usize]) {
+    for node in nodes.iter().map(|number| &all.nodes[*number]) {
+        until(&format!("{nodes:?} are in sync"), || {
+            field(node, "ha_in_sync") == Some(nodes.len().to_string())
+        });
+        run(node, &["SET", "private", "value"]);
+    }
+}
+
+/// Prepares three nodes with this password, and two more that may join them.
+fn prepare(password: &str) -> LoopbackDeployment {
+    let mut all = LoopbackDeployment::new(5, &[("ha-bootstrap-expect", "3")]);
+    let later = format!("{},{}", all.nodes[3].address(), all.nodes[4].address());
+    for node in &mut all.nodes {
+        node.set("ha-joining", &later);
+        set_password(node, password);
+    }
+    all
+}
+
+fn set_password(node: &mut LoopbackNode, password: &str) {
+    node.set("requirepass", password);
+    node.set("masterauth", password);
+}
+
+fn add_admin(all: &LoopbackDeployment, password: &str) {
+    until("users can be set", || {
+        TestClient::connect(all.nodes[0].address()).is_ok_and(|mut client| {
+            drop(client.try_call(&["AUTH", password]));
+            client.try_call(&["ACL", "SETUSER", "admin", "on", ">x", "~*", "&*", "+@all"]).ok() == Some(ok())
+        })
+    });
+    settle(all, &[0, 1, 2]);
+}
+
+fn start(password: &str) -> LoopbackDeployment {
+    let mut all = prepare(password);
+    all.nodes[..3].iter_mut().for_each(LoopbackNode::start);
+    add_admin(&all, password);
+    all
+}
+
+/// Waits until the ports of these nodes have had time to follow a change: it is applied, and a heartbeat has passed.
+fn wait_followed(all: &LoopbackDeployment, nodes: &[usize]) {
+    for number in nodes {
+        run(&all.nodes[*number], &["ACL", "SETUSER", "witness"]);
+        run(&all.nodes[*number], &["ACL", "DELUSER", "witness"]);
+    }
+}
+
+/// Starts a node, and checks that each of the members refuses it.
+#[track_caller]
+fn assert_refused(all: &mut LoopbackDeployment, number: usize, members: &[usize]) {
+    let before = all.nodes[number].log().len();
+    all.nodes[number].start();
+    let has_refused = |member: &usize| {
+        let line = format!("{}:16379: {REFUSED}", all.nodes[*member].ip);
+        all.nodes[number].log()[before..].contains(&line)
+    };
+    until("all members refuse the node", || members.iter().all(has_refused));
+    assert_eq!(field(&all.nodes[members[0]], "ha_members"), Some(members.len().to_string()));
+    all.nodes[number].kill();
+}
+
+/// Changes the password `former` with a command, and tries a new node with each password.
+fn only_the_new_password_admits(former: &str, change: &[&str]) {
+    let mut all = start(former);
+    run(&all.nodes[0], change);
+    wait_followed(&all, &[0, 1, 2]);
+    assert_refused(&mut all, 3, &[0, 1, 2]);
+    set_password(&mut all.nodes[3], "new");
+    all.nodes[3].start();
+    settle(&all, &[0, 1, 2, 3]);
+}
+
+#[test]
+fn a_node_without_a_password_is_refused_once_there_is_one() {
+    only_the_new_password_admits("", &["CONFIG", "SET", "requirepass", "new"]);
+}
+
+#[test]
+fn a_node_with_the_former_password_is_refused_also_if_only_requirepass_was_changed() {
+    only_the_new_password_admits("old", &["CONFIG", "SET", "requirepass", "new"]);
+}
+
+#[test]
+fn a_password_that_acl_setuser_has_replaced_admits_no_node() {
+    only_the_new_password_admits("", &["ACL", "SETUSER", "default", "resetpass", ">new"]);
+    only_the_new_password_admits("old", &["ACL", "SETUSER", "default", ">new", "<old"]);
+}
+
+#[test]
+fn a_new_node_joins_although_the_log_has_former_passwords() {
+    let mut all = start("old");
+    run(&all.nodes[0], &["ACL", "SETUSER", "default", "-flushall"]);
+    for number in 0..40 {
+        run(&all.nodes[0], &["CONFIG", "SET", "requirepass", &format!("number {number}")]);
+    }
+    set_password(&mut all.nodes[3], "number 39");
+    all.nodes[3].start();
+    settle(&all, &[0, 1, 2, 3]);
+    until("the new node has the last password", || {
+        all.nodes[3].client().call(&["AUTH", "number 39"]) == ok()
+    });
+    assert!(all.nodes[3].client().line("AUTH old").is_error());
+}
+
+#[test]
+fn a_restart_does_not_bring_back_the_password_that_the_rules_of_the_default_user_had() {
+    let mut all = start("old");
+    run(&all.nodes[0], &["ACL", "SETUSER", "default", "-flushall"]);
+    run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
+    all.nodes[1].kill();
+    set_password(&mut all.nodes[1], "new");
+    all.nodes[1].start();
+    wait_followed(&all, &[1]);
+    assert!(all.nodes[1].client().line("AUTH old").is_error());
+    assert_eq!(all.nodes[1].client().line("AUTH new"), ok());
+}
+
+#[test]
+fn a_member_returns_after_a_new_password_and_a_new_member_that_it_has_missed() {
+    let mut all = start("old");
+    wait_followed(&all, &[2]);
+    all.nodes[2].signal("TERM");
+    until("the node has ended", || all.nodes[2].has_ended());
+    run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
+    set_password(&mut all.nodes[3], "new");
+    all.nodes[3].start();
+    settle(&all, &[0, 1, 3]);
+    all.nodes[2].start();
+    settle(&all, &[0, 1, 2, 3]);
+    until("the difference is logged", || all.nodes[2].log().contains("has another password for nodes"));
+}
+
+/// The steps of docs/security.md.
+#[test]
+fn a_stolen_disk_admits_no_node_after_forget() {
+    let mut all = start("old");
+    let id = admin(&all.nodes[2]).unwrap().run("CLUSTER MYID").text();
+    all.nodes[2].kill();
+    copy_folder(&all.nodes[2].dir, &all.nodes[4].dir);
+    settle(&all, &[0, 1]);
+    run(&all.nodes[0], &["CLUSTER", "FORGET", &id]);
+    run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
+    wait_followed(&all, &[0, 1]);
+    assert_refused(&mut all, 4, &[0, 1]);
+}
+
+/// `REDOUBT_RELEASED` names the server of an earlier version.
+#[test]
+fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
+    let Some(released) = std::env::var_os("REDOUBT_RELEASED") else {
+        return eprintln!("skipped: REDOUBT_RELEASED does not name an earlier server");
+    };
+    let mut all = prepare("old");
+    all.nodes[..3].iter_mut().for_each(|node| node.start_program(Path::new(&released)));
+    add_admin(&all, "old");
+    run(&all.nodes[0], &["ACL", "SETUSER", "app", "on", ">pw", "~*", "+@read", "+@write"]);
+    run(&all.nodes[0], &["CONFIG", "SET", "requirepass", "new"]);
+    let mut replace = |number: usize, is_new: bool, has_shared_key: &str| {
+        let node = &mut all.nodes[number];
+        node.signal("TERM");
+        until("the node has ended", || node.has_ended());
+        set_password(node, "new");
+        if is_new {
+            node.start()
+        } else {
+            node.start_program(Path::new(&released))
+        }
+        // With each kind of node as the primary, a restricted user writes through all.
+        for _ in 0..3 {
+            settle(&all, &[0, 1, 2]);
+            for node in &all.nodes[..3] {
+                node.client().run_all(&["AUTH app pw", "INCR count"]);
+            }
+            run(&all.nodes[0], &["FAILOVER"]);
+        }
+        let mut upgraded = all.nodes[..3].iter().filter(|node| field(node, "ha_shared_key").is_some());
+        let agrees = |node| field(node, "ha_shared_key").as_deref() == Some(has_shared_key);
+        assert!(upgraded.all(agrees), "after node {number} was replaced");
+    };
+    for (number, is_new, has_shared_key) in
+        [(0, true, "1"), (1, true, "1"), (2, true, "0"), (1, false, "1"), (1, true, "0")]
+    {
+        replace(number, is_new, has_shared_key);
+    }
+    assert_eq!(admin(&all.nodes[0]).unwrap().line("GET count").text(), "45");
+    assert_refused(&mut all, 3, &[0, 1, 2]);
+}
