@@ -22,6 +22,8 @@ pub struct LoopbackNode {
     pub ip: Ipv4Addr,
     /// Its data folder.
     pub dir: PathBuf,
+    /// Variables of its environment that name files.
+    pub environment: Vec<(&'static str, PathBuf)>,
     arguments: Vec<String>,
 }
 
@@ -43,6 +45,7 @@ impl LoopbackNode {
         let log = File::options().create(true).append(true).open(self.dir.join("log")).expect("a log");
         let child = Command::new(program)
             .args(&self.arguments)
+            .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle of the log"))
             .stderr(log)
@@ -186,7 +189,13 @@ impl LoopbackDeployment {
             let further = options.iter().map(|(name, value)| (*name, (*value).to_owned()));
             let arguments =
                 settings.into_iter().chain(further).flat_map(|(name, value)| [format!("--{name}"), value]);
-            LoopbackNode { child: None, ip: *ip, dir: own, arguments: arguments.collect() }
+            LoopbackNode {
+                child: None,
+                ip: *ip,
+                dir: own,
+                environment: Vec::new(),
+                arguments: arguments.collect(),
+            }
         });
         LoopbackDeployment { nodes: nodes.collect(), dir }
     }

@@ -160,7 +160,39 @@ fn a_member_returns_after_a_new_password_and_a_new_member_that_it_has_missed() {
     settle(&all, &[0, 1, 3]);
     all.nodes[2].start();
     settle(&all, &[0, 1, 2, 3]);
-    until("the difference is logged", || all.nodes[2].log().contains("has another password for nodes"));
+}
+
+#[test]
+fn the_log_names_a_member_with_another_password() {
+    let mut all = start("old");
+    all.nodes[2].kill();
+    all.nodes[2].set("masterauth", "another");
+    all.nodes[2].start();
+    let line = format!("{}:16379 has another password for nodes", all.nodes[2].ip);
+    until("the difference is logged", || all.nodes[0].log().contains(&line));
+}
+
+#[test]
+fn a_password_from_a_file_outlasts_a_restart_although_the_default_user_has_rules() {
+    let mut all = prepare("old");
+    let file = all.nodes[0].dir.join("password");
+    std::fs::write(&file, "old").unwrap();
+    for node in &mut all.nodes[..3] {
+        set_password(node, "");
+        node.environment.push(("REDOUBT_PASSWORD_FILE", file.clone()));
+        node.start();
+    }
+    add_admin(&all, "old");
+    run(&all.nodes[0], &["ACL", "SETUSER", "default", "-flushall"]);
+    std::fs::write(&file, "new").unwrap();
+    until("all have read the file", || {
+        all.nodes[..3].iter().all(|node| node.log().contains("The password has changed"))
+    });
+    all.nodes[..3].iter_mut().for_each(LoopbackNode::kill);
+    all.nodes[..3].iter_mut().for_each(LoopbackNode::start);
+    wait_followed(&all, &[0, 1, 2]);
+    assert_eq!(all.nodes[1].client().line("AUTH new"), ok());
+    assert_refused(&mut all, 3, &[0, 1, 2]);
 }
 
 /// The steps of docs/security.md.

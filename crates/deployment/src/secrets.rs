@@ -6,7 +6,7 @@
 //!   by ACL SETUSER stays.
 
 use super::Shared;
-use super::users::{UserChange, agree};
+use super::users::{UserChange, agree, renew_default};
 use crate::settings::change;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_config::{decode_text, split_words};
@@ -121,7 +121,7 @@ impl SecretsWatcher {
     }
 }
 
-/// Changes the default user of this server only: other nodes have files of their own.
+/// Changes the default user of this server. Other nodes have files of their own, unless all have agreed on that user.
 fn change_default(shared: &Shared, rule: &str) {
     shared.change_users(None, |users| {
         let mut user = User::clone(users.default_user());
@@ -130,6 +130,9 @@ fn change_default(shared: &Shared, rule: &str) {
             users.set(user);
         }
     });
+    if let Err(why) = renew_default(shared, shared.acl.users().default_user()) {
+        tracing::warn!("The password in the file cannot be used after a restart: {why}");
+    }
 }
 
 /// The reason why a changed users file was not applied: it is invalid, or the deployment cannot agree on anything yet.

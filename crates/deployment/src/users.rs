@@ -61,19 +61,23 @@ pub fn agree(shared: &Shared, entries: Vec<TopologyEntry>) -> Result<(), String>
     await_applied(|| ha.applied() >= last, Instant::now() + TAKE_OVER)
 }
 
-/// Gives the default user this password, if the deployment has agreed on that user. Those rules count more than
-/// `requirepass`, so a restart would bring the former password back otherwise.
+/// Commits this default user, if the deployment has agreed on one before. Those rules count more than `requirepass`, so a
+/// restart would bring the former password back otherwise.
+pub(crate) fn renew_default(shared: &Shared, user: &User) -> Result<(), String> {
+    if !shared.users.0.lock().facts.contains_key(&*String::from_utf8_lossy(DEFAULT)) {
+        return Ok(());
+    }
+    agree(shared, vec![UserChange::Set(user.clone()).entry().map_err(|error| error.to_string())?])
+}
+
+/// Makes this the only password in the agreed rules of the default user, if there are any.
 ///
 /// # Errors
 /// As `agree`.
 pub fn agree_on_password(shared: &Shared, password: &str) -> Result<(), String> {
-    if !shared.users.0.lock().facts.contains_key(&*String::from_utf8_lossy(DEFAULT)) {
-        return Ok(());
-    }
     let mut users = Users::clone(&shared.acl.users());
     users.set_password(password);
-    let entry = UserChange::Set(User::clone(users.default_user())).entry();
-    agree(shared, vec![entry.map_err(|error| error.to_string())?])
+    renew_default(shared, users.default_user())
 }
 
 /// The ACL users replicated through Raft, as this node knows them.

@@ -262,7 +262,7 @@ async fn connect(
     };
     let peer = Peer::from(other);
     net.learn(peer.node, &peer.address, peer.incarnation);
-    Ok((stream, TrustedPeer { peer, credential, is_local: true }))
+    Ok((stream, TrustedPeer::new(peer, credential, true)))
 }
 
 /// Runs an established connection until it ends, and returns the reason.

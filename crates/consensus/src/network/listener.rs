@@ -108,7 +108,7 @@ impl RaftTransport {
             Ok(Ok((stream, (other, credential)))) => {
                 let peer = Peer::from(other);
                 self.learn(peer.node, &peer.address, peer.incarnation);
-                return Some((stream, TrustedPeer { peer, credential, is_local }));
+                return Some((stream, TrustedPeer::new(peer, credential, is_local)));
             }
             Ok(Err(HandshakeError::Refusing(HandshakeRefusal::Secret)))
                 if !is_local && self.keyring.borrow().is_protected =>

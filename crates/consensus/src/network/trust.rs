@@ -6,23 +6,36 @@ use super::connections::Outbox;
 use super::keyring::{Credential, Keyring, MemberKeys};
 use super::wire::Frame;
 use super::{Peer, RaftTransport};
+use parking_lot::Mutex;
+use std::pin::pin;
 use std::time::Duration;
 
 /// Time in which the caller finishes its requests on a connection whose credential has ended.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 
+/// Time after which the ends of a connection compare their passwords. A node that has just started may have yet to apply one.
+const SETTLED: Duration = Duration::from_secs(3);
+
 /// A peer that has passed the handshake, and its proof.
 #[derive(Debug)]
 pub(super) struct TrustedPeer {
     pub(super) peer: Peer,
-    pub(super) credential: Credential,
+    credential: Credential,
     /// False for a caller on another machine.
-    pub(super) is_local: bool,
+    is_local: bool,
+    /// The last `password_check` that the peer has sent.
+    password: Mutex<Option<[u8; 32]>>,
 }
 
-/// Returns a value that is equal on both ends of a connection if they have the same password, and tells others nothing.
-fn password_check(keyring: &Keyring, credential: &Credential) -> Option<[u8; 32]> {
-    Some(keyring.secret_of(credential)?.sign(&keyring.passwords.first()?.0))
+impl TrustedPeer {
+    pub(super) fn new(peer: Peer, credential: Credential, is_local: bool) -> TrustedPeer {
+        TrustedPeer { peer, credential, is_local, password: Mutex::default() }
+    }
+
+    /// Returns a value that is equal on both ends of a connection if they have the same password, and tells others nothing.
+    fn password_check(&self, keyring: &Keyring) -> Option<[u8; 32]> {
+        Some(keyring.secret_of(&self.credential)?.sign(&keyring.passwords.first()?.0))
+    }
 }
 
 impl RaftTransport {
@@ -30,33 +43,45 @@ impl RaftTransport {
     /// change.
     pub(super) async fn follow_keyring(&self, other: &TrustedPeer, out: &Outbox) {
         let (mut changes, mut told) = (self.keyring.subscribe(), None);
+        let mut comparison = pin!(async {
+            tokio::time::sleep(SETTLED).await;
+            self.compare_passwords(other);
+            std::future::pending::<()>().await;
+        });
         loop {
             let keyring = changes.borrow_and_update().clone();
             if !keyring.credentials_of(other.peer.node, other.is_local).contains(&other.credential) {
                 return;
             }
-            if matches!(other.credential, Credential::Member(_)) && told.as_ref() != Some(&keyring.members) {
-                let password = password_check(&keyring, &other.credential).filter(|_| told.is_none());
-                let frame = Frame::Keys { members: keyring.members.clone(), password };
+            let now = Some((keyring.members.clone(), keyring.passwords.clone()));
+            if matches!(other.credential, Credential::Member(_)) && told != now {
+                let frame =
+                    Frame::Keys { password: other.password_check(&keyring), members: keyring.members };
                 if let Ok(bytes) = codec::encode(RecordKind::Frame, &frame) {
                     // The reader notices if the connection is over.
                     let _ = out.send(bytes).await;
                 }
-                told = Some(keyring.members);
+                told = now;
             }
-            if changes.changed().await.is_err() {
-                return;
+            tokio::select! {
+                // The sender lives as long as this transport.
+                _ = changes.changed() => {}
+                () = &mut comparison => {}
             }
         }
     }
 
     /// Handles the keys that a peer has sent. Only a member that has proved its own key is believed.
     pub(super) fn take_keys(&self, other: &TrustedPeer, members: MemberKeys, password: Option<[u8; 32]>) {
-        if !matches!(other.credential, Credential::Member(_)) {
-            return;
+        if matches!(other.credential, Credential::Member(_)) {
+            self.keyring.send_if_modified(|keyring| keyring.introduce(other.peer.node, members));
+            *other.password.lock() = password;
         }
-        self.keyring.send_if_modified(|keyring| keyring.introduce(other.peer.node, members));
-        if password.is_some() && password != password_check(&self.keyring.borrow(), &other.credential) {
+    }
+
+    fn compare_passwords(&self, other: &TrustedPeer) {
+        let theirs = *other.password.lock();
+        if theirs.is_some() && theirs != other.password_check(&self.keyring.borrow()) {
             self.warn(format!(
                 "{} has another password for nodes than this one. Set the same masterauth on all, so that new nodes can join",
                 other.peer.address

@@ -65,7 +65,7 @@ pub(super) enum Frame {
     /// earlier versions cannot read it.
     Keys {
         members: MemberKeys,
-        /// In the first such frame: lets the receiver see whether both nodes have the same password.
+        /// Lets the receiver see whether both nodes have the same password.
         password: Option<[u8; 32]>,
     },
 }
