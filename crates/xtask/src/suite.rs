@@ -36,6 +36,12 @@ const SLOW: [(&str, &[&str]); 4] = [
     ),
 ];
 
+/// Tests that need a quiet machine, with their programs. They run at the end, one at a time.
+const QUIET: [(&str, &str); 1] = [
+    // Three nodes copy and save 200 MB. Without the processors for it, the primary reaches no replica in time and is replaced.
+    ("e2e: deployments", "data::a_large_value_is_no_failure"),
+];
+
 /// A compiled test executable, with the arguments to run it.
 pub(crate) struct Binary {
     program: PathBuf,
@@ -74,10 +80,20 @@ impl Binary {
         !words.is_empty()
     }
 
-    /// Returns the command that runs these tests as cargo would, with the environment of `like`.
+    fn quiet_tests(&self) -> impl Iterator<Item = &'static str> {
+        QUIET.iter().filter(|(name, _)| *name == self.name).map(|(_, test)| *test)
+    }
+
+    /// Returns the command that runs all of these tests that may run beside others.
     fn command(&self, like: &Command) -> Command {
+        let mut command = self.bare_command(like);
+        command.args(&self.arguments).args(self.quiet_tests().flat_map(|test| ["--skip", test]));
+        command
+    }
+
+    /// Returns the command that runs this program as cargo would, with the environment of `like`.
+    fn bare_command(&self, like: &Command) -> Command {
         let mut command = Command::new(&self.program);
-        command.args(&self.arguments);
         let variables = like.get_envs().filter_map(|(name, value)| Some((name, value?)));
         command.envs(variables).env("CARGO_MANIFEST_DIR", &self.folder).current_dir(&self.folder);
         command
@@ -156,6 +172,10 @@ pub(crate) fn run(
         let tests: Vec<_> = tests.flatten().collect();
         let mut failed = beside.join().expect("running programs does not panic");
         failed.extend(tests.into_iter().filter_map(|failure| failure.run_again().err()));
+        for program in programs {
+            let run_alone = |test| times.run(test, program.bare_command(like).args(["--exact", test])).err();
+            failed.extend(program.quiet_tests().filter_map(run_alone));
+        }
         failed
     });
     let lines: Vec<String> = failed.iter().map(|error| format!("{error:#}")).collect();
