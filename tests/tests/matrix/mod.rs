@@ -8,8 +8,8 @@ mod call;
 mod cell;
 mod cutover;
 mod event;
+mod handover;
 mod hook;
-mod late_route;
 mod site;
 mod verdict;
 

@@ -205,6 +205,7 @@ impl GroupMigration<'_> {
         let plan = SlotMove { slots: self.slots, from, to };
         loop {
             let outcome = self.ha.request_blocking(|done| Request::Decide { entry: plan.entry(), done });
+            reach(CallStage::Committed, "handover");
             let end = Instant::now() + AGAIN;
             // What was agreed on shows here within a moment.
             while Instant::now() < end {

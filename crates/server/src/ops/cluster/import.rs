@@ -2,6 +2,7 @@
 
 use super::{ServerCall, slot};
 use redoubt_commands::CommandError;
+use redoubt_deployment::Shared;
 use redoubt_deployment::cluster::{empty, new_name};
 use redoubt_deployment::ha::View;
 use redoubt_engine::client::flag;
@@ -45,11 +46,15 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     call.forwarding.filled = Some(slots);
     call.client().set(flag::FILLS_SLOTS, true);
     // What an earlier move has left.
-    if !replaces && filled_slots(&shared, |slot| (slots.0..=slots.1).contains(&slot)).is_empty() {
+    let is_empty = || filled_slots(&shared, |slot| (slots.0..=slots.1).contains(&slot)).is_empty();
+    if !replaces && !is_handing_over(&shared, slots) && is_empty() {
         call.reply().ok();
         return Ok(RunStatus::Done);
     }
     Ok(call.session.wait_for("slots", move || {
+        if !within_take_over(|| !is_handing_over(&shared, slots)) {
+            return Err(CommandError::text("ERR this node has not finished giving some of the slots away"));
+        }
         if replaces {
             // What the other connection was admitted with before has ended then.
             shared.quiesce_blocking();
@@ -57,6 +62,24 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
         empty(&shared, slots);
         Ok(())
     }))
+}
+
+/// True while this node gives any of these slots away. It proposes that until it sees the outcome, so if the slots came
+/// back before, they would move again without their keys.
+fn is_handing_over(shared: &Shared, (first, last): SlotBounds) -> bool {
+    shared.slots.as_ref().is_some_and(|slots| (first..=last).any(|slot| slots.is_held(slot)))
+}
+
+/// Waits for a condition, and returns false if it does not hold within `TAKE_OVER`.
+fn within_take_over(holds: impl Fn() -> bool) -> bool {
+    let end = Instant::now() + TAKE_OVER;
+    while !holds() {
+        if Instant::now() > end {
+            return false;
+        }
+        std::thread::sleep(Duration::from_micros(200));
+    }
+    true
 }
 
 /// Parses the name of a migration and all its slot ranges. Earlier versions send neither: then returns a new name and
@@ -96,13 +119,8 @@ pub(in crate::ops) fn end(call: &mut ServerCall<'_, '_>, at: usize, is_void: boo
             let own_shard = view.topology.shard_of(view.me.node).map(|(id, _)| id);
             own_shard.is_some() && view.topology.owner_of(first) == own_shard
         };
-        let end = Instant::now() + TAKE_OVER;
-        while !is_ours(&ha.view()) {
-            if Instant::now() > end {
-                return Err(CommandError::text("ERR the slots are not this node's"));
-            }
-            std::thread::sleep(Duration::from_micros(200));
-        }
-        Ok(())
+        within_take_over(|| is_ours(&ha.view()))
+            .then_some(())
+            .ok_or(CommandError::text("ERR the slots are not this node's"))
     }))
 }
