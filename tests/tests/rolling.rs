@@ -138,3 +138,16 @@ fn a_node_that_has_just_started_does_not_say_that_it_has_everything() {
     let own = own.into_iter().find(|line| line.starts_with(&id)).unwrap();
     assert!(own.contains(",role=replica,in_sync=0,"), "{own}");
 }
+#[test]
+fn a_node_that_writes_its_first_append_only_file_ends_when_that_is_complete() {
+    let mut all = LoopbackDeployment::start(3, &[("rdb-key-save-delay", "20000")]);
+    let primary = all.wait_ready();
+    let mut client = all.nodes[primary].client();
+    (0..100).for_each(|key| drop(client.run(&format!("SET {key} v"))));
+    let replica = &mut all.nodes[(primary + 1) % 3];
+    replica.client().run("CONFIG SET appendonly yes");
+    assert_eq!(replica.field("persistence", "aof_rewrite_in_progress"), "1");
+    replica.signal("TERM");
+    until("the node has ended", || replica.has_ended());
+    assert!(replica.log().contains("Background AOF rewrite finished successfully"), "{}", replica.log());
+}

@@ -177,6 +177,17 @@ fn await_calls(shared: &Shared, saves: bool) -> bool {
     true
 }
 
+/// In a deployment, waits for the first base of the append-only file: while it is being written, and up to
+/// `shutdown-timeout` for that to begin. A node writes one after each full sync, and a signal that it refuses is not sent again.
+fn await_base(shared: &Shared) {
+    let (state, began) = (&shared.snapshots.ending, Instant::now());
+    let is_due =
+        || shared.snapshots.running().is_some() || began.elapsed() < shared.values().shutdown_timeout;
+    while shared.ha.is_some() && shared.aof.awaits_base() && is_due() && !state.is_aborted() {
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
 fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
     let state = &shared.snapshots.ending;
     let aborted = || state.is_aborted();
@@ -191,6 +202,9 @@ fn prepare(shared: &Arc<Shared>, how: Shutdown) -> Result<(), ()> {
         shared,
         Shutdown { now: how.now || (!is_drained && shared.snapshots.running().is_some()), ..how },
     );
+    if is_drained && !how.force {
+        await_base(shared);
+    }
     if shared.aof.awaits_base() {
         // A start would read the file, and find nothing.
         if !how.force {
