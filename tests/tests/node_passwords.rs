@@ -70,7 +70,7 @@ fn start(password: &str) -> LoopbackDeployment {
     all
 }
 
-/// Waits until the ports of these nodes have had time to follow a change: it is applied, and a heartbeat has passed.
+/// Waits until these nodes have applied all earlier changes, and have told their ports.
 fn wait_followed(all: &LoopbackDeployment, nodes: &[usize]) {
     for number in nodes {
         run(&all.nodes[*number], &["ACL", "SETUSER", "witness"]);
