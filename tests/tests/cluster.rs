@@ -229,6 +229,9 @@ fn decider(cluster: &LoopbackDeployment) -> Option<usize> {
     cluster.nodes.iter().position(is_it)
 }
 
+/// Time after which the clients below stop counting in any case.
+const COUNTS_AT_MOST: std::time::Duration = std::time::Duration::from_secs(150);
+
 /// Kills the controller's node while it leads no shard. Clients wait briefly, and no connection ends.
 fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
     until("who decides leads no shard", || {
@@ -241,11 +244,12 @@ fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
         if leads && let Some(replica) = cluster.nodes.iter().find(follows) {
             replica.client().line("CLUSTER FAILOVER");
         }
-        !leads
+        // INFO shows the new role a moment before CLUSTER SLOTS names the new primary.
+        !leads && !cluster.leaders().contains(&decider)
     });
     let dead = decider(cluster).unwrap();
     let counted = [0, 1, 2].map(|_| AtomicU64::new(0));
-    let ends = AtomicBool::new(false);
+    let (ends, began) = (AtomicBool::new(false), std::time::Instant::now());
     let (slots, primaries) = ([0, 8000, 16383], cluster.primaries_by_slot());
     std::thread::scope(|scope| {
         for ((mut client, counted), slot) in primaries.into_iter().zip(&counted).zip(slots) {
@@ -254,7 +258,8 @@ fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
             let key = keys.find(|key| (client.call(&["CLUSTER", "KEYSLOT", key]).int() - slot).abs() < 2000);
             let key = key.unwrap();
             scope.spawn(move || {
-                while !ends.load(Relaxed) {
+                // The scope waits for this thread also when the test has failed.
+                while !ends.load(Relaxed) && began.elapsed() < COUNTS_AT_MOST {
                     let told = client.call(&["INCR", &key]).int();
                     assert_eq!(told, counted.fetch_add(1, Relaxed) as i64 + 1, "once each");
                 }
