@@ -146,11 +146,12 @@ fn handle_signals(signals: &process::Signals, shared: &Arc<Shared>) {
                     true => ". The next signal ends the server without saving",
                     false => "",
                 };
+                // Before the line: a signal that follows it has to begin another shutdown.
+                again.store(false, Relaxed);
                 tracing::warn!(
                     "{} received but errors trying to shut down the server, check the logs for more information{next}",
                     signal.name()
                 );
-                again.store(false, Relaxed);
             }
         };
         if let Err(error) = std::thread::Builder::new().name("shutdown".into()).spawn(end) {
