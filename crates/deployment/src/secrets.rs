@@ -7,6 +7,7 @@
 
 use super::Shared;
 use super::users::{UserChange, agree, renew_default};
+use crate::ha::hex;
 use crate::settings::change;
 use redoubt_acl::{DEFAULT, User, Users};
 use redoubt_config::{decode_text, split_words};
@@ -181,7 +182,7 @@ fn take_over(shared: &Shared, text: &str) -> Result<Vec<String>, UsersReloadErro
 }
 
 fn digest(user: &User) -> String {
-    Sha256::digest(user.describe()).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex(&Sha256::digest(user.describe()))
 }
 
 /// The users of a file by name, without the default user: he has the password of another file.

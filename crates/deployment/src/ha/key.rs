@@ -20,7 +20,7 @@ pub(crate) fn is_key(fact: &str) -> bool {
     fact == *SHARED
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

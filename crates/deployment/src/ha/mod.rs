@@ -29,7 +29,7 @@ mod start;
 mod view;
 mod watchdog;
 
-pub(crate) use key::is_key;
+pub(crate) use key::{hex, is_key};
 pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
