@@ -217,6 +217,33 @@ mod tests {
         ReleaseLedger::new(SafetyRules::default())
     }
 
+    /// Replies to one client share a wait. None may leave earlier for it.
+    #[test]
+    fn a_wait_that_stands_for_others_frees_none_of_them_early() {
+        let bits = |number: u64, place: u64| (number >> place) & 1;
+        let waits: Vec<ReplyWait> = (0..16)
+            .map(|number| ReplyWait::new(1 + bits(number, 0), 1 + bits(number, 1), (number >> 2) as u8))
+            .collect();
+        // Of the second life, in which at least as much is released as at the end of the first.
+        let state = |number: u64| {
+            let ended = [1 + bits(number, 0), 1 + bits(number, 1), 0];
+            Released { ended, upto: [ended[0] + bits(number, 2), ended[1] + bits(number, 3), 0], life: 2 }
+        };
+        for released in (0..16).map(state) {
+            for (one, other) in waits.iter().flat_map(|one| waits.iter().map(move |other| (*one, *other))) {
+                let frees_both = released.frees(one) && released.frees(other);
+                assert!(
+                    frees_both || !released.frees(one.and(other)),
+                    "{one:?} and {other:?} in {released:?}"
+                );
+                assert!(
+                    frees_both || !(one.covers(other) && released.frees(one)),
+                    "{one:?} covers {other:?}"
+                );
+            }
+        }
+    }
+
     #[test]
     fn a_reply_waits_for_all_who_are_asked_when_it_is_written() {
         let mut ledger = ledger();

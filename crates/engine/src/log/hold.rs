@@ -301,6 +301,18 @@ mod tests {
         assert!(log.released().voids(held));
     }
 
+    /// The append-only file is switched off, and its last writes never reach the disk.
+    #[test]
+    fn replies_that_wait_for_a_retired_gate_are_void() {
+        let log = Log::default();
+        let disk = log.local_hold();
+        log.switch(&disk, true);
+        let held = log.held(log.append_frames(b"*1\r\n$4\r\nPING\r\n", None));
+        log.switch(&disk, false);
+        log.retire(&disk);
+        assert!(log.released().voids(held));
+    }
+
     #[test]
     fn what_waits_when_a_tenure_ends_never_leaves_whatever_comes_first() {
         for hold_goes_first in [false, true] {

@@ -214,6 +214,16 @@ fn acknowledgements_of_another_epoch_or_life_do_not_count() {
 }
 
 #[test]
+fn a_late_acknowledgement_of_a_former_process_does_not_count_for_the_present_one() {
+    let mut fixture = AgentFixture::leading();
+    fixture.holds(10);
+    fixture.acked(2, 10);
+    fixture.acked(3, 4);
+    let late = AgentInput::Acked { from: process(3, 0), epoch: Epoch(1), offset: 10 };
+    assert!(commits(&fixture.step(late)).is_empty());
+}
+
+#[test]
 fn with_too_few_copies_writes_wait_and_are_refused_if_none_come() {
     let mut fixture = AgentFixture::new();
     fixture.tell();
@@ -335,6 +345,17 @@ fn a_handover_holds_drains_surrenders_and_follows() {
     fixture.change(ShardChange::Promote { candidate, old_leaves: false, cause: FailoverCause::Planned });
     let follow = AgentEffect::Follow { shard: ONLY_SHARD, primary: candidate, epoch: Epoch(2) };
     assert!(fixture.tell().contains(&follow));
+}
+
+#[test]
+fn a_handover_waits_for_the_successor_although_writes_wait_for_no_replica() {
+    let mut fixture = AgentFixture::leading();
+    fixture.set(ACKS, "local");
+    fixture.tell();
+    fixture.holds(10);
+    fixture.acked(2, 9);
+    assert!(!fixture.step(AgentInput::HandOver { to: None, leaving: false }).contains(&AgentEffect::Fence));
+    assert!(fixture.acked(2, 10).contains(&AgentEffect::Fence));
 }
 
 #[test]

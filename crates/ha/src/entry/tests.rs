@@ -150,6 +150,15 @@ fn recovery_waits_for_the_whole_set() {
     assert_eq!(topology.shards[&ONLY_SHARD].recoveries, 1);
 }
 
+/// The controller waits for each member of the set, because any of them may have kept the most.
+#[test]
+fn replicas_that_restart_after_their_primary_stay_in_the_set() {
+    let mut topology = three();
+    announce(&mut topology, process(1, 2)).unwrap();
+    announce(&mut topology, process(2, 2)).unwrap();
+    assert_eq!(set(&topology), [(1, 1), (2, 1), (3, 1)]);
+}
+
 #[test]
 fn old_mandates_are_void() {
     let mut topology = three();

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A server whose commands panic: LOLWUT at once, INFO after it has written a key, DEBUG while it holds all partitions.
-struct PanickingHost;
+pub(crate) struct PanickingHost;
 
 impl Host for PanickingHost {
     fn run(
@@ -52,12 +52,12 @@ impl Host for PanickingHost {
 
     fn route(
         &mut self,
-        _: &mut Session,
+        session: &mut Session,
         _: &'static Command,
         _: Option<u16>,
         _: &Values,
     ) -> Result<Option<Admission>, CommandError> {
-        Ok(None)
+        if session.is_cut_off() { Err(CommandError::text("ERR not the primary")) } else { Ok(None) }
     }
 
     fn looks_at_keys(&self, _: ServerOp, _: &Args<'_>) -> bool {
@@ -82,8 +82,8 @@ fn core() -> Arc<Core> {
     Arc::new(Core::new(Config::new(), garbage, 1, None))
 }
 
-/// Runs a batch of calls for a new client: replies, and how the connection goes on.
-fn run(core: &Arc<Core>, calls: &[&str]) -> (String, Flow) {
+/// Begins the session of a new client.
+pub(crate) fn connect(core: &Arc<Core>) -> Session {
     let client = Arc::new(Client::new(core.next_client_id(), String::new(), String::new(), 0, 0));
     let start = SessionStart {
         audience: Audience::Server,
@@ -91,16 +91,26 @@ fn run(core: &Arc<Core>, calls: &[&str]) -> (String, Flow) {
         rights: Rights::default(),
         hub: None,
     };
-    let mut session = Session::new(Arc::clone(core), client, start);
+    Session::new(Arc::clone(core), client, start)
+}
+
+/// Runs a batch of calls, whose words have one blank between them: the output, and how the connection goes on.
+pub(crate) fn run_batch(session: &mut Session, calls: &[&str]) -> (Output, Flow) {
     let (mut words, mut ranges): (Vec<&[u8]>, Vec<(usize, usize)>) = Default::default();
     for call in calls {
         let from = words.len();
         words.extend(call.split(' ').map(str::as_bytes));
         ranges.push((from, words.len()));
     }
-    let mut output = Output::default();
-    let (_, flow) =
-        session.run(&mut WorkerLocal::new(0, core), &words, &ranges, &mut output, &mut PanickingHost);
+    let (mut output, mut local) = (Output::default(), WorkerLocal::new(0, session.core()));
+    let (_, flow) = session.run(&mut local, &words, &ranges, &mut output, &mut PanickingHost);
+    (output, flow)
+}
+
+/// Runs a batch of calls for a new client: replies, and how the connection goes on.
+fn run(core: &Arc<Core>, calls: &[&str]) -> (String, Flow) {
+    let mut session = connect(core);
+    let (output, flow) = run_batch(&mut session, calls);
     session.close();
     (String::from_utf8(output.buffer).unwrap(), flow)
 }

@@ -1,0 +1,4 @@
+//! Sessions without a server around them.
+
+mod guarded;
+mod tenure;
