@@ -5,7 +5,7 @@ use crate::fault::{Arguments, RaisedError};
 use crate::number::{self, to_int};
 use crate::sha::sha1_hex;
 use crate::state::ScriptState;
-use crate::{bits, commands, json, library, msgpack, readonly, structs};
+use crate::{bits, commands, json, msgpack, readonly, register, structs};
 use mlua::{Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -151,7 +151,7 @@ pub(crate) fn native(
     native.raw_set("cmsgpack", msgpack::library(lua)?)?;
     native.raw_set("struct", structs::library(lua)?)?;
     native.raw_set("bit", bits::library(lua)?)?;
-    native.raw_set("register_function", library::register(lua, state)?)?;
+    native.raw_set("register_function", register::register(lua, state)?)?;
     random(lua, &native, state)?;
     native.raw_set("lock", readonly::lock(lua)?)?;
     native.raw_set("give", lua.create_function(readonly::give)?)?;

@@ -1,15 +1,16 @@
 //! One interpreter: compiles scripts, runs them, and keeps them apart from each other.
 
 use crate::api;
+use crate::call::{ScriptCall, ScriptError};
 use crate::fault::RaisedError;
-use crate::function::{FunctionInfo, RegisteredFunction};
+use crate::function::FunctionInfo;
 use crate::host::{AbortReason, ScriptHost};
 use crate::json::CjsonSettings;
 use crate::libraries::{Libraries, key};
 use crate::library::Library;
 use crate::return_value::ReturnValueWriter;
 use crate::stack::ScriptStack;
-use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, SCRIPT, ScriptState};
+use crate::state::{LIBRARY, LOOK_EVERY, MEMORY_MAX, RegisteredFunction, SCRIPT, ScriptState};
 use mlua::chunk::ChunkMode;
 use mlua::debug::Debug;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, Table, Value, VmState};
@@ -24,30 +25,6 @@ use std::time::{Duration, Instant};
 const LOAD_TIME: Duration = Duration::from_millis(500);
 /// Compiled scripts that are kept.
 const COMPILED_MAX: usize = 1000;
-
-/// The input of one run of a script or function: code, keys and arguments.
-#[derive(Clone, Copy, Debug)]
-pub struct ScriptCall<'c> {
-    /// The script; none for a function.
-    pub body: Option<&'c [u8]>,
-    /// Its hash, in lower case, or the name of the function.
-    pub name: &'c str,
-    /// Values of KEYS.
-    pub keys: &'c [&'c [u8]],
-    /// Values of ARGV.
-    pub args: &'c [&'c [u8]],
-}
-
-/// Reason why a script returned no result: an error for the client, or an abort or a suspension by the server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScriptError {
-    /// The error for the client.
-    Error(String),
-    /// The host has ended it. The interpreter is not to be used again.
-    Ended(AbortReason),
-    /// The host has suspended it. The interpreter serves nothing else until `Engine::resume` has run it to its end.
-    Suspended,
-}
 
 /// A Lua interpreter with its compiled scripts and loaded function libraries. It runs one script at a time.
 pub struct Engine {

@@ -1,7 +1,7 @@
 //! Mutable state of a running script, and the checks that abort it.
 
 use crate::fault::RaisedError;
-use crate::function::RegisteredFunction;
+use crate::function::FunctionInfo;
 use crate::host::{AbortReason, HostCell};
 use crate::stack::SuspendHandle;
 use mlua::{HookTriggers, Lua};
@@ -25,6 +25,13 @@ const KILLED: &str = "ERR Script killed by user with SCRIPT KILL.";
 pub(crate) struct CallBuffers {
     pub(crate) words: Vec<u8>,
     pub(crate) answer: Vec<u8>,
+}
+
+/// A function that a library has registered: its name, description and flags, and the Lua callback that FCALL runs.
+#[derive(Clone, Debug)]
+pub(crate) struct RegisteredFunction {
+    pub(crate) info: FunctionInfo,
+    pub(crate) callback: mlua::Function,
 }
 
 /// Mutable state of the running script, shared with the Rust functions that it calls: its host, RESP version, random

@@ -32,3 +32,8 @@ pub(crate) use refusal;
 pub(crate) fn unsupported(name: &str) -> SearchError {
     refusal!("{name} is not supported by Redoubt")
 }
+
+/// Returns the error of a build without the feature `indexes`. The compiler generates no code for what follows such a return.
+pub(crate) fn left_out() -> SearchError {
+    refusal!("this server was built without the cargo feature 'search'")
+}

@@ -7,6 +7,7 @@ mod clock;
 mod common;
 mod control_thread;
 mod embedding;
+mod features;
 mod guards;
 mod load;
 mod log;

@@ -1,4 +1,5 @@
 //! The server's interface to the operating system and the network: sockets, TLS, the process and its log.
+#![cfg_attr(not(feature = "tls"), allow(unreachable_code, reason = "the types of TLS have no values"))]
 
 pub mod listen;
 pub mod logging;

@@ -1,14 +1,13 @@
 //! A client for other servers: one command, one reply, in a time that is bounded. Sentinels say where a server is.
 
 pub use crate::tls::Encryption;
-use crate::tls::{PeerSocket, Tls};
+use crate::tls::{ClientConfig, PeerSocket, Tls};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;
 pub use redis_protocol::resp2::types::OwnedFrame as Frame;
 use redoubt_config::Source;
 pub use redoubt_replication::{Header, Payload, header};
 pub use redoubt_store::slot_of;
-use rustls::ClientConfig;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,8 +1,6 @@
 //! Transports of a connection: a TCP or unix socket, or memory.
 
-use crate::tls::{AcceptedSocket, ListenerTls, MaybeTlsSocket, TlsSocket};
-use rustls::pki_types::CertificateDer;
-use rustls::{ClientConfig, ServerConfig};
+use crate::tls::{AcceptedSocket, ClientConfig, ListenerTls, MaybeTlsSocket, ServerConfig, TlsSocket};
 use socket2::{Domain, Protocol, SockRef, Type};
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -96,7 +94,7 @@ impl Socket {
 
     /// Returns the client's TLS certificate, which is available after the first read.
     #[inline]
-    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+    pub fn certificate(&self) -> Option<&[u8]> {
         if let Socket::Tls(socket) = self { socket.certificate() } else { None }
     }
 

@@ -1,10 +1,10 @@
 //! The credentials with which this node and the others authenticate each other. No I/O.
 
 use super::secret::Secret;
-use aws_lc_rs::agreement::{PrivateKey, UnparsedPublicKey, X25519, agree};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use x25519_dalek::StaticSecret;
 
 /// The public half of a node's X25519 key.
 pub type PublicKey = [u8; 32];
@@ -13,27 +13,31 @@ pub type PublicKey = [u8; 32];
 pub type MemberKeys = BTreeMap<u64, PublicKey>;
 
 /// A node's own X25519 key. Its private half never leaves the node.
-#[derive(Debug)]
 pub(crate) struct KeyPair {
-    private: PrivateKey,
+    private: StaticSecret,
     pub(crate) public: PublicKey,
 }
 
 impl KeyPair {
     /// Returns the key that these 32 random bytes are the private half of.
     pub(crate) fn new(bytes: &[u8]) -> Option<KeyPair> {
-        let private = PrivateKey::from_private_key(&X25519, bytes).ok()?;
-        let public = private.compute_public_key().ok()?.as_ref().try_into().ok()?;
-        Some(KeyPair { private, public })
+        let private = StaticSecret::from(<[u8; 32]>::try_from(bytes).ok()?);
+        Some(KeyPair { public: x25519_dalek::PublicKey::from(&private).to_bytes(), private })
     }
 
     /// Returns the secret that only this node and the owner of `other` can compute; `None` for an invalid key.
     pub(crate) fn secret_with(&self, other: &PublicKey) -> Option<Secret> {
-        let derive = |point: &[u8]| {
-            let (low, high) = (self.public.min(*other), self.public.max(*other));
-            Ok(Secret(Sha256::digest([b"redoubt members", point, &low, &high].concat()).into()))
-        };
-        agree(&self.private, UnparsedPublicKey::new(&X25519, other), (), derive).ok()
+        let point = self.private.diffie_hellman(&(*other).into());
+        let (low, high) = (self.public.min(*other), self.public.max(*other));
+        let secret = Sha256::digest([&b"redoubt members"[..], point.as_bytes(), &low, &high].concat());
+        // A key of low order gives a point that everybody knows.
+        point.was_contributory().then(|| Secret(secret.into()))
+    }
+}
+
+impl std::fmt::Debug for KeyPair {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyPair").field("public", &self.public).finish_non_exhaustive()
     }
 }
 
@@ -116,6 +120,20 @@ mod tests {
 
     fn keys(numbers: &[u8]) -> MemberKeys {
         numbers.iter().map(|number| (u64::from(*number), pair(*number).public)).collect()
+    }
+
+    /// Alice's key of RFC 7748, section 6.1. Stored keys must give the same public keys in every version.
+    #[test]
+    fn a_private_key_gives_the_public_key_of_the_standard() {
+        let bytes = |high: u128, low: u128| [high.to_be_bytes(), low.to_be_bytes()].concat();
+        let alice =
+            KeyPair::new(&bytes(0x77076d0a7318a57d3c16c17251b26645, 0xdf4c2f87ebc0992ab177fba51db92c2a))
+                .unwrap();
+        assert_eq!(
+            alice.public[..],
+            bytes(0x8520f0098930a754748b7ddcb43ef75a, 0x0dbf3a0d26381af4eba4a98eaa9b4e6a)
+        );
+        assert_eq!(alice.secret_with(&[0; 32]), None);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use redoubt_engine::session::{Multi, Session};
 use redoubt_replication::NodeCommand;
 use redoubt_resp::write_request;
 use redoubt_system::socket::{Socket, poll_fill};
-use rustls::ClientConfig;
+use redoubt_system::tls::ClientConfig;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;

@@ -126,6 +126,9 @@ impl SearchIndex {
 
     /// Indexes the new value of a key. `None` stands for a key that is gone or holds no document.
     pub fn update(&self, key: IndexedKey<'_>, document: Option<DocumentRef<'_>>) {
+        if !cfg!(feature = "indexes") {
+            return;
+        }
         let schema = self.schema();
         let document = document.filter(|document| matches!(document, DocumentRef::Json(_)) == schema.is_json);
         match document.map(|document| Extraction::of(&schema, document)) {

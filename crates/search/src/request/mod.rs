@@ -5,6 +5,7 @@ mod options;
 mod search;
 
 use crate::error::Result;
+use crate::error::left_out;
 use crate::index::SearchIndex;
 use crate::pipeline::{AggregatePipeline, ColumnSource};
 use crate::schema::Schema;
@@ -47,6 +48,9 @@ impl<'a> SearchRequest<'a> {
     /// # Errors
     /// If they are malformed, or name an option that is not supported.
     pub fn parse(kind: SearchKind, schema: &Schema, arguments: &'a [&'a [u8]]) -> Result<SearchRequest<'a>> {
+        if !cfg!(feature = "indexes") {
+            return Err(left_out());
+        }
         let (reader, mut options, mut pipeline) =
             (ArgumentReader(arguments), CommonOptions::default(), AggregatePipeline::default());
         let (selections, form) = match kind {
@@ -82,6 +86,9 @@ impl<'a> SearchRequest<'a> {
         reader: &mut dyn DocumentReader,
         is_shard: bool,
     ) -> Result<Vec<Hits>> {
+        if !cfg!(feature = "indexes") {
+            return Err(left_out());
+        }
         let hits: Result<_> =
             self.selections.iter().map(|selection| selection.run(index, scope, reader, is_shard)).collect();
         hits.inspect(|_| index.count_search())
@@ -109,6 +116,9 @@ impl<'a> SearchRequest<'a> {
     /// # Errors
     /// If an expression fails on a row.
     pub fn reply(&self, mut hits: Vec<Hits>, elapsed_ms: f64, reply: &mut Reply<'_>) -> Result<()> {
+        if !cfg!(feature = "indexes") {
+            return Err(left_out());
+        }
         match &self.form {
             ReplyForm::Search(layout) => layout.reply(hits.remove(0), reply),
             ReplyForm::Aggregate(pipeline) => {

@@ -4,6 +4,7 @@ mod field;
 
 pub(crate) use field::{FLOAT_TYPES, FieldKind, METRICS, SchemaField, VectorOptions};
 
+use crate::error::left_out;
 use crate::error::{Result, refusal, unsupported};
 use crate::text::{LANGUAGES, STOP_WORDS, lower_case};
 use crate::words::{ArgumentReader, OwnedCall, by_name};
@@ -37,6 +38,9 @@ impl Schema {
     /// # Errors
     /// If they are malformed, or name an option that is not supported.
     pub fn parse(arguments: &[&[u8]]) -> Result<Schema> {
+        if !cfg!(feature = "indexes") {
+            return Err(left_out());
+        }
         let mut reader = ArgumentReader(arguments);
         let mut schema = Schema {
             name: reader.text("the index name")?.to_owned(),

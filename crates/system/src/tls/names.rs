@@ -1,7 +1,6 @@
 //! Extracts user names from a client's certificate (`tls-auth-clients-user`).
 
 use redoubt_config::CertificateName;
-use rustls::pki_types::CertificateDer;
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -11,7 +10,7 @@ const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
 /// Returns the user names that a client certificate may stand for, byte for byte: its common name or its URI
 /// alternative names, depending on `kind`.
-pub fn names(certificate: &CertificateDer<'_>, kind: CertificateName) -> Vec<Vec<u8>> {
+pub fn names(certificate: &[u8], kind: CertificateName) -> Vec<Vec<u8>> {
     let Ok(certificate) = x509_cert::Certificate::from_der(certificate) else { return Vec::new() };
     let certificate = certificate.tbs_certificate;
     match kind {

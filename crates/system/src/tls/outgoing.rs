@@ -1,12 +1,15 @@
 //! TLS settings of programs that connect to a server; they are the options of redis-cli.
 
-use super::trust::ServerVerifier;
-use super::{certificates, certified};
-use rustls::ClientConfig;
 use std::path::PathBuf;
-use std::sync::Arc;
+#[cfg(feature = "tls")]
+use {
+    super::{ciphers::provider, configs::certified, files::certificates, trust::ServerVerifier},
+    rustls::ClientConfig,
+    std::sync::Arc,
+};
 
 /// Files with the authorities that the system trusts; which one exists depends on the distribution.
+#[cfg(feature = "tls")]
 const SYSTEM: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 /// TLS settings for a connection to a server.
@@ -20,13 +23,14 @@ pub struct Encryption {
     pub insecure: bool,
 }
 
+#[cfg(feature = "tls")]
 impl Encryption {
     /// Reads the files.
     ///
     /// # Errors
     /// Which cannot be used, and why.
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, String> {
-        let provider = Arc::new(super::provider(&redoubt_config::Config::new().values().tls)?);
+        let provider = Arc::new(provider(&redoubt_config::Config::new().values().tls)?);
         let authorities = if self.insecure {
             None
         } else {

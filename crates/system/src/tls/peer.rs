@@ -1,8 +1,10 @@
 //! Connections to other servers, encrypted or not.
 
-use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, Stream};
+use super::ClientConfig;
+#[cfg(not(feature = "tls"))]
+use super::no_socket::NoPeerTls as PeerTls;
+#[cfg(feature = "tls")]
+use super::socket::PeerTls;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -11,15 +13,14 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct PeerSocket {
     stream: Arc<TcpStream>,
-    tls: Option<Arc<Mutex<ClientConnection>>>,
+    tls: Option<Arc<PeerTls>>,
 }
 
 impl PeerSocket {
     /// Encrypts the connection if there is a configuration for that. The handshake comes with the first bytes.
     pub fn new(stream: TcpStream, config: Option<Arc<ClientConfig>>) -> io::Result<PeerSocket> {
-        let name = ServerName::from(stream.peer_addr()?.ip());
-        let tls = config.map(|config| ClientConnection::new(config, name)).transpose();
-        let tls = tls.map_err(io::Error::other)?.map(|tls| Arc::new(Mutex::new(tls)));
+        let peer = stream.peer_addr()?.ip();
+        let tls = config.map(|config| PeerTls::new(config, peer)).transpose()?.map(Arc::new);
         Ok(PeerSocket { stream: Arc::new(stream), tls })
     }
 
@@ -32,13 +33,7 @@ impl PeerSocket {
     pub fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
         match &self.tls {
             None => (&*self.stream).write_all(bytes),
-            Some(tls) => {
-                let mut stream = &*self.stream;
-                let mut tls = tls.lock();
-                let mut tls = Stream::new(&mut *tls, &mut stream);
-                tls.write_all(bytes)?;
-                tls.flush()
-            }
+            Some(tls) => tls.write_all(&self.stream, bytes),
         }
     }
 
@@ -46,7 +41,7 @@ impl PeerSocket {
     pub fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.tls {
             None => (&*self.stream).read(buffer),
-            Some(tls) => Stream::new(&mut *tls.lock(), &mut &*self.stream).read(buffer),
+            Some(tls) => tls.read(&self.stream, buffer),
         }
     }
 }

@@ -1,19 +1,17 @@
 //! Encrypted connections of clients and of nodes.
 
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ServerConfig};
+use parking_lot::Mutex;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, ServerConfig, Stream};
 use std::future::Future;
-use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::io::{self, IoSlice, Read, Write};
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{Accept, Connect, TlsAcceptor, TlsConnector, TlsStream};
-
-/// First byte of a TLS connection: the type of a handshake record. No request begins with it.
-const HANDSHAKE: u8 = 0x16;
 
 /// An encrypted connection. The handshake happens with the first reads and writes.
 pub struct TlsSocket {
@@ -45,9 +43,9 @@ impl TlsSocket {
     }
 
     /// The certificate that the other end has shown.
-    pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
+    pub(crate) fn certificate(&self) -> Option<&[u8]> {
         let TlsPhase::Open(stream) = &self.state else { return None };
-        stream.get_ref().1.peer_certificates()?.first()
+        stream.get_ref().1.peer_certificates()?.first().map(AsRef::as_ref)
     }
 
     /// The socket below; none during the handshake.
@@ -113,51 +111,23 @@ fn log_refused(peer: Option<SocketAddr>, error: &io::Error) {
     tracing::warn!("Error accepting a client connection: {why} (addr={peer})");
 }
 
-/// A connection to a port that accepts both plain and TLS traffic. Its first byte shows which it is.
-pub struct MaybeTlsSocket {
-    /// None once it is known.
-    stream: Option<TcpStream>,
-    listener_tls: ListenerTls,
-}
+/// The TLS state of a connection that a thread uses with blocking calls.
+pub(super) struct PeerTls(Mutex<ClientConnection>);
 
-/// TLS rules of a listener that accepts both plain and TLS connections.
-#[derive(Clone)]
-pub struct ListenerTls {
-    /// None: nothing encrypted.
-    pub config: Option<Arc<ServerConfig>>,
-    /// True if plain connections are refused.
-    pub requires_tls: bool,
-}
-
-/// An accepted socket, after its first byte has shown whether it uses TLS.
-pub(crate) enum AcceptedSocket {
-    Plain(TcpStream),
-    Encrypted(Box<TlsSocket>),
-}
-
-impl MaybeTlsSocket {
-    /// Wraps a connection whose first byte has not been read yet.
-    pub fn new(stream: TcpStream, listener_tls: ListenerTls) -> MaybeTlsSocket {
-        MaybeTlsSocket { stream: Some(stream), listener_tls }
+impl PeerTls {
+    pub(super) fn new(config: Arc<ClientConfig>, peer: IpAddr) -> io::Result<PeerTls> {
+        let connection = ClientConnection::new(config, ServerName::from(peer)).map_err(io::Error::other)?;
+        Ok(PeerTls(Mutex::new(connection)))
     }
 
-    /// Waits for the first byte.
-    pub(crate) fn poll_known(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<AcceptedSocket>> {
-        let refused = |why: &str| Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, why)));
-        let Some(stream) = &self.stream else { return Poll::Ready(Err(io::ErrorKind::NotConnected.into())) };
-        let mut byte = [0];
-        let count = ready!(stream.poll_peek(cx, &mut ReadBuf::new(&mut byte)))?;
-        let is_encrypted = count > 0 && byte[0] == HANDSHAKE;
-        let Some(stream) = self.stream.take() else { return Poll::Pending };
-        match (is_encrypted, self.listener_tls.config.take()) {
-            (true, Some(config)) => {
-                Poll::Ready(Ok(AcceptedSocket::Encrypted(Box::new(TlsSocket::accept(stream, config)))))
-            }
-            (true, None) => refused("it uses TLS, for which this server has no certificate or authority"),
-            (false, _) if self.listener_tls.requires_tls && count > 0 => {
-                refused("it does not encrypt, and this port takes only connections with TLS")
-            }
-            (false, _) => Poll::Ready(Ok(AcceptedSocket::Plain(stream))),
-        }
+    pub(super) fn write_all(&self, mut stream: &std::net::TcpStream, bytes: &[u8]) -> io::Result<()> {
+        let mut connection = self.0.lock();
+        let mut tls = Stream::new(&mut *connection, &mut stream);
+        tls.write_all(bytes)?;
+        tls.flush()
+    }
+
+    pub(super) fn read(&self, mut stream: &std::net::TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+        Stream::new(&mut *self.0.lock(), &mut stream).read(buffer)
     }
 }
