@@ -30,7 +30,7 @@ async function primary(value) {
       const host = client.stream.remoteAddress;
       const done = role === "master" && (await client.set("key", value)) === "OK";
       if (done && host && client.stream.remoteAddress === host) return host;
-    } catch (error) {
+    } catch {
       // In between there is none.
     }
   }

@@ -1,19 +1,18 @@
 """Installs the Helm chart into a stand-in for Kubernetes' API on this machine, and checks what came against the API's schemas."""
 
-import asyncio
 import http.server
 import json
 import pathlib
 import re
+import subprocess
 import sys
 import tempfile
 import threading
 
-import helm_sdkpy
 import kubernetes_validate
 import yaml
 
-CHART = sys.argv[1]
+HELM, CHART = sys.argv[1:3]
 CASES = {
     "default": {},
     "standalone": {"mode": "standalone", "auth": {"enabled": False}, "persistence": {"enabled": False}},
@@ -35,7 +34,7 @@ CASES = {
     },
 }
 # Files with more of them.
-CASES.update({path: yaml.safe_load(pathlib.Path(path).read_text()) for path in sys.argv[2:]})
+CASES.update({path: yaml.safe_load(pathlib.Path(path).read_text()) for path in sys.argv[3:]})
 REFUSED = [
     {"mode": "ring"},
     {"replicas": 0},
@@ -121,8 +120,12 @@ def install(name, values, config, again=False):
     """The objects that the chart consists of with these values."""
     if not again:
         Api.objects.clear()
-    installation = helm_sdkpy.Install(helm_sdkpy.Configuration(namespace="data", kubeconfig=config))
-    asyncio.run(installation.run(name, CHART, values, wait=False, take_ownership=again))
+    command = [HELM, "install", name, CHART, "--namespace", "data", "--kubeconfig", config, "--values", "-"]
+    # The stand-in has no OpenAPI document: `check` validates the objects.
+    command += ["--disable-openapi-validation"]
+    command += ["--take-ownership"] if again else []
+    environment = {"HOME": str(pathlib.Path(config).parent)}
+    subprocess.run(command, input=json.dumps(values), text=True, stdout=subprocess.DEVNULL, env=environment, check=True)
     return list(Api.objects.values())
 
 
@@ -166,7 +169,7 @@ def main():
         for values in REFUSED:
             try:
                 install("demo", values, str(config))
-            except helm_sdkpy.HelmError:
+            except subprocess.CalledProcessError:
                 continue
             raise AssertionError(f"{values} is accepted")
 

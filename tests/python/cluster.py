@@ -58,7 +58,7 @@ async def count_async():
             if isinstance(value, int):
                 assert value > counts[number], f"{keys[number]}: {value} after {counts[number]}"
                 counts[number], last = value, time.monotonic()
-    for key, value in zip(keys, counts):
+    for key, value in zip(keys, counts, strict=True):
         assert value > 0 and int(await client.get(key)) >= value, f"{key}: was {value}"
     await client.aclose()
 

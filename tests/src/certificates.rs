@@ -10,18 +10,18 @@ use std::process::{Command, Output};
 pub struct TestCertificates(pub TestDir);
 
 impl TestCertificates {
-    /// Creates the authority and the server and client certificates.
+    /// Requires `openssl`, and creates the authority and the server and client certificates.
     ///
     /// # Panics
     /// When `openssl` cannot.
-    #[expect(clippy::new_without_default, reason = "it starts programs")]
-    pub fn new() -> TestCertificates {
+    pub fn new() -> Option<TestCertificates> {
+        crate::needs::program("openssl")?;
         let all = TestCertificates(TestDir::with("names", b"subjectAltName=DNS:localhost,IP:127.0.0.1"));
         all.openssl(
             "req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=authority -keyout ca.key -out ca.crt",
         );
         ["server", "client"].iter().for_each(|name| all.sign(name, 20));
-        all
+        Some(all)
     }
 
     /// Runs `openssl` in the folder with these words.

@@ -2,12 +2,15 @@
 
 use crate::reply::TestReply;
 use anyhow::{Context, Result, bail};
+use bytes::{Buf, BytesMut};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 /// Reply timeout after which a test fails.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a waiting call checks whether to give up.
+const GIVE_UP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of reading from a connection: a reply, a close or nothing.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,9 +24,12 @@ pub enum ReadResult {
 }
 
 /// One connection. Switches its decoder when the server accepts HELLO or RESET.
+#[derive(Debug)]
 pub struct TestClient {
     stream: TcpStream,
-    buffer: Vec<u8>,
+    buffer: BytesMut,
+    /// The bytes of the next reply that are known to have arrived, and the number of its frames that follow them.
+    scanned: (usize, usize),
     resp3: bool,
     switching: bool,
 }
@@ -34,9 +40,17 @@ impl TestClient {
     /// # Errors
     /// When the server does not accept the connection.
     pub fn connect(address: SocketAddr) -> Result<TestClient> {
-        let stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT)?;
+        TestClient::connect_within(address, REPLY_TIMEOUT)
+    }
+
+    /// Connects, in RESP2.
+    ///
+    /// # Errors
+    /// When the server does not accept the connection within `timeout`.
+    pub fn connect_within(address: SocketAddr, timeout: Duration) -> Result<TestClient> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
-        Ok(TestClient { stream, buffer: Vec::new(), resp3: false, switching: false })
+        Ok(TestClient { stream, buffer: BytesMut::new(), scanned: (0, 1), resp3: false, switching: false })
     }
 
     /// Sends a call without waiting for its reply.
@@ -80,11 +94,46 @@ impl TestClient {
     /// # Errors
     /// When none comes within `REPLY_TIMEOUT` or the connection is closed.
     pub fn read(&mut self) -> Result<TestReply> {
-        match self.receive(REPLY_TIMEOUT)? {
-            ReadResult::Reply(reply) => Ok(reply),
-            ReadResult::Closed => bail!("the server closed the connection"),
-            ReadResult::Nothing => bail!("no reply within {REPLY_TIMEOUT:?}"),
+        self.read_unless(REPLY_TIMEOUT, || false)
+    }
+
+    /// Reads the next reply, and gives up as soon as `gives_up` returns true.
+    ///
+    /// # Errors
+    /// When none comes within `timeout`, the connection is closed, or the caller gives up.
+    pub fn read_unless(&mut self, timeout: Duration, gives_up: impl Fn() -> bool) -> Result<TestReply> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            match self.receive(GIVE_UP_INTERVAL)? {
+                ReadResult::Reply(reply) => return Ok(reply),
+                ReadResult::Closed => bail!("the server closed the connection"),
+                ReadResult::Nothing if Instant::now() >= deadline => bail!("no reply within {timeout:?}"),
+                ReadResult::Nothing if gives_up() => bail!("given up"),
+                ReadResult::Nothing => {}
+            }
         }
+    }
+
+    /// Sends a call and reads its reply.
+    ///
+    /// # Errors
+    /// When there is none within `timeout`. It is unknown then whether the call has run.
+    pub fn call_within<W: AsRef<[u8]>>(&mut self, words: &[W], timeout: Duration) -> Result<TestReply> {
+        self.call_unless(words, timeout, || false)
+    }
+
+    /// Sends a call and reads its reply as `read_unless` does.
+    ///
+    /// # Errors
+    /// As `send` and `read_unless`.
+    pub fn call_unless<W: AsRef<[u8]>>(
+        &mut self,
+        words: &[W],
+        timeout: Duration,
+        gives_up: impl Fn() -> bool,
+    ) -> Result<TestReply> {
+        self.send(words)?;
+        self.read_unless(timeout, gives_up)
     }
 
     /// Sends a call and reads its reply.
@@ -92,8 +141,7 @@ impl TestClient {
     /// # Errors
     /// As `send` and `read`.
     pub fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<TestReply> {
-        self.send(words)?;
-        self.read()
+        self.call_within(words, REPLY_TIMEOUT)
     }
 
     /// Sends a call and reads its reply.
@@ -156,11 +204,12 @@ impl TestClient {
     /// # Errors
     /// When reading fails for another reason than a reset.
     pub fn drain(&mut self, timeout: Duration) -> Result<(Vec<u8>, bool)> {
+        self.scanned = (0, 1);
         loop {
             match self.fill(Instant::now() + timeout)? {
-                Some(0) => return Ok((std::mem::take(&mut self.buffer), true)),
+                Some(0) => return Ok((self.buffer.split().into(), true)),
                 Some(_) => {}
-                None => return Ok((std::mem::take(&mut self.buffer), false)),
+                None => return Ok((self.buffer.split().into(), false)),
             }
         }
     }
@@ -189,6 +238,10 @@ impl TestClient {
 
     fn take_buffered(&mut self) -> Result<Option<TestReply>> {
         let Some(&first) = self.buffer.first() else { return Ok(None) };
+        if self.is_incomplete() {
+            return Ok(None);
+        }
+        self.scanned = (0, 1);
         // The reply to HELLO is already in the protocol it asked for: a map in RESP3, an array in RESP2.
         let resp3 = self.resp3 || (self.switching && first == b'%');
         let Some((reply, used)) = TestReply::decode(&self.buffer, resp3)
@@ -196,7 +249,7 @@ impl TestClient {
         else {
             return Ok(None);
         };
-        self.buffer.drain(..used);
+        self.buffer.advance(used);
         if std::mem::take(&mut self.switching) {
             match &reply {
                 TestReply::Map(_) => self.resp3 = true,
@@ -206,6 +259,27 @@ impl TestClient {
             }
         }
         Ok(Some(reply))
+    }
+
+    /// True if the next reply certainly lacks bytes. Goes on where it stopped: the decoder would begin a large reply again after each read.
+    fn is_incomplete(&mut self) -> bool {
+        while let (at, frames @ 1..) = self.scanned {
+            let Some(end) = self.buffer[at..].iter().position(|byte| *byte == b'\n') else { return true };
+            let header = &self.buffer[at..at + end];
+            let count = || str::from_utf8(header.get(1..)?).ok()?.trim_end().parse::<usize>().ok();
+            let (bytes, inner) = match header.first() {
+                Some(b'$' | b'=') => (count().map_or(0, |length| length + 2), 0),
+                Some(b'*' | b'~' | b'>') => (0, count().unwrap_or(0)),
+                Some(b'%') => (0, 2 * count().unwrap_or(0)),
+                Some(b'+' | b'-' | b':' | b',' | b'_' | b'#') => (0, 0),
+                _ => return false,
+            };
+            if at + end + 1 + bytes > self.buffer.len() {
+                return true;
+            }
+            self.scanned = (at + end + 1 + bytes, frames - 1 + inner);
+        }
+        false
     }
 
     /// Bytes read into the buffer: Some(0) at the end of the connection, None at the deadline.

@@ -1,28 +1,32 @@
 //! Clusters: what a deployment of several shards tells of itself, a Redis Cluster beside it, clients that count.
 
 use crate::TestClient;
-use crate::loopback::{LoopbackDeployment, LoopbackNode};
+use crate::deployment::TestDeployment;
+use crate::needs;
+use crate::node::TestNode;
+use crate::poll::PATIENCE;
+use crate::ports::free_port;
 use crate::reply::TestReply;
-use crate::server::{ServerKind, TestServer, any_port};
-use crate::wait::{PATIENCE, until, until_some};
+use crate::scripts::{node, python};
+use crate::server::{ServerKind, TestServer};
+use crate::wait::{until, until_some};
 use redis::Commands;
 use redis::cluster::{ClusterClient, ClusterConnection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-impl LoopbackDeployment {
+impl TestDeployment {
     /// Starts a cluster with so many shards, each with so many replicas, and waits until it serves.
     ///
     /// # Panics
     /// When it does not come to that.
-    pub fn start_cluster(shards: u8, replicas: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
-        LoopbackDeployment::start_part_of_cluster((shards, replicas), 0, options)
+    pub fn start_cluster(shards: u8, replicas: u8, options: &[(&str, &str)]) -> TestDeployment {
+        TestDeployment::start_part_of_cluster((shards, replicas), 0, options)
     }
 
     /// Like `start_cluster`, with `more` extra nodes that do not run yet.
@@ -33,7 +37,7 @@ impl LoopbackDeployment {
         (shards, replicas): (u8, u8),
         more: u8,
         options: &[(&str, &str)],
-    ) -> LoopbackDeployment {
+    ) -> TestDeployment {
         let founders = shards * (1 + replicas);
         let (shards, replicas, expect) = (shards.to_string(), replicas.to_string(), founders.to_string());
         let own = [
@@ -42,13 +46,13 @@ impl LoopbackDeployment {
             ("cluster-replicas-per-shard", &replicas),
             ("ha-bootstrap-expect", &expect),
         ];
-        let mut deployment = LoopbackDeployment::new(founders + more, &[&own, options].concat());
+        let mut deployment = TestDeployment::new(founders + more, &[&own, options].concat());
         let later: Vec<String> =
-            deployment.nodes.iter().skip(founders.into()).map(LoopbackNode::name).collect();
+            deployment.nodes.iter().skip(founders.into()).map(|node| node.address().to_string()).collect();
         for node in &mut deployment.nodes {
             node.set("ha-joining", &later.join(","));
         }
-        deployment.nodes.iter_mut().take(founders.into()).for_each(LoopbackNode::start);
+        deployment.nodes.iter_mut().take(founders.into()).for_each(TestNode::start);
         deployment.wait_cluster();
         deployment
     }
@@ -57,13 +61,11 @@ impl LoopbackDeployment {
     ///
     /// # Panics
     /// When one does not serve.
-    pub fn start_apart(count: u8, options: &[(&str, &str)]) -> LoopbackDeployment {
-        let mut deployment = LoopbackDeployment::new(
-            count,
-            &[&[("cluster-enabled", "yes"), ("ha-peers", "")], options].concat(),
-        );
-        deployment.nodes.iter_mut().for_each(LoopbackNode::start);
-        let answers = |node: &LoopbackNode| node.ask("PING").is_some();
+    pub fn start_apart(count: u8, options: &[(&str, &str)]) -> TestDeployment {
+        let mut deployment =
+            TestDeployment::new(count, &[&[("cluster-enabled", "yes"), ("ha-peers", "")], options].concat());
+        deployment.nodes.iter_mut().for_each(TestNode::start);
+        let answers = |node: &TestNode| node.ask("PING").is_some();
         until("each node answers", || deployment.nodes.iter().all(answers));
         deployment
     }
@@ -86,9 +88,9 @@ impl LoopbackDeployment {
     /// When it does not come to that.
     #[track_caller]
     pub fn wait_cluster(&self) {
-        let is_ready = |node: &LoopbackNode| {
+        let is_ready = |node: &TestNode| {
             let info = node.ask("CLUSTER INFO").map(|info| info.text()).unwrap_or_default();
-            let copies: Vec<&LoopbackNode> =
+            let copies: Vec<&TestNode> =
                 self.nodes.iter().filter(|other| other.is_up() && self.are_alike(node, other)).collect();
             // Only who serves knows who is in sync: others may not have heard yet that a node was killed.
             let primary = copies.iter().find(|copy| copy.field("ha", "ha_serving") == "1");
@@ -101,10 +103,9 @@ impl LoopbackDeployment {
     }
 
     /// True if two nodes hold copies of the same shard.
-    fn are_alike(&self, one: &LoopbackNode, other: &LoopbackNode) -> bool {
-        let shard = |node: &LoopbackNode| {
-            node.ask("CLUSTER MYSHARDID").map(|id| id.text()).filter(|id| !id.is_empty())
-        };
+    fn are_alike(&self, one: &TestNode, other: &TestNode) -> bool {
+        let shard =
+            |node: &TestNode| node.ask("CLUSTER MYSHARDID").map(|id| id.text()).filter(|id| !id.is_empty());
         one.ip == other.ip || shard(one).is_some_and(|id| Some(id) == shard(other))
     }
 
@@ -188,7 +189,8 @@ impl LoopbackDeployment {
 
 /// Runs `redis-cli` and returns its stdout and stderr; `None` if it is not installed.
 pub fn redis_cli(words: &[&str]) -> Option<String> {
-    let output = Command::new("redis-cli").args(words).stdin(Stdio::null()).output().ok()?;
+    let output = Command::new(needs::program("redis-cli")?).args(words).stdin(Stdio::null()).output();
+    let output = output.expect("redis-cli runs");
     Some(String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr))
 }
 
@@ -231,7 +233,7 @@ impl ReferenceCluster {
     /// When it does not come up.
     pub fn start(shards: u16) -> Option<ReferenceCluster> {
         let start = |_| {
-            let bus = any_port().to_string();
+            let bus = free_port().to_string();
             TestServer::start(ServerKind::Redis7, &[("cluster-enabled", "yes"), ("cluster-port", &bus)])
         };
         let servers: Option<Vec<TestServer>> = (0..shards).map(start).collect();
@@ -259,7 +261,7 @@ impl ReferenceCluster {
 
     /// Clients of its nodes, in the order of their slots.
     pub fn clients(&self) -> Vec<TestClient> {
-        self.0.iter().map(TestServer::client).collect()
+        self.0.iter().map(|server| server.client()).collect()
     }
 }
 
@@ -304,32 +306,33 @@ impl CountingClients {
     ///
     /// # Panics
     /// When one does not begin.
-    pub fn start(cluster: &LoopbackDeployment) -> CountingClients {
+    pub fn start(cluster: &TestDeployment) -> CountingClients {
         let address = cluster.nodes[0].address().to_string();
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let python = std::env::var_os("REDOUBT_PYTHON").map(|python| (python, "python/cluster.py", None));
-        let node = std::env::var_os("REDOUBT_NODE");
-        let libraries = ["ioredis", "redis"].into_iter();
-        let libraries = libraries.filter_map(|name| Some((node.clone()?, "node/cluster.js", Some(name))));
+        let with_library = |library: &'static str| {
+            let mut command = node("cluster.js")?;
+            command.arg(library);
+            Some((command, library))
+        };
+        let programs = [
+            python("cluster.py").map(|command| (command, "redis-py")),
+            with_library("ioredis"),
+            with_library("redis"),
+        ];
         let mut others = Vec::new();
-        for (program, script, library) in python.into_iter().chain(libraries) {
-            let mut command = Command::new(program);
-            if let Some(modules) = std::env::var_os("REDOUBT_NODE_MODULES") {
-                command.env("NODE_PATH", modules);
-            }
-            command.arg(folder.join(script)).args(library).arg(&address);
+        for (mut command, library) in programs.into_iter().flatten() {
+            command.arg(&address);
             command.stdin(Stdio::piped()).stdout(Stdio::piped());
             let mut child = command.stderr(Stdio::piped()).spawn().expect("it starts");
             let mut line = String::new();
             let output = child.stdout.as_mut().expect("a pipe");
             BufReader::new(output).read_line(&mut line).expect("a line");
-            assert_eq!(line, "ready\n", "{script}");
-            others.push((child, library.unwrap_or(script)));
+            assert_eq!(line, "ready\n", "{library}");
+            others.push((child, library));
         }
-        if others.is_empty() {
-            eprintln!("no library but redis-rs counts: `cargo xtask test` names the others");
-        }
+        // By default redis-rs doubles its wait with each retry, up to minutes, and the retries of a lost connection count too.
         let client = ClusterClient::builder([format!("redis://{address}")])
+            .min_retry_wait(10)
+            .max_retry_wait(200)
             .connection_timeout(Duration::from_secs(2))
             .response_timeout(Duration::from_secs(2));
         let client = client.build().expect("it is an address");

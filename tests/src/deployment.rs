@@ -1,87 +1,163 @@
-//! Three nodes that fail over: started together, each on ports of its own.
+//! Deployments of ours on the loopback.
 
-use crate::server::{ServerKind, TestServer};
-use crate::wait::{field, until, until_some};
-use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
-use std::sync::{Mutex, PoisonError};
+use crate::data::TestDir;
+use crate::node::TestNode;
+use crate::ports::{PORT, free_addresses, free_port};
+use crate::server::our_program;
+use crate::wait::{until, until_some};
+use std::net::Ipv4Addr;
+use std::path::Path;
 
-/// Nodes of a deployment listen on their client port and on this much above.
-const PEER_PORT_OFFSET: u16 = 10_000;
-/// Client ports come from here: below the ports that the system gives to connections, as are those of the nodes.
-const PORTS: std::ops::Range<u16> = 20_100..22_700;
+/// Prepares the nodes of one deployment, each with a folder below `dir`. The first `founders` of them form it.
+pub fn prepare_nodes(
+    program: &Path,
+    addresses: &[(Ipv4Addr, u16)],
+    founders: usize,
+    dir: &Path,
+) -> Vec<TestNode> {
+    let peers: Vec<String> = addresses.iter().map(|(ip, port)| format!("{ip}:{port}")).collect();
+    let prepare = |(number, address): (usize, &(Ipv4Addr, u16))| {
+        let mut node = TestNode::new(program, *address, dir.join(format!("node{number}")));
+        node.set("ha-enabled", "yes");
+        node.set("ha-peers", &peers.join(","));
+        node.set("ha-bootstrap-expect", &founders.to_string());
+        node
+    };
+    addresses.iter().enumerate().map(prepare).collect()
+}
 
-/// A running deployment. Nodes that were killed are gone from it.
+/// Nodes with one set of peers. On drop they are killed, and their folders are removed.
 pub struct TestDeployment {
-    /// The nodes that are left.
-    pub nodes: Vec<TestServer>,
+    /// By number.
+    pub nodes: Vec<TestNode>,
+    _folder: TestDir,
 }
 
 impl TestDeployment {
-    /// Starts three nodes with these settings beside those of failover; waits until one serves and all are in sync.
+    /// Starts so many nodes, each on an address of its own with the standard ports, and waits until all are in sync and writes are acknowledged.
     ///
     /// # Panics
-    /// When they do not come up.
-    pub fn start(options: &[(&str, &str)]) -> TestDeployment {
-        let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
-        let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let peers = peers.join(",");
-        let own = [
-            ("ha-enabled", "yes"),
-            ("ha-peers", peers.as_str()),
-            ("ha-sentinel-port", "0"),
-            // A machine that is busy with other tests is no failure.
-            ("ha-node-timeout", "2000"),
-        ];
-        let options: Vec<_> = own.iter().chain(options).copied().collect();
-        let nodes =
-            ports.iter().map(|port| TestServer::start_at(ServerKind::Ours, *port, &options)).collect();
-        let deployment = TestDeployment { nodes };
+    /// When it does not come to that.
+    pub fn start(count: u8, options: &[(&str, &str)]) -> TestDeployment {
+        let mut deployment = TestDeployment::new(count, options);
+        deployment.nodes.iter_mut().for_each(TestNode::start);
+        deployment.wait_ready();
+        deployment
+    }
+
+    /// Starts three nodes on free ports of 127.0.0.1, the address in the tests' certificates. Waits until all are in sync, and writes
+    /// nothing.
+    ///
+    /// # Panics
+    /// When it does not come to that.
+    pub fn on_localhost(options: &[(&str, &str)]) -> TestDeployment {
+        let addresses = [(); 3].map(|()| (Ipv4Addr::LOCALHOST, free_port()));
+        let mut deployment =
+            TestDeployment::at(&addresses, &[&[("ha-sentinel-port", "0")], options].concat());
+        deployment.nodes.iter_mut().for_each(TestNode::start);
         deployment.settle();
         deployment
     }
 
-    /// Waits until one node serves and all that are left are in sync.
+    /// Prepares a deployment as `start` does, without starting its nodes.
+    ///
+    /// # Panics
+    /// When there is no room for their folders.
+    pub fn new(count: u8, options: &[(&str, &str)]) -> TestDeployment {
+        let addresses: Vec<_> = free_addresses(count).into_iter().map(|ip| (ip, PORT)).collect();
+        TestDeployment::at(&addresses, options)
+    }
+
+    fn at(addresses: &[(Ipv4Addr, u16)], options: &[(&str, &str)]) -> TestDeployment {
+        let folder = TestDir::empty();
+        let mut nodes = prepare_nodes(&our_program(), addresses, addresses.len(), &folder.0);
+        for node in &mut nodes {
+            node.set("http-bind", &node.ip.to_string());
+            // Other tests want the processors too.
+            node.set("ha-node-timeout", "2000");
+            node.set_all(options);
+        }
+        TestDeployment { nodes, _folder: folder }
+    }
+
+    /// Gives all nodes, none of which runs, other addresses.
+    pub fn move_elsewhere(&mut self) {
+        let count = u8::try_from(self.nodes.len()).expect("as many as were started");
+        self.nodes.iter_mut().zip(free_addresses(count)).for_each(|(node, ip)| node.move_to(ip));
+    }
+
+    /// Waits until one node serves and all nodes say that all are in sync.
+    #[track_caller]
     pub fn settle(&self) {
-        let wanted = self.nodes.len().to_string();
+        let all = self.nodes.len().to_string();
         until("one serves and all are in sync", || {
-            let serving = self.nodes.iter().filter(|node| field(node, "ha", "ha_serving") == "1").count();
-            serving == 1 && self.nodes.iter().all(|node| field(node, "ha", "ha_in_sync") == wanted)
+            let serving = self.nodes.iter().filter(|node| node.field("ha", "ha_serving") == "1").count();
+            serving == 1 && self.nodes.iter().all(|node| node.field("ha", "ha_in_sync") == all)
         });
     }
 
-    /// The index of the node that serves; waits for it.
-    pub fn primary(&self) -> usize {
-        until_some("one serves", || self.nodes.iter().position(|node| field(node, "ha", "ha_serving") == "1"))
+    /// Waits until one node leads, all that run are in sync with it, and writes are acknowledged. Returns its number.
+    ///
+    /// # Panics
+    /// When it does not come to that.
+    #[track_caller]
+    pub fn wait_ready(&self) -> usize {
+        let up = self.nodes.iter().filter(|node| node.is_up()).count().to_string();
+        let mut leader = None;
+        let what = "one node leads, and all are in sync";
+        until(what, || {
+            leader = self.leader().filter(|number| self.nodes[*number].field("ha", "ha_in_sync") == up);
+            let acknowledged = |number: usize| self.nodes[number].ask("SET deployment:ready 1");
+            leader.and_then(acknowledged).is_some_and(|reply| !reply.is_error())
+        });
+        leader.expect("it was waited for")
     }
 
-    /// A node that does not serve.
-    pub fn other(&self) -> &TestServer {
+    /// Waits until a node serves as primary, whatever the deployment follows. Returns its number.
+    ///
+    /// # Panics
+    /// When none does.
+    #[track_caller]
+    pub fn primary(&self) -> usize {
+        let serves = |node: &TestNode| {
+            node.is_up() && node.field("ha", "ha_role") == "primary" && node.field("ha", "ha_serving") == "1"
+        };
+        until_some("a node serves as primary", || self.nodes.iter().position(serves))
+    }
+
+    /// Returns the first node that says it is the primary.
+    pub fn leader(&self) -> Option<usize> {
+        self.nodes.iter().position(|node| node.is_up() && node.field("replication", "role") == "master")
+    }
+
+    /// Returns a node that does not serve.
+    pub fn other(&self) -> &TestNode {
         self.others()[0]
     }
 
-    /// The nodes that do not serve.
-    pub fn others(&self) -> Vec<&TestServer> {
+    /// Returns the nodes that do not serve.
+    pub fn others(&self) -> Vec<&TestNode> {
         let primary = self.primary();
         self.nodes.iter().enumerate().filter(|(at, _)| *at != primary).map(|(_, node)| node).collect()
     }
 
-    /// Ends the node that serves at once, as a crash does.
+    /// Kills the node that serves, and removes it from `nodes`.
     pub fn kill_primary(&mut self) {
         let primary = self.primary();
         drop(self.nodes.remove(primary));
     }
 }
 
-/// A port that nobody has, and that was not given before.
-pub fn free_port() -> u16 {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let port = fastrand::u16(PORTS);
-        let free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
-        if free(port) && free(port + PEER_PORT_OFFSET) && given.insert(port) {
-            return port;
+/// Lines of a node's log that a test shows when it fails.
+const LOG_LINES: usize = 60;
+
+impl Drop for TestDeployment {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for node in self.nodes.iter().filter(|node| node.is_up()) {
+                let info = node.ask("INFO ha").map(|info| info.text()).unwrap_or_default();
+                eprintln!("{}:\n{info}\n{}", node.address(), node.log_tail(LOG_LINES));
+            }
         }
     }
 }

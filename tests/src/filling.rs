@@ -1,7 +1,7 @@
 //! Keys all over a cluster, to be found again wherever their slots go.
 
 use crate::TestReply;
-use crate::loopback::LoopbackDeployment;
+use crate::deployment::TestDeployment;
 use crate::wait::until;
 
 /// Keys of each tag.
@@ -15,7 +15,7 @@ impl SpreadKeys {
     ///
     /// # Panics
     /// When one is refused.
-    pub fn write(cluster: &LoopbackDeployment) -> SpreadKeys {
+    pub fn write(cluster: &TestDeployment) -> SpreadKeys {
         let slot = |tag: String| {
             let slot = cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", &tag]).int();
             (tag, slot)
@@ -35,7 +35,7 @@ impl SpreadKeys {
     ///
     /// # Panics
     /// When one is not.
-    pub fn check(&self, cluster: &LoopbackDeployment) {
+    pub fn check(&self, cluster: &TestDeployment) {
         for (tag, slot) in &self.0 {
             let names: Vec<String> = (0..KEYS).map(|number| format!("{tag}{number}")).collect();
             let mut words = vec!["MGET"];

@@ -1,7 +1,9 @@
 //! `redoubt-server migrate`, and somebody who writes meanwhile.
 
+use crate::node::TestNode;
 pub use crate::process::printed as text;
-use crate::{ServerKind, TestClient, TestReply, TestServer};
+use crate::server::our_program;
+use crate::{TestClient, TestReply};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -10,7 +12,7 @@ use std::time::{Duration, Instant};
 /// # Panics
 /// When our program is missing.
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(ServerKind::Ours.program().expect("ours is here"));
+    let mut command = Command::new(our_program());
     command.arg("migrate").args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
     command
 }
@@ -24,7 +26,7 @@ pub fn migrate(arguments: &[&str]) -> Output {
 }
 
 /// The address of a server.
-pub fn url(server: &TestServer) -> String {
+pub fn url(server: &TestNode) -> String {
     format!("redis://127.0.0.1:{}", server.port)
 }
 

@@ -1,12 +1,16 @@
 //! Processes and threads that a test starts by itself, such as servers from a package, in another root or under an emulator.
 
 use crate::client::TestClient;
-use crate::deployment::free_port;
-use crate::wait::until_some;
+use crate::poll::until_some;
+use crate::ports::free_port;
+use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// A child process that is killed with SIGKILL on drop.
+#[derive(Debug)]
 pub struct ChildGuard(pub Child);
 
 impl ChildGuard {
@@ -40,6 +44,36 @@ impl Drop for ChildGuard {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Sends a child process a signal: STOP, CONT, INT, TERM or KILL. After STOP, waits until none of its threads runs any more.
+///
+/// # Panics
+/// When there is no such process.
+pub fn signal(pid: u32, name: &str) {
+    let signal = match name {
+        "STOP" => Signal::STOP,
+        "CONT" => Signal::CONT,
+        "INT" => Signal::INT,
+        "TERM" => Signal::TERM,
+        "KILL" => Signal::KILL,
+        _ => panic!("unknown signal {name}"),
+    };
+    let process = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
+    kill_process(process, signal).expect("a child takes signals until it is waited for");
+    while signal == Signal::STOP && has_running_thread(pid) {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// True if a thread of the process runs or sleeps. One that waits for a disk stops before it runs the program's code again.
+fn has_running_thread(pid: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    threads.flatten().any(|thread| {
+        let status = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        // The state comes after the name, which may hold anything.
+        status.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with(['R', 'S']))
+    })
 }
 
 /// Sets a flag on drop, so that threads which watch it end even when the test fails.

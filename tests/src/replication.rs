@@ -1,10 +1,11 @@
 //! Tools of the replication tests: following, waiting, random writes, and a proxy whose links break.
 
 use crate::client::{TestClient, encode};
+use crate::node::TestNode;
+use crate::poll::PATIENCE;
 use crate::random::families::{FAMILIES, NEWER};
 use crate::random::{state, template};
-use crate::server::TestServer;
-use crate::wait::{PATIENCE, field, number};
+use crate::wait::number;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use std::io::{Read, Write};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// Makes a server follow the one on a port, and waits for the link.
 #[track_caller]
-pub fn follow(replica: &TestServer, port: u16) {
+pub fn follow(replica: &TestNode, port: u16) {
     let reply = replica.client().call(&["REPLICAOF", "127.0.0.1", &port.to_string()]);
     assert!(!reply.is_error(), "{reply}");
     wait_link(replica);
@@ -23,9 +24,9 @@ pub fn follow(replica: &TestServer, port: u16) {
 
 /// Waits until a replica has a link to its primary.
 #[track_caller]
-pub fn wait_link(replica: &TestServer) {
+pub fn wait_link(replica: &TestNode) {
     let deadline = Instant::now() + PATIENCE;
-    while field(replica, "replication", "master_link_status") != "up" {
+    while replica.field("replication", "master_link_status") != "up" {
         assert!(Instant::now() < deadline, "no link:\n{}", replica.log());
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -33,12 +34,12 @@ pub fn wait_link(replica: &TestServer) {
 
 /// Waits until the replica has everything the primary has, and compares the data.
 #[track_caller]
-pub fn settle(primary: &TestServer, replica: &TestServer) {
+pub fn settle(primary: &TestNode, replica: &TestNode) {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let offset = |server: &TestServer| number(server, "replication", "master_repl_offset");
+        let offset = |server: &TestNode| number(server, "replication", "master_repl_offset");
         // While a snapshot comes, the offset is the primary's already.
-        let difference = if field(replica, "replication", "master_link_status") == "down" {
+        let difference = if replica.field("replication", "master_link_status") == "down" {
             Some("there is no link".to_owned())
         } else if offset(primary) == offset(replica) {
             let (left, right) = (state::read(&mut primary.client()), state::read(&mut replica.client()));

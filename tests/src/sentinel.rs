@@ -1,9 +1,10 @@
 //! A real Sentinel.
 
+use crate::ServerKind;
 use crate::TestClient;
 use crate::data::TestDir;
+use crate::ports::free_port;
 use crate::process::ChildGuard;
-use crate::server::any_port;
 use crate::wait::until;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Command, Stdio};
@@ -19,26 +20,22 @@ pub struct RealSentinel {
 impl RealSentinel {
     /// One that watches this primary. None if the program is not on this machine.
     pub fn start(primary: u16) -> Option<RealSentinel> {
-        let (port, dir) = (any_port(), TestDir::empty());
+        let (port, dir) = (free_port(), TestDir::empty());
         let config = format!(
             "port {port}\nbind 127.0.0.1\ndir {0}\nlogfile {0}/log\nsentinel monitor mymaster 127.0.0.1 {primary} 1\nsentinel \
              down-after-milliseconds mymaster 1000\nsentinel failover-timeout mymaster 6000\n",
             dir.path()
         );
 
-        let started = Command::new("redis-server")
+        let started = Command::new(ServerKind::Redis7.program()?)
             .arg(dir.file("sentinel.conf", config))
             .arg("--sentinel")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        let Ok(child) = started else {
-            eprintln!("skipped: redis-server is not on this machine");
-            return None;
-        };
         let sentinel = RealSentinel {
-            _process: ChildGuard(child),
+            _process: ChildGuard(started.expect("redis-server runs")),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
             dir,
         };

@@ -1,14 +1,15 @@
 //! The alert rules, in a real Prometheus that scrapes a real cluster: silent while it is healthy, and not when a shard is lost.
 
 use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::http::get;
-use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::manual::root;
+use redoubt_tests::needs;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::ChildGuard;
-use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The nodes' HTTP port for metrics.
@@ -22,7 +23,7 @@ struct Prometheus {
 
 impl Prometheus {
     /// Scrapes the nodes all the time, and waits a second where the rules wait minutes.
-    fn start(programs: &Path, cluster: &LoopbackDeployment) -> Prometheus {
+    fn start(program: &Path, cluster: &TestDeployment) -> Prometheus {
         let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/helm/redoubt/files/rules.yaml");
         let rules = std::fs::read_to_string(rules).unwrap();
         let hasty = |line: &str| match line.trim_start().starts_with("for: ") {
@@ -38,8 +39,8 @@ impl Prometheus {
             targets.join(", ")
         );
         std::fs::write(folder.0.join("prometheus.yml"), config).unwrap();
-        let port = any_port();
-        let mut command = Command::new(programs.join("prometheus"));
+        let port = free_port();
+        let mut command = Command::new(program);
         command.current_dir(&folder.0).args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
         Prometheus { _process: ChildGuard::start(command.stderr(Stdio::null())), port, _folder: folder }
@@ -73,12 +74,12 @@ fn check_manual(metrics: &str) {
 
 #[test]
 fn they_are_silent_for_a_healthy_cluster_and_tell_of_a_lost_shard() {
-    let Some(programs) = std::env::var_os("REDOUBT_MONITORING").map(PathBuf::from) else { return };
+    let Some(program) = needs::program("prometheus") else { return };
     let port = HTTP.to_string();
     let options = [("http-port", &*port), ("cluster-require-full-coverage", "no")];
-    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &options);
+    let mut cluster = TestDeployment::start_cluster(3, 1, &options);
     check_manual(&get((cluster.nodes[0].ip, HTTP).into(), "/metrics").unwrap().1);
-    let prometheus = Prometheus::start(&programs, &cluster);
+    let prometheus = Prometheus::start(&program, &cluster);
     // All nodes were looked at many times.
     let count = "sum(count_over_time(redis_up%5B1h%5D))";
     let scrapes =

@@ -2,18 +2,20 @@
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::loopback::LoopbackDeployment as Nodes;
+use redoubt_tests::deployment::TestDeployment as Nodes;
 use redoubt_tests::moving::url;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::process::printed;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::{Command, Output};
 
 fn run(words: &[&str]) -> Output {
-    Command::new(ServerKind::Ours.program().unwrap()).args(words).output().unwrap()
+    Command::new(our_program()).args(words).output().unwrap()
 }
 
-fn fill(server: &TestServer) {
+fn fill(server: &TestNode) {
     let mut client = server.client();
     for key in 0..3000 {
         client.call(&["SET", &format!("key:{key}"), &"x".repeat(key % 300)]);
@@ -36,7 +38,7 @@ fn fill(server: &TestServer) {
     ]);
 }
 
-fn check(server: &TestServer) {
+fn check(server: &TestNode) {
     let mut client = server.client();
     assert_eq!(client.line("DBSIZE"), TestReply::Int(3004));
     assert_eq!(client.line("GET key:299").text().len(), 299);
@@ -51,13 +53,13 @@ fn check(server: &TestServer) {
 fn a_deployment_is_saved_and_restored() {
     let folder = TestDir::empty();
     let file = folder.0.join("backup.rdb").display().to_string();
-    let all = TestDeployment::start(&[]);
+    let all = TestDeployment::on_localhost(&[]);
     fill(&all.nodes[all.primary()]);
     // Any node will do.
     let saved = run(&["backup", "--from", &url(&all.nodes[0]), &file]);
     assert!(saved.status.success(), "{}", printed(&saved));
     assert!(run(&["--check-rdb", &file]).status.success());
-    let other = TestDeployment::start(&[]);
+    let other = TestDeployment::on_localhost(&[]);
     let restored = run(&["restore", "--to", &url(other.other()), &file]);
     assert!(restored.status.success(), "{}", printed(&restored));
     check(&other.nodes[other.primary()]);

@@ -40,7 +40,7 @@ fn certificates_of_all_kinds_are_taken_from_clients_and_shown_to_them() {
     if !has_cli() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     std::fs::write(files.path("authority"), "basicConstraints=critical,CA:TRUE").unwrap();
     for (name, key, extensions) in [
         ("old", RSA, ""),
@@ -59,7 +59,7 @@ fn certificates_of_all_kinds_are_taken_from_clients_and_shown_to_them() {
         }
     }
     // Those of others are not.
-    let strangers = TestCertificates::new();
+    let strangers = TestCertificates::new().unwrap();
     std::fs::copy(files.path("authority"), strangers.path("authority")).unwrap();
     make(&strangers, "old", RSA, "");
     make(&strangers, "signer", RSA, " -extfile authority");
@@ -77,7 +77,7 @@ fn one_certificate_may_be_for_everything() {
     if !has_cli() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let own = [files.text("ca.crt"), files.text("ca.key")];
     let (server, port) = start(&files, &[("tls-cert-file", &own[0]), ("tls-key-file", &own[1])]);
     assert_eq!(ping(&files, port, "ca"), "PONG", "{}", server.log());
@@ -103,7 +103,7 @@ fn one_certificate_may_be_for_everything() {
 
 #[test]
 fn keys_may_be_encrypted_in_every_form() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     make(&files, "e", "EC -pkeyopt ec_paramgen_curve:P-256", "");
     let server = ("server.crt", "rsa -traditional -in server.key");
     for (certificate, command) in [
@@ -130,7 +130,7 @@ fn the_folder_of_authorities_may_have_other_files() {
     if !has_cli() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     // It has keys, requests, and the file with the names.
     let folder = files.0.path().to_owned();
     let (server, port) = start(&files, &[("tls-ca-cert-file", ""), ("tls-ca-cert-dir", &folder)]);
@@ -140,7 +140,7 @@ fn the_folder_of_authorities_may_have_other_files() {
 /// A certificate that is renewed too late does no harm before it has to, and those for other servers are read again as well.
 #[test]
 fn an_expired_certificate_does_not_replace_a_good_one() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let own = ["client.crt", "client.key"].map(|name| files.text(name));
     let (server, _) = start(&files, &[("tls-client-cert-file", &own[0]), ("tls-client-key-file", &own[1])]);
     let expires = || number(&server, "server", "tls_server_cert_expires_in_seconds");
@@ -167,7 +167,7 @@ fn ciphers_are_those_of_the_settings() {
     if !has_cli() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let (server, port) = start(&files, &[("tls-auth-clients", "no"), ("tls-protocols", "TLSv1.2")]);
     let set = |name: &str, value: &str| server.client().call(&["CONFIG", "SET", name, value]).text();
     let with = |ciphers: &str| printed(&cli(&files, port, &["--tls-ciphers", ciphers], &["PING"]));

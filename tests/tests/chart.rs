@@ -1,24 +1,29 @@
 //! The Helm chart: installed by Helm itself into a stand-in for Kubernetes, and its settings read by the server.
 
-use redoubt_tests::ServerKind;
 use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::manual::{blocks, pages};
+use redoubt_tests::manual::{blocks, pages, root};
+use redoubt_tests::needs;
 use redoubt_tests::process::printed;
-use std::path::Path;
+use redoubt_tests::scripts::python;
+use redoubt_tests::server::our_program;
 use std::process::Command;
+
+/// Returns the command for a script whose first arguments are Helm and the chart.
+fn with_helm(script: &str) -> Option<Command> {
+    let mut command = python(script)?;
+    command.arg(needs::program("helm")?).arg(root().join("deploy/helm/redoubt"));
+    Some(command)
+}
 
 #[test]
 fn the_chart_makes_what_kubernetes_and_the_server_understand() {
-    let Some(python) = std::env::var_os("REDOUBT_HELM_PYTHON") else { return };
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut install = Command::new(python);
-    install.arg(tests.join("python/chart.py")).arg(tests.join("../deploy/helm/redoubt"));
+    let Some(mut install) = with_helm("chart.py") else { return };
     // The values that the manual shows are good, too. Those of other charts begin with the name of their file.
     let is_ours = |text: &str| !text.starts_with("# ");
     let shown = pages().into_iter().flat_map(|page| blocks(&page));
     let shown = shown.filter(|block| block.language == "yaml" && is_ours(&block.text));
-    let (files, certificates) = (TestDir::empty(), TestCertificates::new());
+    let (files, Some(certificates)) = (TestDir::empty(), TestCertificates::new()) else { return };
     let mut expected = 4;
     for (number, block) in shown.enumerate() {
         let path = files.0.join(format!("{number}.yaml"));
@@ -37,7 +42,7 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
         let settings = settings.replace("/tls/tls.", &certificates.text("server."));
         let settings = settings.replace("/tls/ca.crt", &certificates.text("ca.crt"));
         std::fs::write(folder.0.join("redis.conf"), settings).unwrap();
-        let mut check = Command::new(ServerKind::Ours.program().unwrap());
+        let mut check = Command::new(our_program());
         check.arg("--check-config").arg(folder.0.join("redis.conf"));
         let arguments = arguments.replace("$(POD_NAME)", "redoubt-0");
         let output = check.args(arguments.split(' ').skip(1)).output().unwrap();
@@ -50,13 +55,7 @@ fn the_chart_makes_what_kubernetes_and_the_server_understand() {
 
 #[test]
 fn values_do_what_they_say() {
-    let Some((python, helm)) = std::env::var_os("REDOUBT_HELM_PYTHON").zip(std::env::var_os("REDOUBT_HELM"))
-    else {
-        return;
-    };
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut render = Command::new(python);
-    render.arg(tests.join("python/chart_values.py")).arg(helm).arg(tests.join("../deploy/helm/redoubt"));
+    let Some(mut render) = with_helm("chart_values.py") else { return };
     let output = render.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -1,6 +1,8 @@
 //! redoubt-check-rdb and redoubt-check-aof judge files as redis-check-rdb and redis-check-aof do.
 
 use redoubt_tests::data::{TestDir, copy_folder, fill};
+use redoubt_tests::needs;
+use redoubt_tests::server::our_program;
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
 use std::io::Write;
@@ -18,14 +20,8 @@ impl Tools {
     fn new(name: &str) -> Tools {
         let links = TestDir::empty();
         let ours = links.0.join(format!("redoubt-{name}"));
-        std::os::unix::fs::symlink(ServerKind::Ours.program().expect("our own"), &ours)
-            .expect("a link can be made");
-        let server = ServerKind::Redis7.program();
-        let reference =
-            server.map(|server| server.with_file_name(format!("redis-{name}"))).filter(|path| path.exists());
-        if reference.is_none() {
-            eprintln!("skipped: the reference's {name} is not on this machine");
-        }
+        std::os::unix::fs::symlink(our_program(), &ours).expect("a link can be made");
+        let reference = needs::program(&format!("redis-{name}"));
         Tools { ours, reference, _links: links }
     }
 
@@ -89,8 +85,7 @@ fn rdb_files_are_judged_as_by_the_reference() {
     tools.judge(&["/does/not/exist"], "missing");
     tools.judge(&[], "no file");
     tools.judge(&["a", "b"], "two files");
-    let (good, text) =
-        run(&ServerKind::Ours.program().expect("our own"), &["--check-rdb", "/does/not/exist"], "");
+    let (good, text) = run(&our_program(), &["--check-rdb", "/does/not/exist"], "");
     assert!(!good && text.contains("Cannot open file /does/not/exist"), "{text}");
 }
 

@@ -1,7 +1,7 @@
 //! The client node-redis with commands of redis 8.2 and later: it sends them, and reads what comes.
 
 use redoubt_tests::TestServer;
-use redoubt_tests::node::node;
+use redoubt_tests::scripts::node;
 
 #[test]
 fn node_redis_knows_the_new_commands() {

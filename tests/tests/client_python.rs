@@ -1,7 +1,7 @@
 //! The redis-py client, in both protocol versions. `cargo xtask test` provides the interpreter in `REDOUBT_PYTHON`.
 
 use redoubt_tests::TestServer;
-use redoubt_tests::node::python;
+use redoubt_tests::scripts::python;
 
 fn use_it(protocol: &str) {
     let Some(mut command) = python("client.py") else { return };

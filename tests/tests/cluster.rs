@@ -1,8 +1,9 @@
 //! A cluster that forms by itself: what it answers beside a Redis Cluster, and what its clients see while nodes come and go.
 
 use redoubt_tests::cluster::{CountingClients, ReferenceCluster};
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
-use redoubt_tests::server::any_port;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -80,7 +81,7 @@ const LINES: &[&str] = &[
 #[test]
 fn it_answers_as_a_redis_cluster_does() {
     let Some(reference) = ReferenceCluster::start(3) else { return };
-    let cluster = LoopbackDeployment::start_cluster(3, 0, &[]);
+    let cluster = TestDeployment::start_cluster(3, 0, &[]);
     let mut ours = cluster.primaries_by_slot();
     let mut theirs = reference.clients();
     let (our_names, their_names) = (names(&mut ours), names(&mut theirs));
@@ -171,10 +172,10 @@ fn messages_are_counted(ours: &mut TestClient, theirs: &mut TestClient) {
 
 #[test]
 fn keys_in_slots_are_counted_as_in_valkey() {
-    let bus = any_port().to_string();
+    let bus = free_port().to_string();
     let options = [("cluster-enabled", "yes"), ("cluster-port", bus.as_str())];
     let Some(reference) = TestServer::start(ServerKind::Valkey9, &options) else { return };
-    let cluster = LoopbackDeployment::start_apart(1, &[]);
+    let cluster = TestDeployment::start_apart(1, &[]);
     let (mut ours, mut theirs) = (cluster.nodes[0].client(), reference.client());
     for client in [&mut ours, &mut theirs] {
         assert_eq!(client.line("CLUSTER ADDSLOTSRANGE 0 16000").text(), "OK");
@@ -210,7 +211,7 @@ fn keys_in_slots_are_counted_as_in_valkey() {
 
 #[test]
 fn subscribers_are_told_wherever_they_are() {
-    let cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
+    let cluster = TestDeployment::start_cluster(2, 1, &[]);
     let mut listening: Vec<TestClient> = cluster.nodes.iter().map(|node| node.client()).collect();
     listening.iter_mut().for_each(|client| drop(client.line("SUBSCRIBE news")));
     for (number, node) in cluster.nodes.iter().enumerate() {
@@ -222,10 +223,9 @@ fn subscribers_are_told_wherever_they_are() {
 }
 
 /// The number of the node that decides for all.
-fn decider(cluster: &LoopbackDeployment) -> Option<usize> {
+fn decider(cluster: &TestDeployment) -> Option<usize> {
     let told = cluster.nodes.iter().find(|node| node.is_up())?.field("ha", "ha_raft_leader");
-    let is_it =
-        |node: &LoopbackNode| node.is_up() && !told.is_empty() && node.field("ha", "ha_node_id") == told;
+    let is_it = |node: &TestNode| node.is_up() && !told.is_empty() && node.field("ha", "ha_node_id") == told;
     cluster.nodes.iter().position(is_it)
 }
 
@@ -233,14 +233,13 @@ fn decider(cluster: &LoopbackDeployment) -> Option<usize> {
 const COUNTS_AT_MOST: std::time::Duration = std::time::Duration::from_secs(150);
 
 /// Kills the controller's node while it leads no shard. Clients wait briefly, and no connection ends.
-fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
+fn check_that_the_decider_is_not_missed(cluster: &mut TestDeployment) {
     until("who decides leads no shard", || {
         let Some(decider) = decider(cluster) else { return false };
         let leads = cluster.nodes[decider].field("replication", "role") == "master";
         let id = cluster.nodes[decider].field("ha", "ha_node_id");
-        let follows = |node: &&LoopbackNode| {
-            node.field("ha", "ha_primary") == id && node.field("ha", "ha_node_id") != id
-        };
+        let follows =
+            |node: &&TestNode| node.field("ha", "ha_primary") == id && node.field("ha", "ha_node_id") != id;
         if leads && let Some(replica) = cluster.nodes.iter().find(follows) {
             replica.client().line("CLUSTER FAILOVER");
         }
@@ -279,7 +278,7 @@ fn check_that_the_decider_is_not_missed(cluster: &mut LoopbackDeployment) {
 
 #[test]
 fn clients_lose_nothing_while_nodes_die() {
-    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &[]);
+    let mut cluster = TestDeployment::start_cluster(3, 1, &[]);
     check_that_the_decider_is_not_missed(&mut cluster);
     let counters = CountingClients::start(&cluster);
     let dead = cluster.primary_of(0);
@@ -334,7 +333,7 @@ fn hosts(client: &mut TestClient, names: &[(String, String)], ip: &str, port: &s
 #[test]
 fn it_tells_host_names_as_a_redis_cluster_does() {
     let Some(reference) = ReferenceCluster::start(3) else { return };
-    let cluster = LoopbackDeployment::start_cluster(3, 0, &[]);
+    let cluster = TestDeployment::start_cluster(3, 0, &[]);
     let (mut ours, mut theirs) = (cluster.primaries_by_slot(), reference.clients());
     let (our_names, their_names) = (names(&mut ours), names(&mut theirs));
     for clients in [&mut ours, &mut theirs] {

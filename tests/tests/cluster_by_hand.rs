@@ -1,15 +1,16 @@
 //! Clusters that people make with `redis-cli --cluster`, of nodes that know nothing but `cluster-enabled yes`.
 
 use redoubt_tests::TestReply;
-use redoubt_tests::cluster::{cluster_cli, redis_cli};
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::cluster::cluster_cli;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 
 /// Keys that are in all three shards.
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-fn check_keys(cluster: &LoopbackDeployment) {
+fn check_keys(cluster: &TestDeployment) {
     for key in KEYS {
         let slot = cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", key]).int();
         let primary = cluster.primary_of(slot);
@@ -19,10 +20,8 @@ fn check_keys(cluster: &LoopbackDeployment) {
 
 #[test]
 fn redis_cli_makes_changes_and_unmakes_a_cluster() {
-    if redis_cli(&["--version"]).is_none() {
-        return eprintln!("skipped: redis-cli is not on this machine");
-    }
-    let mut nodes = LoopbackDeployment::start_apart(4, &[("appendonly", "yes"), ("appendfsync", "always")]);
+    let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
+    let mut nodes = TestDeployment::start_apart(4, &[("appendonly", "yes"), ("appendfsync", "always")]);
 
     let at: Vec<String> = nodes.nodes.iter().map(|node| node.address().to_string()).collect();
     let made = cluster_cli(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]);
@@ -35,8 +34,8 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
     nodes.wait_cluster();
     assert!(cluster_cli(&["check", &at[3]]).contains("1 additional replica(s)"));
     // All at once, and back in another order.
-    nodes.nodes.iter_mut().for_each(LoopbackNode::kill);
-    nodes.nodes.iter_mut().rev().for_each(LoopbackNode::start);
+    nodes.nodes.iter_mut().for_each(TestNode::kill);
+    nodes.nodes.iter_mut().rev().for_each(TestNode::start);
     nodes.wait_cluster();
     check_keys(&nodes);
     // Whichever of the two follows now.
@@ -75,7 +74,7 @@ fn redis_cli_makes_changes_and_unmakes_a_cluster() {
 
 #[test]
 fn nodes_do_not_meet_where_something_would_be_lost() {
-    let nodes = LoopbackDeployment::start_apart(4, &[]);
+    let nodes = TestDeployment::start_apart(4, &[]);
     let line = |node: usize, line: &str| nodes.nodes[node].client().line(line);
     let meet =
         |node: usize, other: usize| line(node, &format!("CLUSTER MEET {} 6379", nodes.nodes[other].ip));
@@ -102,7 +101,7 @@ fn nodes_do_not_meet_where_something_would_be_lost() {
 /// `redis-cli --cluster del-node` tells every node, and does not wait for one before it tells the next.
 #[test]
 fn nodes_that_are_told_together_to_forget_another_agree() {
-    let nodes = LoopbackDeployment::start_apart(3, &[]);
+    let nodes = TestDeployment::start_apart(3, &[]);
     for other in [1, 2] {
         let call = format!("CLUSTER MEET {} 6379", nodes.nodes[0].ip);
         assert_eq!(nodes.nodes[other].client().line(&call), ok());
@@ -120,7 +119,7 @@ fn nodes_that_are_told_together_to_forget_another_agree() {
 #[test]
 fn a_node_that_answers_knows_itself() {
     for _ in 0..3 {
-        let nodes = LoopbackDeployment::start_apart(2, &[]);
+        let nodes = TestDeployment::start_apart(2, &[]);
         for node in &nodes.nodes {
             let mut client = node.client();
             let (info, known) = (client.line("CLUSTER INFO").text(), client.line("CLUSTER NODES").text());

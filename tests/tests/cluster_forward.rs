@@ -1,7 +1,7 @@
 //! Clients that know nothing of shards, at any node of a cluster whose `ha-route` is `forward`.
 
 use redoubt_tests::client::encode;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -79,7 +79,7 @@ ECHO hi
 
 #[test]
 fn any_node_answers_as_one_server_would() {
-    let cluster = LoopbackDeployment::start_cluster(3, 1, &[FORWARDS]);
+    let cluster = TestDeployment::start_cluster(3, 1, &[FORWARDS]);
     let alone = TestServer::ours(&[]);
     for (number, node) in cluster.nodes.iter().enumerate() {
         let (mut through, mut direct) = (node.client(), alone.client());
@@ -104,7 +104,7 @@ fn any_node_answers_as_one_server_would() {
 
 #[test]
 fn what_needs_one_shard_says_so() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[FORWARDS]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[FORWARDS]);
     // Slots: a 15495, b 3300.
     for node in &cluster.nodes {
         let mut client = node.client();
@@ -132,7 +132,7 @@ fn what_needs_one_shard_says_so() {
 
 #[test]
 fn a_pipeline_over_all_shards_keeps_its_order() {
-    let cluster = LoopbackDeployment::start_cluster(3, 0, &[FORWARDS]);
+    let cluster = TestDeployment::start_cluster(3, 0, &[FORWARDS]);
     let mut client = cluster.nodes[0].client();
     let calls: Vec<u8> = (0..3000)
         .flat_map(|number| match number % 5 {
@@ -178,7 +178,7 @@ fn count(mut client: TestClient, key: &str, (stops, done): (&AtomicBool, &Atomic
 
 #[test]
 fn plain_clients_see_neither_failover_nor_moves() {
-    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS, ("cluster-auto-rebalance", "no")]);
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[FORWARDS, ("cluster-auto-rebalance", "no")]);
     // Slots: a 15495, b 3300, c 7365.
     let (near, far) = (cluster.primary_of(3300), cluster.primary_of(15495));
     let (stops, done) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -222,7 +222,7 @@ fn plain_clients_see_neither_failover_nor_moves() {
 /// A client that has since read another shard's keys returns to a connection that may be gone, along with its WATCH.
 #[test]
 fn a_watch_is_lost_with_the_primary_that_kept_it() {
-    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS]);
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[FORWARDS]);
     // Slots: a 15495, b 3300.
     let (near, far) = (cluster.primary_of(3300), cluster.primary_of(15495));
     let mut client = cluster.nodes[cluster.replica_of(3300)].client();
@@ -250,7 +250,7 @@ fn a_watch_is_lost_with_the_primary_that_kept_it() {
 
 #[test]
 fn subscribers_of_every_node_get_each_message_once() {
-    let cluster = LoopbackDeployment::start_cluster(2, 1, &[FORWARDS]);
+    let cluster = TestDeployment::start_cluster(2, 1, &[FORWARDS]);
     let mut subscribers: Vec<TestClient> = cluster.nodes.iter().map(|node| node.client()).collect();
     subscribers.iter_mut().for_each(|client| drop(client.line("SUBSCRIBE news")));
     for (number, node) in cluster.nodes.iter().cycle().take(8).enumerate() {

@@ -1,19 +1,20 @@
 //! A cluster that forms by itself goes on by itself: more nodes are more shards, and copies go where they are missing.
 
 use redoubt_tests::cluster::CountingClients;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::filling::SpreadKeys;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
 
 const QUICK: &[(&str, &str)] = &[("cluster-node-timeout", "2000")];
 
 #[test]
 fn more_nodes_are_more_shards() {
-    let mut cluster = LoopbackDeployment::start_part_of_cluster((2, 1), 4, QUICK);
+    let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 4, QUICK);
     let filling = SpreadKeys::write(&cluster);
     let counters = CountingClients::start(&cluster);
     for (more, shards) in [(4..6, 3), (6..8, 4)] {
-        cluster.nodes[more].iter_mut().for_each(LoopbackNode::start);
+        cluster.nodes[more].iter_mut().for_each(TestNode::start);
         until("all shards have their share", || {
             // Each primary may count itself as the one that keeps what cannot be shared.
             let counts = cluster.slot_counts();
@@ -30,11 +31,11 @@ fn more_nodes_are_more_shards() {
 
 #[test]
 fn a_spare_replica_goes_where_one_is_missing() {
-    let mut cluster = LoopbackDeployment::start_part_of_cluster((2, 1), 1, QUICK);
+    let mut cluster = TestDeployment::start_part_of_cluster((2, 1), 1, QUICK);
     let filling = SpreadKeys::write(&cluster);
     cluster.nodes[4].start();
     cluster.wait_cluster();
-    let copies = |cluster: &LoopbackDeployment, slot: i64| {
+    let copies = |cluster: &TestDeployment, slot: i64| {
         let primary = cluster.primary_of(slot);
         cluster.nodes[primary].field("ha", "ha_in_sync").parse::<usize>().unwrap()
     };
@@ -58,7 +59,7 @@ fn a_spare_replica_goes_where_one_is_missing() {
 }
 
 /// Has nodes leave for good, as docs/cluster.md says, and kills them as soon as that is safe.
-fn drain(cluster: &mut LoopbackDeployment, nodes: &[usize]) {
+fn drain(cluster: &mut TestDeployment, nodes: &[usize]) {
     let id = |node: &usize| cluster.nodes[*node].client().line("CLUSTER MYID").text();
     let ids: Vec<String> = nodes.iter().map(id).collect();
     let stays = (0..cluster.nodes.len()).find(|node| !nodes.contains(node)).unwrap();
@@ -73,7 +74,7 @@ fn drain(cluster: &mut LoopbackDeployment, nodes: &[usize]) {
 
 #[test]
 fn fewer_nodes_are_fewer_shards() {
-    let mut cluster = LoopbackDeployment::start_cluster(3, 1, QUICK);
+    let mut cluster = TestDeployment::start_cluster(3, 1, QUICK);
     let filling = SpreadKeys::write(&cluster);
     let counters = CountingClients::start(&cluster);
     // Of two shards: without them, neither would have a replica.
@@ -90,7 +91,7 @@ fn fewer_nodes_are_fewer_shards() {
 
 #[test]
 fn a_shard_goes_with_its_only_node() {
-    let mut cluster = LoopbackDeployment::start_cluster(3, 0, &[("cluster-auto-rebalance", "no")]);
+    let mut cluster = TestDeployment::start_cluster(3, 0, &[("cluster-auto-rebalance", "no")]);
     let filling = SpreadKeys::write(&cluster);
     let leaves = cluster.primary_of(0);
     assert!(cluster.nodes[leaves].client().line("CONFIG SET cluster-drain redis-0:6379").is_error());

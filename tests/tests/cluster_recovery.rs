@@ -2,7 +2,8 @@
 
 use redoubt_tests::TestReply;
 use redoubt_tests::cluster::{redis_cli, redis_cli_yes};
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{until, until_some};
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ fn cluster_manager(words: &[&str]) -> String {
 }
 
 /// Sets keys k0 to k99 through any node, each at the primary of its slot.
-fn fill(cluster: &LoopbackDeployment) {
+fn fill(cluster: &TestDeployment) {
     for number in 0..100 {
         let key = format!("k{number}");
         let primary = cluster.primary_of(cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", &key]).int());
@@ -24,7 +25,7 @@ fn fill(cluster: &LoopbackDeployment) {
 }
 
 /// Has the first node meet all others.
-fn meet(cluster: &LoopbackDeployment) {
+fn meet(cluster: &TestDeployment) {
     for other in &cluster.nodes[1..] {
         let call = format!("CLUSTER MEET {} 6379", other.ip);
         until("they meet", || cluster.nodes[0].ask(&call) == Some(ok()));
@@ -37,27 +38,35 @@ fn slots_of(entry: &TestReply) -> std::ops::RangeInclusive<i64> {
 }
 
 /// Number of keys on the primaries that answer.
-fn count(cluster: &LoopbackDeployment) -> i64 {
+fn count(cluster: &TestDeployment) -> i64 {
     let keys = |node: usize| cluster.nodes[node].ask("DBSIZE").filter(|keys| !keys.is_error());
     cluster.leaders().into_iter().filter_map(keys).map(|keys| keys.int()).sum()
 }
 
 #[track_caller]
-fn check_keys(cluster: &LoopbackDeployment) {
+fn check_keys(cluster: &TestDeployment) {
     until("all keys are there", || count(cluster) == 100);
 }
 
-fn is_up(node: &LoopbackNode) -> bool {
+/// Waits until the first node knows an owner for the slot of each key that `fill` has set.
+fn wait_for_owners(cluster: &TestDeployment) {
+    let mut client = cluster.nodes[0].client();
+    let slots: BTreeSet<i64> =
+        (0..100).map(|key| client.run(&format!("CLUSTER KEYSLOT k{key}")).int()).collect();
+    until("the slots of all keys have owners", || {
+        slots.is_subset(&client.run("CLUSTER SLOTS").list().iter().flat_map(slots_of).collect())
+    });
+}
+
+fn is_up(node: &TestNode) -> bool {
     node.ask("CLUSTER INFO").is_some_and(|info| info.text().contains("cluster_state:ok"))
 }
 
 #[test]
 fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
-    if redis_cli(&["--version"]).is_none() {
-        return eprintln!("skipped: redis-cli is not on this machine");
-    }
+    let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
     let options = [TIMEOUT, ("cluster-require-full-coverage", "no"), ("save", "3600 1")];
-    let mut cluster = LoopbackDeployment::start_apart(4, &options);
+    let mut cluster = TestDeployment::start_apart(4, &options);
     // `redis-cli` asks for each slot that it mends.
     for (node, slots) in ["0 8000", "8001 16000", "16001 16300", "16301 16383"].into_iter().enumerate() {
         assert_eq!(cluster.nodes[node].client().line(&format!("CLUSTER ADDSLOTSRANGE {slots}")), ok());
@@ -71,7 +80,7 @@ fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
         node.kill();
     }
     cluster.move_elsewhere();
-    cluster.nodes.iter_mut().for_each(LoopbackNode::start);
+    cluster.nodes.iter_mut().for_each(TestNode::start);
     until("all answer", || cluster.nodes.iter().all(|node| node.ask("PING").is_some()));
     meet(&cluster);
     cluster.wait_cluster();
@@ -119,23 +128,24 @@ fn a_cluster_made_by_hand_survives_new_addresses_and_the_loss_of_shards() {
 #[test]
 fn nodes_without_their_records_answer_for_the_slots_of_their_keys() {
     let mut cluster =
-        LoopbackDeployment::start_apart(3, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
+        TestDeployment::start_apart(3, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
     for (node, slots) in ["0 5000", "5001 10000", "10001 16383"].into_iter().enumerate() {
         assert_eq!(cluster.nodes[node].client().line(&format!("CLUSTER ADDSLOTSRANGE {slots}")), ok());
     }
     meet(&cluster);
     cluster.wait_cluster();
     fill(&cluster);
-    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
+    cluster.nodes.iter_mut().for_each(TestNode::kill);
     for node in &mut cluster.nodes {
         std::fs::remove_file(node.dir.join("raft.redb")).unwrap();
         node.start();
     }
-    let keys = |node: &LoopbackNode| {
-        node.ask("DBSIZE").map_or(0, |keys| if keys.is_error() { 0 } else { keys.int() })
-    };
+    let keys =
+        |node: &TestNode| node.ask("DBSIZE").map_or(0, |keys| if keys.is_error() { 0 } else { keys.int() });
     until("all have their keys", || cluster.nodes.iter().map(keys).sum::<i64>() == 100);
     meet(&cluster);
+    // The slots of a node come with entries of their own, after it has joined.
+    wait_for_owners(&cluster);
     // Slots without keys are anybody's.
     let mut client = cluster.nodes[0].client();
     let taken: BTreeSet<i64> = client.line("CLUSTER SLOTS").list().iter().flat_map(slots_of).collect();
@@ -148,9 +158,9 @@ fn nodes_without_their_records_answer_for_the_slots_of_their_keys() {
 }
 
 /// The nodes that vote, as one of them tells.
-fn voters(cluster: &LoopbackDeployment) -> Vec<usize> {
+fn voters(cluster: &TestDeployment) -> Vec<usize> {
     let info = cluster.nodes[0].client().line("INFO ha").text();
-    let votes = |node: &LoopbackNode| {
+    let votes = |node: &TestNode| {
         let at = format!("address={}:6379,", node.ip);
         info.lines().any(|line| line.contains(&at) && line.contains("voter=1"))
     };
@@ -160,7 +170,7 @@ fn voters(cluster: &LoopbackDeployment) -> Vec<usize> {
 #[test]
 fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     // In a deployment of three.
-    let mut three = LoopbackDeployment::start(3, &[TIMEOUT]);
+    let mut three = TestDeployment::start(3, &[TIMEOUT]);
     let primary = three.wait_ready();
     assert_eq!(three.nodes[primary].client().line("SET a 1"), ok());
     let last = (primary + 1) % 3;
@@ -182,7 +192,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     drop(three);
 
     // In a cluster: two of three voters, one of each shard.
-    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[TIMEOUT]);
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[TIMEOUT]);
     fill(&cluster);
     until("three vote", || voters(&cluster).len() == 3);
     let voters = voters(&cluster);
@@ -206,7 +216,7 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
 /// A Raft leader without a majority goes on sending heartbeats to the nodes that are left.
 #[test]
 fn a_follower_of_a_leader_without_a_majority_knows_it() {
-    let mut cluster = LoopbackDeployment::start_cluster(3, 1, &[TIMEOUT]);
+    let mut cluster = TestDeployment::start_cluster(3, 1, &[TIMEOUT]);
     until("five vote", || voters(&cluster).len() == 5);
     let leader = || cluster.nodes.iter().position(|node| node.field("ha", "ha_raft_role") == "leader");
     let leader = until_some("one leads", leader);
@@ -221,7 +231,7 @@ fn a_follower_of_a_leader_without_a_majority_knows_it() {
 }
 
 /// Returns the `health` of a node in the CLUSTER SHARDS of another.
-fn health(asked: &LoopbackNode, node: &LoopbackNode) -> String {
+fn health(asked: &TestNode, node: &TestNode) -> String {
     let field = |map: &TestReply, name: &str| map.get(name).unwrap();
     let shards = asked.client().line("CLUSTER SHARDS").list();
     let mut nodes = shards.iter().flat_map(|shard| field(shard, "nodes").list());
@@ -231,7 +241,7 @@ fn health(asked: &LoopbackNode, node: &LoopbackNode) -> String {
 #[test]
 fn a_replica_that_is_behind_leads_only_by_force() {
     let mut cluster =
-        LoopbackDeployment::start_cluster(3, 1, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
+        TestDeployment::start_cluster(3, 1, &[TIMEOUT, ("appendonly", "yes"), ("appendfsync", "always")]);
     until("five vote", || voters(&cluster).len() == 5);
     // The slot of the key `b`.
     let slot = 3300;

@@ -1,17 +1,17 @@
 //! CLUSTERSCAN, which finds the keys of all nodes, and CLUSTER FLUSHSLOT, which empties a slot.
 
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 
 /// The node that clients send a key to, or a cursor.
-fn home(cluster: &LoopbackDeployment, word: &str) -> TestClient {
+fn home(cluster: &TestDeployment, word: &str) -> TestClient {
     let slot = cluster.nodes[0].client().call(&["CLUSTER", "KEYSLOT", word]).int();
     cluster.nodes[cluster.primary_of(slot)].client()
 }
 
 /// Walks over the cluster with these options; the keys found, sorted, and the number of calls.
-fn scan(cluster: &LoopbackDeployment, options: &[&str]) -> (Vec<String>, usize) {
+fn scan(cluster: &TestDeployment, options: &[&str]) -> (Vec<String>, usize) {
     let (mut cursor, mut found, mut calls) = ("0".to_owned(), BTreeSet::new(), 0);
     loop {
         let call = [&["CLUSTERSCAN", &cursor], options].concat();
@@ -27,7 +27,7 @@ fn scan(cluster: &LoopbackDeployment, options: &[&str]) -> (Vec<String>, usize) 
 
 #[test]
 fn a_scan_finds_the_keys_of_all_shards_and_a_slot_can_be_emptied() {
-    let cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
+    let cluster = TestDeployment::start_cluster(2, 1, &[]);
     let mut names: Vec<String> = (0..300).map(|number| format!("k{number}")).collect();
     names.extend((0..300).map(|number| format!("{{one}}{number}")));
     names.sort();

@@ -1,8 +1,9 @@
 //! Slots that move to other shards: by one command, and key by key as tools do it, while clients write and nodes die.
 
 use redoubt_tests::cluster::{CountingClients, cluster_cli, redis_cli};
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::filling::SpreadKeys;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::node::TestNode;
 use redoubt_tests::random::{state, template::CallWords};
 use redoubt_tests::replication::random_calls;
 use redoubt_tests::reply::ok;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Asks for slots to move to another shard, and how that ended.
-pub(crate) fn migrate(cluster: &LoopbackDeployment, (first, last): (i64, i64), to: usize) -> Option<String> {
+pub(crate) fn migrate(cluster: &TestDeployment, (first, last): (i64, i64), to: usize) -> Option<String> {
     let source = &cluster.nodes[cluster.try_primary_of(first)?];
     let id = cluster.nodes[to].ask("CLUSTER MYID")?.text();
     let begun = source.ask(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {last} NODE {id}"))?;
@@ -35,7 +36,7 @@ pub(crate) fn migrate(cluster: &LoopbackDeployment, (first, last): (i64, i64), t
 
 #[test]
 fn slots_move_while_clients_write_and_nodes_die() {
-    let mut cluster = LoopbackDeployment::start_cluster(2, 1, &[]);
+    let mut cluster = TestDeployment::start_cluster(2, 1, &[]);
     let filling = SpreadKeys::write(&cluster);
     let counters = CountingClients::start(&cluster);
     let mut rng = fastrand::Rng::with_seed(25);
@@ -71,10 +72,8 @@ fn slots_move_while_clients_write_and_nodes_die() {
 
 #[test]
 fn redis_cli_reshards_and_rebalances() {
-    if redis_cli(&["--version"]).is_none() {
-        return eprintln!("skipped: redis-cli is not on this machine");
-    }
-    let cluster = LoopbackDeployment::start_apart(4, &[]);
+    let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
+    let cluster = TestDeployment::start_apart(4, &[]);
 
     let at: Vec<String> = cluster.nodes.iter().map(|node| node.address().to_string()).collect();
     let ids: Vec<String> =
@@ -97,7 +96,7 @@ fn redis_cli_reshards_and_rebalances() {
 
 #[test]
 fn a_new_shard_gets_its_share_by_itself() {
-    let cluster = LoopbackDeployment::start_apart(3, &[("cluster-auto-rebalance", "yes")]);
+    let cluster = TestDeployment::start_apart(3, &[("cluster-auto-rebalance", "yes")]);
     assert_eq!(cluster.nodes[0].client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     let filling = SpreadKeys::write(&cluster);
     for (node, share) in [(1, 8192), (2, 5461)] {
@@ -113,7 +112,7 @@ fn a_new_shard_gets_its_share_by_itself() {
 
 #[test]
 fn whoever_waits_for_a_slot_hears_that_it_has_gone() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[]);
     // Slot 3300.
     let (source, target) = (cluster.primary_of(3300), cluster.primary_of(12000));
     let mut waiting = cluster.nodes[source].client();
@@ -139,12 +138,12 @@ fn whoever_waits_for_a_slot_hears_that_it_has_gone() {
 /// Keys are removed that are left of moves. Those of a slot that has come are not, whatever becomes of the cluster meanwhile.
 #[test]
 fn slots_move_while_the_cluster_is_down() {
-    let cluster = LoopbackDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
+    let cluster = TestDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
     let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     assert_eq!(one.client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     assert_eq!(other.client().line(&format!("CLUSTER MEET {} 6379", one.ip)), ok());
     let filling = SpreadKeys::write(&cluster);
-    let kept = |node: &LoopbackNode| node.client().line("DBSIZE").int();
+    let kept = |node: &TestNode| node.client().line("DBSIZE").int();
     let all = kept(one);
     assert_eq!(one.client().line("CLUSTER DELSLOTS 16383"), ok());
     until("it is down", || other.client().line("CLUSTER INFO").text().contains("cluster_state:fail"));
@@ -157,7 +156,7 @@ fn slots_move_while_the_cluster_is_down() {
 
 #[test]
 fn a_move_ends_whose_slots_are_taken_away() {
-    let cluster = LoopbackDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
+    let cluster = TestDeployment::start_apart(2, &[("cluster-auto-rebalance", "no")]);
     let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     assert_eq!(one.client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     assert_eq!(other.client().line(&format!("CLUSTER MEET {} 6379", one.ip)), ok());
@@ -179,7 +178,7 @@ fn a_move_ends_whose_slots_are_taken_away() {
 /// The second move of the same slots finds them gone, and their keys are those of the new owner.
 #[test]
 fn slots_that_are_asked_for_twice_move_once() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (cluster.primary_of(0), cluster.primary_of(16383));
     let filling = SpreadKeys::write(&cluster);
     let id = cluster.nodes[target].client().line("CLUSTER MYID").text();
@@ -205,7 +204,7 @@ fn slots_that_are_asked_for_twice_move_once() {
 #[test]
 fn only_the_last_connection_fills_a_slot() {
     let options = [("cluster-auto-rebalance", "no"), ("enable-debug-command", "yes")];
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &options);
+    let cluster = TestDeployment::start_cluster(2, 0, &options);
     // Slot 3300.
     let (source, target) = (cluster.primary_of(3300), cluster.primary_of(12000));
     let id = cluster.nodes[target].field("ha", "ha_cluster_id");
@@ -239,7 +238,7 @@ fn only_the_last_connection_fills_a_slot() {
 /// change two keys.
 #[test]
 fn nothing_that_was_acknowledged_is_lost_on_the_way() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
     let mut client = cluster.nodes[0].client();
     let slot = client.line("CLUSTER KEYSLOT {b}").int();
     client.line("XADD {b}s * f v");
@@ -284,7 +283,7 @@ fn nothing_that_was_acknowledged_is_lost_on_the_way() {
 }
 
 /// Moves a slot to and fro while this runs. Returns how often it has moved.
-fn while_moving(cluster: &LoopbackDeployment, slot: i64, work: impl FnOnce()) -> usize {
+fn while_moving(cluster: &TestDeployment, slot: i64, work: impl FnOnce()) -> usize {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let moves = scope.spawn(|| {
@@ -342,7 +341,7 @@ fn calls_on_a_slot(count: usize) -> Vec<CallWords> {
 #[test]
 fn changes_follow_a_slot_that_moves() {
     let cluster =
-        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+        TestDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
     let alone = TestServer::ours(&[("databases", "1")]);
     let (mut ours, mut other) = (cluster.nodes[0].client(), alone.client());
     let slot = ours.line("CLUSTER KEYSLOT {b}").int();
@@ -386,7 +385,7 @@ fn changes_follow_a_slot_that_moves() {
 }
 
 /// Checks that a key made persistent survives, however close its expiry was.
-fn keys_that_persist(cluster: &LoopbackDeployment, slot: i64) {
+fn keys_that_persist(cluster: &TestDeployment, slot: i64) {
     let (mut client, mut kept) = (cluster.nodes[0].client(), Vec::new());
     while_moving(cluster, slot, || {
         for number in 0..400 {
@@ -403,7 +402,7 @@ fn keys_that_persist(cluster: &LoopbackDeployment, slot: i64) {
 }
 
 /// A long list moves while clients write it all the time.
-fn long_list(cluster: &LoopbackDeployment, slot: i64) {
+fn long_list(cluster: &TestDeployment, slot: i64) {
     let mut client = cluster.nodes[0].client();
     let fill = "for i = 1, 50000 do redis.call('RPUSH', KEYS[1], i, i, i, i, i, i, i, i, i, i) end";
     client.call(&["EVAL", fill, "1", "{b}long"]);
@@ -434,7 +433,7 @@ fn long_list(cluster: &LoopbackDeployment, slot: i64) {
 /// Without its record nobody knows to which shard a node's data belong. It says so, and deletes nothing.
 #[test]
 fn a_node_without_its_record_keeps_its_keys() {
-    let mut cluster = LoopbackDeployment::start_cluster(
+    let mut cluster = TestDeployment::start_cluster(
         2,
         0,
         // There are no other copies that could outlive a node.
@@ -444,8 +443,8 @@ fn a_node_without_its_record_keeps_its_keys() {
     for number in 0..200 {
         assert_eq!(client.call(&["SET", &format!("k{number}"), "v"]), ok());
     }
-    let record = |node: &LoopbackNode| node.dir.join("raft.redb");
-    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
+    let record = |node: &TestNode| node.dir.join("raft.redb");
+    cluster.nodes.iter_mut().for_each(TestNode::kill);
     let records: Vec<Vec<u8>> =
         cluster.nodes.iter().map(|node| std::fs::read(record(node)).unwrap()).collect();
     for node in &mut cluster.nodes {
@@ -460,16 +459,14 @@ fn a_node_without_its_record_keeps_its_keys() {
         node.start();
     }
     cluster.wait_cluster();
-    let keys = |cluster: &LoopbackDeployment| -> i64 {
+    let keys = |cluster: &TestDeployment| -> i64 {
         cluster.nodes.iter().map(|node| node.client().line("DBSIZE").int()).sum()
     };
     assert_eq!(keys(&cluster), 200);
     // What the line says to do where the record is lost.
-    if redis_cli(&["--version"]).is_none() {
-        return eprintln!("skipped in part: redis-cli is not on this machine");
-    }
-    cluster.nodes.iter_mut().for_each(LoopbackNode::kill);
-    let set_aside = |node: &mut LoopbackNode| {
+    let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
+    cluster.nodes.iter_mut().for_each(TestNode::kill);
+    let set_aside = |node: &mut TestNode| {
         let old = format!("{}-old", node.dir.display());
         std::fs::rename(&node.dir, &old).unwrap();
         std::fs::create_dir(&node.dir).unwrap();
@@ -523,7 +520,7 @@ fn module_calls() -> Vec<Vec<String>> {
 #[test]
 fn documents_and_sketches_move_with_their_slot() {
     let cluster =
-        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+        TestDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
     let alone = TestServer::ours(&[]);
     let (mut ours, mut other) = (cluster.nodes[0].client(), alone.client());
     for call in module_calls() {

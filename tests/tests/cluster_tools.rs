@@ -1,9 +1,9 @@
 //! Tools that make and change clusters: `redis-cli --cluster` on nodes that were started a moment ago, and moves of slots as Valkey 9 and
 //! Redis 8.4 ask for them.
 
-use redoubt_tests::cluster::{cluster_cli, redis_cli, redis_cli_yes};
+use redoubt_tests::cluster::{cluster_cli, redis_cli_yes};
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::filling::SpreadKeys;
-use redoubt_tests::loopback::LoopbackDeployment;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestReply};
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 /// The ids of all nodes.
-fn ids(nodes: &LoopbackDeployment) -> Vec<String> {
+fn ids(nodes: &TestDeployment) -> Vec<String> {
     nodes.nodes.iter().map(|node| node.client().line("CLUSTER MYID").text()).collect()
 }
 
 /// Everything that people do with `redis-cli --cluster`, one after the other, as fast as it goes.
 fn make_and_change_a_cluster() {
-    let nodes = LoopbackDeployment::start_apart(4, &[]);
+    let nodes = TestDeployment::start_apart(4, &[]);
     let at: Vec<String> = nodes.nodes.iter().map(|node| node.address().to_string()).collect();
     let covered = "[OK] All 16384 slots covered";
     assert!(cluster_cli(&["create", &at[0], &at[1], &at[2], "--cluster-yes"]).contains(covered));
@@ -54,9 +54,7 @@ fn make_and_change_a_cluster() {
 /// `REDOUBT_ROUNDS` says how often.
 #[test]
 fn redis_cli_works_on_nodes_that_have_just_started() {
-    if redis_cli(&["--version"]).is_none() {
-        return eprintln!("skipped: redis-cli is not on this machine");
-    }
+    let Some(_) = redoubt_tests::needs::program("redis-cli") else { return };
     let rounds = std::env::var("REDOUBT_ROUNDS").map_or(2, |rounds| rounds.parse().unwrap());
     for round in 1..=rounds {
         eprintln!("round {round}");
@@ -65,7 +63,7 @@ fn redis_cli_works_on_nodes_that_have_just_started() {
 }
 
 /// The fields of each move that a node tells of.
-fn moves(nodes: &LoopbackDeployment, node: usize, question: &str) -> Vec<BTreeMap<String, String>> {
+fn moves(nodes: &TestDeployment, node: usize, question: &str) -> Vec<BTreeMap<String, String>> {
     let fields =
         |one: &TestReply| one.list().chunks(2).map(|pair| (pair[0].text(), pair[1].text())).collect();
     nodes.nodes[node].client().line(question).list().iter().map(fields).collect()
@@ -73,7 +71,7 @@ fn moves(nodes: &LoopbackDeployment, node: usize, question: &str) -> Vec<BTreeMa
 
 #[test]
 fn both_nodes_tell_of_a_move_as_valkey_and_redis_do() {
-    let nodes = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let nodes = TestDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (nodes.primary_of(0), nodes.primary_of(16383));
     let (ids, filling) = (ids(&nodes), SpreadKeys::write(&nodes));
     let call = |node: usize, line: &str| nodes.nodes[node].client().line(line);
@@ -119,9 +117,9 @@ fn both_nodes_tell_of_a_move_as_valkey_and_redis_do() {
 #[test]
 fn valkey_cli_moves_slots_as_a_whole() {
     let Some(server) = ServerKind::Valkey9.program() else {
-        return eprintln!("skipped: `cargo xtask peers` has not installed valkey 9");
+        return;
     };
-    let nodes = LoopbackDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
+    let nodes = TestDeployment::start_cluster(2, 0, &[("cluster-auto-rebalance", "no")]);
     let (source, target) = (nodes.primary_of(0), nodes.primary_of(16383));
     let (ids, filling) = (ids(&nodes), SpreadKeys::write(&nodes));
     let output = Command::new(server.with_file_name("valkey-cli"))
@@ -138,7 +136,7 @@ fn valkey_cli_moves_slots_as_a_whole() {
 }
 
 /// Joins nodes to the first one, which has all slots.
-fn gather(nodes: &LoopbackDeployment) {
+fn gather(nodes: &TestDeployment) {
     assert_eq!(nodes.nodes[0].client().line("CLUSTER ADDSLOTSRANGE 0 16383"), ok());
     let call = format!("CLUSTER MEET {} 6379", nodes.nodes[0].ip);
     for node in &nodes.nodes[1..] {
@@ -148,7 +146,7 @@ fn gather(nodes: &LoopbackDeployment) {
 
 #[test]
 fn a_replica_begins_a_shard_of_its_own() {
-    let nodes = LoopbackDeployment::start_apart(2, &[]);
+    let nodes = TestDeployment::start_apart(2, &[]);
     gather(&nodes);
     let call = |node: usize, line: &str| nodes.nodes[node].client().line(line);
     assert_eq!(call(0, "SET a 1"), ok());
@@ -167,10 +165,10 @@ fn a_replica_begins_a_shard_of_its_own() {
 
 #[test]
 fn a_replica_goes_to_a_primary_that_has_lost_its_own() {
-    let mut nodes = LoopbackDeployment::start_apart(5, &[("cluster-node-timeout", "2000")]);
+    let mut nodes = TestDeployment::start_apart(5, &[("cluster-node-timeout", "2000")]);
     gather(&nodes);
     let ids = ids(&nodes);
-    let call = |nodes: &LoopbackDeployment, node: usize, line: &str| nodes.nodes[node].client().line(line);
+    let call = |nodes: &TestDeployment, node: usize, line: &str| nodes.nodes[node].client().line(line);
     let give = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 8192 16383 NODE {}", ids[1]);
     assert_eq!(call(&nodes, 0, &give), ok());
     until("two primaries have slots", || nodes.slot_counts() == [8192, 8192]);

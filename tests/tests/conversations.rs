@@ -14,13 +14,19 @@ fn main() -> ExitCode {
     let bless = std::env::var_os("REDOUBT_BLESS").is_some_and(|value| value == "1");
     let root = conversation::cases_dir();
     let files = conversation::find(&root).expect("tests/cases can be read");
-    let trials = files.iter().flat_map(|path| trials(&root, path, bless)).collect();
+    // `cargo xtask test` starts a process for each test, which need not read the other files.
+    let only = arguments.filter.as_ref().filter(|_| arguments.exact);
+    let files = files.iter().map(|path| (name(&root, path), path));
+    let files = files.filter(|(name, _)| only.is_none_or(|test| test.starts_with(name)));
+    let trials = files.flat_map(|(name, path)| trials(name, path, bless)).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
-fn trials(root: &Path, path: &Path, bless: bool) -> Vec<Trial> {
-    let name =
-        path.strip_prefix(root).unwrap_or(path).with_extension("").display().to_string().replace('/', "::");
+fn name(root: &Path, path: &Path) -> String {
+    path.strip_prefix(root).unwrap_or(path).with_extension("").display().to_string().replace('/', "::")
+}
+
+fn trials(name: String, path: &Path, bless: bool) -> Vec<Trial> {
     let file = match conversation::load(path) {
         Ok(file) => file,
         Err(error) => return vec![Trial::test(name, move || Err(Failed::from(format!("{error:#}"))))],
@@ -35,7 +41,7 @@ fn trials(root: &Path, path: &Path, bless: bool) -> Vec<Trial> {
         let trial = Trial::test(format!("{name}::reference"), move || {
             if bless { rewrite(&file, kind) } else { check(&file, kind) }
         });
-        trials.push(trial.with_ignored_flag(kind.program().is_none()));
+        trials.push(trial);
     }
     trials
 }

@@ -6,6 +6,7 @@ use redoubt_tests::process::printed;
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{calls_of, follow, run, settle};
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::process::Command;
@@ -130,7 +131,7 @@ fn tools_name_a_value_of_an_unknown_kind_or_leave_it_out() {
     ] {
         let ours = TestServer::ours(&[]);
         for skips in [false, true] {
-            let mut command = Command::new(ServerKind::Ours.program().unwrap());
+            let mut command = Command::new(our_program());
             command.arg(tool).args(skips.then_some("--skip-unknown"));
             let output = command.args(arguments.replace("TARGET", &url(&ours)).split(' ')).output().unwrap();
             assert_eq!(output.status.success(), skips, "{command:?}: {}", printed(&output));

@@ -1,21 +1,22 @@
 //! Operator tasks on a deployment of three nodes: settings, planned failovers, and lost nodes.
 
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{TestReply, TestServer};
 
-fn call(node: &TestServer, words: &[&str]) -> TestReply {
+fn call(node: &TestNode, words: &[&str]) -> TestReply {
     node.client().call(words)
 }
 
-fn setting(node: &TestServer, name: &str) -> String {
+fn setting(node: &TestNode, name: &str) -> String {
     call(node, &["CONFIG", "GET", name]).list().get(1).map(|reply| reply.text()).unwrap_or_default()
 }
 
 #[test]
 fn config_set_on_any_node_reaches_all_and_is_not_lost_on_failover() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     until("its first settings hold", || setting(deployment.other(), "min-replicas-to-write") == "auto");
     let changes = [("maxmemory", "123456789"), ("ha-acks", "local"), ("hash-max-listpack-entries", "77")];
     for ((name, value), node) in changes.iter().zip(&deployment.nodes) {
@@ -38,7 +39,7 @@ fn config_set_on_any_node_reaches_all_and_is_not_lost_on_failover() {
 
 #[test]
 fn what_belongs_to_a_node_stays_its_own() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     assert_eq!(call(&deployment.nodes[0], &["CONFIG", "SET", "loglevel", "debug", "timeout", "1000"]), ok());
     until("the other setting is everywhere", || {
         deployment.nodes.iter().all(|node| setting(node, "timeout") == "1000")
@@ -49,7 +50,7 @@ fn what_belongs_to_a_node_stays_its_own() {
 
 #[test]
 fn a_planned_change_of_primary_goes_where_it_is_told() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let own = deployment.nodes[0].address().port().to_string();
     let refused = call(deployment.other(), &["REPLICAOF", "127.0.0.1", &own]);
     assert!(refused.text().contains("decides itself who follows whom"), "{refused:?}");
@@ -67,9 +68,9 @@ fn a_planned_change_of_primary_goes_where_it_is_told() {
 }
 
 /// True if all nodes report this priority for `node`.
-fn is_known(deployment: &TestDeployment, node: &TestServer, priority: &str) -> bool {
+fn is_known(deployment: &TestDeployment, node: &TestNode, priority: &str) -> bool {
     let id = field(node, "ha", "ha_node_id");
-    let says = |other: &TestServer| {
+    let says = |other: &TestNode| {
         let info = call(other, &["INFO", "ha"]).text();
         let line =
             info.lines().find(|line| line.starts_with("ha_node") && line.contains(&format!("id={id},")));
@@ -80,8 +81,8 @@ fn is_known(deployment: &TestDeployment, node: &TestServer, priority: &str) -> b
 
 #[test]
 fn who_may_lead_next_is_set_while_it_runs() {
-    let mut deployment = TestDeployment::start(&[]);
-    let set = |deployment: &TestDeployment, node: &TestServer, priority: &str| {
+    let mut deployment = TestDeployment::on_localhost(&[]);
+    let set = |deployment: &TestDeployment, node: &TestNode, priority: &str| {
         assert_eq!(call(node, &["CONFIG", "SET", "replica-priority", priority]), ok());
         until("all know", || is_known(deployment, node, priority));
     };
@@ -113,8 +114,8 @@ fn who_may_lead_next_is_set_while_it_runs() {
 
 #[test]
 fn a_node_that_is_gone_is_forgotten_and_one_that_lives_is_not() {
-    let mut deployment = TestDeployment::start(&[]);
-    let id = |node: &TestServer| call(node, &["CLUSTER", "MYID"]).text();
+    let mut deployment = TestDeployment::on_localhost(&[]);
+    let id = |node: &TestNode| call(node, &["CLUSTER", "MYID"]).text();
     let (primary, others) = (deployment.primary(), deployment.others());
     let alive = call(&deployment.nodes[primary], &["CLUSTER", "FORGET", &id(others[0])]);
     assert!(alive.text().contains("alive"), "{alive:?}");

@@ -2,6 +2,7 @@
 
 use redoubt_tests::client::{ReadResult, encode};
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::sync::Arc;
@@ -86,7 +87,7 @@ DBSIZE
 
 #[test]
 fn any_node_answers_as_one_server_would() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let alone = TestServer::ours(&[]);
     for resp3 in [false, true] {
         let (mut through, mut direct) = (deployment.other().client(), alone.client());
@@ -103,7 +104,7 @@ fn any_node_answers_as_one_server_would() {
 
 #[test]
 fn pipelines_and_large_values_go_through() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let mut client = deployment.other().client();
     let calls: Vec<u8> =
         (0..10_000).flat_map(|n| encode(&["INCRBY", "count", if n % 2 == 0 { "1" } else { "2" }])).collect();
@@ -136,7 +137,7 @@ fn pipelines_and_large_values_go_through() {
 
 #[test]
 fn plain_clients_share_a_connection_until_they_need_their_own() {
-    let deployment = TestDeployment::start(&[("io-threads", "1")]);
+    let deployment = TestDeployment::on_localhost(&[("io-threads", "1")]);
     let primary = &deployment.nodes[deployment.primary()];
     let served = || number(primary, "ha", "ha_relays_served");
     let mut clients: Vec<TestClient> = (0..20).map(|_| deployment.other().client()).collect();
@@ -207,7 +208,7 @@ fn plain_clients_share_a_connection_until_they_need_their_own() {
 
 #[test]
 fn blocked_and_subscribed_clients_are_served() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let others = deployment.others();
     let (mut one, mut two) = (others[0].client(), others[1].client());
     one.send(&["BLPOP", "queue", "0"]).unwrap();
@@ -241,7 +242,7 @@ fn blocked_and_subscribed_clients_are_served() {
 
 #[test]
 fn watched_keys_are_watched_on_the_primary() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let others = deployment.others();
     let (mut one, mut two) = (others[0].client(), others[1].client());
     let mut transaction = |change: bool| {
@@ -271,7 +272,7 @@ fn watched_keys_are_watched_on_the_primary() {
 
 #[test]
 fn replies_that_nobody_wants_are_kept_back() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let mut client = deployment.other().client();
     client.send(&["CLIENT", "REPLY", "SKIP"]).unwrap();
     client.send(&["INCR", "n"]).unwrap();
@@ -285,7 +286,7 @@ fn replies_that_nobody_wants_are_kept_back() {
 
 #[test]
 fn nodes_answer_as_they_are_told_to() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let primary = &deployment.nodes[deployment.primary()];
     let other = deployment.other();
     let mut client = other.client();
@@ -350,7 +351,7 @@ fn nodes_answer_as_they_are_told_to() {
 fn blocked_clients_are_reached_through_their_node() {
     let renames =
         ["SELECT choose", "CLIENT cli", "MULTI begin", "EXEC commit"].map(|pair| ("rename-command", pair));
-    let deployment = TestDeployment::start(&renames);
+    let deployment = TestDeployment::on_localhost(&renames);
     let (primary, other) = (&deployment.nodes[deployment.primary()], deployment.other());
     let mut client = other.client();
     for line in ["choose 3", "cli SETNAME somebody", "SET k v", "begin", "APPEND k w"] {
@@ -402,7 +403,7 @@ fn blocked_clients_are_reached_through_their_node() {
 
 #[test]
 fn the_primary_learns_who_the_client_is() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let mut first = deployment.other().client();
     assert_eq!(first.line("CONFIG SET masterauth secret").text(), "OK");
     assert_eq!(first.line("CONFIG SET requirepass secret").text(), "OK");
@@ -432,7 +433,7 @@ fn the_primary_learns_who_the_client_is() {
 /// with the next primary.
 #[test]
 fn clients_stay_logged_in_when_users_change() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let primary = deployment.primary();
     let mut admin = deployment.nodes[primary].client();
     assert_eq!(admin.line("ACL SETUSER app on >old ~app:* +@all").text(), "OK");
@@ -445,7 +446,7 @@ fn clients_stay_logged_in_when_users_change() {
     }
     assert_eq!(admin.line("CONFIG SET masterauth secret requirepass secret").text(), "OK");
     assert_eq!(admin.line("ACL SETUSER app resetpass off").text(), "OK");
-    let knows = |node: &TestServer| {
+    let knows = |node: &TestNode| {
         let mut client = node.client();
         client.line("AUTH app old").is_error() && client.line("AUTH secret").text() == "OK"
     };
@@ -470,7 +471,7 @@ struct CountingWriter {
 
 impl CountingWriter {
     fn start(
-        node: &TestServer,
+        node: &TestNode,
         key: &'static str,
         write: fn(&mut TestClient, &str) -> TestReply,
     ) -> CountingWriter {
@@ -523,7 +524,7 @@ fn pop(client: &mut TestClient, key: &str) -> TestReply {
 
 #[test]
 fn what_was_acknowledged_outlives_the_primary() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let writers: Vec<_> = {
         let others = deployment.others();
         [(0, "one"), (1, "two"), (0, "three"), (1, "four")]
@@ -547,7 +548,7 @@ fn what_was_acknowledged_outlives_the_primary() {
 
 #[test]
 fn a_primary_that_is_told_to_stop_costs_nothing() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let leads = deployment.primary();
     let ways =
         [("inc", increment as fn(&mut TestClient, &str) -> TestReply), ("multi", transact), ("pop", pop)];
@@ -578,7 +579,7 @@ fn a_primary_that_is_told_to_stop_costs_nothing() {
 
 #[test]
 fn a_planned_change_of_primary_is_no_error() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let first = deployment.primary();
     let mut writers = Vec::new();
     let ways =
@@ -612,9 +613,9 @@ fn a_planned_change_of_primary_is_no_error() {
 
 #[test]
 fn a_blocked_client_is_served_by_the_next_primary() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let leads = deployment.primary();
-    let mut waiting: Vec<TestClient> = deployment.nodes.iter().map(TestServer::client).collect();
+    let mut waiting: Vec<TestClient> = deployment.nodes.iter().map(|server| server.client()).collect();
     for client in &mut waiting {
         client.send(&["BLPOP", "queue", "0"]).unwrap();
     }
@@ -631,7 +632,7 @@ fn a_blocked_client_is_served_by_the_next_primary() {
 
 #[test]
 fn without_a_majority_requests_are_refused() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let mut client = deployment.other().client();
     assert_eq!(client.line("SET k v").text(), "OK");
     let kept = client.stream().peer_addr().unwrap().port();
@@ -655,7 +656,7 @@ fn without_a_majority_requests_are_refused() {
 /// As if it were the primary that has to take a whole pipeline before a reply is read.
 #[test]
 fn a_pipeline_is_taken_whole_before_a_reply_is() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let mut client = deployment.other().client();
     let word = |number: usize| format!("{number:01024}");
     let calls: Vec<u8> = (0..40_000).flat_map(|number| encode(&["SET", "k", &word(number), "GET"])).collect();
@@ -669,7 +670,7 @@ fn a_pipeline_is_taken_whole_before_a_reply_is() {
 
 #[test]
 fn what_was_sent_before_the_end_is_carried() {
-    let deployment = TestDeployment::start(&[("io-threads", "1")]);
+    let deployment = TestDeployment::on_localhost(&[("io-threads", "1")]);
     let (mut client, mut brief) = (deployment.other().client(), deployment.other().client());
     client.call(&["SET", "k", &"v".repeat(50_000)]);
     let calls = [encode(&["GET", "k"]).repeat(2_000), encode(&["SET", "done", "1"])].concat();

@@ -2,7 +2,7 @@
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::wait::until;
-use redoubt_tests::{ServerKind, TestClient, TestServer};
+use redoubt_tests::{TestClient, TestServer};
 use std::net::TcpListener;
 use std::process::Command;
 
@@ -11,11 +11,12 @@ const RDB: &str = "b25707eec161531b838dace2074e3fc386315718";
 const AOF: &str = "260c92d7399beb7b19f7aee4af1f457b8f3d6083";
 const HA: &str = "490de47bd23aaeeac60f23c9d62a3099bbc43de7";
 
-fn unpacked() -> TestDir {
+fn unpacked() -> Option<TestDir> {
+    redoubt_tests::needs::program("xz")?;
     let folder = TestDir::with("archive", include_bytes!("../golden/b6cdf3e.tar.xz"));
     let status = Command::new("tar").args(["xJf", "archive"]).current_dir(folder.path()).status();
     assert!(status.unwrap().success(), "tar needs xz");
-    folder
+    Some(folder)
 }
 
 fn digest(client: &mut TestClient) -> String {
@@ -24,7 +25,7 @@ fn digest(client: &mut TestClient) -> String {
 
 #[test]
 fn a_snapshot_and_an_append_only_folder() {
-    let folder = unpacked();
+    let Some(folder) = unpacked() else { return };
     for (name, appends, expected) in [("rdb", "no", RDB), ("aof", "yes", AOF)] {
         let dir = format!("{}/{name}", folder.path());
         let options = [("dir", dir.as_str()), ("appendonly", appends), ("enable-debug-command", "yes")];
@@ -36,7 +37,7 @@ fn a_snapshot_and_an_append_only_folder() {
 #[test]
 fn three_nodes_with_failover() {
     const PORTS: [u16; 3] = [37943, 35637, 21067];
-    let folder = unpacked();
+    let Some(folder) = unpacked() else { return };
     let peers = PORTS.map(|port| format!("127.0.0.1:{port}")).join(",");
     // Two of them are among those that the system gives to connections.
     until("the ports are free", || {
@@ -55,7 +56,7 @@ fn three_nodes_with_failover() {
             ("ha-node-timeout", "2000"),
             ("enable-debug-command", "yes"),
         ];
-        TestServer::start_at(ServerKind::Ours, port, &options)
+        TestServer::ours_at(port, &options)
     });
     let ask = |node: &TestServer, line: &str| {
         let mut client = node.client();

@@ -1,22 +1,16 @@
 //! Fields of hashes expire by themselves: nobody has to ask for them.
 
-use redoubt_tests::wait::field_in;
+use redoubt_tests::wait::info_field;
 use redoubt_tests::{TestClient, TestServer};
 use std::time::{Duration, Instant};
 
 /// Timeout for active expiry, which runs ten times a second.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The value of a line of INFO.
-fn info(client: &mut TestClient, section: &str, name: &str) -> String {
-    let text = client.call(&["INFO", section]).text();
-    field_in(&text, name).unwrap_or_default().to_owned()
-}
-
 fn wait(client: &mut TestClient, section: &str, name: &str, value: &str) {
     let started = Instant::now();
     loop {
-        let now = info(client, section, name);
+        let now = info_field(client, section, name);
         if now == value {
             return;
         }
@@ -39,7 +33,7 @@ fn due_fields_and_emptied_keys_go_without_access() {
     // Only counters are looked at: no command asks for a key.
     wait(&mut client, "stats", "expired_subkeys", "900");
     wait(&mut client, "keyspace", "db0", "keys=600,expires=0,avg_ttl=0,subexpiry=0");
-    assert_eq!(info(&mut client, "stats", "expired_keys"), "0");
+    assert_eq!(info_field(&mut client, "stats", "expired_keys"), "0");
     assert_eq!(client.line("HLEN part7").int(), 1);
 }
 

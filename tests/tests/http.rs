@@ -1,13 +1,15 @@
 //! The HTTP port: probes, metrics beside redis_exporter's, the status page in a browser.
 
+use redoubt_tests::data::TestDir;
+use redoubt_tests::needs;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::{ChildGuard, printed};
-use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestReply, TestServer};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Metrics of redis_exporter 1.45 that are about itself, or about KeyDB.
@@ -22,7 +24,7 @@ const NOT_HERE: &[&str] = &[
 ];
 
 fn start(options: &[(&str, &str)]) -> (TestServer, u16) {
-    let port = any_port();
+    let port = free_port();
     let text = port.to_string();
     (TestServer::ours(&[&[("http-port", text.as_str())], options].concat()), port)
 }
@@ -40,10 +42,6 @@ fn get(port: u16, path: &str) -> (u16, String) {
 fn names(text: &str) -> BTreeSet<String> {
     let lines = text.lines().filter(|line| line.starts_with("redis_"));
     lines.map(|line| line.split(['{', ' ']).next().unwrap().to_owned()).collect()
-}
-
-fn monitoring() -> Option<PathBuf> {
-    std::env::var_os("REDOUBT_MONITORING").map(PathBuf::from)
 }
 
 #[test]
@@ -124,7 +122,7 @@ fn the_text_of_a_client_begins_no_line_in_info_or_the_log() {
         for text in [info(), server.log()] {
             assert!(!text.split(['\r', '\n']).any(|line| line.starts_with("forged")), "{text}");
         }
-        assert!(!info().contains(",port=1"));
+        assert!(!info().contains("host,port=1"));
         assert!(get(port, "/metrics").1.contains("redis_db_keys{db=\"db0\"} 0"));
     }
 }
@@ -141,9 +139,12 @@ fn metrics_are_those_of_redis_exporter() {
     for line in ["redis_up 1", "redis_db_keys{db=\"db0\"} 1", "redis_commands_total{cmd=\"get\"} 2"] {
         assert!(ours.lines().any(|found| found == line), "{line} in\n{ours}");
     }
-    let Some(programs) = monitoring() else { return };
-    let (exporter_port, address) = (any_port(), format!("redis://127.0.0.1:{}", server.port));
-    let mut exporter = Command::new(programs.join("prometheus-redis-exporter"));
+    let [Some(exporter), Some(promtool)] = ["prometheus-redis-exporter", "promtool"].map(needs::program)
+    else {
+        return;
+    };
+    let (exporter_port, address) = (free_port(), format!("redis://127.0.0.1:{}", server.port));
+    let mut exporter = Command::new(exporter);
     exporter.args(["-redis.addr", &address, "-web.listen-address", &format!("127.0.0.1:{exporter_port}")]);
     let _exporter = ChildGuard(exporter.stderr(Stdio::null()).spawn().unwrap());
     until("the exporter answers", || TcpStream::connect(("127.0.0.1", exporter_port)).is_ok());
@@ -152,7 +153,7 @@ fn metrics_are_those_of_redis_exporter() {
     let missing: Vec<String> = names(&theirs).difference(&names(&ours)).cloned().collect();
     assert_eq!(missing, NOT_HERE);
     // The text can be read as what it says it is.
-    let mut check = Command::new(programs.join("promtool"));
+    let mut check = Command::new(&promtool);
     let mut check =
         check.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     check.stdin.take().unwrap().write_all(ours.as_bytes()).unwrap();
@@ -162,14 +163,13 @@ fn metrics_are_those_of_redis_exporter() {
 
 #[test]
 fn rules_fire_when_they_should() {
-    let Some(programs) = monitoring() else { return };
+    let Some(promtool) = needs::program("promtool") else { return };
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     for words in [
         ["check", "rules", "../deploy/helm/redoubt/files/rules.yaml"],
         ["test", "rules", "monitoring/rules_test.yaml"],
     ] {
-        let output =
-            Command::new(programs.join("promtool")).args(words).current_dir(folder).output().unwrap();
+        let output = Command::new(&promtool).args(words).current_dir(folder).output().unwrap();
 
         assert!(output.status.success(), "{}", printed(&output));
     }
@@ -182,23 +182,17 @@ fn the_page_shows_what_users_wrote_as_text() {
     let (status, page) = get(port, "/");
     assert_eq!(status, 200);
     assert!(page.contains("SET &lt;img src=x onerror=document.title=&#39;bad&#39;&gt; &amp;amp;"), "{page}");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let Some(browser) =
-        std::env::split_paths(&path).map(|dir| dir.join("chromium")).find(|path| path.exists())
-    else {
-        return;
-    };
-    let profile = std::env::temp_dir().join(format!("redoubt-browser-{}", std::process::id()));
+    let Some(browser) = needs::program("chromium") else { return };
+    let profile = TestDir::empty();
     let mut command = Command::new(browser);
     command.args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--dump-dom"]);
     command.args(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
-    if std::fs::read_to_string("/proc/self/status").unwrap_or_default().contains("\nUid:\t0\t") {
+    if needs::is_root() {
         // It does not start as root otherwise.
         command.arg("--no-sandbox");
     }
-    command.arg(format!("--user-data-dir={}", profile.display())).arg(format!("http://127.0.0.1:{port}/"));
+    command.arg(format!("--user-data-dir={}", profile.path())).arg(format!("http://127.0.0.1:{port}/"));
     let output = command.output().unwrap();
-    let _ = std::fs::remove_dir_all(profile);
     let page = String::from_utf8_lossy(&output.stdout);
     assert!(page.contains("<title>Redoubt primary") && page.contains("Slow commands"), "{page}");
     assert!(!page.contains("<img"), "{page}");

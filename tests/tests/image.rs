@@ -2,11 +2,13 @@
 
 use redoubt_tests::certificates::TestCertificates;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::needs;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::{ChildGuard, printed};
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
-use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer, manual};
-use std::os::unix::fs::{MetadataExt, chown, symlink};
+use redoubt_tests::{TestClient, TestReply, TestServer, manual};
+use std::os::unix::fs::{chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -19,7 +21,7 @@ fn run(program: &Path, words: &[&str], password: &str) -> Output {
 
 #[test]
 fn it_goes_by_several_names() {
-    let program = ServerKind::Ours.program().unwrap();
+    let program = our_program();
     let folder = TestDir::empty();
     for name in ["redis-sentinel", "redis-server", "redis-check-rdb"] {
         symlink(&program, folder.0.join(name)).unwrap();
@@ -42,7 +44,7 @@ fn it_goes_by_several_names() {
 
 #[test]
 fn probes_need_no_shell() {
-    let program = ServerKind::Ours.program().unwrap();
+    let program = our_program();
     let server = TestServer::ours(&[("requirepass", "pw")]);
     let port = server.port.to_string();
     for question in ["ping", "health"] {
@@ -85,15 +87,11 @@ fn install(program: &Path, root: &Path) {
 /// Three of them, as containers run them: without rights, on a root that is read-only, with nothing but a folder for data.
 #[test]
 fn a_read_only_root_is_enough() {
-    let is_root = std::fs::read_to_string("/proc/self/status").unwrap_or_default().contains("\nUid:\t0\t");
-    if !is_root
-        || !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|out| out.status.success())
-    {
-        eprintln!("skipped: only root can mount");
+    if !needs::mounts() {
         return;
     }
     let root = TestDir::empty();
-    install(&ServerKind::Ours.program().unwrap(), &root.0);
+    install(&our_program(), &root.0);
     for folder in ["data", "proc"] {
         std::fs::create_dir(root.0.join(folder)).unwrap();
     }
@@ -125,15 +123,17 @@ fn a_read_only_root_is_enough() {
 /// A volume that belongs to root is the first thing that goes wrong with a container.
 #[test]
 fn a_folder_that_cannot_be_written_is_named_with_the_user() {
-    let program = ServerKind::Ours.program().unwrap();
+    if !needs::root() {
+        return;
+    }
+    // The other user may have no way to the folder of the build.
     let folder = TestDir::empty();
+    let program = folder.0.join("redoubt-server");
+    std::fs::copy(our_program(), &program).unwrap();
     let mut command = Command::new("setpriv");
     command.args(["--reuid=999", "--regid=999", "--clear-groups"]).arg(program);
     command.args(["--port", &free_port().to_string(), "--dir", folder.path(), "--appendonly", "yes"]);
-    let Ok(output) = command.output() else { return eprintln!("skipped: there is no setpriv") };
-    if printed(&output).contains("setpriv:") {
-        return eprintln!("skipped: only root can become another user, who may run the program");
-    }
+    let output = command.output().unwrap();
     assert!(!output.status.success());
     let why = format!("user 999 cannot write in the folder {}", folder.path());
     assert!(printed(&output).contains(&why), "{}", printed(&output));
@@ -141,12 +141,10 @@ fn a_folder_that_cannot_be_written_is_named_with_the_user() {
 
 #[test]
 fn compose_builds_once_and_publishes_on_loopback_with_a_password() {
-    let mut compose = Command::new("docker-compose");
+    let Some(mut compose) = needs::program("docker-compose").map(Command::new) else { return };
     compose.args(["-f", "docker/compose.yaml", "--profile", "client", "config"]).current_dir(manual::root());
     // It only reads the file, and needs no engine for that.
-    let Ok(output) = compose.env_remove("REDOUBT_PASSWORD").output() else {
-        return eprintln!("skipped: there is no docker-compose");
-    };
+    let output = compose.env_remove("REDOUBT_PASSWORD").output().unwrap();
     let text = printed(&output);
     assert!(output.status.success(), "{text}");
     assert_eq!(text.matches("target: server").count(), 1, "{text}");
@@ -160,13 +158,9 @@ fn built() -> Option<PathBuf> {
     if let Some(root) = std::env::var_os("REDOUBT_IMAGE") {
         return Some(root.into());
     }
-    let is_root = std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
-    if !is_root || Command::new("buildah").arg("--version").output().is_err() {
-        eprintln!("skipped: only root can build images, with buildah");
-        return None;
-    }
+    needs::mounts().then(|| needs::program("buildah"))??;
     let mut build = Command::new(manual::root().join("docker/build-local.sh"));
-    let output = build.arg(ServerKind::Ours.program().unwrap()).output().unwrap();
+    let output = build.arg(our_program()).output().unwrap();
     assert!(output.status.success(), "{}", printed(&output));
     Some(String::from_utf8(output.stdout).unwrap().trim().into())
 }
@@ -174,7 +168,7 @@ fn built() -> Option<PathBuf> {
 #[test]
 fn the_image_serves_with_a_password_and_with_tls() {
     let Some(root) = built() else { return };
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let run = |words: &[&str], password: &str| {
         let mut command = contained(&root, &files.0);
         command.args(words).env("REDOUBT_PASSWORD", password);

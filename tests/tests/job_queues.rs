@@ -2,7 +2,7 @@
 
 use redoubt_tests::TestServer;
 use redoubt_tests::deployment::TestDeployment;
-use redoubt_tests::node::{node, python};
+use redoubt_tests::scripts::{node, python};
 use std::io::{BufRead, BufReader};
 
 const JOBS: usize = 200;
@@ -29,7 +29,7 @@ fn bullmq() {
 #[test]
 fn bullmq_over_a_failover() {
     let Some(mut command) = node("queue.js") else { return };
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let primary = deployment.primary();
     let port = deployment.nodes[(primary + 1) % 3].port;
     let mut jobs = command.args([port.to_string(), JOBS.to_string()]).spawn().unwrap();

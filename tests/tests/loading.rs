@@ -2,10 +2,11 @@
 //! damaged.
 
 use redoubt_tests::data::{TestDir, fill};
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
 use redoubt_tests::reply::TestReply;
-use redoubt_tests::server::any_port;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until_some;
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::fs;
@@ -78,7 +79,7 @@ fn no_file_is_an_empty_server() {
 
 /// Starts a server that takes its time to load, and waits until it listens.
 fn loading(kind: ServerKind, folder: &TestDir) -> Option<(std::process::Child, std::net::SocketAddr)> {
-    let port = any_port();
+    let port = free_port();
     let mut command = Command::new(kind.program()?);
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir", folder.path()]);
     command.args(["--key-load-delay", "2000", "--loading-process-events-interval-bytes", "1024"]);
@@ -154,7 +155,7 @@ fn while_it_loads_it_answers_as_the_reference() {
 
 /// Exit code and output of a server that cannot start.
 fn refused(folder: &Path, options: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
+    let mut command = Command::new(our_program());
     command.args(["--port", "0", "--save", ""]).arg("--dir").arg(folder).args(options);
     let output = command.output().expect("it can be run");
     (output.status.code(), printed(&output))

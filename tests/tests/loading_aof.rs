@@ -5,6 +5,7 @@ use redoubt_tests::client::encode_lines;
 use redoubt_tests::data::{TestDir, copy_folder, fill};
 use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::{until, until_rewritten};
 use redoubt_tests::{ServerKind, TestServer};
 use std::fs;
@@ -134,7 +135,7 @@ fn increment(folder: &TestDir) -> std::path::PathBuf {
 
 /// Exit code and output of a server that cannot start.
 fn refused(folder: &TestDir, options: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(ServerKind::Ours.program().expect("our own"));
+    let mut command = Command::new(our_program());
     command.args(["--port", "0", "--appendonly", "yes", "--dir", folder.path()]).args(options);
     let output = command.output().expect("it can be run");
     (output.status.code(), printed(&output))

@@ -1,26 +1,27 @@
 //! Logins that change while a deployment runs: whatever users and passwords come to be, its nodes know each other.
 
 use redoubt_tests::TestClient;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field_in, until, until_some};
 
 /// A client that nothing below locks out.
-fn admin(node: &LoopbackNode) -> Option<TestClient> {
+fn admin(node: &TestNode) -> Option<TestClient> {
     let mut client = TestClient::connect(node.address()).ok()?;
     let reply = client.try_call(&["AUTH", "admin", "x"]).ok()?;
     (reply == ok()).then_some(client)
 }
 
-fn field(node: &LoopbackNode, name: &str) -> Option<String> {
+fn field(node: &TestNode, name: &str) -> Option<String> {
     let info = admin(node)?.try_call(&["INFO", "ha"]).ok()?.text();
     field_in(&info, name).map(str::to_owned)
 }
 
 /// Waits until all nodes are in sync, and writes are acknowledged through each of them.
 #[track_caller]
-fn settle(all: &LoopbackDeployment, after: &str) {
-    let writes = |node: &LoopbackNode| admin(node)?.try_call(&["SET", "k", after]).ok();
+fn settle(all: &TestDeployment, after: &str) {
+    let writes = |node: &TestNode| admin(node)?.try_call(&["SET", "k", after]).ok();
     until(&format!("all go on after: {after}"), || {
         all.nodes
             .iter()
@@ -28,23 +29,23 @@ fn settle(all: &LoopbackDeployment, after: &str) {
     });
 }
 
-fn primary(all: &LoopbackDeployment) -> usize {
-    let serves = |node: &LoopbackNode| field(node, "ha_serving").as_deref() == Some("1");
+fn primary(all: &TestDeployment) -> usize {
+    let serves = |node: &TestNode| field(node, "ha_serving").as_deref() == Some("1");
     until_some("one serves", || all.nodes.iter().position(serves))
 }
 
 #[test]
 fn no_change_of_logins_keeps_nodes_apart() {
-    let mut all = LoopbackDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
-    all.nodes.iter_mut().for_each(LoopbackNode::start);
-    let begin = |node: &LoopbackNode| {
+    let mut all = TestDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
+    all.nodes.iter_mut().for_each(TestNode::start);
+    let begin = |node: &TestNode| {
         let mut client = TestClient::connect(node.address()).ok()?;
         client.try_call(&["AUTH", "s"]).ok()?;
         client.try_call(&["ACL", "SETUSER", "admin", "on", ">x", "~*", "&*", "+@all"]).ok()
     };
     until("users can be set", || begin(&all.nodes[0]) == Some(ok()));
     settle(&all, "the start");
-    let log_in = |node: &LoopbackNode| {
+    let log_in = |node: &TestNode| {
         let mut client = node.client();
         assert_eq!(client.line("AUTH s"), ok());
         client
@@ -86,18 +87,18 @@ fn no_change_of_logins_keeps_nodes_apart() {
     all.nodes[before].set("masterauth", "another");
     all.nodes[before].start();
     settle(&all, "a crash");
-    all.nodes.iter_mut().for_each(LoopbackNode::kill);
+    all.nodes.iter_mut().for_each(TestNode::kill);
     all.nodes[(before + 1) % 3].set("requirepass", "a third");
-    all.nodes.iter_mut().for_each(LoopbackNode::start);
+    all.nodes.iter_mut().for_each(TestNode::start);
     settle(&all, "a restart of all");
 }
 
 /// The steps of docs/operations.md.
 #[test]
 fn the_password_of_all_nodes_changes() {
-    let mut all = LoopbackDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
-    all.nodes.iter_mut().for_each(LoopbackNode::start);
-    let first = |node: &LoopbackNode| {
+    let mut all = TestDeployment::new(3, &[("requirepass", "s"), ("masterauth", "s")]);
+    all.nodes.iter_mut().for_each(TestNode::start);
+    let first = |node: &TestNode| {
         let mut client = TestClient::connect(node.address()).ok()?;
         client.try_call(&["AUTH", "s"]).ok()?;
         client.try_call(&["CONFIG", "SET", "requirepass", "t"]).ok()

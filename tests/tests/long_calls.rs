@@ -4,7 +4,7 @@ mod pauses;
 mod waiting;
 
 use crate::cluster_slots::migrate;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::ops::Range;
@@ -183,7 +183,7 @@ fn repeat_during(mut call: impl FnMut(), event: impl FnOnce() + Send) {
 
 #[test]
 fn long_reads_in_a_pipeline_get_their_replies_across_handovers() {
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     fill(&mut deployment.nodes[deployment.wait_ready()].client(), "SADD set", 0..100_000, |n| n.to_string());
     for _ in 0..4 {
         let primary = deployment.wait_ready();
@@ -194,7 +194,7 @@ fn long_reads_in_a_pipeline_get_their_replies_across_handovers() {
         };
         repeat_during(read, || {
             assert_eq!(deployment.nodes[primary].client().line("FAILOVER").text(), "OK");
-            until("another node serves", || deployment.wait_serving() != primary);
+            until("another node serves", || deployment.primary() != primary);
         });
     }
 }
@@ -202,7 +202,7 @@ fn long_reads_in_a_pipeline_get_their_replies_across_handovers() {
 /// The handover of a slot waits for the locks of a long call, so it often comes between the call's end and its reply.
 #[test]
 fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[("ha-route", "forward")]);
     let (mut client, mut count) = (cluster.nodes[0].client(), 0);
     let slot = client.line("CLUSTER KEYSLOT big").int();
     // Keys of both shards, so that the client is forwarded throughout.
@@ -220,5 +220,5 @@ fn a_long_write_of_a_forwarded_client_runs_once_while_its_slot_moves() {
             until("the slot has moved", || cluster.try_primary_of(slot) == Some(to));
         }
     });
-    assert!(cluster.nodes.iter().all(|node| node.field("stats", "redoubt_long_calls") != "0"));
+    assert!(cluster.nodes.iter().all(|node| number(node, "stats", "redoubt_long_calls") > 0));
 }

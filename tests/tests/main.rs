@@ -36,6 +36,7 @@ mod image;
 mod job_queues;
 mod json;
 mod large_values;
+mod linters;
 mod loading;
 mod loading_aof;
 mod logins;

@@ -4,6 +4,7 @@
 
 use redoubt_tests::client::encode;
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::server::on_both;
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
@@ -81,7 +82,7 @@ fn what_a_snapshot_has_yet_to_write_costs_no_keys() {
 }
 
 /// Replies of 30 MB for each of 5 clients, who take none of them: more than the system's buffers hold.
-fn greedy(server: &TestServer) -> Vec<TestClient> {
+fn greedy(server: &TestNode) -> Vec<TestClient> {
     let calls = encode(&["GET", "large"]).repeat(3000);
     let mut clients: Vec<TestClient> = (0..5).map(|_| server.client()).collect();
     clients.iter_mut().for_each(|client| client.send_raw(&calls).unwrap());
@@ -130,7 +131,8 @@ fn a_small_limit_leaves_room_for_keys() {
 
 #[test]
 fn a_node_with_failover_takes_little_and_leaves_room_for_keys() {
-    let deployment = TestDeployment::start(&[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
+    let deployment =
+        TestDeployment::on_localhost(&[("maxmemory", "5mb"), ("maxmemory-policy", "allkeys-lru")]);
     let primary = &deployment.nodes[deployment.primary()];
     until("what the first copies took is free again", || number(primary, "memory", "used_memory") < 6 << 20);
     let mut client = primary.client();

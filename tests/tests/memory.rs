@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::client::{ReadResult, encode};
+use redoubt_tests::needs;
 use redoubt_tests::server::on_both;
 use redoubt_tests::wait::info_field;
 use redoubt_tests::{TestClient, TestServer};
@@ -241,8 +242,9 @@ fn has_huge_pages(server: &TestServer) -> Option<bool> {
 fn huge_pages_are_for_servers_that_hold_much() {
     let never = TestServer::ours(&[("disable-thp", "yes")]);
     let server = TestServer::ours(&[]);
-    if has_huge_pages(&server).is_none() {
-        return eprintln!("skipped: this kernel does not say who may have huge pages");
+    if !needs::has(has_huge_pages(&server).is_some(), "a kernel that tells which process may have huge pages")
+    {
+        return;
     }
     assert_eq!(has_huge_pages(&server), Some(false), "a small server would waste them");
     for server in [&never, &server] {

@@ -2,7 +2,7 @@
 
 use redoubt_tests::client::encode;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::follow;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
@@ -141,7 +141,7 @@ fn data_take_no_more_memory_elsewhere() {
 /// Each kind of data goes to the other shard, and the next one back.
 #[test]
 fn data_take_no_more_memory_in_another_shard() {
-    let cluster = LoopbackDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
+    let cluster = TestDeployment::start_cluster(2, 0, &[("repl-backlog-size", "16kb")]);
     let slot = cluster.nodes[0].client().line("CLUSTER KEYSLOT {moves}").int();
     let used = |node: usize| cluster.nodes[node].field("memory", "used_memory").parse::<i64>().unwrap();
     for (shape, command) in SHAPES {

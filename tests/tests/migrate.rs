@@ -2,12 +2,14 @@
 
 use redis::Commands;
 use redoubt_tests::cluster::ReferenceCluster;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{migrate, url, write};
 use redoubt_tests::process::printed;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::fill;
+use redoubt_tests::scripts::{node_interpreter, python_interpreter};
 use redoubt_tests::sentinel::RealSentinel;
+use redoubt_tests::server::our_program;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
@@ -22,7 +24,7 @@ fn a_running_server_moves_and_can_move_back() {
             continue;
         };
         fill(&mut old.client(), 1000);
-        let new = LoopbackDeployment::start(3, &[]);
+        let new = TestDeployment::start(3, &[]);
         let primary = new.leader().unwrap();
         let to = format!("redis://{}:6379", new.nodes[primary].ip);
         let refused = printed(&migrate(&["--from", &url(&old), "--to", &to, "--cutover", "auto"]));
@@ -76,12 +78,12 @@ fn the_manual_is_right() {
     let commands: Vec<&str> = page.lines().filter(is_here).collect();
     assert!(commands.len() >= 7, "{commands:?}");
     if ServerKind::Redis7.program().is_none() {
-        return eprintln!("skipped: there is no redis-cli without redis-server");
+        return;
     }
     let old = TestServer::start(ServerKind::Ours, &[("save", "")]).unwrap();
     old.client().line("SET k v");
     // One node, which has written nothing yet that would be lost.
-    let new = LoopbackDeployment::start(1, &[]);
+    let new = TestDeployment::start(1, &[]);
     new.nodes[0].client().line("FLUSHALL");
     let ip = new.nodes[0].ip.to_string();
     for command in commands {
@@ -156,7 +158,7 @@ fn copy_service(settings: &[(&str, &str)]) {
     let (from, to) = (url(&old), url(&new));
     let refused = migrate(&["--from", &from, "--to", &to]);
     assert!(!refused.status.success() && printed(&refused).contains("--copy"), "{}", printed(&refused));
-    let mut copying = Command::new(ServerKind::Ours.program().unwrap())
+    let mut copying = Command::new(our_program())
         .args(["migrate", "--copy", "--from", &from, "--to", &to])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
@@ -180,7 +182,7 @@ fn a_copy_that_misses_a_flush_says_so() {
     let Some(old) = TestServer::start(ServerKind::Redis7, &[("save", "")]) else { return };
     fill(&mut old.client(), 100);
     let new = TestServer::ours(&[("save", "")]);
-    let mut copying = Command::new(ServerKind::Ours.program().unwrap())
+    let mut copying = Command::new(our_program())
         .args(["migrate", "--copy", "--from", &url(&old), "--to", &url(&new)])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -204,7 +206,7 @@ fn a_copy_that_misses_a_flush_says_so() {
 /// Naming a replica as the source migrates the data of its deployment.
 #[test]
 fn any_node_of_a_deployment_may_be_named() {
-    let old = LoopbackDeployment::start(3, &[]);
+    let old = TestDeployment::start(3, &[]);
     let primary = old.wait_ready();
     fill(&mut old.nodes[primary].client(), 100);
     let expected = old.nodes[primary].client().line("DBSIZE");
@@ -220,7 +222,7 @@ fn any_node_of_a_deployment_may_be_named() {
 #[test]
 fn clusters_are_copied_there_and_back() {
     let Some(old) = ReferenceCluster::start(3) else { return };
-    let new = LoopbackDeployment::start_cluster(2, 0, &[]);
+    let new = TestDeployment::start_cluster(2, 0, &[]);
     let at = |client: &TestClient| client.stream().peer_addr().unwrap();
     let (old, new) = (at(&old.clients()[1]), new.nodes[0].address());
     let client = |address| redis::cluster::ClusterClient::new([format!("redis://{address}")]).unwrap();
@@ -284,16 +286,12 @@ client.on('error', () => {});
 fn counters(server: SocketAddr) -> Vec<(&'static str, Child)> {
     let mut found = Vec::new();
     let (host, port) = (server.ip().to_string(), server.port().to_string());
-    if let Some(python) = std::env::var_os("REDOUBT_PYTHON") {
-        let mut command = Command::new(python);
+    if let Some(mut command) = python_interpreter() {
         command.args(["-c", PYTHON, &host, &port]);
         found.push(("python", command));
     }
-    if let Some((node, modules)) =
-        std::env::var_os("REDOUBT_NODE").zip(std::env::var_os("REDOUBT_NODE_MODULES"))
-    {
-        let mut command = Command::new(node);
-        command.args(["-e", NODE, &host, &port]).env("NODE_PATH", modules);
+    if let Some(mut command) = node_interpreter() {
+        command.args(["-e", NODE, &host, &port]);
         found.push(("node", command));
     }
     let start =
@@ -325,7 +323,7 @@ fn a_primary_may_die_while_libraries_write() {
     for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9] {
         let Some(old) = TestServer::start(kind, &settings) else { continue };
         fill(&mut old.client(), 1000);
-        let mut new = LoopbackDeployment::start(3, &[]);
+        let mut new = TestDeployment::start(3, &[]);
         let primary = new.leader().unwrap();
         let counters = counters(old.address());
         let client = old.client();
@@ -333,7 +331,7 @@ fn a_primary_may_die_while_libraries_write() {
         let to = format!("redis://{}:6379", new.nodes[(primary + 1) % 3].ip);
         let from = url(&old);
         let arguments = ["--from", &from, "--to", &to, "--cutover", "auto", "--replace"];
-        let mut moving = Command::new(ServerKind::Ours.program().unwrap())
+        let mut moving = Command::new(our_program())
             .arg("migrate")
             .args(arguments)
             .stdin(Stdio::null())
@@ -343,12 +341,12 @@ fn a_primary_may_die_while_libraries_write() {
         std::thread::sleep(Duration::from_millis(fastrand::u64(0..400)));
         new.nodes[primary].kill();
         if !moving.wait().unwrap().success() {
-            new.wait_serving();
+            new.primary();
             let output = migrate(&arguments);
             assert!(output.status.success(), "{}: {}", kind.name(), printed(&output));
         }
         let (last, _) = writing.join().unwrap();
-        new.wait_serving();
+        new.primary();
         let mut client = new.nodes[(primary + 2) % 3].client();
         assert_eq!(client.line("INCR counter").int(), last + 1, "{}", kind.name());
         check_counters(counters, &mut client);
@@ -378,7 +376,7 @@ fn a_move_in_its_last_step_goes_to_one_server_only() {
 fn an_old_version_moves_for_good() {
     let Some(old) = TestServer::start(ServerKind::Redis6, &[("save", "")]) else { return };
     fill(&mut old.client(), 1000);
-    let new = LoopbackDeployment::start(1, &[]);
+    let new = TestDeployment::start(1, &[]);
     let to = format!("redis://{}:6379", new.nodes[0].ip);
     let mut client = old.client();
     let writing = std::thread::spawn(move || {
@@ -415,7 +413,7 @@ fn sentinels_let_their_server_go() {
     redoubt_tests::replication::follow(&second, first.port);
     let Some(sentinel) = RealSentinel::start(first.port) else { return };
     redoubt_tests::wait::until("it has found the replica", || sentinel.replicas() == 1);
-    let new = LoopbackDeployment::start(1, &[]);
+    let new = TestDeployment::start(1, &[]);
     let mut client = new.nodes[0].client();
     client.line("FLUSHALL");
     let from = format!("sentinel://{}/mymaster", sentinel.address);

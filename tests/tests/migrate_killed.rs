@@ -1,6 +1,6 @@
 //! `redoubt-server migrate` killed on its way: the same command goes on, and no write is lost.
 
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{command, migrate, url, write};
 use redoubt_tests::process::printed;
 use redoubt_tests::{ServerKind, TestServer};
@@ -121,7 +121,7 @@ fn a_move_killed_at_any_step_goes_on() {
 fn a_killed_move_into_a_deployment_goes_on() {
     for round in 0..3 {
         let Some(old) = TestServer::start(ServerKind::Redis7, QUICK) else { return };
-        let new = LoopbackDeployment::start(3, &[]);
+        let new = TestDeployment::start(3, &[]);
         new.nodes[1].client().line("FLUSHALL");
         let to = format!("redis://{}:6379", new.nodes[1].ip);
         let client = old.client();

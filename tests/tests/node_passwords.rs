@@ -2,7 +2,9 @@
 
 use redoubt_tests::TestClient;
 use redoubt_tests::data::copy_folder;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs::{TestNeed, require};
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field_in, until, until_some};
 use std::path::Path;
@@ -11,24 +13,24 @@ use std::path::Path;
 const REFUSED: &str = "it refuses this node: the nodes have different passwords";
 
 /// Returns a client that no change of the default user locks out.
-fn admin(node: &LoopbackNode) -> Option<TestClient> {
+fn admin(node: &TestNode) -> Option<TestClient> {
     let mut client = TestClient::connect(node.address()).ok()?;
     (client.try_call(&["AUTH", "admin", "x"]).ok()? == ok()).then_some(client)
 }
 
 #[track_caller]
-fn run(node: &LoopbackNode, words: &[&str]) {
+fn run(node: &TestNode, words: &[&str]) {
     let done = || admin(node)?.try_call(words).ok().filter(|reply| !reply.is_error());
     until_some(&words.join(" "), done);
 }
 
-fn field(node: &LoopbackNode, name: &str) -> Option<String> {
+fn field(node: &TestNode, name: &str) -> Option<String> {
     field_in(&admin(node)?.try_call(&["INFO", "ha"]).ok()?.text(), name).map(str::to_owned)
 }
 
 /// Waits until these nodes are the ones in sync, and writes are acknowledged through each.
 #[track_caller]
-fn settle(all: &LoopbackDeployment, nodes: &[usize]) {
+fn settle(all: &TestDeployment, nodes: &[usize]) {
     for node in nodes.iter().map(|number| &all.nodes[*number]) {
         until(&format!("{nodes:?} are in sync"), || {
             field(node, "ha_in_sync") == Some(nodes.len().to_string())
@@ -38,8 +40,8 @@ fn settle(all: &LoopbackDeployment, nodes: &[usize]) {
 }
 
 /// Prepares three nodes with this password, and two more that may join them.
-fn prepare(password: &str) -> LoopbackDeployment {
-    let mut all = LoopbackDeployment::new(5, &[("ha-bootstrap-expect", "3")]);
+fn prepare(password: &str) -> TestDeployment {
+    let mut all = TestDeployment::new(5, &[("ha-bootstrap-expect", "3")]);
     let later = format!("{},{}", all.nodes[3].address(), all.nodes[4].address());
     for node in &mut all.nodes {
         node.set("ha-joining", &later);
@@ -48,12 +50,12 @@ fn prepare(password: &str) -> LoopbackDeployment {
     all
 }
 
-fn set_password(node: &mut LoopbackNode, password: &str) {
+fn set_password(node: &mut TestNode, password: &str) {
     node.set("requirepass", password);
     node.set("masterauth", password);
 }
 
-fn add_admin(all: &LoopbackDeployment, password: &str) {
+fn add_admin(all: &TestDeployment, password: &str) {
     until("users can be set", || {
         TestClient::connect(all.nodes[0].address()).is_ok_and(|mut client| {
             drop(client.try_call(&["AUTH", password]));
@@ -63,15 +65,15 @@ fn add_admin(all: &LoopbackDeployment, password: &str) {
     settle(all, &[0, 1, 2]);
 }
 
-fn start(password: &str) -> LoopbackDeployment {
+fn start(password: &str) -> TestDeployment {
     let mut all = prepare(password);
-    all.nodes[..3].iter_mut().for_each(LoopbackNode::start);
+    all.nodes[..3].iter_mut().for_each(TestNode::start);
     add_admin(&all, password);
     all
 }
 
 /// Waits until these nodes have applied all earlier changes, and have told their ports.
-fn wait_followed(all: &LoopbackDeployment, nodes: &[usize]) {
+fn wait_followed(all: &TestDeployment, nodes: &[usize]) {
     for number in nodes {
         run(&all.nodes[*number], &["ACL", "SETUSER", "witness"]);
         run(&all.nodes[*number], &["ACL", "DELUSER", "witness"]);
@@ -80,7 +82,7 @@ fn wait_followed(all: &LoopbackDeployment, nodes: &[usize]) {
 
 /// Starts a node, and checks that each of the members refuses it.
 #[track_caller]
-fn assert_refused(all: &mut LoopbackDeployment, number: usize, members: &[usize]) {
+fn assert_refused(all: &mut TestDeployment, number: usize, members: &[usize]) {
     let before = all.nodes[number].log().len();
     all.nodes[number].start();
     let has_refused = |member: &usize| {
@@ -188,8 +190,8 @@ fn a_password_from_a_file_outlasts_a_restart_although_the_default_user_has_rules
     until("all have read the file", || {
         all.nodes[..3].iter().all(|node| node.log().contains("The password has changed"))
     });
-    all.nodes[..3].iter_mut().for_each(LoopbackNode::kill);
-    all.nodes[..3].iter_mut().for_each(LoopbackNode::start);
+    all.nodes[..3].iter_mut().for_each(TestNode::kill);
+    all.nodes[..3].iter_mut().for_each(TestNode::start);
     wait_followed(&all, &[0, 1, 2]);
     assert_eq!(all.nodes[1].client().line("AUTH new"), ok());
     assert_refused(&mut all, 3, &[0, 1, 2]);
@@ -212,9 +214,8 @@ fn a_stolen_disk_admits_no_node_after_forget() {
 /// `REDOUBT_RELEASED` names the server of an earlier version.
 #[test]
 fn released_nodes_get_through_an_upgrade_and_back_and_the_shared_key_ends() {
-    let Some(released) = std::env::var_os("REDOUBT_RELEASED") else {
-        return eprintln!("skipped: REDOUBT_RELEASED does not name an earlier server");
-    };
+    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
+    let Some(released) = require(std::env::var_os("REDOUBT_RELEASED"), need) else { return };
     let mut all = prepare("old");
     all.nodes[..3].iter_mut().for_each(|node| node.start_program(Path::new(&released)));
     add_admin(&all, "old");

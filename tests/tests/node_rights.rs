@@ -4,7 +4,8 @@ use fastrand::Rng;
 use redoubt_commands::spec::internal;
 use redoubt_commands::table::{Audience, table};
 use redoubt_replication::NodeCommand;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply, TestServer};
 
@@ -40,7 +41,7 @@ fn internal_calls(deployment: &str, other: &str, slot: i64) -> Vec<String> {
     calls
 }
 
-fn log_in(node: &LoopbackNode, login: &str) -> TestClient {
+fn log_in(node: &TestNode, login: &str) -> TestClient {
     let mut client = node.client();
     if !login.is_empty() {
         client.run(login);
@@ -50,7 +51,7 @@ fn log_in(node: &LoopbackNode, login: &str) -> TestClient {
 
 #[test]
 fn no_client_may_send_what_exists_for_nodes() {
-    let all = LoopbackDeployment::start_cluster(2, 1, CLUSTER);
+    let all = TestDeployment::start_cluster(2, 1, CLUSTER);
     let (primary, replica) = (&all.nodes[all.primary_of(0)], &all.nodes[all.replica_of(0)]);
     let other = all.nodes[all.primary_of(9000)].client().run("CLUSTER MYID").text();
     let calls = internal_calls(&primary.field("ha", "ha_cluster_id"), &other, 0);
@@ -87,8 +88,8 @@ fn no_client_may_send_what_exists_for_nodes() {
 
 #[test]
 fn a_connection_has_the_rights_of_a_node_only_until_it_acts_for_a_user() {
-    let all = LoopbackDeployment::start(3, &[("enable-debug-command", "yes")]);
-    let server = &all.nodes[all.wait_serving()];
+    let all = TestDeployment::start(3, &[("enable-debug-command", "yes")]);
+    let server = &all.nodes[all.primary()];
     server.client().run("ACL SETUSER less on >pw ~* +@all -flushall");
     for give_up in [
         "AUTH less pw",
@@ -106,7 +107,7 @@ fn a_connection_has_the_rights_of_a_node_only_until_it_acts_for_a_user() {
 
 #[test]
 fn a_node_sets_the_state_of_its_client_and_ends_its_wait_whatever_the_user_may_do() {
-    let all = LoopbackDeployment::start(3, &[]);
+    let all = TestDeployment::start(3, &[]);
     let primary = all.wait_ready();
     let (mut admin, mut client) =
         (all.nodes[(primary + 1) % 3].client(), all.nodes[(primary + 1) % 3].client());
@@ -241,9 +242,9 @@ fn is_denied(reply: &TestReply) -> bool {
 
 #[test]
 fn a_call_gets_the_same_verdict_through_every_node() {
-    let (single, three) = (TestServer::ours(&[]), LoopbackDeployment::start(3, &[]));
-    let cluster = LoopbackDeployment::start_cluster(2, 1, CLUSTER);
-    let nodes = three.nodes.iter().chain(&cluster.nodes).map(LoopbackNode::address);
+    let (single, three) = (TestServer::ours(&[]), TestDeployment::start(3, &[]));
+    let cluster = TestDeployment::start_cluster(2, 1, CLUSTER);
+    let nodes = three.nodes.iter().chain(&cluster.nodes).map(TestNode::address);
     let addresses: Vec<_> = std::iter::once(single.address()).chain(nodes).collect();
     let mut admins = [single.client(), three.nodes[0].client(), cluster.nodes[0].client()];
     admins.iter_mut().for_each(|admin| drop(admin.run("FT.CREATE i PREFIX 1 a SCHEMA t TAG")));

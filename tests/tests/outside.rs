@@ -1,8 +1,10 @@
 //! A deployment that follows a server outside of it: how people move in without stopping their applications.
 
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::random::state;
 use redoubt_tests::replication::{fill, random_calls, run};
+use redoubt_tests::wait::field;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::sync::Arc;
@@ -14,7 +16,7 @@ const SOURCE: &[(&str, &str)] =
     &[("save", ""), ("repl-diskless-sync-delay", "0"), ("repl-backlog-size", "64mb")];
 
 /// Returns the difference between a node's data and the source's, if both answer.
-fn compare(source: &TestServer, node: &LoopbackNode) -> Option<Option<String>> {
+fn compare(source: &TestServer, node: &TestNode) -> Option<Option<String>> {
     let mut client = TestClient::connect(node.address()).ok()?;
     // READONLY has a replica answer by itself.
     client.try_call(&["READONLY"]).ok()?;
@@ -26,7 +28,7 @@ fn compare(source: &TestServer, node: &LoopbackNode) -> Option<Option<String>> {
 
 /// Waits until a node has all that the server has.
 #[track_caller]
-fn wait_same(source: &TestServer, deployment: &LoopbackDeployment, node: usize) {
+fn wait_same(source: &TestServer, deployment: &TestDeployment, node: usize) {
     let mut difference = None;
     let begun = std::time::Instant::now();
     loop {
@@ -82,8 +84,8 @@ fn a_deployment_follows_and_goes_on_alone() {
         run(&mut source.client(), &random_calls(false, 500));
         let library = "#!lua name=moved\nredis.register_function('moved', function() return 7 end)";
         source.client().call(&["FUNCTION", "LOAD", library]);
-        let mut deployment = LoopbackDeployment::start(3, &[]);
-        let first = deployment.wait_serving();
+        let mut deployment = TestDeployment::start(3, &[]);
+        let first = deployment.primary();
         let replica = (first + 1) % 3;
         // What the deployment had is gone then, as with any replica.
         deployment.nodes[first].client().line("SET own data");
@@ -101,7 +103,7 @@ fn a_deployment_follows_and_goes_on_alone() {
             get(&mut deployment.nodes[replica].client(), "counter").parse().unwrap_or(0) > 100
         });
         deployment.nodes[first].kill();
-        let second = deployment.wait_serving();
+        let second = deployment.primary();
         let before: i64 = source.client().line("GET counter").text().parse().unwrap();
         until("the next primary goes on", || {
             get(&mut deployment.nodes[second].client(), "counter").parse().unwrap_or(0) > before + 100
@@ -121,9 +123,9 @@ fn a_deployment_follows_and_goes_on_alone() {
         assert_eq!(deployment.nodes[first].client().line("INCR counter").int(), last + 1, "{}", kind.name());
         deployment.wait_ready();
         // Nobody follows the source any more, also not after a failover.
-        let third = deployment.wait_serving();
+        let third = deployment.primary();
         deployment.nodes[third].kill();
-        deployment.wait_serving();
+        deployment.primary();
         let other = (third + 1) % 3;
         assert_eq!(deployment.nodes[other].client().line("INCR counter").int(), last + 2);
         assert!(source.client().line("INFO replication").text().contains("connected_slaves:0"));
@@ -131,8 +133,7 @@ fn a_deployment_follows_and_goes_on_alone() {
 }
 
 fn full_syncs(source: &TestServer) -> String {
-    let stats = source.client().line("INFO stats").text();
-    stats.lines().find_map(|line| line.strip_prefix("sync_full:")).unwrap_or_default().to_owned()
+    field(source, "stats", "sync_full")
 }
 
 /// A planned change of primary, and a stop of all nodes, cost no second snapshot.
@@ -142,21 +143,21 @@ fn it_goes_on_over_handovers_and_restarts() {
         return;
     };
     fill(&mut source.client(), 500);
-    let mut deployment = LoopbackDeployment::start(3, &[("appendonly", "yes")]);
-    let first = deployment.wait_serving();
+    let mut deployment = TestDeployment::start(3, &[("appendonly", "yes")]);
+    let first = deployment.primary();
     follow(&mut deployment.nodes[first].client(), &source);
     wait_same(&source, &deployment, first);
     let ends = Arc::new(AtomicBool::new(false));
     let counting = count(&source, &ends);
     assert_eq!(deployment.nodes[first].client().line("FAILOVER").text(), "OK");
-    until("another leads", || deployment.wait_serving() != first);
+    until("another leads", || deployment.primary() != first);
     ends.store(true, Relaxed);
     counting.join().unwrap();
     (0..3).for_each(|node| wait_same(&source, &deployment, node));
-    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
+    deployment.nodes.iter_mut().for_each(TestNode::kill);
     source.client().line("INCR counter");
-    deployment.nodes.iter_mut().for_each(LoopbackNode::start);
-    let next = deployment.wait_serving();
+    deployment.nodes.iter_mut().for_each(TestNode::start);
+    let next = deployment.primary();
     wait_same(&source, &deployment, next);
     assert_eq!(full_syncs(&source), "1");
     assert!(deployment.nodes[next].client().line("SET k v").text().starts_with("READONLY"));
@@ -165,8 +166,8 @@ fn it_goes_on_over_handovers_and_restarts() {
 /// The source may be a deployment too, found through its Sentinel API, and may change its primary.
 #[test]
 fn a_deployment_follows_another_one() {
-    let mut source = LoopbackDeployment::start(3, &[]);
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let mut source = TestDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let sentinels: Vec<String> = source.nodes.iter().map(|node| format!("{}:26379", node.ip)).collect();
     let address = format!("sentinel://{}/mymaster", sentinels.join(","));
     let mut client = deployment.nodes[0].client();
@@ -175,7 +176,7 @@ fn a_deployment_follows_another_one() {
     until("it follows", || get(&mut client, "k") == "1");
     let first = source.wait_ready();
     source.nodes[first].kill();
-    let second = source.wait_serving();
+    let second = source.primary();
     until("a write there", || source.nodes[second].client().line("SET k 2").text() == "OK");
     until("it follows the next primary", || get(&mut client, "k") == "2");
     assert_eq!(client.line("CONFIG SET ha-follow ''").text(), "OK");
@@ -186,7 +187,7 @@ fn a_deployment_follows_another_one() {
 /// Requests that would lose all data or make no sense are refused and change nothing.
 #[test]
 fn a_deployment_does_not_follow_itself() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let mut client = deployment.nodes[0].client();
     client.line("SET k v");
     let own = deployment.nodes[0].ip;
@@ -211,7 +212,7 @@ fn a_deployment_does_not_follow_itself() {
 /// Two that follow each other would send each other the same writes for ever.
 #[test]
 fn a_deployment_does_not_follow_its_own_replica() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     node.client().line("SET k v");
     let replica = TestServer::ours(&[("save", "")]);
@@ -228,7 +229,7 @@ fn a_deployment_does_not_follow_its_own_replica() {
 #[test]
 fn any_node_ends_it() {
     let source = TestServer::ours(SOURCE);
-    let mut deployment = LoopbackDeployment::start(3, &[("ha-route", "redirect")]);
+    let mut deployment = TestDeployment::start(3, &[("ha-route", "redirect")]);
     let first = deployment.wait_ready();
     deployment.nodes[first].client().line(&format!("CONFIG SET ha-follow redis://127.0.0.1:{}", source.port));
     source.client().line("SET k v");
@@ -240,7 +241,7 @@ fn any_node_ends_it() {
     let replica = (first + 1) % 3;
     assert_eq!(deployment.nodes[replica].client().line("CONFIG SET ha-follow ''").text(), "OK");
     deployment.nodes[first].kill();
-    let second = deployment.wait_serving();
+    let second = deployment.primary();
     assert_eq!(deployment.nodes[second].client().line("GET k").text(), "1999");
 }
 
@@ -250,7 +251,7 @@ fn a_snapshot_waits_for_a_slow_node() {
     let source = TestServer::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
     assert_eq!(source.client().line("DEBUG POPULATE 100000 key 700").text(), "OK");
     // Long enough for the slow one to stay in sync.
-    let deployment = LoopbackDeployment::start(3, &[("ha-node-timeout", "4000")]);
+    let deployment = TestDeployment::start(3, &[("ha-node-timeout", "4000")]);
     let first = deployment.wait_ready();
     let (node, slow) = (&deployment.nodes[first], &deployment.nodes[(first + 1) % 3]);
     follow(&mut node.client(), &source);
@@ -271,15 +272,15 @@ fn a_snapshot_waits_for_a_slow_node() {
 #[test]
 fn others_follow_a_deployment_and_go_on_alone() {
     for kind in [ServerKind::Redis7, ServerKind::Redis8, ServerKind::Valkey9] {
-        let mut deployment = LoopbackDeployment::start(3, &[]);
-        let first = deployment.wait_serving();
+        let mut deployment = TestDeployment::start(3, &[]);
+        let first = deployment.primary();
         let Some(back) = TestServer::start(kind, &[("save", "")]) else { continue };
         fill(&mut deployment.nodes[first].client(), 500);
         let stays = &deployment.nodes[(first + 1) % 3];
         assert_eq!(back.client().line(&format!("REPLICAOF {} 6379", stays.ip)).text(), "OK");
         wait_same(&back, &deployment, first);
         deployment.nodes[first].kill();
-        let second = deployment.wait_serving();
+        let second = deployment.primary();
         deployment.wait_ready();
         fill(&mut deployment.nodes[second].client(), 500);
         wait_same(&back, &deployment, second);
@@ -293,7 +294,7 @@ fn others_follow_a_deployment_and_go_on_alone() {
 fn a_failover_during_the_first_copy_begins_it_again() {
     let source = TestServer::ours(&[SOURCE, &[("enable-debug-command", "yes")]].concat());
     assert_eq!(source.client().line("DEBUG POPULATE 300000 key 200").text(), "OK");
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let first = deployment.wait_ready();
     let node = &deployment.nodes[first];
     // Slow enough to be interrupted.

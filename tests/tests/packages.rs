@@ -3,16 +3,16 @@
 
 mod elsewhere;
 
-use redoubt_tests::ServerKind;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::manual::{blocks, root};
+use redoubt_tests::needs;
 use redoubt_tests::process::keeps_data;
+use redoubt_tests::server::our_program;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::LazyLock;
 
 /// Installs the Debian package beside all that this machine has, on top of its files and not among them.
 const INSTALL: &str = r#"
@@ -38,24 +38,33 @@ exec chroot root sh -ec '
     test ! -e /usr/bin/redoubt-server && test -d /var/lib/redoubt'
 "#;
 
-/// The folder of all packages, where this machine can make them. Tests run at once, and one run makes them all.
-static PACKAGES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    for tool in ["dpkg-deb", "npm", "python3", "readelf"] {
-        if Command::new(tool).arg("--version").output().is_err() {
-            eprintln!("skipped: there is no {tool} to make packages");
-            return None;
-        }
+/// Returns the folder of all packages. The first test that needs them for a build of the server makes them, and the others wait.
+fn packages() -> Option<PathBuf> {
+    for tool in ["dpkg-deb", "npm", "readelf", "xz"] {
+        needs::program(tool)?;
     }
+    // The wheel is made in a virtual environment.
+    needs::variable("REDOUBT_PYTHON")?;
     if let Some(finished) = std::env::var_os("REDOUBT_PACKAGES") {
         return Some(root().join(finished));
     }
-    let program = ServerKind::Ours.program().unwrap();
-    let xtask = program.with_file_name("xtask");
-    assert!(xtask.exists(), "{} is missing: run the tests with `cargo xtask test`", xtask.display());
-    let out = program.with_file_name("packages-of-tests");
-    run(Command::new(xtask).args(["dist", "--server"]).arg(program).arg("--out").arg(&out));
+    let (program, scratch) = (our_program(), PathBuf::from(env!("CARGO_TARGET_TMPDIR")));
+    let lock = fs::File::create(scratch.join("packages.lock")).unwrap();
+    lock.lock().unwrap();
+    let (out, stamp) = (scratch.join("packages"), scratch.join("packages.stamp"));
+    let sources = run(Command::new("find")
+        .arg(&program)
+        .arg(program.with_file_name("xtask"))
+        .arg(root().join("deploy"))
+        .args(["-printf", "%p %T@\n"]));
+    if !fs::read_to_string(&stamp).is_ok_and(|made_of| made_of == sources) {
+        let xtask = program.with_file_name("xtask");
+        assert!(xtask.exists(), "{} is missing: run the tests with `cargo xtask test`", xtask.display());
+        run(Command::new(xtask).args(["dist", "--server"]).arg(program).arg("--out").arg(&out));
+        fs::write(stamp, sources).unwrap();
+    }
     Some(out)
-});
+}
 
 /// Runs a command, asserts success, and returns its output.
 fn run(command: &mut Command) -> String {
@@ -79,7 +88,7 @@ fn package_for(machines: &[&str], end: &str) -> Option<PathBuf> {
         let machine = all.iter().find(|machine| name.contains(*machine));
         name.ends_with(end) && machine.is_none_or(|machine| machines.contains(machine))
     };
-    let mut files = fs::read_dir(PACKAGES.as_ref()?).unwrap().map(|entry| entry.unwrap().path());
+    let mut files = fs::read_dir(packages()?).unwrap().map(|entry| entry.unwrap().path());
     Some(files.find(fits).unwrap_or_else(|| panic!("no {end} for {machines:?}")))
 }
 
@@ -112,9 +121,7 @@ fn the_tarball_has_the_program_and_its_checksum_is_right() {
 
 #[test]
 fn the_debian_package_installs_and_leaves() {
-    let may_mount = Command::new("unshare").args(["--mount", "true"]).output();
-    if !may_mount.is_ok_and(|output| output.status.success()) || !PathBuf::from("/var/lib/dpkg").exists() {
-        eprintln!("skipped: only root can mount, and only Debian has dpkg");
+    if !needs::mounts() || !needs::has(PathBuf::from("/var/lib/dpkg").exists(), "Debian") {
         return;
     }
     let Some(package) = package(".deb") else { return };
@@ -133,7 +140,8 @@ fn the_debian_package_installs_and_leaves() {
     let version = about.lines().next().unwrap().split('+').nth(1).unwrap_or_default();
     let [date, time, commit] = version.split('.').collect::<Vec<_>>()[..] else { panic!("{about}") };
     assert_eq!((date.len(), time.len()), (8, 4), "{about}");
-    run(Command::new("git").args(["cat-file", "-e", commit]).current_dir(root()));
+    let Some(git) = needs::program("git") else { return };
+    run(Command::new(git).args(["cat-file", "-e", commit]).current_dir(root()));
     assert!(about.contains("libc6 (>= 2."), "{about}");
     let data = TestDir::empty();
     let serve = || {
@@ -146,21 +154,15 @@ fn the_debian_package_installs_and_leaves() {
 
 #[test]
 fn the_wheel_has_a_command_and_a_fixture() {
-    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else {
-        eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
-        return;
-    };
+    let Some(python) = needs::variable("REDOUBT_PYTHON") else { return };
     let Some(package) = package(".whl") else { return };
     let folder = TestDir::empty();
     let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", "--target"];
     run(Command::new(&python).args(pip).arg(folder.path()).arg(package));
     keeps_data(|| Command::new(folder.0.join("bin/redoubt-server")), folder.path());
 
-    let path = std::env::var_os("PYTHONPATH").unwrap_or_default();
-    let path =
-        std::env::join_paths([folder.0.clone()].into_iter().chain(std::env::split_paths(&path))).unwrap();
     let mut test = Command::new(&python);
-    test.args(["-m", "pytest", "-p", "no:cacheprovider"]).env("PYTHONPATH", path).current_dir(&folder.0);
+    test.args(["-m", "pytest", "-p", "no:cacheprovider"]).env("PYTHONPATH", &folder.0).current_dir(&folder.0);
     let said = run(test.args(examples("deploy/python/README.md", "python", "test_#.py", &folder)));
     assert!(said.contains("2 passed"), "{said}");
 
@@ -170,15 +172,10 @@ fn the_wheel_has_a_command_and_a_fixture() {
 
 #[test]
 fn the_npm_package_has_a_command_and_starts_servers() {
-    let variables = ["REDOUBT_NODE", "REDOUBT_NODE_MODULES"].map(std::env::var_os);
-    let [Some(node), Some(modules)] = variables else {
-        eprintln!(
-            "skipped: REDOUBT_NODE is not set; `cargo xtask test` sets it where there are node and npm"
-        );
+    let [Some(node), Some(modules)] = ["REDOUBT_NODE", "REDOUBT_NODE_MODULES"].map(needs::variable) else {
         return;
     };
     let Some(package) = package(".tgz") else { return };
-    let modules = PathBuf::from(modules);
     let folder = TestDir::with("package.json", b"{}");
     let npm = ["install", "--silent", "--offline", "--no-audit", "--no-fund"];
     run(Command::new("npm").args(npm).arg(package).current_dir(&folder.0));

@@ -3,6 +3,7 @@
 //! `REDOUBT_CASES` sets how many scripts each test runs, `REDOUBT_SEED` where the generator starts (a number).
 
 use proptest::test_runner::{Config, TestCaseError, TestError};
+use redoubt_tests::node::TestNode;
 use redoubt_tests::random::scripts::ScriptStrategy;
 use redoubt_tests::random::scripts::compare::{ScriptTarget, difference};
 use redoubt_tests::random::{cases, seeded_runner};
@@ -15,11 +16,7 @@ const CASES: u32 = 1000;
 const SHRINK_MS_MAX: u32 = 60_000;
 
 /// Runs scripts whose lines are of this class of the grammar.
-fn check(
-    reference: ServerKind,
-    lines: &'static str,
-    connect: fn(&TestServer) -> anyhow::Result<ScriptTarget>,
-) {
+fn check(reference: ServerKind, lines: &'static str, connect: fn(&TestNode) -> anyhow::Result<ScriptTarget>) {
     let options =
         [("repl-diskless-sync-delay", "0"), ("repl-timeout", "3600"), ("repl-ping-replica-period", "3000")];
     let Some(reference) = TestServer::start(reference, &options) else { return };

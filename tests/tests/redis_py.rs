@@ -2,6 +2,7 @@
 //! them in `REDOUBT_REDIS_PY`.
 
 use redoubt_tests::TestServer;
+use redoubt_tests::needs;
 use std::process::Command;
 
 /// Names of the tests to run, or their beginnings, without `test_`.
@@ -60,11 +61,8 @@ const NOT_HERE: &str = "with_cluster_client";
 
 /// Runs these tests of the client's, and returns how many have passed. None where they are not.
 fn passed(server: &TestServer, arguments: &[&str]) -> Option<u32> {
-    let found = |name| std::env::var_os(name);
-    let (Some(python), Some(source)) = (found("REDOUBT_REDIS_PY_PYTHON"), found("REDOUBT_REDIS_PY")) else {
-        eprintln!("skipped: REDOUBT_REDIS_PY is not set; `cargo xtask test` sets it");
-        return None;
-    };
+    let (python, source) =
+        (needs::variable("REDOUBT_REDIS_PY_PYTHON")?, needs::variable("REDOUBT_REDIS_PY")?);
     let address = format!("redis://127.0.0.1:{}/0", server.port);
     let output = Command::new(python)
         .current_dir(source)

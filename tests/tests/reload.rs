@@ -34,7 +34,7 @@ fn flushing(kind: ServerKind) {
     let Some(server) = TestServer::start(kind, &[debug]) else { return };
     let mut client = server.client();
     let running = |server: &TestServer| field(server, "persistence", "rdb_bgsave_in_progress");
-    let size = || fs::metadata(server.dir.join("dump.rdb")).map(|file| file.len()).unwrap_or(0);
+    let size = || fs::metadata(server.dir.join("dump.rdb")).unwrap().len();
     ok(&mut client, "DEBUG POPULATE 1000");
     ok(&mut client, "SAVE");
     let full = size();

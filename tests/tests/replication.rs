@@ -1,5 +1,6 @@
 //! Replication with itself and with the reference at either end: data, offsets, links that break.
 
+use redoubt_tests::needs;
 use redoubt_tests::replication::{FlakyProxy, fill, follow, random_calls, run, settle, wait_link};
 use redoubt_tests::wait::{field, number, until};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
@@ -144,7 +145,7 @@ fn who_is_behind_the_backlog_gets_a_snapshot() {
         fill(&mut primary.client(), 100);
         settle(&primary, &replica);
         proxy.refuse();
-        until("the replica notices", || field(&replica, "replication", "master_link_status") == "down");
+        until("the replica notices", || replica.field("replication", "master_link_status") == "down");
         fill(&mut primary.client(), 20_000);
         proxy.pass_all();
         settle(&primary, &replica);
@@ -438,14 +439,8 @@ fn a_snapshot_over_the_wire() {
     let primary = TestServer::ours(&[]);
     fill(&mut primary.client(), 100);
     let file = primary.dir.join("copy.rdb");
-    let Ok(output) = std::process::Command::new("redis-cli")
-        .args(["-p", &primary.port.to_string(), "--rdb"])
-        .arg(&file)
-        .output()
-    else {
-        eprintln!("skipped: redis-cli is not on this machine");
-        return;
-    };
+    let Some(mut cli) = needs::program("redis-cli").map(std::process::Command::new) else { return };
+    let output = cli.args(["-p", &primary.port.to_string(), "--rdb"]).arg(&file).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(std::fs::read(&file).unwrap().starts_with(b"REDIS"));
     until("it is gone", || number(&primary, "replication", "connected_slaves") == 0);

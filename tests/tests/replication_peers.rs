@@ -80,7 +80,7 @@ fn what_cannot_run_ends_the_link() {
     follow(&replica, primary.port);
     let mut client = primary.client();
     client.run_all(&["SET before 1", "TS.CREATE near", "SET after 1"]);
-    until("the link goes down", || field(&replica, "replication", "master_link_status") == "down");
+    until("the link goes down", || replica.field("replication", "master_link_status") == "down");
     let reason = field(&replica, "replication", "master_link_down_reason");
     assert!(reason.contains("TS.CREATE near"), "{reason}\n{}", replica.log());
     assert!(replica.log().contains(&reason), "{}", replica.log());
@@ -88,7 +88,7 @@ fn what_cannot_run_ends_the_link() {
     client.run_all(&["DEL near"]);
     settle(&primary, &replica);
     assert_eq!(replica.client().line("GET after").text(), "1");
-    assert_eq!(field(&replica, "replication", "master_link_down_reason"), "");
+    assert!(!replica.client().run("INFO replication").text().contains("master_link_down_reason"));
 }
 
 /// A library that a primary loads is in the replica's snapshot.
@@ -122,7 +122,7 @@ fn a_replica_that_cannot_read_snapshots_is_put_off() {
     let Some(replica) = TestServer::start(ServerKind::Redis7, &[]) else { return };
     primary.client().run_all(&["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f"]);
     replica.client().call(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
-    let told = || field(&primary, "replication", "refused_snapshot0");
+    let told = || primary.field("replication", "refused_snapshot0");
     until("it is told", || told().contains("fields of hashes expire"));
     assert!(primary.log().contains("fields of hashes expire"), "{}", primary.log());
     until("the replica is told", || replica.log().contains("fields of hashes expire"));

@@ -2,11 +2,12 @@
 //! come through a balancer that sends them to whoever is ready.
 
 use redoubt_tests::data::TestDir;
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::http::get;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::wait::until;
-use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
+use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -85,7 +86,7 @@ fn an_update_goes_unnoticed() {
             ("appendonly", "yes"),
             ("http-port", &at[number].1.to_string()),
         ];
-        TestServer::start_at(ServerKind::Ours, at[number].0, &options)
+        TestServer::ours_at(at[number].0, &options)
     };
     let mut nodes: Vec<TestServer> = (0..NODES).map(|number| start(number, &at)).collect();
     until("all are ready", || at.iter().all(|(_, probe)| is_ready(*probe)));
@@ -121,10 +122,10 @@ fn an_update_goes_unnoticed() {
 /// A rolling restart must not count a newly started node as a full copy: it has only the data from its disk.
 #[test]
 fn a_node_that_has_just_started_does_not_say_that_it_has_everything() {
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let primary = deployment.wait_ready();
     assert_eq!(deployment.nodes[primary].field("ha", "ha_in_sync"), "3");
-    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
+    deployment.nodes.iter_mut().for_each(TestNode::kill);
     // Without the others it cannot copy anything.
     deployment.nodes[primary].start();
     let node = &deployment.nodes[primary];
@@ -140,7 +141,7 @@ fn a_node_that_has_just_started_does_not_say_that_it_has_everything() {
 }
 #[test]
 fn a_node_that_writes_its_first_append_only_file_ends_when_that_is_complete() {
-    let mut all = LoopbackDeployment::start(3, &[("rdb-key-save-delay", "20000")]);
+    let mut all = TestDeployment::start(3, &[("rdb-key-save-delay", "20000")]);
     let primary = all.wait_ready();
     let mut client = all.nodes[primary].client();
     (0..100).for_each(|key| drop(client.run(&format!("SET {key} v"))));

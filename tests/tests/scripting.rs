@@ -5,6 +5,7 @@ mod whole;
 
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::wait::{field, until};
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
@@ -18,7 +19,7 @@ fn send_eval(client: &mut TestClient, script: &str, keys: &[&str]) {
 }
 
 /// Connections enough that every thread that serves clients has some.
-fn many(server: &TestServer) -> Vec<TestClient> {
+fn many(server: &TestNode) -> Vec<TestClient> {
     (0..16).map(|_| server.client()).collect()
 }
 
@@ -139,7 +140,7 @@ fn replicas_and_files_hold_what_scripts_did() {
                           redis.call('INCR', 'count') if ARGV[1] % 7 == 0 then error('x') end return m";
             client.call(&["EVAL", script, "1", "set", &number.to_string()]);
         }
-        let members = |server: &TestServer| -> Vec<String> {
+        let members = |server: &TestNode| -> Vec<String> {
             let reply = server.client().line("SMEMBERS set").list();
             let mut members: Vec<String> = reply.iter().map(TestReply::text).collect();
             members.sort();
@@ -192,7 +193,7 @@ fn functions_are_where_the_data_are() {
 /// EVALSHA never misses a script because another node leads.
 #[test]
 fn scripts_are_known_on_every_node_and_after_a_failover() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     let primary = deployment.primary();
     let through = |number: usize| (primary + number) % 3;
     let loaded = deployment.nodes[through(1)].client().call(&["SCRIPT", "LOAD", "return 'loaded'"]).text();
@@ -210,7 +211,7 @@ fn scripts_are_known_on_every_node_and_after_a_failover() {
 /// Nobody is told of a script or a library that a failover could still lose: not who loads it second, and not who asks for it.
 #[test]
 fn a_script_is_told_of_once_the_copies_have_it() {
-    let deployment = TestDeployment::start(&[]);
+    let deployment = TestDeployment::on_localhost(&[]);
     let primary = &deployment.nodes[deployment.primary()];
     let copies = deployment.others();
     let mut clients: Vec<TestClient> = (0..7).map(|_| primary.client()).collect();
@@ -237,7 +238,7 @@ fn a_script_is_told_of_once_the_copies_have_it() {
 /// Two clients change one library at once: the next primary has the version that the last one had.
 #[test]
 fn libraries_change_in_one_order_on_all_nodes() {
-    let mut deployment = TestDeployment::start(&[]);
+    let mut deployment = TestDeployment::on_localhost(&[]);
     std::thread::scope(|scope| {
         for (number, node) in deployment.nodes.iter().enumerate() {
             scope.spawn(move || {

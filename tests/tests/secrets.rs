@@ -2,7 +2,7 @@
 //! its metrics and the log file.
 
 use redoubt_tests::client::encode;
-use redoubt_tests::server::any_port;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::{TestClient, TestReply, TestServer, http};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -54,7 +54,7 @@ fn all_text(client: &mut TestClient) -> String {
 
 #[test]
 fn no_password_is_shown_anywhere() {
-    let port = any_port();
+    let port = free_port();
     let text = port.to_string();
     let server = TestServer::ours(&[
         ("http-port", &text),

@@ -26,14 +26,14 @@ fn a_sentinel_fails_a_real_primary_over_to_ours() {
     until("ours leads", || sentinel.primary() == ours.port);
     until("it knows", || field(&ours, "replication", "role") == "master");
     until("the other follows it", || {
-        field(&theirs, "replication", "master_port") == ours.port.to_string()
-            && field(&theirs, "replication", "master_link_status") == "up"
+        theirs.field("replication", "master_port") == ours.port.to_string()
+            && theirs.field("replication", "master_link_status") == "up"
     });
     ours.client().line("SET after 3");
     settle(&ours, &theirs);
     assert_eq!(number(&ours, "stats", "sync_full"), 0, "it had all it needed\n{}", ours.log());
     old.signal("CONT");
-    until("the old primary follows", || field(&old, "replication", "master_port") == ours.port.to_string());
+    until("the old primary follows", || old.field("replication", "master_port") == ours.port.to_string());
     settle(&ours, &old);
     let mut there = old.client();
     for (key, value) in [("before", "1"), ("while", "2"), ("after", "3")] {
@@ -59,15 +59,15 @@ fn a_sentinel_fails_three_nodes_over_and_back() {
     let other = nodes[1..].iter().find(|node| node.port != leader.port).unwrap();
     until("it knows", || field(leader, "replication", "role") == "master");
     until("the other follows it", || {
-        field(other, "replication", "master_port") == leader.port.to_string()
-            && field(other, "replication", "master_link_status") == "up"
+        other.field("replication", "master_port") == leader.port.to_string()
+            && other.field("replication", "master_link_status") == "up"
     });
     leader.client().line("SET after 3");
     settle(leader, other);
     assert_eq!(number(leader, "stats", "sync_full"), 0, "the other had all it needed\n{}", leader.log());
     nodes[0].signal("CONT");
     until("the old primary follows", || {
-        field(&nodes[0], "replication", "master_port") == leader.port.to_string()
+        nodes[0].field("replication", "master_port") == leader.port.to_string()
     });
     settle(leader, &nodes[0]);
     let mut there = nodes[0].client();

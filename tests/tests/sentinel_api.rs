@@ -1,9 +1,11 @@
 //! Deployments as Sentinel clients, proxies and scripts see them.
 
 use redoubt_tests::client::ReadResult;
-use redoubt_tests::loopback::{LoopbackDeployment, PORT};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::ports::PORT;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::ChildGuard;
-use redoubt_tests::server::any_port;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::until;
 use redoubt_tests::{ServerKind, TestClient, TestReply, TestServer};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -58,7 +60,7 @@ impl Messages {
 
 #[test]
 fn the_port_is_a_sentinels() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     let mut client = node.sentinel();
     assert_eq!(client.line("PING").text(), "PONG");
@@ -102,7 +104,7 @@ fn the_port_is_a_sentinels() {
 
 #[test]
 fn the_port_asks_for_the_password_unless_told_otherwise() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     assert_eq!(node.client().line("CONFIG SET requirepass secret").text(), "OK");
     until("it is asked for", || node.sentinel().line("SENTINEL MASTERS").is_error());
@@ -126,7 +128,7 @@ fn the_port_asks_for_the_password_unless_told_otherwise() {
 
 #[test]
 fn channels_of_both_ports_are_apart() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let node = &deployment.nodes[0];
     let (mut there, mut here) = (Messages::of(node.sentinel()), Messages::of(node.client()));
     assert_eq!(node.client().line("PUBLISH news x").int(), 1);
@@ -143,7 +145,7 @@ fn channels_of_both_ports_are_apart() {
 fn a_port_that_is_taken_is_named() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
-    let output = Command::new(ServerKind::Ours.program().unwrap())
+    let output = Command::new(our_program())
         .args(["--port", "0", "--bind", "127.0.0.1", "--ha-enabled", "yes", "--ha-peers", "127.0.0.1:1"])
         .args(["--ha-sentinel-port", &port])
         .current_dir(std::env::temp_dir())
@@ -156,7 +158,7 @@ fn a_port_that_is_taken_is_named() {
 
 #[test]
 fn a_crash_is_told_and_answered() {
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let old = deployment.wait_ready();
     let witness = (old + 1) % 3;
     let mut all = [
@@ -202,7 +204,7 @@ fn a_crash_is_told_and_answered() {
 
 #[test]
 fn a_planned_failover_through_any_node() {
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let old = deployment.wait_ready();
     let ids: Vec<String> =
         deployment.nodes.iter().map(|node| node.sentinel().line("SENTINEL MYID").text()).collect();
@@ -274,7 +276,7 @@ impl ReferenceSentinels {
             replica.client().call(&["REPLICAOF", "127.0.0.1", &real.servers[0].port.to_string()]);
         }
         for server in &real.servers[1..] {
-            let port = any_port();
+            let port = free_port();
             let config = server.dir.join("sentinel.conf");
             let monitored = real.servers[0].port;
             let text =
@@ -332,7 +334,7 @@ const SHAPES: &[(&str, bool)] = &[
 #[test]
 fn replies_have_the_shape_of_a_real_sentinels() {
     let Some(real) = ReferenceSentinels::start() else { return };
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let node = &deployment.nodes[0];
     until("the replicas are linked", || {
         let replicas = node.sentinel().line("SENTINEL REPLICAS mymaster").list();
@@ -361,7 +363,7 @@ fn replies_have_the_shape_of_a_real_sentinels() {
 #[test]
 fn the_rows_of_sentinel_are_those_of_a_real_one() {
     let Some(real) = ReferenceSentinels::start() else { return };
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let rows = |client: &mut TestClient| {
         let mut rows: Vec<String> = client.call(&["COMMAND", "INFO", "sentinel"]).list()[0].list()[9]
             .list()
@@ -384,7 +386,7 @@ fn the_rows_of_sentinel_are_those_of_a_real_one() {
 /// Replays the commands with which RedisInsight identifies a server. A node must look like a plain Redis.
 #[test]
 fn redisinsight_takes_a_node_for_a_server() {
-    let deployment = LoopbackDeployment::start(1, &[]);
+    let deployment = TestDeployment::start(1, &[]);
     let mut client = deployment.nodes[0].client();
     assert_eq!(client.line("CLIENT SETNAME redisinsight-common-0a1b2c3d").text(), "OK");
     let questions = ["SENTINEL masters", "CLUSTER INFO", "CONFIG GET databases"];

@@ -4,9 +4,12 @@
 use redoubt_tests::TestClient;
 use redoubt_tests::client::ReadResult;
 use redoubt_tests::data::TestDir;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode, PORT, SENTINEL_PORT};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::ports::{PORT, SENTINEL_PORT};
 use redoubt_tests::process::ChildGuard;
-use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -36,21 +39,21 @@ fn check(address: SocketAddr, steps: &[(&str, &str)]) -> Result<(), String> {
 }
 
 /// Runs the chart's HAProxy check that the node's Sentinel names this address as primary.
-fn names(node: &LoopbackNode, ip: Ipv4Addr) -> Result<(), String> {
+fn names(node: &TestNode, ip: Ipv4Addr) -> Result<(), String> {
     let ask = "SENTINEL get-master-addr-by-name mymaster\r\n";
     let ip = ip.to_string();
     check(node.sentinel_address(), &[("PING\r\n", "+PONG"), (ask, &ip), ("QUIT\r\n", "+OK")])
 }
 
 /// Runs the chart's HAProxy check that the node has this role.
-fn has_role(node: &LoopbackNode, role: &str) -> Result<(), String> {
+fn has_role(node: &TestNode, role: &str) -> Result<(), String> {
     let role = format!("role:{role}");
     check(node.address(), &[("PING\r\n", "+PONG"), ("info replication\r\n", &role), ("QUIT\r\n", "+OK")])
 }
 
 #[test]
 fn the_checks_of_haproxy_find_one_primary() {
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     for (number, node) in deployment.nodes.iter().enumerate() {
         for other in &deployment.nodes {
@@ -64,7 +67,7 @@ fn the_checks_of_haproxy_find_one_primary() {
 
 #[test]
 fn who_comes_back_from_a_freeze_never_calls_itself_primary() {
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let frozen = &deployment.nodes[leader];
     // Asked while it could not answer: the reply is made in its first moment.
@@ -102,10 +105,10 @@ fn script(text: &str) -> String {
 
 #[test]
 fn the_charts_scripts_see_what_they_expect() {
-    if script("command -v redis-cli").is_empty() {
-        return eprintln!("skipped: redis-cli is not on this machine");
+    if needs::program("redis-cli").is_none() {
+        return;
     }
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let primary = deployment.nodes[leader].ip.to_string();
     let master = |ip: Ipv4Addr| {
@@ -165,10 +168,9 @@ struct Haproxy {
 }
 
 impl Haproxy {
-    fn start(nodes: &[LoopbackNode]) -> Option<Haproxy> {
-        let program =
-            ["/usr/sbin/haproxy", "/usr/bin/haproxy"].into_iter().find(|path| Path::new(path).exists())?;
-        let port = any_port();
+    fn start(nodes: &[TestNode]) -> Option<Haproxy> {
+        let program = needs::program("haproxy")?;
+        let port = free_port();
         let folder = TestDir::empty();
         let mut command = Command::new(program);
         command.args(["-db", "-f", &folder.file("haproxy.cfg", configuration(nodes, port))]);
@@ -186,7 +188,7 @@ impl Haproxy {
 }
 
 /// For each node a backend of Sentinels that name it; writes go where two of them do and the node agrees.
-fn configuration(nodes: &[LoopbackNode], port: u16) -> String {
+fn configuration(nodes: &[TestNode], port: u16) -> String {
     let mut text = "defaults\n mode tcp\n timeout connect 4s\n timeout server 330s\n timeout client 330s\n timeout check 2s\n".to_owned();
     for (number, node) in nodes.iter().enumerate() {
         let _ = write!(
@@ -219,12 +221,12 @@ fn configuration(nodes: &[LoopbackNode], port: u16) -> String {
 
 #[test]
 fn haproxy_follows_a_crash() {
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     let Some(proxy) = Haproxy::start(&deployment.nodes) else {
-        return eprintln!("skipped: haproxy is not on this machine");
+        return;
     };
-    let at = |deployment: &LoopbackDeployment, proxy: &Haproxy, number: usize| {
+    let at = |deployment: &TestDeployment, proxy: &Haproxy, number: usize| {
         let id = deployment.nodes[number].field("server", "run_id");
         proxy.ask("INFO server").is_some_and(|info| !id.is_empty() && info.contains(&id))
     };
@@ -240,10 +242,8 @@ fn haproxy_follows_a_crash() {
 
 #[test]
 fn redis_py_finds_and_follows_the_primary() {
-    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else {
-        return eprintln!("skipped: REDOUBT_PYTHON is not set; `cargo xtask test` sets it");
-    };
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let Some(python) = needs::variable("REDOUBT_PYTHON") else { return };
+    let mut deployment = TestDeployment::start(3, &[]);
     deployment.wait_ready();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/sentinel.py");
     let addresses = deployment.nodes.iter().map(|node| format!("{}:{SENTINEL_PORT}", node.ip));

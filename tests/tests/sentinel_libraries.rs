@@ -3,23 +3,24 @@
 
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
-use redoubt_tests::loopback::{LoopbackDeployment, SENTINEL_PORT};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::ports::SENTINEL_PORT;
+use redoubt_tests::scripts::node;
 use redoubt_tests::wait::until;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn sentinels(deployment: &LoopbackDeployment) -> Vec<String> {
+fn sentinels(deployment: &TestDeployment) -> Vec<String> {
     deployment.nodes.iter().map(|node| format!("{}:{SENTINEL_PORT}", node.ip)).collect()
 }
 
 /// Asks for a planned change of the primary, as an operator would, and waits for it.
-fn fail_over(deployment: &LoopbackDeployment, leader: usize) -> usize {
+fn fail_over(deployment: &TestDeployment, leader: usize) -> usize {
     let mut sentinel = deployment.nodes[(leader + 1) % 3].sentinel();
     assert_eq!(sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]).text(), "OK");
     until("another leads", || deployment.leader().is_some_and(|other| other != leader));
@@ -47,7 +48,7 @@ fn switches(address: &str) -> Receiver<String> {
 }
 
 /// Until the client's connection is to the node, and a value can be written there.
-fn writes_at(client: &mut SentinelClient, deployment: &LoopbackDeployment, leader: usize, value: &str) {
+fn writes_at(client: &mut SentinelClient, deployment: &TestDeployment, leader: usize, value: &str) {
     let id = deployment.nodes[leader].field("server", "run_id");
     until("the client has found the primary", || {
         let Ok(mut connection) = client.get_connection() else { return false };
@@ -62,7 +63,7 @@ fn writes_at(client: &mut SentinelClient, deployment: &LoopbackDeployment, leade
 
 #[test]
 fn redis_rs_finds_and_follows_the_primary() {
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let first = deployment.wait_ready();
     let urls: Vec<String> =
         sentinels(&deployment).into_iter().map(|address| format!("redis://{address}")).collect();
@@ -101,25 +102,12 @@ fn first_two(role: Vec<redis::Value>) -> (String, String) {
 
 #[test]
 fn ioredis_finds_and_follows_the_primary() {
-    let (Some(node), Some(modules)) =
-        (std::env::var_os("REDOUBT_NODE"), std::env::var_os("REDOUBT_NODE_MODULES"))
-    else {
-        return eprintln!(
-            "skipped: REDOUBT_NODE is not set; `cargo xtask test` sets it where there are node and npm"
-        );
-    };
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let Some(mut script) = node("sentinel.js") else { return };
+    let mut deployment = TestDeployment::start(3, &[]);
     let first = deployment.wait_ready();
-    let mut child = Command::new(node)
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("node/sentinel.js"))
-        .args(sentinels(&deployment))
-        .env("NODE_PATH", modules)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = script.args(sentinels(&deployment)).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut says = |what: &str, number: usize, deployment: &LoopbackDeployment| {
+    let mut says = |what: &str, number: usize, deployment: &TestDeployment| {
         let line = lines.next().and_then(Result::ok).unwrap_or_default();
         let is_so = line == format!("{what} {}", deployment.nodes[number].ip);
         if !is_so { Err(line) } else { Ok(()) }

@@ -1,5 +1,6 @@
 //! Settings whose effect is seen from outside, compared with the reference.
 
+use redoubt_tests::needs;
 use redoubt_tests::replication::{follow, wait_link};
 use redoubt_tests::server::{ServerKind, TestServer};
 use redoubt_tests::wait::{field, until};
@@ -16,8 +17,7 @@ fn set(server: &TestServer, name: &str, value: &str) -> String {
 
 #[test]
 fn the_oom_score_follows_the_setting_and_the_role() {
-    if !cfg!(target_os = "linux") {
-        eprintln!("skipped: only Linux has these scores");
+    if !needs::has(cfg!(target_os = "linux"), "Linux") {
         return;
     }
     let mut replies = Vec::new();
@@ -56,7 +56,7 @@ fn a_replica_connects_from_the_address_it_is_told() {
         follow(&replica, primary.port);
         wait_link(&replica);
         until(&format!("{}: a replica at 127.0.0.2", kind.name()), || {
-            field(&primary, "replication", "slave0").starts_with("ip=127.0.0.2,")
+            primary.field("replication", "slave0").starts_with("ip=127.0.0.2,")
         });
         drop(replica);
         until("the replica is gone", || field(&primary, "replication", "connected_slaves") == "0");

@@ -27,7 +27,7 @@ fn check(name: &str, runs: &[ServerRun<'_>]) {
         // Redis 7.0 reads no newer ones.
         let version: &[(&str, &str)] = if *kind == ServerKind::Ours { &[("rdb-version", "10")] } else { &[] };
         let Some(mut server) = TestServer::start(*kind, &[&own, version, *settings].concat()) else {
-            return eprintln!("{name}: skipped, {} is missing", kind.name());
+            return;
         };
         let mut client = server.client();
         for before in 0..number {

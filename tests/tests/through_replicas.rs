@@ -1,9 +1,11 @@
 //! Clients of nodes that do not lead: what they see is what a client of the primary sees, also while the primary changes.
 
-use redoubt_tests::deployment::{TestDeployment, free_port};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{field, until};
-use redoubt_tests::{TestClient, TestReply, TestServer, loopback};
+use redoubt_tests::{TestClient, TestReply};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -25,7 +27,7 @@ fn answer(client: &mut TestClient) -> TestReply {
 
 #[test]
 fn caches_hear_of_changes_after_the_values_that_they_end() {
-    let all = TestDeployment::start(&[]);
+    let all = TestDeployment::on_localhost(&[]);
     let mut writer = all.nodes[all.primary()].client();
     let tracking = |options: &[&str]| {
         let mut client = all.other().client();
@@ -53,7 +55,7 @@ fn caches_hear_of_changes_after_the_values_that_they_end() {
 #[test]
 fn a_planned_change_of_primary_cuts_no_reply() {
     const BYTES: usize = 24 << 20;
-    let all = TestDeployment::start(&[]);
+    let all = TestDeployment::on_localhost(&[]);
     let primary = all.primary();
     let value = vec![b'x'; BYTES];
     assert_eq!(all.nodes[primary].client().call(&[&b"SET"[..], b"large", &value]), ok());
@@ -79,12 +81,12 @@ fn a_planned_change_of_primary_cuts_no_reply() {
 
 #[test]
 fn a_primary_that_wakes_up_sends_its_clients_on() {
-    let all = TestDeployment::start(&[("ha-node-timeout", "1000")]);
+    let all = TestDeployment::on_localhost(&[("ha-node-timeout", "1000")]);
     let old = all.primary();
     let mut clients: Vec<TestClient> = (0..5).map(|_| all.nodes[old].client()).collect();
     clients.iter_mut().for_each(|client| drop(client.line("PING")));
     all.nodes[old].signal("STOP");
-    let others: Vec<&TestServer> = all.nodes.iter().filter(|node| node.port != all.nodes[old].port).collect();
+    let others: Vec<&TestNode> = all.nodes.iter().filter(|node| node.port != all.nodes[old].port).collect();
     until("another leads", || others.iter().any(|node| field(node, "ha", "ha_serving") == "1"));
     assert_eq!(others[0].client().line("SET k v"), ok());
     // So long that it would count as cut off, had it been awake.
@@ -100,7 +102,7 @@ fn a_primary_that_wakes_up_sends_its_clients_on() {
 #[test]
 fn other_nodes_take_no_place_of_a_client() {
     // A failover on a busy machine would end what the primary's own clients wait for.
-    let mut all = TestDeployment::start(&[("maxclients", "20"), ("ha-node-timeout", "3000")]);
+    let mut all = TestDeployment::on_localhost(&[("maxclients", "20"), ("ha-node-timeout", "3000")]);
     let mut waiting: Vec<TestClient> = Vec::new();
     for node in &all.nodes {
         for _ in 0..15 {
@@ -137,13 +139,13 @@ fn other_nodes_take_no_place_of_a_client() {
 
 #[test]
 fn a_node_that_changes_its_port_is_found() {
-    let mut all = TestDeployment::start(&[]);
+    let mut all = TestDeployment::on_localhost(&[]);
     let primary = all.primary();
     let port = free_port();
     let mut client = all.nodes[primary].client();
     assert_eq!(client.call(&["CONFIG", "SET", "port", &port.to_string()]), ok());
     all.nodes[primary].port = port;
-    let knows = |node: &TestServer| field(node, "replication", "master_port") == port.to_string();
+    let knows = |node: &TestNode| node.field("replication", "master_port") == port.to_string();
     until("its replicas know", || {
         all.others().into_iter().all(|node| {
             node.client().line("SET k v") == ok()
@@ -159,11 +161,11 @@ fn a_node_that_changes_its_port_is_found() {
 /// Settings that decide how much a node keeps may differ from node to node: nothing is lost when another leads.
 #[test]
 fn a_node_with_less_memory_takes_over_all_keys() {
-    let mut all = loopback::LoopbackDeployment::new(3, &[("maxmemory-policy", "allkeys-lru")]);
+    let mut all = TestDeployment::new(3, &[("maxmemory-policy", "allkeys-lru")]);
     let small = 2;
     all.nodes[small].set("maxmemory", "30mb");
     all.nodes[small].set("replica-priority", "1000");
-    all.nodes.iter_mut().for_each(loopback::LoopbackNode::start);
+    all.nodes.iter_mut().for_each(TestNode::start);
     let leader = all.wait_ready();
     let mut client = all.nodes[leader].client();
     if leader == small {
@@ -193,7 +195,7 @@ fn a_node_with_less_memory_takes_over_all_keys() {
 /// Names of fields that a client has prepared are known wherever its commands run.
 #[test]
 fn prepared_fields_go_where_the_client_is_served() {
-    let mut all = TestDeployment::start(&[]);
+    let mut all = TestDeployment::on_localhost(&[]);
     let mut client = all.other().client();
     assert_eq!(client.line("HIMPORT PREPARE people name age"), ok());
     assert_eq!(client.line("HIMPORT PREPARE towns name"), ok());
@@ -211,7 +213,7 @@ fn prepared_fields_go_where_the_client_is_served() {
 #[test]
 fn scans_miss_nothing_over_a_failover() {
     const COUNT: usize = 2000;
-    let mut all = loopback::LoopbackDeployment::start(3, &[]);
+    let mut all = TestDeployment::start(3, &[]);
     let primary = all.wait_ready();
     let mut client = all.nodes[primary].client();
     // Removed members leave holes in the primary's tables, which a copy does not have.
@@ -248,7 +250,7 @@ fn scans_miss_nothing_over_a_failover() {
 
 #[test]
 fn nodes_send_version_1_of_their_commands_and_understand_version_0() {
-    let all = TestDeployment::start(&[("enable-debug-command", "yes")]);
+    let all = TestDeployment::on_localhost(&[("enable-debug-command", "yes")]);
     until("all speak version 1", || {
         all.nodes.iter().all(|node| field(node, "ha", "ha_node_protocol") == "1")
     });

@@ -2,8 +2,10 @@
 
 use redoubt_tests::certificates::{TestCertificates, cli};
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::printed;
-use redoubt_tests::server::any_port;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestReply, TestServer};
 use std::io::{Read, Write};
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 /// A server with a TLS port, and that port.
 pub(crate) fn start(files: &TestCertificates, more: &[(&str, &str)]) -> (TestServer, u16) {
-    let port = any_port();
+    let port = free_port();
     let (text, files) =
         (port.to_string(), ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name)));
     let mut options = vec![
@@ -32,7 +34,7 @@ fn redis_cli_speaks_to_the_tls_port() {
     if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let (server, port) = start(&files, &[]);
     let own = [files.text("client.crt"), files.text("client.key")];
     let own = ["--cert", &own[0], "--key", &own[1]];
@@ -58,8 +60,8 @@ fn redis_cli_speaks_to_the_tls_port() {
 
 #[test]
 fn new_certificates_are_used_while_clients_stay() {
-    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else { return };
-    let files = TestCertificates::new();
+    let Some(python) = needs::variable("REDOUBT_PYTHON") else { return };
+    let Some(files) = TestCertificates::new() else { return };
     let (server, port) = start(&files, &[("tls-auth-clients", "no")]);
     let expires = || number(&server, "server", "tls_server_cert_expires_in_seconds");
     assert!((19 * 86400..=20 * 86400).contains(&expires()));
@@ -84,7 +86,7 @@ fn new_certificates_are_used_while_clients_stay() {
 
 #[test]
 fn keys_may_be_encrypted() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     files.openssl("pkcs8 -topk8 -in server.key -out locked.key -passout pass:secret");
     let key = files.text("locked.key");
     let (server, _) = start(&files, &[("tls-key-file", &key), ("tls-key-file-pass", "secret")]);
@@ -99,14 +101,14 @@ fn replicas_come_over_tls() {
     if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let names = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
     for (primary, replica) in [
         (ServerKind::Ours, ServerKind::Redis7),
         (ServerKind::Redis7, ServerKind::Ours),
         (ServerKind::Ours, ServerKind::Ours),
     ] {
-        let port = any_port().to_string();
+        let port = free_port().to_string();
         let tls = [
             ("tls-cert-file", names[0].as_str()),
             ("tls-key-file", names[1].as_str()),
@@ -141,11 +143,11 @@ fn of_nodes(files: &TestCertificates) -> Vec<(&'static str, String)> {
 /// Traffic between nodes is encrypted, and their single port accepts both TLS and plain clients.
 #[test]
 fn nodes_of_a_deployment_encrypt() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let settings = of_nodes(&files);
     let mut options: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
     options.extend([("tls-cluster", "yes"), ("tls-auth-clients", "no")]);
-    let mut all = TestDeployment::start(&options);
+    let mut all = TestDeployment::on_localhost(&options);
     assert_eq!(all.other().client().line("SET k v").text(), "OK");
     assert_eq!(all.nodes[0].client().line("GET k").text(), "v");
     if ServerKind::Redis7.program().is_some() {
@@ -167,10 +169,10 @@ fn nodes_of_a_deployment_encrypt() {
 /// Encryption is switched on while the nodes run, one after the other, and off again.
 #[test]
 fn a_deployment_is_switched_over() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let settings = of_nodes(&files);
     let options: Vec<_> = settings.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let mut all = TestDeployment::start(&options);
+    let mut all = TestDeployment::on_localhost(&options);
     for value in ["yes", "no", "yes"] {
         for node in &all.nodes {
             assert_eq!(node.client().call(&["CONFIG", "SET", "tls-cluster", value]).text(), "OK");
@@ -189,7 +191,7 @@ fn certificates_name_users() {
     if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     std::fs::write(files.path("names"), "subjectAltName=URI:urn:other,URI:urn:app").unwrap();
     files.sign("app", 20);
     let settings = of_nodes(&files);
@@ -197,7 +199,7 @@ fn certificates_name_users() {
     options.extend([("tls-auth-clients", "optional"), ("tls-auth-clients-user", "cn")]);
     // Nodes speak for clients as a user of their own.
     options.extend([("user", "node on >pw ~* &* +@all"), ("masteruser", "node"), ("masterauth", "pw")]);
-    let all = TestDeployment::start(&options);
+    let all = TestDeployment::on_localhost(&options);
     for user in ["app", "urn:app"] {
         let set = all.other().client().call(&["ACL", "SETUSER", user, "on", "~app:*", "+@all"]);
         assert_eq!(set.text(), "OK");
@@ -227,10 +229,10 @@ fn certificates_name_users() {
 /// Covers the health probes of a container without a shell or redis-cli.
 #[test]
 fn probes_speak_tls() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let (_server, port) = start(&files, &[]);
     let probe = |question: &str, more: &[&str]| {
-        let mut command = Command::new(ServerKind::Ours.program().unwrap());
+        let mut command = Command::new(our_program());
         command.args([question, "-p", &port.to_string()]).args(more).output().unwrap()
     };
     let own = ["--cert", &files.text("client.crt"), "--key", &files.text("client.key")];
@@ -251,7 +253,7 @@ fn cluster_shards_names_the_tls_port_as_redis_does() {
     if ServerKind::Redis7.program().is_none() {
         return;
     }
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name));
     let options = [
         ("cluster-enabled", "yes"),
@@ -264,7 +266,7 @@ fn cluster_shards_names_the_tls_port_as_redis_does() {
         ("tls-key-file", &key),
         ("tls-ca-cert-file", &authority),
     ];
-    let mut cluster = redoubt_tests::loopback::LoopbackDeployment::new(1, &options);
+    let mut cluster = redoubt_tests::deployment::TestDeployment::new(1, &options);
     cluster.nodes[0].start();
     let shards =
         || printed(&cli(&files, 6379, &["-h", &cluster.nodes[0].ip.to_string()], &["CLUSTER", "SHARDS"]));

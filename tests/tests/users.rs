@@ -1,7 +1,9 @@
 //! Users: in files, in deployments, and what is told of those who were refused.
 
 use redoubt_tests::data::TestDir;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::reply::ok;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestReply, TestServer};
@@ -87,7 +89,7 @@ fn subscribers_lose_what_they_must_not_hear() {
     assert_eq!(one.read().unwrap().list()[2].text(), "m");
 }
 
-fn users(node: &LoopbackNode) -> Option<Vec<String>> {
+fn users(node: &TestNode) -> Option<Vec<String>> {
     Some(node.ask("ACL LIST")?.list().iter().map(TestReply::text).collect())
 }
 
@@ -95,8 +97,8 @@ fn users(node: &LoopbackNode) -> Option<Vec<String>> {
 fn a_deployment_agrees_on_its_users() {
     let folder = TestDir::with("users.conf", b"user old on >pw ~* +@all\n");
     let include = format!("{}/users.conf", folder.path());
-    let mut deployment = LoopbackDeployment::start(3, &[("include", &include)]);
-    let alike = |deployment: &LoopbackDeployment| {
+    let mut deployment = TestDeployment::start(3, &[("include", &include)]);
+    let alike = |deployment: &TestDeployment| {
         let all: Vec<_> = deployment.nodes.iter().filter(|node| node.is_up()).map(users).collect();
         all[0].is_some() && all.iter().all(|one| *one == all[0])
     };
@@ -121,8 +123,8 @@ fn a_deployment_agrees_on_its_users() {
     }
     // All nodes stop, and start again with their files.
     let before = users(&deployment.nodes[0]);
-    deployment.nodes.iter_mut().for_each(LoopbackNode::kill);
-    deployment.nodes.iter_mut().rev().for_each(LoopbackNode::start);
+    deployment.nodes.iter_mut().for_each(TestNode::kill);
+    deployment.nodes.iter_mut().rev().for_each(TestNode::start);
     deployment.wait_ready();
     until("nothing is forgotten", || alike(&deployment) && users(&deployment.nodes[0]) == before);
     let mut client = deployment.nodes[leader].client();
@@ -133,7 +135,7 @@ fn a_deployment_agrees_on_its_users() {
 /// redis-py's cache, on one server and through a node that has another answer.
 #[test]
 fn clients_keep_copies_of_values() {
-    let Some(python) = std::env::var_os("REDOUBT_PYTHON") else { return };
+    let Some(python) = needs::variable("REDOUBT_PYTHON") else { return };
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/cache.py");
     let run = |writer: std::net::SocketAddr, reader: std::net::SocketAddr| {
         let arguments = [writer.to_string(), reader.to_string()];
@@ -143,7 +145,7 @@ fn clients_keep_copies_of_values() {
     let server = TestServer::ours(&[]);
     run(server.address(), server.address());
     until("they have left", || number(&server, "clients", "tracking_clients") == 0);
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let leader = deployment.wait_ready();
     run(deployment.nodes[leader].address(), deployment.nodes[(leader + 1) % 3].address());
 }

@@ -2,7 +2,7 @@
 //! copies and other nodes like everything else.
 
 use redoubt_tests::data::TestDir;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::{follow, settle};
 use redoubt_tests::wait::{number, until, until_rewritten};
 use redoubt_tests::{TestClient, TestReply, TestServer};
@@ -146,7 +146,7 @@ fn dumps_have_it() {
 #[test]
 fn it_moves_with_its_slot() {
     let cluster =
-        LoopbackDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+        TestDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
     let mut client = cluster.nodes[0].client();
     fill(&mut client);
     let slot = client.line("CLUSTER KEYSLOT {b}").int();

@@ -3,7 +3,6 @@
 use super::Config;
 use super::tests::ConfigTestDir;
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
 
 impl ConfigTestDir {
     fn read(&self, text: impl AsRef<[u8]>) -> Result<Config, String> {
@@ -204,18 +203,8 @@ fn settings_that_would_mislead_are_refused() {
 /// Reads the configuration files that other servers ship, with the test's folders in place of the packaged ones.
 #[test]
 fn shipped_files_are_read_unchanged() {
-    let peers = std::env::var("REDOUBT_PEERS")
-        .map_or_else(|_| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/peers"), PathBuf::from);
-    let unpacked = |peer: &str, file: &str| peers.join(peer).join("root").join("etc").join(file);
-    for file in [
-        PathBuf::from("/etc/redis/redis.conf"),
-        unpacked("redis8", "redis/redis.conf"),
-        unpacked("valkey9", "valkey/valkey.conf"),
-    ] {
-        let Ok(text) = std::fs::read(&file) else {
-            eprintln!("skipped: {} cannot be read", file.display());
-            continue;
-        };
+    for file in redoubt_tests::server::shipped_configurations() {
+        let text = std::fs::read(&file).unwrap();
         let folder = ConfigTestDir::new(&format!("shipped-{}", text.len()));
         let mut text = String::from_utf8(text).unwrap();
         let _ = writeln!(text, "dir {}", folder.0.display());

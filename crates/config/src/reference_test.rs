@@ -1,13 +1,12 @@
 //! Every name and default of the reference's `CONFIG GET *` is here, but for a reviewed list of differences.
 
 use super::Config;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::ChildGuard;
-use redoubt_tests::server::any_port;
 use redoubt_tests::wait::until_some;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Settings whose value differs, and why.
@@ -23,11 +22,8 @@ const DIFFERENT: &[(&str, &str)] = &[
 
 /// Starts the reference and answers with its settings; `None` where it is not installed.
 fn reference() -> Option<BTreeMap<String, String>> {
-    let path = std::env::var("REDOUBT_REFERENCE").unwrap_or_else(|_| "/usr/bin/redis-server".into());
-    if !Path::new(&path).exists() {
-        return None;
-    }
-    let port = any_port();
+    let path = redoubt_tests::ServerKind::Redis7.program()?;
+    let port = free_port();
     let mut command = Command::new(path);
     command.args(["--port", &port.to_string(), "--save", ""]).stdout(Stdio::null());
     let _server = ChildGuard(command.spawn().unwrap());
@@ -47,7 +43,6 @@ fn reference() -> Option<BTreeMap<String, String>> {
 #[test]
 fn names_and_defaults_of_the_reference() {
     let Some(theirs) = reference() else {
-        eprintln!("skipped: no reference server");
         return;
     };
     let config = Config::new();

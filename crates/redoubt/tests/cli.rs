@@ -2,11 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_tests::data::TestDir;
-use redoubt_tests::process::ChildGuard;
-use redoubt_tests::server::any_port;
+use redoubt_tests::needs;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::process::{ChildGuard, signal};
+use redoubt_tests::server::shipped_configurations;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ impl CliServer {
 
     /// As `start`, with variables of the environment.
     fn start_in(environment: &[(&str, &str)], args: &[&str]) -> CliServer {
-        let port = any_port();
+        let port = free_port();
         let folder = TestDir::empty();
         let mut command = Command::new(PROGRAM);
         command.current_dir(&folder.0);
@@ -69,8 +70,7 @@ impl CliServer {
     }
 
     fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap();
-        assert!(status.success());
+        signal(self.process.0.id(), name);
     }
 }
 
@@ -131,6 +131,9 @@ fn a_rewrite_leaves_included_users_where_they_are() {
 /// As containers have it: the file is mounted alone, and cannot be replaced.
 #[test]
 fn a_file_that_is_mounted_alone_is_rewritten() {
+    if !needs::mounts() {
+        return;
+    }
     let folder = TestDir::empty();
     let (real, mounted) = (folder.file("real.conf", "hz 20\n"), folder.file("mounted.conf", ""));
     let script = format!(
@@ -138,14 +141,12 @@ fn a_file_that_is_mounted_alone_is_rewritten() {
         folder.0.display()
     );
     let server = Command::new("unshare").args(["-m", "sh", "-c", &script]).stdout(Stdio::null()).spawn();
-    let Ok(mut server) = server else { return eprintln!("skipped: there is no unshare") };
+    let mut server = server.unwrap();
     let socket = loop {
         if let Ok(socket) = std::os::unix::net::UnixStream::connect(folder.0.join("socket")) {
             break socket;
         }
-        if server.try_wait().unwrap().is_some() {
-            return eprintln!("skipped: nothing can be mounted here");
-        }
+        assert_eq!(server.try_wait().unwrap(), None, "the server has ended");
         std::thread::sleep(Duration::from_millis(5));
     };
     (&socket).write_all(b"CONFIG SET hz 30\r\nCONFIG REWRITE\r\nSHUTDOWN\r\n").unwrap();
@@ -190,7 +191,7 @@ fn the_version_of_files_is_not_added_to_the_file() {
 #[test]
 fn listening_sockets_move() {
     let mut server = CliServer::start(&[]);
-    let port = any_port();
+    let port = free_port();
     assert_eq!(server.ask(&format!("CONFIG SET port {port}")), "+OK\r\n");
     assert!(TcpStream::connect(("127.0.0.1", server.port)).is_err());
     server.port = port;
@@ -205,7 +206,7 @@ fn listening_sockets_move() {
 fn a_signal_shuts_down_cleanly() {
     let folder = TestDir::empty();
     let pidfile = folder.0.join("pid");
-    for signal in ["-TERM", "-INT"] {
+    for signal in ["TERM", "INT"] {
         let mut server = CliServer::start(&["--pidfile", &pidfile.display().to_string()]);
         assert_eq!(std::fs::read_to_string(&pidfile).unwrap().trim(), server.process.0.id().to_string());
         server.signal(signal);
@@ -219,7 +220,7 @@ fn a_signal_shuts_down_cleanly() {
 fn the_log_goes_where_the_settings_say() {
     let folder = TestDir::empty();
     let log = folder.0.join("server.log").display().to_string();
-    let port = any_port().to_string();
+    let port = free_port().to_string();
     let args = ["--port", &port, "--logfile", &log, "--log-format", "json", "--always-show-logo", "yes"];
     let mut process = Command::new(PROGRAM).args(args).stdout(Stdio::piped()).spawn().unwrap();
     let text = loop {
@@ -280,7 +281,7 @@ fn it_can_go_into_the_background() {
 /// Shells and containers send signals twice.
 #[test]
 fn a_second_signal_does_not_end_the_save() {
-    for signals in [["-INT", "-INT"], ["-TERM", "-TERM"], ["-TERM", "-INT"]] {
+    for signals in [["INT", "INT"], ["TERM", "TERM"], ["TERM", "INT"]] {
         let folder = TestDir::empty();
         let dir = folder.0.display().to_string();
         // A key that cannot be had yet keeps the save from ending before the second signal.
@@ -310,10 +311,10 @@ fn a_server_that_cannot_save_ends_at_the_next_signal() {
     // A folder that is gone would be made again.
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::write(&dir, "").unwrap();
-    server.signal("-TERM");
+    server.signal("TERM");
     server.wait_for("The next signal ends the server without saving");
     assert!(server.ask("GET k").contains('v'));
-    server.signal("-TERM");
+    server.signal("TERM");
     server.wait_for("the shutdown is forced");
     assert!(server.process.0.wait().unwrap().success());
 }
@@ -329,19 +330,11 @@ fn a_second_signal_ends_the_wait_for_replicas() {
     while !is_online() {
         std::thread::sleep(Duration::from_millis(10));
     }
-    replica.signal("-STOP");
-    // The signal is on its way when `kill` returns, and threads that still run would confirm the write.
-    let threads = format!("/proc/{}/task", replica.process.0.id());
-    let stands_still = |thread: std::fs::DirEntry| {
-        std::fs::read_to_string(thread.path().join("status")).is_ok_and(|text| text.contains("(stopped)"))
-    };
-    while !std::fs::read_dir(&threads).unwrap().flatten().all(stands_still) {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    replica.signal("STOP");
     assert_eq!(primary.ask("SET k v"), "+OK\r\n");
-    primary.signal("-TERM");
+    primary.signal("TERM");
     primary.wait_for("Waiting for replicas before shutting down");
-    primary.signal("-TERM");
+    primary.signal("TERM");
     primary.wait_for("DB saved on disk");
     assert!(primary.process.0.wait().unwrap().success());
     assert!(CliServer::start(&args).ask("GET k").contains('v'));
@@ -361,13 +354,13 @@ fn a_supervisor_is_told() {
     for supervised in ["systemd", "auto"] {
         let mut server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &["--supervised", supervised]);
         assert!(receive().contains("READY=1"));
-        server.signal("-TERM");
+        server.signal("TERM");
         assert_eq!(receive(), "STOPPING=1\n");
         assert!(server.process.0.wait().unwrap().success());
     }
     // Nobody is told who did not ask.
     let server = CliServer::start_in(&[("NOTIFY_SOCKET", &path)], &[]);
-    server.signal("-TERM");
+    server.signal("TERM");
     drop(server);
     socket.set_nonblocking(true).unwrap();
     assert!(socket.recv(&mut [0; 64]).is_err());
@@ -376,17 +369,7 @@ fn a_supervisor_is_told() {
 /// The files of Redis and Valkey, with nothing but the places of their packages replaced.
 #[test]
 fn files_of_other_servers_start_unchanged() {
-    let peers = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../target/peers");
-    let unpacked = |peer: &str, file: &str| peers.join(peer).join("root").join("etc").join(file);
-    for file in [
-        PathBuf::from("/etc/redis/redis.conf"),
-        unpacked("redis8", "redis/redis.conf"),
-        unpacked("valkey9", "valkey/valkey.conf"),
-    ] {
-        if std::fs::read(&file).is_err() {
-            eprintln!("skipped: {} cannot be read", file.display());
-            continue;
-        }
+    for file in shipped_configurations() {
         let folder = TestDir::empty();
         let (dir, pidfile) = (folder.0.display().to_string(), folder.0.join("pid").display().to_string());
         let places = ["--dir", &dir, "--pidfile", &pidfile, "--logfile", "", "--daemonize", "no"];

@@ -5,7 +5,7 @@ use redoubt_engine::log::Consumer;
 use redoubt_server::ha::Role;
 use redoubt_server::{Handle, Server};
 use redoubt_tests::data::TestDir;
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::ports::free_port;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};

@@ -4,7 +4,7 @@
 use crate::common::{LOCAL, config_of};
 use redoubt_server::config::Config;
 use redoubt_server::{CallError, Handle, Message, NodeRole, Server, Value};
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::ports::free_port;
 use std::time::Duration;
 
 #[path = "../examples/three_nodes.rs"]

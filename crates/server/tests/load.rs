@@ -73,9 +73,9 @@ fn files() -> Vec<Vec<u8>> {
 
 /// Returns the peak address space of the process, kilobytes.
 fn peak_kb() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = fs::read_to_string("/proc/self/status").expect("Linux has this file");
     let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+    line.and_then(|line| line.split_whitespace().next()?.parse().ok()).expect("a line with VmPeak")
 }
 
 /// Loads a file as a server does when it starts.

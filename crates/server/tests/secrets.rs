@@ -4,7 +4,7 @@
 use crate::common::config_of;
 use redoubt_server::{Handle, SecretFiles, Server};
 use redoubt_tests::data::TestDir;
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::wait::until;
 use redoubt_tests::{TestClient, TestReply};
 use std::fs::write;

@@ -1,6 +1,6 @@
 //! Debian packages of other releases than this machine's, downloaded and not installed.
 
-use crate::process::{find_program, run as run_program};
+use crate::process::{find_program, output};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,6 @@ impl Apt {
     /// # Errors
     /// When this is not a Debian with package sources.
     pub(crate) fn prepare(folder: &Path, suite: &str) -> Result<Apt> {
-        for program in ["apt-get", "dpkg"] {
-            find_program(program)
-                .with_context(|| format!("{program} is missing: this command needs a Debian"))?;
-        }
         for sub in ["lists/partial", "cache/archives/partial", "parts", "downloads"] {
             fs::create_dir_all(folder.join(sub))?;
         }
@@ -28,7 +24,7 @@ impl Apt {
         let source = format!("deb [signed-by={keyring}] {} {} main\n", mirror()?, suite);
         fs::write(folder.join("sources.list"), source)?;
         let apt = Apt { folder: folder.into() };
-        run_program(apt.command().arg("update"))?;
+        output(apt.command().arg("update"))?;
         Ok(apt)
     }
 
@@ -44,10 +40,26 @@ impl Apt {
             // What is installed here is no candidate.
             "Dir::State::status=/dev/null".to_string(),
             "APT::Sandbox::User=root".to_string(),
+            "Acquire::Languages=none".to_string(),
+            // Images of containers turn this cache off, and each command then reads all lists again.
+            "Dir::Cache::pkgcache=pkgcache.bin".to_string(),
         ] {
             command.arg("-o").arg(option);
         }
         command
+    }
+
+    /// Returns the names of the packages that these need, at any depth.
+    ///
+    /// # Errors
+    /// When the release has none of that name.
+    pub(crate) fn dependencies(&self, packages: &[&str]) -> Result<Vec<String>> {
+        let plan =
+            output(self.command().args(["--simulate", "--no-install-recommends", "install"]).args(packages))?;
+        Ok(plan
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix("Inst ")?.split(' ').next()?.to_owned()))
+            .collect())
     }
 
     /// Downloads packages and returns the paths of their files.
@@ -59,13 +71,19 @@ impl Apt {
         for old in files(&downloads)? {
             fs::remove_file(old)?;
         }
-        run_program(self.command().arg("download").args(packages))?;
+        output(self.command().arg("download").args(packages))?;
         files(&downloads)
     }
 }
 
-/// The Debian mirror this machine uses.
-fn mirror() -> Result<String> {
+/// Returns the Debian mirror that this machine uses.
+///
+/// # Errors
+/// When this is no Debian.
+pub(crate) fn mirror() -> Result<String> {
+    for program in ["apt-get", "dpkg"] {
+        find_program(program).with_context(|| format!("there is no {program}"))?;
+    }
     let mut sources = vec![PathBuf::from("/etc/apt/sources.list")];
     sources.extend(files(Path::new("/etc/apt/sources.list.d")).unwrap_or_default());
     for source in sources {
@@ -76,7 +94,7 @@ fn mirror() -> Result<String> {
             return Ok(found.into());
         }
     }
-    bail!("no Debian mirror among the apt sources")
+    bail!("there is no Debian mirror among the apt sources")
 }
 
 /// Everything directly in a folder.

@@ -1,9 +1,9 @@
 //! `cargo xtask torture` and the failover part of `cargo xtask bench`: builds the server and the harness, and runs them.
 
-use crate::needs;
+use crate::needs::{self, SetUp};
 use crate::process::{cargo, run as run_program, target_dir};
 use anyhow::{Context, Result};
-use std::path::PathBuf;
+use std::ffi::OsString;
 
 /// Hands its arguments to the harness. `--release` builds the server with optimisations, `--server PATH` takes that program.
 ///
@@ -16,7 +16,8 @@ pub(crate) fn torture(arguments: &[String]) -> Result<()> {
         true => Vec::new(),
         false => vec!["--server".to_owned(), build(release)?],
     };
-    harness("torture", &[server, rest].concat(), needs::libraries())
+    SetUp::libraries().install()?;
+    harness("torture", &[server, rest].concat(), needs::installed_variables())
 }
 
 /// Runs the end-to-end harness to measure the failover time of the `server` program.
@@ -28,7 +29,7 @@ pub(crate) fn failover(server: &str, rounds: usize) -> Result<()> {
     )
 }
 
-fn harness(command: &str, arguments: &[String], needs: Vec<(&str, PathBuf)>) -> Result<()> {
+fn harness(command: &str, arguments: &[String], needs: Vec<(&str, OsString)>) -> Result<()> {
     let mut run = cargo();
     run.envs(needs);
     run.args(["run", "--quiet", "--package", "redoubt-e2e", "--", command]);

@@ -1,14 +1,11 @@
 //! Developer commands, called as `cargo xtask <command>`.
 
-mod again;
 mod apt;
 mod bench;
 mod dist;
 mod docs;
 mod e2e;
 mod needs;
-mod peer_modules;
-mod peers;
 mod process;
 mod sim;
 mod suite;
@@ -22,10 +19,10 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  test                          everything CI checks: build, tidy, clippy, unit, conversation, client and doc tests
-  test --quick                  between edits, in less than 5 minutes: without clippy, examples in the documentation, simulated histories,
-                                deployments, client libraries and the comparison with Redis
-  test <cargo test arguments>   what `cargo test` makes of these, with all that the tests need
+  test                          everything CI checks: all tests, clippy, rustfmt, the other linters and cargo-deny. First says what it installs
+  test --quick                  between edits: unit tests, and conversations with our server. Installs nothing
+  test <part of a name>...      the tests with one of these in their name, such as cluster_slots::, store/unit or clippy
+  test <cargo test arguments>   with any option, such as --test: what `cargo test` makes of these, with all that the tests need
   tidy                          the house rules a compiler does not check
   sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving] [--without RULE]
                                 the simulator of whole deployments: a seed with its trace, or as many as fit
@@ -33,13 +30,13 @@ usage: cargo xtask <command>
           [--on nodes|deployment|cluster] [--applications NAME,...] [--troubles NAME,...]
                                 random faults on real deployments and clusters, under load with a checked history, or with applications
   docs [--check]                writes docs/commands.md and docs/config.md from the tables, or says if they are old
-  peers [folder]                puts valkey 9 and redis 6.0 to 8.8 into target/peers, for comparisons (Debian; 8.8 needs micromamba)
+  peers [folder]                only puts valkey 9 and redis 6.0 to 8.8 into target/peers (needs Debian; 8.8 needs micromamba)
 ";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match run(&arguments) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             // Not returned from main: the backtrace that would be printed hides the list of offences.
             eprintln!("{error:#}");
@@ -48,18 +45,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(arguments: &[String]) -> Result<()> {
+fn run(arguments: &[String]) -> Result<ExitCode> {
     let Some((command, rest)) = arguments.split_first() else {
         bail!("{USAGE}{}{}", dist::USAGE, bench::USAGE);
     };
     match command.as_str() {
-        "test" => test::run(rest),
+        "test" => return test::run(rest),
         "bench" => bench::run(rest),
         "sim" => sim::run(rest),
         "torture" => e2e::torture(rest),
         "docs" => docs::run(rest),
         "tidy" => tidy::run(),
-        "peers" => peers::run(rest),
+        "peers" => needs::peers(rest),
         "dist" => dist::run(rest),
         "check-dist" => dist::check::run(),
         "test-arm64" => dist::check::unit_tests(rest),
@@ -70,5 +67,6 @@ fn run(arguments: &[String]) -> Result<()> {
             Ok(())
         }
         _ => bail!("unknown command {command}\n{USAGE}{}{}", dist::USAGE, bench::USAGE),
-    }
+    }?;
+    Ok(ExitCode::SUCCESS)
 }

@@ -17,6 +17,11 @@ pub(crate) fn target_dir() -> PathBuf {
     root().join(dir)
 }
 
+/// The folder of the reference servers.
+pub(crate) fn peers_dir() -> PathBuf {
+    std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from)
+}
+
 /// The cargo that started this program.
 pub(crate) fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

@@ -1,95 +1,94 @@
 //! `cargo xtask test`: everything CI checks, on a machine that may have nothing but Rust.
 
-use crate::process::{cargo, find_program, root, run as run_program, target_dir};
+use crate::needs::{self, SetUp};
+use crate::process::{cargo, root, run as run_program, target_dir};
+use crate::suite::programs::{self, TestProgram};
+use crate::suite::runner::{self, RunLimits};
+use crate::suite::{TestGroup, TestJob, is_quick};
 use crate::times::StepTimer;
-use crate::{needs, suite};
-use anyhow::{Context, Result};
-use std::process::Command;
+use anyhow::{Result, ensure};
+use std::ffi::OsString;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
 
-/// Builds everything, then runs all tests, tidy's among them, clippy, and what checks the dependencies. Arguments are handed to `cargo test`,
-/// which is all that is run then.
+/// The time after which a test counts as hanging.
+const TIME_LIMIT: Duration = Duration::from_secs(420);
+
+/// Variables of the environment that tell the tests where things are.
+type Variables = Vec<(&'static str, OsString)>;
+
+/// Runs all tests, the quick ones, or those whose names have one of the arguments in them. Other options go to `cargo test`.
 ///
 /// # Errors
-/// When anything fails.
-pub(crate) fn run(arguments: &[String]) -> Result<()> {
+/// When the tests cannot be built or started.
+pub(crate) fn run(arguments: &[String]) -> Result<ExitCode> {
     let times = StepTimer::new();
-    let outcome = match arguments {
-        [] => all(&times),
-        [quick] if quick == "--quick" => some_at_once(&times),
-        _ => some(arguments, &times),
-    };
-    times.print();
-    outcome
+    if arguments == ["--quick"] {
+        let mut jobs = jobs(&times.take("build", || programs::build(&mut whole("test")))?)?;
+        jobs.retain(|job| is_quick(&job.name));
+        return run_jobs(jobs, needs::installed_variables(), &times);
+    }
+    let (programs, variables) = build_and_set_up(&times)?;
+    if arguments.iter().any(|argument| argument.starts_with('-')) {
+        run_program(whole("test").envs(variables).arg("--no-fail-fast").args(arguments))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut jobs: Vec<TestJob> = checks().into_iter().chain(jobs(&programs)?).collect();
+    jobs.retain(|job| arguments.is_empty() || arguments.iter().any(|part| job.name.contains(part)));
+    ensure!(!jobs.is_empty(), "no test has {} in its name", arguments.join(" or "));
+    run_jobs(jobs, variables, &times)
 }
 
-fn all(times: &StepTimer) -> Result<()> {
-    check_dependencies()?;
-    let (programs, tests) = std::thread::scope(|scope| {
-        let needs = scope.spawn(|| times.take("what the tests compare with", needs::get));
-        let programs = times.take("build", || suite::build(&mut whole("test")))?;
-        anyhow::Ok((programs, tests(needs.join().expect("looking for programs does not panic"))))
-    })?;
+/// Builds the tests, and meanwhile installs what they need.
+fn build_and_set_up(times: &StepTimer) -> Result<(Vec<TestProgram>, Variables)> {
+    let set_up = SetUp::all();
+    let (programs, installed) = std::thread::scope(|scope| {
+        let installing = scope.spawn(|| times.take("set-up", || set_up.install()));
+        let programs = times.take("build", || programs::build(&mut whole("test")));
+        (programs, installing.join().expect("installing does not panic"))
+    });
+    if let Err(error) = installed {
+        // The tests that need it say so: they are skipped, and with `CI` they fail.
+        eprintln!("{error:#}");
+    }
+    Ok((programs?, set_up.variables()))
+}
+
+fn jobs(programs: &[TestProgram]) -> Result<Vec<TestJob>> {
+    Ok(programs.iter().map(TestProgram::jobs).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+}
+
+/// Returns the checks that compile, and so cannot be tests themselves.
+fn checks() -> Vec<TestJob> {
     let mut clippy = whole("clippy");
     // The fuzz targets are checked, not run: any file will do for libFuzzer, which would be compiled otherwise.
     clippy.env("CUSTOM_LIBFUZZER_PATH", root().join("fuzz/Cargo.toml"));
     clippy.args(["--all-targets", "--", "-D", "warnings"]);
     let mut examples = whole("test");
     examples.arg("--doc");
-    suite::run(&programs, &[("clippy", clippy), ("examples in the documentation", examples)], &tests, times)
-}
-
-/// The tests that take little time, without what they need from elsewhere.
-fn some_at_once(times: &StepTimer) -> Result<()> {
-    let mut programs = times.take("build", || suite::build(&mut whole("test")))?;
-    programs.retain_mut(suite::Binary::hurry);
-    suite::run(&programs, &[], &tests(Vec::new()), times)
-}
-
-/// Runs `cargo test` with these arguments, after providing everything that the tests need.
-fn some(arguments: &[String], times: &StepTimer) -> Result<()> {
-    // It builds the server too: the tests of its command line need it.
-    times.take("build", || suite::build(&mut whole("test")))?;
-    let mut tests = tests(needs::get());
-    times.run("tests", tests.arg("--no-fail-fast").args(arguments))
-}
-
-/// `cargo test`, with the variables that tell the tests where things are.
-fn tests(needs: Vec<(&'static str, std::path::PathBuf)>) -> Command {
-    let mut tests = whole("test");
-    tests.envs(needs).env("REDOUBT_SERVER", target_dir().join("debug/redoubt-server"));
-    if std::env::var_os("RUST_TEST_THREADS").is_none() {
-        // Much of their time they wait for servers. Those must not wait for long themselves.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        tests.env("RUST_TEST_THREADS", (cores + cores.div_ceil(2)).to_string());
-    }
-    tests
-}
-
-/// Licences, sources and bans of all dependencies; known vulnerabilities where their list can be fetched.
-fn check_dependencies() -> Result<()> {
-    if find_program("cargo-deny").is_none() {
-        eprintln!(
-            "cargo-deny is missing: licences and sources of the dependencies are not checked. \
-             `cargo install --locked cargo-deny` installs it."
-        );
-        return Ok(());
-    }
-    let deny = |what: &[&str]| {
-        let mut command = cargo();
-        command.args(["deny", "--log-level", "error", "check"]).args(what);
-        command
+    let job = |(name, command): (&str, Command)| TestJob {
+        name: name.to_owned(),
+        command,
+        group: TestGroup::Computing,
+        is_single_test: false,
     };
-    run_program(&mut deny(&["bans", "licenses", "sources"]))?;
-    let advisories = deny(&["advisories"]).output().context("running cargo deny")?;
-    let text = String::from_utf8_lossy(&advisories.stderr);
-    match advisories.status.success() {
-        true => Ok(()),
-        false if text.contains("failed to fetch advisory database") => {
-            eprintln!("the list of known vulnerabilities cannot be fetched here: they are not checked");
-            Ok(())
-        }
-        false => anyhow::bail!("cargo deny check advisories:\n{text}"),
+    [("examples in the documentation", examples), ("clippy", clippy)].map(job).into()
+}
+
+fn run_jobs(mut jobs: Vec<TestJob>, variables: Variables, times: &StepTimer) -> Result<ExitCode> {
+    for job in jobs.iter_mut().filter(|job| job.is_single_test) {
+        job.command.envs(variables.clone()).env("REDOUBT_SERVER", target_dir().join("debug/redoubt-server"));
     }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let servers = std::env::var("RUST_TEST_THREADS").ok().and_then(|count| count.parse().ok());
+    let limits = RunLimits { servers: servers.unwrap_or(2 * cores), computing: cores, time: TIME_LIMIT };
+    let output = target_dir().join(format!("tmp/output-{}", std::process::id()));
+    let report = times.take("tests", || runner::run(jobs, &limits, &output))?;
+    let table = target_dir().join("tests.txt");
+    std::fs::write(&table, report.table())?;
+    times.print();
+    println!("\nThe verdict and time of each test are in {}\n{}", table.display(), report.summary());
+    Ok(if report.failed().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// A command of cargo for the whole workspace. All of them name the same packages: with others, cargo would choose other features for the

@@ -1,8 +1,5 @@
 //! Timing of the steps of a long command, reported as each begins and at the end.
 
-use crate::process::show;
-use anyhow::{Context, Result, ensure};
-use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -25,17 +22,6 @@ impl StepTimer {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         parts.push((part.to_owned(), began.elapsed()));
         outcome
-    }
-
-    /// Runs a program as a part. It writes where this one does.
-    ///
-    /// # Errors
-    /// When it cannot be started, or fails.
-    pub(crate) fn run(&self, part: &str, command: &mut Command) -> Result<()> {
-        let status =
-            self.take(part, || command.status()).with_context(|| format!("starting {}", show(command)))?;
-        ensure!(status.success(), "{part}: {}: {status}", show(command));
-        Ok(())
     }
 
     /// Prints the parts that took a second and more.

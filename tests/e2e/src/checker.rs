@@ -2,9 +2,9 @@
 
 use crate::clock;
 use crate::history::{Ack, ClientAction, ClientHistory, NodeSample, RequestOutcome, RequestRecord};
-use crate::link::E2eConnection;
 use anyhow::{Result, bail};
 use redoubt_sim::linear::{self, RegisterOp};
+use redoubt_tests::TestClient;
 use redoubt_tests::TestReply;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ impl FinalData {
     /// # Errors
     /// When the server does not answer, or with an error.
     pub fn read(address: SocketAddr, history: &ClientHistory) -> Result<FinalData> {
-        FinalData::through(E2eConnection::connect(address, PATIENCE)?, history)
+        FinalData::through(TestClient::connect_within(address, PATIENCE)?, history)
     }
 
     /// As `read`, of a replica's own data.
@@ -39,13 +39,13 @@ impl FinalData {
     /// # Errors
     /// As `read`.
     pub fn read_local(address: SocketAddr, history: &ClientHistory) -> Result<FinalData> {
-        let mut link = E2eConnection::connect(address, PATIENCE)?;
+        let mut link = TestClient::connect_within(address, PATIENCE)?;
         // Who does not know it has no other data than its own.
-        link.call(&["READONLY"], PATIENCE)?;
+        link.call_within(&["READONLY"], PATIENCE)?;
         FinalData::through(link, history)
     }
 
-    fn through(mut link: E2eConnection, history: &ClientHistory) -> Result<FinalData> {
+    fn through(mut link: TestClient, history: &ClientHistory) -> Result<FinalData> {
         let mut keys: BTreeSet<(ClientAction, u32)> = BTreeSet::new();
         for record in &history.records {
             let kind = if record.kind == ClientAction::Get { ClientAction::Set } else { record.kind };
@@ -79,8 +79,8 @@ impl FinalData {
     }
 }
 
-fn ask(link: &mut E2eConnection, words: &[&str]) -> Result<TestReply> {
-    match link.call(words, PATIENCE)? {
+fn ask(link: &mut TestClient, words: &[&str]) -> Result<TestReply> {
+    match link.call_within(words, PATIENCE)? {
         TestReply::Error(text) => bail!("{} was answered with {text}", words.join(" ")),
         reply => Ok(reply),
     }

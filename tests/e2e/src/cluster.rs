@@ -2,8 +2,8 @@
 
 use crate::deployment::{ASK, E2eDeployment, PATIENCE};
 use crate::facts::InfoHa;
-use crate::link::E2eConnection;
 use anyhow::Result;
+use redoubt_tests::TestClient;
 use redoubt_tests::TestReply;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ impl E2eDeployment {
         if !self.nodes[node].is_up() {
             return None;
         }
-        E2eConnection::connect(self.nodes[node].address, ASK).ok()?.call(words, 4 * ASK).ok()
+        TestClient::connect_within(self.nodes[node].address(), ASK).ok()?.call_within(words, 4 * ASK).ok()
     }
 
     /// The nodes that serve as primaries, with what they say: one, or one for each shard of a cluster.

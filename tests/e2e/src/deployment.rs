@@ -2,15 +2,16 @@
 
 use crate::disk::SmallDisk;
 use crate::facts::InfoHa;
-use crate::link::E2eConnection;
 use crate::network::E2eNetwork;
-use crate::node::E2eNode;
-use crate::turn::DeploymentPermit;
-use anyhow::{Context, Result, bail};
-use std::fs;
+use anyhow::{Result, bail};
+use redoubt_tests::TestClient;
+use redoubt_tests::data::TestDir;
+use redoubt_tests::deployment::prepare_nodes;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::server::our_program;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Timeout for a node's reply to a query.
@@ -112,7 +113,7 @@ impl E2eOptions {
 #[derive(Debug)]
 pub struct E2eDeployment {
     /// The nodes.
-    pub nodes: Vec<E2eNode>,
+    pub nodes: Vec<TestNode>,
     /// Between them.
     pub network: E2eNetwork,
     /// Each node's own, if they were asked for.
@@ -121,8 +122,9 @@ pub struct E2eDeployment {
     pub dir: PathBuf,
     /// True to keep the folder after the test.
     pub keep: bool,
-    program: PathBuf,
-    _turn: DeploymentPermit,
+    /// The nodes that are gone for good or not started yet: nothing waits for them.
+    pub away: BTreeSet<usize>,
+    folder: Option<TestDir>,
 }
 
 impl E2eDeployment {
@@ -132,9 +134,9 @@ impl E2eDeployment {
     /// # Errors
     /// When that does not happen.
     pub fn start(options: &E2eOptions) -> Result<Option<E2eDeployment>> {
-        let Some(mut deployment) = E2eDeployment::prepare(options)? else { return Ok(None) };
+        let Some(mut deployment) = E2eDeployment::prepare(options) else { return Ok(None) };
         for node in 0..options.founders {
-            deployment.start_node(node)?;
+            deployment.start_node(node);
         }
         match options.shards {
             0 => deployment.wait_ready().map(drop)?,
@@ -144,79 +146,48 @@ impl E2eDeployment {
     }
 
     /// As `start`, without starting any node.
-    ///
-    /// # Errors
-    /// When folders or ports cannot be had.
-    pub fn prepare(options: &E2eOptions) -> Result<Option<E2eDeployment>> {
-        let turn = DeploymentPermit::take();
-        let network = match options.cuttable {
-            true => match E2eNetwork::namespaces(options.nodes) {
-                Some(network) => network,
-                None => return Ok(None),
-            },
-            false => E2eNetwork::Loopback,
-        };
-        let program = match &options.program {
-            Some(program) => program.clone(),
-            None => redoubt_tests::ServerKind::Ours.program().context("our own program")?,
-        };
-        let mut addresses = Vec::new();
-        while addresses.len() < options.nodes {
-            let address = SocketAddr::from((network.address(addresses.len()), network.port()?));
-            if !addresses.contains(&address) {
-                addresses.push(address);
-            }
+    pub fn prepare(options: &E2eOptions) -> Option<E2eDeployment> {
+        let network =
+            if options.cuttable { E2eNetwork::namespaces(options.nodes)? } else { E2eNetwork::Loopback };
+        let program = options.program.clone().unwrap_or_else(our_program);
+        let addresses: Vec<_> = (0..options.nodes).map(|node| network.address(node)).collect();
+        let folder = TestDir::empty();
+        let mut nodes = prepare_nodes(&program, &addresses, options.founders, &folder.0);
+        for (number, node) in nodes.iter_mut().enumerate() {
+            node.program.splice(..0, network.launcher(number));
+            // Not on the node's disk, which tests fill and empty.
+            node.log_file = node.dir.with_extension("log");
+            configure(node, options);
         }
-        let dir = fresh_dir()?;
-        let nodes: Vec<E2eNode> =
-            (0..options.nodes).map(|node| new_node(node, &addresses, &dir, options)).collect();
+        let (dir, away) = (folder.0.clone(), (options.founders..options.nodes).collect());
         let mut deployment =
-            E2eDeployment { nodes, network, disks: Vec::new(), dir, keep: false, program, _turn: turn };
+            E2eDeployment { nodes, network, disks: Vec::new(), dir, keep: false, away, folder: Some(folder) };
         if let Some(megabytes) = options.disk {
             let disks = deployment.nodes.iter().map(|node| SmallDisk::mount(&node.dir, megabytes));
-            let Some(disks) = disks.collect() else { return Ok(None) };
-            deployment.disks = disks;
+            deployment.disks = disks.collect::<Option<_>>()?;
         }
-        Ok(Some(deployment))
+        Some(deployment)
     }
 
     /// Starts a node's process.
-    ///
-    /// # Errors
-    /// When it runs or cannot be started.
-    pub fn start_node(&mut self, node: usize) -> Result<()> {
-        let command = self.network.command(node, &self.program);
-        self.nodes[node].start(command)
+    pub fn start_node(&mut self, node: usize) {
+        self.away.remove(&node);
+        self.nodes[node].start();
     }
 
-    /// SIGKILL.
-    ///
-    /// # Errors
-    /// When it does not run.
-    pub fn kill(&mut self, node: usize) -> Result<()> {
-        self.nodes[node].kill()
+    /// Kills a node for good: nothing waits for it any more.
+    pub fn retire(&mut self, node: usize) {
+        self.away.insert(node);
+        self.nodes[node].kill();
     }
 
-    /// SIGKILL, and nobody waits for it any more.
-    ///
-    /// # Errors
-    /// When it does not run.
-    pub fn retire(&mut self, node: usize) -> Result<()> {
-        self.nodes[node].is_away = true;
-        self.nodes[node].kill()
-    }
-
-    /// Starts the nodes that are neither running nor marked as away.
-    ///
-    /// # Errors
-    /// When one cannot be started.
-    pub fn start_missing(&mut self) -> Result<()> {
+    /// Starts the nodes that are neither running nor away.
+    pub fn start_missing(&mut self) {
         for node in 0..self.nodes.len() {
-            if !self.nodes[node].is_running() && !self.nodes[node].is_away {
-                self.start_node(node)?;
+            if !self.nodes[node].is_running() && !self.away.contains(&node) {
+                self.start_node(node);
             }
         }
-        Ok(())
     }
 
     /// Fills a node's disk, again and again until it says that it cannot write, or `done` says that it is enough.
@@ -235,17 +206,17 @@ impl E2eDeployment {
     ///
     /// # Errors
     /// When it cannot be reached, or does not allow DEBUG.
-    pub fn hang(&self, node: usize, time: Duration) -> Result<Vec<E2eConnection>> {
-        let address = self.nodes[node].address;
-        let mut first = E2eConnection::connect(address, ASK)?;
-        let reply = first.call(&["DEBUG", "SLEEP", "0"], 4 * ASK)?;
+    pub fn hang(&self, node: usize, time: Duration) -> Result<Vec<TestClient>> {
+        let address = self.nodes[node].address();
+        let mut first = TestClient::connect_within(address, ASK)?;
+        let reply = first.call_within(&["DEBUG", "SLEEP", "0"], 4 * ASK)?;
         anyhow::ensure!(!reply.is_error(), "DEBUG SLEEP: {reply}");
         first.send(&["DEBUG", "SLEEP", &time.as_secs_f64().to_string()])?;
         // Nobody says when it sleeps; those behind it on its thread wait in any case.
         std::thread::sleep(Duration::from_millis(50));
         let mut all = vec![first];
         for number in 0..8 {
-            let mut link = E2eConnection::connect(address, ASK)?;
+            let mut link = TestClient::connect_within(address, ASK)?;
             link.send(&["SET", &format!("e2e:hung:{number}"), "1"])?;
             all.push(link);
         }
@@ -254,7 +225,7 @@ impl E2eDeployment {
 
     /// Returns the client address of each node.
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.address).collect()
+        self.nodes.iter().map(|node| node.address()).collect()
     }
 
     /// Returns a node's INFO ha, if it answers.
@@ -263,7 +234,7 @@ impl E2eDeployment {
         if !node.is_up() {
             return None;
         }
-        InfoHa::ask(node.address, ASK).ok()
+        InfoHa::ask(node.address(), ASK).ok()
     }
 
     /// The node that serves as primary in the newest epoch anybody knows.
@@ -289,13 +260,11 @@ impl E2eDeployment {
             if let Some(value) = done(self) {
                 return Ok(value);
             }
-            for node in 0..self.nodes.len() {
-                if let Some(status) = self.nodes[node].has_crashed() {
+            for (number, node) in self.nodes.iter_mut().enumerate() {
+                if node.is_running() && node.has_ended() {
                     self.keep = true;
-                    bail!(
-                        "node {node} ended by itself ({status}):\n{}",
-                        tail(&self.nodes[node].log_text(), 40)
-                    );
+                    let code = node.wait_exit(Duration::ZERO)?;
+                    bail!("node {number} ended by itself (exit code {code:?}):\n{}", node.log_tail(40));
                 }
             }
             if Instant::now() > deadline {
@@ -333,8 +302,8 @@ impl E2eDeployment {
             let facts = all.facts(primary)?;
             let up = all.nodes.iter().filter(|node| node.is_up()).count() as u64;
             (facts.number("ha_in_sync") == up).then_some(())?;
-            let mut link = E2eConnection::connect(all.nodes[primary].address, ASK).ok()?;
-            let reply = link.call(&["SET", "e2e:ready", "1"], ASK).ok()?;
+            let mut link = TestClient::connect_within(all.nodes[primary].address(), ASK).ok()?;
+            let reply = link.call_within(&["SET", "e2e:ready", "1"], ASK).ok()?;
             (!reply.is_error()).then_some(primary)
         })
     }
@@ -344,8 +313,8 @@ impl E2eDeployment {
         let mut text = String::new();
         for (number, node) in self.nodes.iter().enumerate() {
             let facts = self.facts(number).map_or("does not answer".into(), |facts| facts.to_string());
-            let log = tail(&node.log_text(), 25);
-            text += &format!("node {number} ({}): {facts}\n{log}\n", node.address);
+            let log = node.log_tail(25);
+            text += &format!("node {number} ({}): {facts}\n{log}\n", node.address());
         }
         text
     }
@@ -362,59 +331,20 @@ impl Drop for E2eDeployment {
         self.disks.clear();
         if self.keep || std::thread::panicking() || std::env::var_os("REDOUBT_E2E_KEEP").is_some() {
             eprintln!("logs and data are kept in {}", self.dir.display());
-        } else {
-            let _ = fs::remove_dir_all(&self.dir);
+            std::mem::forget(self.folder.take());
         }
     }
 }
 
-fn new_node(number: usize, addresses: &[SocketAddr], dir: &Path, options: &E2eOptions) -> E2eNode {
-    let (address, own) = (addresses[number], dir.join(format!("node{number}")));
-    let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let appends = if options.durable { "yes" } else { "no" };
-    let settings = [
-        ("port", address.port().to_string()),
-        ("bind", address.ip().to_string()),
-        ("dir", own.display().to_string()),
-        ("save", String::new()),
-        ("appendonly", appends.into()),
-        ("appendfsync", "always".into()),
-        ("protected-mode", "no".into()),
-        ("ha-enabled", "yes".into()),
-        ("ha-peers", peers),
-        ("ha-bootstrap-expect", options.founders.to_string()),
-        ("ha-sentinel-port", "0".into()),
-    ];
-    let shards = options.shards.to_string();
-    let cluster =
-        [("cluster-enabled", "yes"), ("cluster-shards", &shards), ("cluster-replicas-per-shard", "1")];
-    let cluster = cluster.into_iter().filter(|_| options.shards > 0);
-    let own_settings = settings.iter().map(|(name, value)| (*name, value.as_str())).chain(cluster);
-    let further = options.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let arguments =
-        own_settings.chain(further).flat_map(|(name, value)| [format!("--{name}"), value.to_owned()]);
-    E2eNode {
-        address,
-        dir: own,
-        log: dir.join(format!("node{number}.log")),
-        arguments: arguments.collect(),
-        child: None,
-        stopped: false,
-        is_away: number >= options.founders,
+fn configure(node: &mut TestNode, options: &E2eOptions) {
+    node.set("appendonly", if options.durable { "yes" } else { "no" });
+    node.set("appendfsync", "always");
+    node.set("protected-mode", "no");
+    node.set("ha-sentinel-port", "0");
+    if options.shards > 0 {
+        node.set("cluster-enabled", "yes");
+        node.set("cluster-shards", &options.shards.to_string());
+        node.set("cluster-replicas-per-shard", "1");
     }
-}
-
-/// The last lines of a text.
-pub fn tail(text: &str, lines: usize) -> String {
-    let all: Vec<&str> = text.lines().collect();
-    all[all.len().saturating_sub(lines)..].iter().map(|line| format!("    {line}\n")).collect()
-}
-
-fn fresh_dir() -> Result<PathBuf> {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let number = NEXT.fetch_add(1, Relaxed);
-    let name = format!("redoubt-e2e-{}-{number}-{:08x}", std::process::id(), fastrand::u32(..));
-    let dir = std::env::temp_dir().join(name);
-    fs::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
-    Ok(dir)
+    options.settings.iter().for_each(|(name, value)| node.set(name, value));
 }

@@ -2,6 +2,7 @@
 //! it, frozen and thawed. Needs root, and loop devices.
 
 use anyhow::{Context, Result, ensure};
+use redoubt_tests::needs::{self, TestNeed};
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -17,18 +18,12 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Makes one of so many megabytes, in a file beside the folder, and mounts it there; None, with a line on stderr that
-    /// says why, where that cannot be had.
+    /// Requires the means to make one of so many megabytes, in a file beside the folder, and mounts it there.
     pub fn mount(dir: &Path, megabytes: u32) -> Option<SmallDisk> {
-        match mount(dir, megabytes) {
-            Ok(()) => Some(SmallDisk { dir: dir.to_owned() }),
-            Err(error) => {
-                eprintln!(
-                    "SKIPPED: no disks of their own here (they need root, mkfs.ext4 and loop devices): {error:#}"
-                );
-                None
-            }
-        }
+        needs::root().then(|| needs::program("mkfs.ext4"))??;
+        let mounted = mount(dir, megabytes).inspect_err(|error| eprintln!("{error:#}"));
+        needs::require(mounted.ok(), TestNeed::Other("loop devices"))
+            .map(|()| SmallDisk { dir: dir.to_owned() })
     }
 
     /// Fills the disk. Concurrent writers may free some space again, so repeat until the node notices.
@@ -83,7 +78,6 @@ impl SmallDisk {
 }
 
 fn mount(dir: &Path, megabytes: u32) -> Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "this is not root");
     fs::create_dir_all(dir)?;
     let image = dir.with_extension("disk");
     fs::File::create(&image)?.set_len(u64::from(megabytes) << 20)?;

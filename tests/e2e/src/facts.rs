@@ -1,7 +1,7 @@
 //! A node's INFO ha: its view of itself and of its deployment.
 
-use crate::link::E2eConnection;
 use anyhow::{Result, bail};
+use redoubt_tests::TestClient;
 use redoubt_tests::TestReply;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,8 +25,8 @@ impl InfoHa {
     /// # Errors
     /// When it does not answer in time.
     pub fn ask(address: SocketAddr, timeout: Duration) -> Result<InfoHa> {
-        let mut link = E2eConnection::connect(address, timeout)?;
-        InfoHa::read(&link.call(&["INFO", "ha"], timeout)?)
+        let mut link = TestClient::connect_within(address, timeout)?;
+        InfoHa::read(&link.call_within(&["INFO", "ha"], timeout)?)
     }
 
     /// From the reply to INFO ha.
@@ -45,9 +45,12 @@ impl InfoHa {
         self.fields.get(name).map_or("", String::as_str)
     }
 
-    /// A field that is a number; 0 if there is none.
+    /// Returns a field that is a number.
+    ///
+    /// # Panics
+    /// When the field is missing, or no number.
     pub fn number(&self, name: &str) -> u64 {
-        self.get(name).parse().unwrap_or(0)
+        self.get(name).parse().unwrap_or_else(|_| panic!("{name} is no number in {self}"))
     }
 
     /// The node's id.
@@ -62,7 +65,7 @@ impl InfoHa {
 
     /// The newest epoch it knows; 0 before the first.
     pub fn epoch(&self) -> u64 {
-        self.number("ha_epoch")
+        if self.get("ha_epoch").is_empty() { 0 } else { self.number("ha_epoch") }
     }
 
     /// Its members, each a map of what is said of it.
@@ -109,6 +112,6 @@ mod tests {
         assert!(facts.is_serving());
         assert_eq!((facts.epoch(), facts.offset(), facts.node()), (7, Some(55), "00ab"));
         assert_eq!(facts.members()[0]["address"], "h:1");
-        assert_eq!(facts.number("nothing"), 0);
+        assert!(std::panic::catch_unwind(|| facts.number("nothing")).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Clients that write large values all the time: more is on its way than a backlog holds.
 
-use crate::link::E2eConnection;
 use anyhow::{Result, ensure};
+use redoubt_tests::TestClient;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -66,7 +66,7 @@ impl Drop for HeavyLoad {
 fn write(number: usize, addresses: &[SocketAddr], value: &[u8], acked: &AtomicU64, ended: &AtomicBool) {
     let key = format!("heavy:{number}");
     for node in number.. {
-        let mut link = E2eConnection::connect(addresses[node % addresses.len()], CONNECT);
+        let mut link = TestClient::connect_within(addresses[node % addresses.len()], CONNECT);
         while let Ok(open) = &mut link {
             let call = [&b"SET"[..], key.as_bytes(), value];
             let reply = open.call_unless(&call, PATIENCE, || ended.load(SeqCst));

@@ -13,16 +13,13 @@ pub mod facts;
 pub mod failover;
 pub mod heavy;
 pub mod history;
-pub mod link;
 pub mod load;
 pub mod network;
-pub mod node;
 pub mod outcome;
 pub mod probe;
 pub mod scenario;
 mod slow;
 pub mod torture;
-mod turn;
 pub mod waiting;
 pub mod watch;
 

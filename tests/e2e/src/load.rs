@@ -2,12 +2,12 @@
 
 use crate::clock;
 use crate::history::{ClientAction, ClientHistory, RequestOutcome, RequestRecord};
-use crate::link::E2eConnection;
 use crate::slow::{self, RequestCalls};
 use crate::watch::{self, ObservedState};
 use crate::{outcome, probe};
 use anyhow::Result;
 use fastrand::Rng;
+use redoubt_tests::TestClient;
 use redoubt_tests::TestReply;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -154,7 +154,7 @@ struct LoadClient {
     options: LoadOptions,
     known: Arc<ObservedState>,
     values: Arc<AtomicU32>,
-    link: Option<(usize, E2eConnection)>,
+    link: Option<(usize, TestClient)>,
     records: Vec<RequestRecord>,
     rng: Rng,
 }
@@ -183,7 +183,8 @@ impl LoadClient {
         if self.link.as_ref().is_some_and(|(node, _)| *node == wanted) {
             return true;
         }
-        self.link = E2eConnection::connect(self.addresses[wanted], CONNECT).ok().map(|link| (wanted, link));
+        self.link =
+            TestClient::connect_within(self.addresses[wanted], CONNECT).ok().map(|link| (wanted, link));
         if self.link.is_none() {
             self.go_on();
         }
@@ -232,7 +233,7 @@ impl LoadClient {
     }
 
     /// Keeps the connection, or gives it up.
-    fn afterwards(&mut self, node: usize, link: E2eConnection, record: &RequestRecord, is_usable: bool) {
+    fn afterwards(&mut self, node: usize, link: TestClient, record: &RequestRecord, is_usable: bool) {
         let refused = record.outcome == RequestOutcome::Refused;
         let is_replica = record.note.as_deref().is_some_and(|note| note.starts_with("READONLY"));
         let stays = is_usable && !is_replica && !(refused && self.rng.u32(0..MOVES) == 0);
@@ -268,7 +269,7 @@ impl LoadClient {
 /// Makes calls one after the other, and returns the first error or the last reply. Of a transaction that is the reply of its
 /// one command.
 fn call_all(
-    link: &mut E2eConnection,
+    link: &mut TestClient,
     calls: &RequestCalls,
     patience: Duration,
     is_void: impl Fn() -> bool,

@@ -6,13 +6,13 @@
 //! only they look at.
 
 use anyhow::{Context, Result, ensure};
-use std::collections::BTreeSet;
+use redoubt_tests::needs::{self, TestNeed};
+use redoubt_tests::ports::free_port;
+use std::ffi::OsString;
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 
 /// A source or destination of packets: a node or the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,45 +58,28 @@ pub enum E2eNetwork {
 }
 
 impl E2eNetwork {
-    /// A namespace for each of `nodes`; None, with a line on stderr that says why, where that cannot be had.
+    /// Requires the means to make a namespace for each of `nodes`, and makes them.
     pub fn namespaces(nodes: usize) -> Option<E2eNetwork> {
-        match Namespaces::create(nodes) {
-            Ok(namespaces) => Some(E2eNetwork::Namespaces(namespaces)),
-            Err(error) => {
-                eprintln!("no network namespaces here (they need root and iproute2): {error:#}");
-                None
+        needs::root().then(|| needs::program("ip"))??;
+        let made = Namespaces::create(nodes).inspect_err(|error| eprintln!("{error:#}"));
+        needs::require(made.ok(), TestNeed::Other("network namespaces")).map(E2eNetwork::Namespaces)
+    }
+
+    /// Returns the words before a program that start it in a node's network.
+    pub fn launcher(&self, node: usize) -> Vec<OsString> {
+        match self {
+            E2eNetwork::Loopback => Vec::new(),
+            E2eNetwork::Namespaces(spaces) => {
+                ["ip", "netns", "exec", &spaces.space(node)].map(Into::into).into()
             }
         }
     }
 
-    /// Returns the command that starts a program in a node's network.
-    pub fn command(&self, node: usize, program: &Path) -> Command {
+    /// Chooses a node's client address: with a free port where all nodes share one host.
+    pub fn address(&self, node: usize) -> (Ipv4Addr, u16) {
         match self {
-            E2eNetwork::Loopback => Command::new(program),
-            E2eNetwork::Namespaces(namespaces) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", &namespaces.space(node)]).arg(program);
-                command
-            }
-        }
-    }
-
-    /// A node's address.
-    pub fn address(&self, node: usize) -> Ipv4Addr {
-        match self {
-            E2eNetwork::Loopback => Ipv4Addr::LOCALHOST,
-            E2eNetwork::Namespaces(namespaces) => namespaces.address(NetworkSite::Node(node)),
-        }
-    }
-
-    /// A node's client port: a free one where all share an address.
-    ///
-    /// # Errors
-    /// When there is none.
-    pub fn port(&self) -> Result<u16> {
-        match self {
-            E2eNetwork::Loopback => free_port(),
-            E2eNetwork::Namespaces(_) => Ok(CLIENT_PORT),
+            E2eNetwork::Loopback => (Ipv4Addr::LOCALHOST, free_port()),
+            E2eNetwork::Namespaces(spaces) => (spaces.address(NetworkSite::Node(node)), CLIENT_PORT),
         }
     }
 
@@ -289,19 +272,4 @@ fn batch(space: Option<&str>, lines: &str) -> Result<()> {
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "ip -batch: {}\n{lines}", stderr.trim());
     Ok(())
-}
-
-/// A port below the ephemeral ones, free together with the one 10000 above it, where the nodes listen for each other.
-fn free_port() -> Result<u16> {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    for _ in 0..1000 {
-        let port = fastrand::u16(11_000..22_000);
-        let is_free =
-            |port| std::net::TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok();
-        let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_free(port) && is_free(port + 10_000) && given.insert(port) {
-            return Ok(port);
-        }
-    }
-    anyhow::bail!("no free pair of ports")
 }

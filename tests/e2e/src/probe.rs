@@ -4,9 +4,9 @@
 use crate::clock;
 use crate::facts::InfoHa;
 use crate::history::{Ack, ClientAction, RequestOutcome, RequestRecord};
-use crate::link::E2eConnection;
 use crate::outcome;
 use crate::watch::ObservedState;
+use redoubt_tests::TestClient;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -63,20 +63,20 @@ impl WriteProbe {
             let is_good = link.as_mut().is_some_and(|open| self.write(open));
             if !is_good {
                 self.before = None;
-                link = E2eConnection::connect(address, CONNECT).ok();
+                link = TestClient::connect_within(address, CONNECT).ok();
             }
         }
         self.found
     }
 
     /// False when the connection is of no further use.
-    fn write(&mut self, link: &mut E2eConnection) -> bool {
+    fn write(&mut self, link: &mut TestClient) -> bool {
         let value = self.values.fetch_add(1, Relaxed);
         let invoked = clock::now();
         let known = Arc::clone(&self.known);
         let sent =
             link.send(&["SADD", &self.key, &value.to_string()]).and_then(|()| link.send(&["INFO", "ha"]));
-        let reply = sent.and_then(|()| link.read(TIMEOUT, || known.has_ended()));
+        let reply = sent.and_then(|()| link.read_unless(TIMEOUT, || known.has_ended()));
         let returned = clock::now();
         let (outcome, note) = outcome::of(&reply);
         let (node, worker) = (self.node as u8, u16::MAX - self.node as u16);
@@ -93,7 +93,7 @@ impl WriteProbe {
         };
         self.found.0.push(record);
         let facts = match reply {
-            Ok(_) => link.read(TIMEOUT, || known.has_ended()).and_then(|reply| InfoHa::read(&reply)),
+            Ok(_) => link.read_unless(TIMEOUT, || known.has_ended()).and_then(|reply| InfoHa::read(&reply)),
             Err(_) => return false,
         };
         let Ok(facts) = facts else { return false };

@@ -21,7 +21,7 @@ pub fn under_load(
     let load = ClientLoad::start(&deployment.addresses(), load);
     load.wait_acked(200, PATIENCE).expect("writes flow before the fault");
     fault(&mut deployment, &load);
-    deployment.start_missing().expect("they start");
+    deployment.start_missing();
     deployment.wait_ready().expect("all is well after the fault");
     load.wait_acked(200, PATIENCE).expect("writes flow after the fault");
     let history = load.finish();

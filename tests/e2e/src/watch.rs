@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::facts::InfoHa;
 use crate::history::NodeSample;
-use crate::link::E2eConnection;
+use redoubt_tests::TestClient;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -56,11 +56,11 @@ pub fn start(addresses: &[SocketAddr], known: &Arc<ObservedState>) -> Vec<JoinHa
 
 fn watch(number: usize, address: SocketAddr, known: &ObservedState) -> Vec<NodeSample> {
     let mut samples: Vec<NodeSample> = Vec::new();
-    let mut link: Option<E2eConnection> = None;
+    let mut link: Option<TestClient> = None;
     while !known.has_ended() {
         std::thread::sleep(PERIOD);
         let Some(open) = link.as_mut() else {
-            link = E2eConnection::connect(address, TIMEOUT).ok();
+            link = TestClient::connect_within(address, TIMEOUT).ok();
             continue;
         };
         let asked = clock::now();

@@ -2,9 +2,9 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::heavy::{HeavyLoad, value};
-use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::scenario::under_load;
 use redoubt_e2e::{E2eDeployment, E2eOptions, LoadOptions};
+use redoubt_tests::TestClient;
 use redoubt_tests::TestReply;
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ const MEGABYTE: usize = 1 << 20;
 const LONG: Duration = Duration::from_secs(60);
 
 fn ask(deployment: &E2eDeployment, node: usize, words: &[&[u8]]) -> TestReply {
-    let mut link = E2eConnection::connect(deployment.nodes[node].address, LONG).expect("it accepts");
-    link.call(words, LONG).expect("it answers")
+    let mut link = TestClient::connect_within(deployment.nodes[node].address(), LONG).expect("it accepts");
+    link.call_within(words, LONG).expect("it answers")
 }
 
 /// So many keys with a megabyte each.
@@ -28,7 +28,7 @@ fn fill(deployment: &E2eDeployment, keys: usize) {
 
 /// Number of times that a node had to copy everything.
 fn copies(deployment: &E2eDeployment, node: usize) -> usize {
-    deployment.nodes[node].log_text().matches("it sends all its data").count()
+    deployment.nodes[node].log().matches("it sends all its data").count()
 }
 
 /// More is on its way than the backlog holds when the primary goes, one way or another, and again before the last one has
@@ -44,10 +44,10 @@ fn a_replica_goes_on_from_where_it_is() {
             let primary = deployment.primary().expect("a primary");
             let before: Vec<usize> = (0..3).map(|node| copies(deployment, node)).collect();
             if planned {
-                deployment.nodes[primary].term().expect("signalled");
+                deployment.nodes[primary].signal("TERM");
                 deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
             } else {
-                deployment.kill(primary).expect("killed");
+                deployment.nodes[primary].kill();
             }
             deployment.wait_other_primary(primary).expect("another leads");
             load.wait_acked(100, PATIENCE).expect("writes go on");
@@ -55,7 +55,7 @@ fn a_replica_goes_on_from_where_it_is() {
                 assert_eq!(copies(deployment, node), before[node], "{}", deployment.state());
             }
             // It has nothing, and gets in sync while all go on writing.
-            deployment.start_node(primary).expect("it starts");
+            deployment.start_node(primary);
             deployment.wait_ready().expect("it copies the data");
         }
         drop(heavy);
@@ -71,12 +71,12 @@ fn a_replica_goes_on_from_where_it_is() {
 /// Two of three nodes only hold copies (`replica-priority 0`). What only they have goes to the one that may lead.
 #[test]
 fn nodes_that_may_not_lead_hand_their_data_on() {
-    let mut deployment = E2eDeployment::prepare(&E2eOptions::default()).expect("ports").expect("loopback");
+    let mut deployment = E2eDeployment::prepare(&E2eOptions::default()).expect("loopback");
     for node in 0..3 {
         if node > 0 {
             deployment.nodes[node].set("replica-priority", "0");
         }
-        deployment.start_node(node).expect("it starts");
+        deployment.start_node(node);
     }
     let the_first_leads = |deployment: &mut E2eDeployment| {
         deployment
@@ -88,12 +88,12 @@ fn nodes_that_may_not_lead_hand_their_data_on() {
         the_first_leads(&mut deployment);
         assert!(!ask(&deployment, 1, &[b"INCR", b"n"]).is_error());
         if planned {
-            deployment.nodes[0].term().expect("signalled");
+            deployment.nodes[0].signal("TERM");
             deployment.nodes[0].wait_exit(PATIENCE).expect("it ends");
         } else {
-            deployment.kill(0).expect("killed");
+            deployment.nodes[0].kill();
         }
-        deployment.start_node(0).expect("it starts");
+        deployment.start_node(0);
     }
     the_first_leads(&mut deployment);
     assert_eq!(ask(&deployment, 2, &[b"GET", b"n"]), TestReply::Bulk(b"2".to_vec()), "nothing was on a disk");
@@ -106,8 +106,8 @@ fn the_last_copy_waits_until_there_is_another() {
     fill(&deployment, 60);
     let primary = deployment.primary().expect("a primary");
     let others: Vec<usize> = (0..3).filter(|node| *node != primary).collect();
-    others.iter().for_each(|node| deployment.kill(*node).expect("killed"));
-    others.iter().for_each(|node| deployment.start_node(*node).expect("it starts"));
+    others.iter().for_each(|node| deployment.nodes[*node].kill());
+    others.iter().for_each(|node| deployment.start_node(*node));
     deployment
         .until("they are there again", PATIENCE, |all| {
             let members = all.facts(primary)?.members();
@@ -115,7 +115,7 @@ fn the_last_copy_waits_until_there_is_another() {
             (members.len() == 3 && all.facts(primary)?.is_serving()).then_some(())
         })
         .expect("a majority again");
-    deployment.nodes[primary].term().expect("signalled");
+    deployment.nodes[primary].signal("TERM");
     deployment.nodes[primary].wait_exit(LONG).expect("it ends");
     let next = deployment.wait_other_primary(primary).expect("another leads");
     assert_eq!(ask(&deployment, next, &[b"STRLEN", b"data:59"]), TestReply::Int(MEGABYTE as i64));

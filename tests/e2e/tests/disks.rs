@@ -2,9 +2,10 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::facts::InfoHa;
-use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
+use redoubt_tests::TestClient;
+use redoubt_tests::node::TestNode;
 use std::time::{Duration, Instant};
 
 fn facts(deployment: &E2eDeployment, node: usize) -> InfoHa {
@@ -72,11 +73,10 @@ fn a_replicas_disk_is_full_everysec() {
     under_load(&appends("everysec"), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let (full, other) = ((primary + 1) % 3, (primary + 2) % 3);
-        let noticed =
-            |all: &E2eDeployment| all.nodes[full].log_text().contains("Error writing to the AOF file");
+        let noticed = |all: &E2eDeployment| all.nodes[full].log().contains("Error writing to the AOF file");
         deployment.fill(full, noticed).expect("it is noticed");
         load.wait_acked(500, PATIENCE).expect("writes go on");
-        deployment.kill(primary).expect("killed");
+        deployment.nodes[primary].kill();
         let leads = |all: &E2eDeployment| (all.primary() == Some(other)).then_some(());
         deployment.until("the one with space leads", PATIENCE, leads).expect("it leads");
         load.wait_acked(200, PATIENCE).expect("writes go on");
@@ -95,25 +95,25 @@ fn a_replicas_disk_is_full_for_long() {
         let primary = deployment.primary().expect("a primary");
         let replica = (primary + 1) % 3;
         let connect = |node: usize| {
-            E2eConnection::connect(deployment.nodes[node].address, PATIENCE).expect("it accepts")
+            TestClient::connect_within(deployment.nodes[node].address(), PATIENCE).expect("it accepts")
         };
         let (mut there, mut here) = (connect(primary), connect(replica));
-        here.call(&["CONFIG", "SET", "appendonly", "yes"], PATIENCE).expect("it is done");
+        here.call_within(&["CONFIG", "SET", "appendonly", "yes"], PATIENCE).expect("it is done");
         // Without its first base file it would begin anew instead of waiting for space.
         let has_base = |_: &E2eDeployment| {
-            let persistence = here.call(&["INFO", "persistence"], PATIENCE).ok()?;
+            let persistence = here.call_within(&["INFO", "persistence"], PATIENCE).ok()?;
             (InfoHa::read(&persistence).ok()?.number("aof_rewrites") > 0).then_some(())
         };
         deployment.until("the file is begun", PATIENCE, has_base).expect("it is begun");
         let noticed =
-            |all: &E2eDeployment| all.nodes[replica].log_text().contains("Error writing to the AOF file");
+            |all: &E2eDeployment| all.nodes[replica].log().contains("Error writing to the AOF file");
         deployment.fill(replica, noticed).expect("it is noticed");
         let value = vec![b'v'; 1 << 20];
         for _ in 0..MEGABYTES {
-            there.call(&[b"SET", b"big".as_slice(), &value], PATIENCE).expect("it is written");
+            there.call_within(&[b"SET", b"big".as_slice(), &value], PATIENCE).expect("it is written");
         }
         let mut waiting = || {
-            let persistence = here.call(&["INFO", "persistence"], PATIENCE).expect("it answers");
+            let persistence = here.call_within(&["INFO", "persistence"], PATIENCE).expect("it answers");
             InfoHa::read(&persistence).expect("INFO").number("aof_buffer_length")
         };
         let gathers = |_: &E2eDeployment| (waiting() >= LIMIT).then_some(());
@@ -126,7 +126,7 @@ fn a_replicas_disk_is_full_for_long() {
         deployment.disks[replica].clear().expect("space again");
         deployment.wait_ready().expect("it is back in sync");
         assert_eq!(facts(deployment, primary).number("ha_in_sync"), 3, "{}", deployment.state());
-        there.call(&["DEL", "big"], PATIENCE).expect("it is gone");
+        there.call_within(&["DEL", "big"], PATIENCE).expect("it is gone");
     });
 }
 
@@ -136,11 +136,11 @@ fn all_disks_are_full_and_the_primary_is_killed() {
     under_load(&E2eOptions::default().with_disks(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         deployment.disks.iter().for_each(|disk| disk.fill().expect("filled"));
-        deployment.kill(primary).expect("killed");
+        deployment.nodes[primary].kill();
         deployment.wait_other_primary(primary).expect("another leads");
         load.wait_acked(200, PATIENCE).expect("writes go on");
         std::thread::sleep(Duration::from_millis(200));
-        let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::E2eNode::log_text).collect();
+        let logs: String = deployment.nodes.iter().map(TestNode::log).collect();
         assert!(!logs.contains("raft.redb cannot be written"), "{}", deployment.state());
         deployment.disks.iter().for_each(|disk| disk.clear().expect("space again"));
     });
@@ -183,14 +183,14 @@ fn slow_disks_of_the_replicas_cost_no_lease() {
         let replicas = [(primary + 1) % 3, (primary + 2) % 3];
         replicas.iter().for_each(|node| deployment.disks[*node].freeze().expect("frozen"));
         let mut link =
-            E2eConnection::connect(deployment.nodes[primary].address, PATIENCE).expect("it listens");
+            TestClient::connect_within(deployment.nodes[primary].address(), PATIENCE).expect("it listens");
         link.send(&["CONFIG", "SET", "min-replicas-to-write", "1"]).expect("sent");
         // Longer than a lease lasts.
         std::thread::sleep(Duration::from_millis(1500));
         load.wait_acked(200, PATIENCE).expect("writes go on");
         replicas.iter().for_each(|node| deployment.disks[*node].thaw());
         load.wait_acked(200, PATIENCE).expect("writes go on");
-        let log = deployment.nodes[primary].log_text();
+        let log = deployment.nodes[primary].log();
         assert!(!log.contains("the lease ended"), "{log}");
         assert_eq!(facts(deployment, primary).number("ha_epoch"), epoch);
     });
@@ -203,12 +203,12 @@ fn a_node_ends_whose_disk_can_only_be_read() {
         let primary = deployment.primary().expect("a primary");
         deployment.disks[primary].fail().expect("it can only be read");
         // Something the nodes agree on has to be kept.
-        let other = deployment.nodes[(primary + 1) % 3].address;
-        let mut link = E2eConnection::connect(other, PATIENCE).expect("it listens");
-        link.call(&["CONFIG", "SET", "min-replicas-to-write", "1"], PATIENCE).expect("an answer");
+        let other = deployment.nodes[(primary + 1) % 3].address();
+        let mut link = TestClient::connect_within(other, PATIENCE).expect("it listens");
+        link.call_within(&["CONFIG", "SET", "min-replicas-to-write", "1"], PATIENCE).expect("an answer");
         let status = deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
-        assert!(!status.success(), "{status}");
-        deployment.nodes[primary].is_away = true;
+        assert_ne!(status, Some(0));
+        deployment.away.insert(primary);
         others_go_on(deployment, load, primary);
     });
 }
@@ -226,11 +226,14 @@ fn a_hung_disk_does_not_fill_the_memory() {
         let mut link = None;
         // A busy primary may lose its lease for a moment, and its clients with it.
         let moved = |all: &E2eDeployment| {
-            let open =
-                link.take().or_else(|| E2eConnection::connect(all.nodes[primary].address, PATIENCE).ok());
+            let open = link
+                .take()
+                .or_else(|| TestClient::connect_within(all.nodes[primary].address(), PATIENCE).ok());
             link = open.and_then(|mut open| {
                 (0..20)
-                    .try_for_each(|_| open.call(&[b"SET", b"big".as_slice(), &value], PATIENCE).map(drop))
+                    .try_for_each(|_| {
+                        open.call_within(&[b"SET", b"big".as_slice(), &value], PATIENCE).map(drop)
+                    })
                     .ok()?;
                 Some(open)
             });

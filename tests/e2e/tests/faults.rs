@@ -2,11 +2,13 @@
 
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::history::RequestOutcome;
-use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::network::NetworkSite;
 use redoubt_e2e::scenario::{others_go_on, under_load};
 use redoubt_e2e::torture::judge;
 use redoubt_e2e::{ClientLoad, ClientTarget, E2eDeployment, E2eOptions, LoadOptions};
+use redoubt_tests::TestClient;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::server::our_program;
 use std::time::{Duration, Instant};
 
 const CALL: Duration = Duration::from_secs(2);
@@ -19,7 +21,7 @@ fn start(options: &E2eOptions) -> Option<E2eDeployment> {
 fn the_primary_is_killed() {
     under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
-        deployment.kill(primary).expect("killed");
+        deployment.nodes[primary].kill();
         others_go_on(deployment, load, primary);
     });
 }
@@ -28,7 +30,7 @@ fn the_primary_is_killed() {
 fn a_replica_is_killed() {
     under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
-        deployment.kill((primary + 1) % 3).expect("killed");
+        deployment.nodes[(primary + 1) % 3].kill();
         load.wait_acked(200, PATIENCE).expect("writes go on with the other replica");
     });
 }
@@ -40,19 +42,19 @@ fn the_primary_sleeps_and_wakes() {
     let load = LoadOptions { plain: true, ..LoadOptions::default() };
     under_load(&E2eOptions::default().with("ha-route", "off"), &load, |deployment, load| {
         let primary = deployment.primary().expect("a primary");
-        deployment.nodes[primary].stop().expect("stopped");
+        deployment.nodes[primary].signal("STOP");
         others_go_on(deployment, load, primary);
-        let address = deployment.nodes[primary].address;
-        let mut late: Vec<E2eConnection> =
-            (0..20).map(|_| E2eConnection::connect(address, CALL).expect("accepted")).collect();
+        let address = deployment.nodes[primary].address();
+        let mut late: Vec<TestClient> =
+            (0..20).map(|_| TestClient::connect_within(address, CALL).expect("accepted")).collect();
         for link in &mut late {
             link.send(&["SET", "e2e:zombie", "1"]).expect("sent");
         }
         std::thread::sleep(Duration::from_secs(2));
-        deployment.nodes[primary].cont().expect("continued");
+        deployment.nodes[primary].signal("CONT");
         for link in &mut late {
             // Closing is an answer too.
-            if let Ok(reply) = link.read(CALL, || false) {
+            if let Ok(reply) = link.read_unless(CALL, || false) {
                 assert!(reply.is_error(), "the zombie says {reply}");
             }
         }
@@ -77,7 +79,7 @@ fn the_primarys_data_threads_hang() {
         assert!(leads.get("ha_last_cause").starts_with("data threads hung"), "{leads}");
         // The first is the command that slept: it wrote nothing.
         for mut link in hung.into_iter().skip(1) {
-            if let Ok(reply) = link.read(Duration::from_secs(10), || false) {
+            if let Ok(reply) = link.read_unless(Duration::from_secs(10), || false) {
                 assert!(reply.is_error(), "the zombie says {reply}");
             }
         }
@@ -94,7 +96,7 @@ fn a_slow_command_is_no_failure() {
         for node in 0..3 {
             let slow = deployment.hang(node, Duration::from_millis(2500)).expect("it is slow");
             for mut link in slow {
-                let reply = link.read(PATIENCE, || false).expect("it is answered in the end");
+                let reply = link.read_unless(PATIENCE, || false).expect("it is answered in the end");
                 assert!(!reply.is_error(), "{reply}");
             }
             load.wait_acked(50, PATIENCE).expect("writes go on");
@@ -108,9 +110,9 @@ fn a_slow_command_is_no_failure() {
 fn a_handover_at_sigterm() {
     let history = under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
-        deployment.nodes[primary].term().expect("signalled");
+        deployment.nodes[primary].signal("TERM");
         let status = deployment.nodes[primary].wait_exit(PATIENCE).expect("it ends");
-        assert!(status.success(), "{status}");
+        assert_eq!(status, Some(0));
         others_go_on(deployment, load, primary);
     });
     assert!(history.acked() > 0);
@@ -120,10 +122,10 @@ fn a_handover_at_sigterm() {
 fn a_rolling_restart() {
     under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         for node in 0..3 {
-            deployment.nodes[node].term().expect("signalled");
+            deployment.nodes[node].signal("TERM");
             deployment.nodes[node].wait_exit(PATIENCE).expect("it ends");
             load.wait_acked(50, PATIENCE).expect("writes go on");
-            deployment.start_node(node).expect("it starts");
+            deployment.start_node(node);
             deployment.wait_ready().expect("it is back in sync");
         }
     });
@@ -136,19 +138,19 @@ fn restarts_with_disks() {
         let orders = [&[0, 1][..], &[0, 2, 1], &[2, 1, 0]];
         for order in orders {
             for &node in order {
-                deployment.kill(node).expect("killed");
+                deployment.nodes[node].kill();
             }
             for &node in order.iter().rev() {
-                deployment.start_node(node).expect("it starts");
+                deployment.start_node(node);
             }
             deployment.wait_ready().expect("all come back");
             load.wait_acked(50, PATIENCE).expect("writes go on");
         }
         for node in 0..3 {
-            deployment.kill(node).expect("killed");
+            deployment.nodes[node].kill();
         }
         for node in [1, 0, 2] {
-            deployment.start_node(node).expect("it starts");
+            deployment.start_node(node);
             std::thread::sleep(Duration::from_millis(500));
         }
     });
@@ -160,9 +162,9 @@ fn restarts_without_disks_one_by_one() {
     under_load(&E2eOptions::default(), &LoadOptions::default(), |deployment, load| {
         for _ in 0..2 {
             let primary = deployment.wait_primary().expect("a primary");
-            deployment.kill(primary).expect("killed");
+            deployment.nodes[primary].kill();
             // At once: it is back before anybody missed it, and empty.
-            deployment.start_node(primary).expect("it starts");
+            deployment.start_node(primary);
             deployment.wait_ready().expect("all are back in sync");
             load.wait_acked(50, PATIENCE).expect("writes go on");
         }
@@ -175,9 +177,9 @@ fn a_disk_is_lost() {
     under_load(&E2eOptions::default().durable(), &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let id = deployment.facts(primary).expect("facts").node().to_owned();
-        deployment.kill(primary).expect("killed");
-        deployment.nodes[primary].empty().expect("emptied");
-        deployment.start_node(primary).expect("it starts");
+        deployment.nodes[primary].kill();
+        deployment.nodes[primary].empty();
+        deployment.start_node(primary);
         others_go_on(deployment, load, primary);
         deployment.wait_ready().expect("it is in sync again");
         let facts = deployment.facts(primary).expect("facts");
@@ -190,18 +192,18 @@ fn a_disk_is_lost() {
 fn everything_is_lost() {
     let Some(mut deployment) = start(&E2eOptions::default()) else { return };
     let mut link =
-        E2eConnection::connect(deployment.nodes[deployment.primary().unwrap()].address, CALL).unwrap();
-    assert!(!link.call(&["SET", "e2e:gone", "1"], CALL).unwrap().is_error());
+        TestClient::connect_within(deployment.nodes[deployment.primary().unwrap()].address(), CALL).unwrap();
+    assert!(!link.call_within(&["SET", "e2e:gone", "1"], CALL).unwrap().is_error());
     for node in 0..3 {
-        deployment.kill(node).unwrap();
+        deployment.nodes[node].kill();
     }
     for node in 0..3 {
-        deployment.start_node(node).unwrap();
+        deployment.start_node(node);
     }
     let primary = deployment.wait_ready().expect("they go on");
     let facts = deployment.facts(primary).unwrap();
     assert_eq!(facts.number("ha_recoveries"), 1, "{facts}");
-    let logs: String = deployment.nodes.iter().map(redoubt_e2e::node::E2eNode::log_text).collect();
+    let logs: String = deployment.nodes.iter().map(TestNode::log).collect();
     assert!(logs.contains("All nodes with the newest data have restarted"), "{}", deployment.state());
 }
 
@@ -212,23 +214,28 @@ fn the_empty_never_lead() {
     for empty in 0..2 {
         let Some(mut deployment) = start(&E2eOptions::default().durable()) else { return };
         let primary = deployment.wait_ready().unwrap();
-        let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).unwrap();
+        let mut link = TestClient::connect_within(deployment.nodes[primary].address(), CALL).unwrap();
         for value in 0..200 {
-            let reply = link.call(&["RPUSH", "e2e:kept", &value.to_string()], CALL).unwrap();
+            let reply = link.call_within(&["RPUSH", "e2e:kept", &value.to_string()], CALL).unwrap();
             assert!(!reply.is_error(), "{reply}");
         }
         for node in 0..3 {
-            deployment.kill(node).unwrap();
+            deployment.nodes[node].kill();
         }
         let victim = (primary + empty) % 3;
         let files = std::fs::read_dir(deployment.nodes[victim].dir.join("appendonlydir")).unwrap();
         files.for_each(|file| std::fs::remove_file(file.unwrap().path()).unwrap());
         for node in [victim, (victim + 1) % 3, (victim + 2) % 3] {
-            deployment.start_node(node).unwrap();
+            deployment.start_node(node);
         }
         let primary = deployment.wait_ready().expect("they go on");
-        let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).unwrap();
-        assert_eq!(link.call(&["LLEN", "e2e:kept"], CALL).unwrap().int(), 200, "{}", deployment.state());
+        let mut link = TestClient::connect_within(deployment.nodes[primary].address(), CALL).unwrap();
+        assert_eq!(
+            link.call_within(&["LLEN", "e2e:kept"], CALL).unwrap().int(),
+            200,
+            "{}",
+            deployment.state()
+        );
     }
 }
 
@@ -240,13 +247,13 @@ fn no_majority() {
         let primary = deployment.primary().expect("a primary");
         let others = [(primary + 1) % 3, (primary + 2) % 3];
         for node in others {
-            deployment.kill(node).expect("killed");
+            deployment.nodes[node].kill();
         }
-        let address = deployment.nodes[primary].address;
+        let address = deployment.nodes[primary].address();
         let write = || {
             let begun = Instant::now();
-            let mut link = E2eConnection::connect(address, CALL).expect("it listens");
-            (link.call(&["SET", "e2e:x", "1"], CALL), begun.elapsed())
+            let mut link = TestClient::connect_within(address, CALL).expect("it listens");
+            (link.call_within(&["SET", "e2e:x", "1"], CALL), begun.elapsed())
         };
         let refused = |_: &E2eDeployment| write().0.is_ok_and(|reply| reply.is_error()).then_some(());
         deployment.until("writes are refused", Duration::from_secs(10), refused).expect("refused");
@@ -256,7 +263,7 @@ fn no_majority() {
             assert!(reply.is_error() && took < Duration::from_millis(500), "{reply} after {took:?}");
         }
         for node in others {
-            deployment.start_node(node).expect("it starts");
+            deployment.start_node(node);
         }
     });
 }
@@ -271,10 +278,10 @@ fn a_partition_with_clients_on_the_minority_side() {
         let others = [NetworkSite::Node((primary + 1) % 3), NetworkSite::Node((primary + 2) % 3)];
         deployment.network.isolate(&others).expect("cut");
         let cut = Instant::now();
-        let address = deployment.nodes[primary].address;
+        let address = deployment.nodes[primary].address();
         let refused = |_: &E2eDeployment| {
-            let mut link = E2eConnection::connect(address, CALL).ok()?;
-            let reply = link.call(&["SET", "e2e:minority", "1"], CALL).ok()?;
+            let mut link = TestClient::connect_within(address, CALL).ok()?;
+            let reply = link.call_within(&["SET", "e2e:minority", "1"], CALL).ok()?;
             reply.is_error().then_some(())
         };
         deployment.until("the minority refuses", PATIENCE, refused).expect("refused");
@@ -309,7 +316,7 @@ fn plain_clients_do_not_notice_a_handover() {
     let clients = LoadOptions { clients: others.repeat(3), probes: false, ..LoadOptions::default() };
     let load = ClientLoad::start(&deployment.addresses(), &clients);
     load.wait_acked(200, PATIENCE).expect("writes flow through any node");
-    deployment.nodes[primary].term().unwrap();
+    deployment.nodes[primary].signal("TERM");
     deployment.nodes[primary].wait_exit(PATIENCE).unwrap();
     load.wait_acked(200, PATIENCE).expect("writes go on");
     let mut history = load.finish();
@@ -318,7 +325,7 @@ fn plain_clients_do_not_notice_a_handover() {
     let failed: Vec<_> =
         history.records.iter().filter(|record| record.outcome != RequestOutcome::Acked).collect();
     assert!(failed.is_empty(), "{} requests failed: {:?}", failed.len(), &failed[..failed.len().min(5)]);
-    deployment.start_node(primary).unwrap();
+    deployment.start_node(primary);
     let wrong = judge(&mut deployment, &history).unwrap();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -330,7 +337,7 @@ fn waiting_clients_leave_the_nodes_their_files() {
     let dir = std::env::temp_dir().join(format!("redoubt-files-{}", std::process::id()));
     std::fs::create_dir_all(&dir).expect("a folder");
     let program = dir.join("server");
-    let real = redoubt_tests::ServerKind::Ours.program().expect("our own program");
+    let real = our_program();
     let script = format!("#!/bin/sh\nulimit -n 300\nexec {} \"$@\"\n", real.display());
     std::fs::write(&program, script).expect("written");
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);
@@ -338,17 +345,17 @@ fn waiting_clients_leave_the_nodes_their_files() {
     let options = E2eOptions { program: Some(program), ..E2eOptions::default() };
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
-        let crowded = deployment.nodes[(primary + 1) % 3].address;
+        let crowded = deployment.nodes[(primary + 1) % 3].address();
         let mut crowd = Vec::new();
         for number in 0..180 {
-            let mut link = E2eConnection::connect(crowded, CALL).expect("accepted");
+            let mut link = TestClient::connect_within(crowded, CALL).expect("accepted");
             // Those for whom there is no room are told so.
             let _ = link.send(&["BLPOP", &format!("e2e:none:{number}"), "0"]);
             crowd.push(link);
         }
-        deployment.kill(primary).expect("killed");
+        deployment.nodes[primary].kill();
         others_go_on(deployment, load, primary);
-        deployment.start_node(primary).expect("it starts");
+        deployment.start_node(primary);
         deployment.wait_ready().expect("all find each other again");
         drop(crowd);
     });

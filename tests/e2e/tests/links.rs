@@ -2,10 +2,10 @@
 //! are told is true, and writes go on.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::network::PortGroup;
 use redoubt_e2e::waiting::{WaitingWriters, missing};
 use redoubt_e2e::{E2eDeployment, E2eOptions};
+use redoubt_tests::TestClient;
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ fn others(node: usize) -> [usize; 2] {
 #[track_caller]
 fn keeps_its_word(deployment: &mut E2eDeployment, waiting: WaitingWriters) {
     let primary = deployment.wait_ready().expect("all is well again");
-    let address = deployment.nodes[primary].address;
+    let address = deployment.nodes[primary].address();
     let missing = missing(address, waiting.told(PATIENCE)).expect("the primary answers");
     assert!(missing.is_empty(), "{} acknowledged writes are lost\n{}", missing.len(), deployment.state());
 }
@@ -41,12 +41,13 @@ fn streams_to_all_replicas_are_cut() {
             if back {
                 deployment.network.cut_wire(other, primary, PortGroup::Clients).expect("cut");
             }
-            waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
+            waiting.send(deployment.nodes[primary].address(), 20).expect("it listens");
             std::thread::sleep(Duration::from_millis(pace));
         }
         let next = deployment.wait_other_primary(primary).expect("another leads");
-        let mut link = E2eConnection::connect(deployment.nodes[next].address, CALL).expect("it listens");
-        let reply = link.call(&["SET", "e2e:on", "1"], PATIENCE).expect("an answer");
+        let mut link =
+            TestClient::connect_within(deployment.nodes[next].address(), CALL).expect("it listens");
+        let reply = link.call_within(&["SET", "e2e:on", "1"], PATIENCE).expect("an answer");
         assert!(!reply.is_error(), "writes go on: {reply}");
         deployment.network.heal().expect("healed");
         keeps_its_word(&mut deployment, waiting);
@@ -62,19 +63,19 @@ fn the_stream_to_one_replica_is_cut() {
     let [lost, _] = others(primary);
     deployment.network.cut_wire(primary, lost, PortGroup::Clients).expect("cut");
     let mut waiting = WaitingWriters::default();
-    waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
-    let mut link = E2eConnection::connect(deployment.nodes[primary].address, CALL).expect("it listens");
+    waiting.send(deployment.nodes[primary].address(), 20).expect("it listens");
+    let mut link = TestClient::connect_within(deployment.nodes[primary].address(), CALL).expect("it listens");
     for _ in 0..300 {
-        let reply = link.call(&["INCR", "e2e:on"], PATIENCE).expect("an answer");
+        let reply = link.call_within(&["INCR", "e2e:on"], PATIENCE).expect("an answer");
         assert!(!reply.is_error(), "{reply}");
         std::thread::sleep(Duration::from_millis(10));
     }
     // As often as that it would have been let in again and thrown out, if it were.
     let facts = deployment.facts(primary).expect("facts");
     assert!(facts.is_serving() && facts.epoch() == epoch && facts.number("ha_in_sync") == 2, "{facts}");
-    let address = deployment.nodes[lost].address;
+    let address = deployment.nodes[lost].address();
     let to = [address.ip().to_string(), address.port().to_string()];
-    let reply = link.call(&["FAILOVER", "TO", &to[0], &to[1]], CALL).expect("an answer");
+    let reply = link.call_within(&["FAILOVER", "TO", &to[0], &to[1]], CALL).expect("an answer");
     assert!(reply.is_error(), "{reply}");
     deployment.network.heal().expect("healed");
     keeps_its_word(&mut deployment, waiting);
@@ -93,9 +94,9 @@ fn the_talk_of_the_primary_is_cut() {
             }
         }
         let mut waiting = WaitingWriters::default();
-        waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
+        waiting.send(deployment.nodes[primary].address(), 20).expect("it listens");
         deployment.wait_other_primary(primary).expect("another leads");
-        waiting.send(deployment.nodes[primary].address, 20).expect("it listens");
+        waiting.send(deployment.nodes[primary].address(), 20).expect("it listens");
         deployment.network.heal().expect("healed");
         keeps_its_word(&mut deployment, waiting);
     }

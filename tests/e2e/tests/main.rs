@@ -1,4 +1,4 @@
-//! Faults, one at a time, on real deployments. One program, so that no more of them run at a time than there are cores for.
+//! Faults, one at a time, on real deployments.
 
 mod applications;
 mod data;

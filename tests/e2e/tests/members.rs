@@ -1,10 +1,10 @@
 //! Membership changes under write load: nodes join, leave permanently and are replaced.
 
 use redoubt_e2e::deployment::PATIENCE;
-use redoubt_e2e::link::E2eConnection;
 use redoubt_e2e::network::NetworkSite;
 use redoubt_e2e::scenario::under_load;
 use redoubt_e2e::{ClientLoad, E2eDeployment, E2eOptions, LoadOptions};
+use redoubt_tests::TestClient;
 use std::time::Duration;
 
 const CALL: Duration = Duration::from_secs(2);
@@ -17,7 +17,7 @@ fn counts(all: &E2eDeployment) -> Option<(usize, usize, u64)> {
             let facts = all.facts(node)?;
             let members = facts.members();
             let voters = members.iter().filter(|member| member.get("voter").is_some_and(|it| it == "1"));
-            Some((members.len(), voters.count(), facts.number("ha_in_sync")))
+            Some((members.len(), voters.count(), facts.get("ha_in_sync").parse().ok()?))
         })
         .collect();
     let said = said?;
@@ -47,8 +47,8 @@ fn votes(deployment: &E2eDeployment, node: usize, asked: usize) -> bool {
 fn forget(deployment: &mut E2eDeployment, asked: usize, id: &str) {
     deployment
         .until("it is forgotten", PATIENCE, |all| {
-            let mut link = E2eConnection::connect(all.nodes[asked].address, CALL).ok()?;
-            let reply = link.call(&["CLUSTER", "FORGET", id], CALL).ok()?;
+            let mut link = TestClient::connect_within(all.nodes[asked].address(), CALL).ok()?;
+            let reply = link.call_within(&["CLUSTER", "FORGET", id], CALL).ok()?;
             (!reply.is_error()).then_some(())
         })
         .expect("accepted");
@@ -61,13 +61,13 @@ fn voters_are_replaced() {
     let options = E2eOptions::default().with_later_ones(2);
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         comes_to(deployment, load, 3, 3, 3);
-        deployment.start_node(3).expect("a fourth starts");
+        deployment.start_node(3);
         comes_to(deployment, load, 4, 3, 4);
         let primary = deployment.primary().expect("a primary");
         assert!(!votes(deployment, 3, primary), "a fourth voter would be of no use");
         let dead = (primary + 1) % 3;
         let dead_id = id(deployment, dead);
-        deployment.retire(dead).expect("killed for good");
+        deployment.retire(dead);
         // The dead one is a member still, and no voter.
         comes_to(deployment, load, 4, 3, 3);
         deployment
@@ -76,15 +76,15 @@ fn voters_are_replaced() {
         comes_to(deployment, load, 4, 3, 3);
         forget(deployment, 3, &dead_id);
         comes_to(deployment, load, 3, 3, 3);
-        deployment.start_node(4).expect("a fifth starts");
+        deployment.start_node(4);
         comes_to(deployment, load, 4, 3, 4);
-        deployment.nodes[dead].empty().expect("emptied");
-        deployment.start_node(dead).expect("it starts");
+        deployment.nodes[dead].empty();
+        deployment.start_node(dead);
         comes_to(deployment, load, 5, 5, 5);
         assert_ne!(id(deployment, dead), dead_id);
         let primary = deployment.wait_primary().expect("a primary");
         let primary_id = id(deployment, primary);
-        deployment.retire(primary).expect("killed for good");
+        deployment.retire(primary);
         deployment.wait_other_primary(primary).expect("another leads");
         comes_to(deployment, load, 5, 5, 4);
         forget(deployment, (primary + 1) % 5, &primary_id);
@@ -100,12 +100,12 @@ fn the_dead_are_forgotten_in_time() {
     under_load(&options, &LoadOptions::default(), |deployment, load| {
         let primary = deployment.primary().expect("a primary");
         let gone = id(deployment, primary);
-        deployment.retire(primary).expect("killed for good");
+        deployment.retire(primary);
         deployment.wait_other_primary(primary).expect("another leads");
         comes_to(deployment, load, 2, 1, 2);
-        deployment.start_node(3).expect("another starts");
+        deployment.start_node(3);
         comes_to(deployment, load, 3, 3, 3);
-        deployment.start_node(primary).expect("it starts");
+        deployment.start_node(primary);
         comes_to(deployment, load, 4, 3, 4);
         assert_ne!(id(deployment, primary), gone, "{}", deployment.state());
     });
@@ -137,10 +137,10 @@ fn of_two_nodes_each_may_stop() {
         for turn in 0..4 {
             // Once the primary, once the replica; once who has the vote, once who has not.
             let node = turn / 2;
-            deployment.nodes[node].term().expect("signalled");
+            deployment.nodes[node].signal("TERM");
             deployment.nodes[node].wait_exit(PATIENCE).expect("it ends");
             load.wait_acked(100, PATIENCE).expect("the other goes on");
-            deployment.start_node(node).expect("it starts");
+            deployment.start_node(node);
             deployment.wait_ready().expect("it is back in sync");
         }
     });

@@ -4,7 +4,9 @@
 use redoubt_e2e::deployment::PATIENCE;
 use redoubt_e2e::{E2eDeployment, E2eOptions};
 use redoubt_tests::certificates::{TestCertificates, cli};
+use redoubt_tests::ports::free_port;
 use redoubt_tests::process::printed;
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::field_in;
 use redoubt_tests::{ServerKind, TestServer};
 use std::process::Command;
@@ -15,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Runs a command of our program, which must succeed. Returns what it says.
 #[track_caller]
 fn redoubt(words: &[&str]) -> String {
-    let program = ServerKind::Ours.program().expect("our own program");
+    let program = our_program();
     let output = Command::new(program).args(words).output().expect("it runs");
     assert!(output.status.success(), "{words:?}: {}", printed(&output));
     printed(&output)
@@ -46,11 +48,11 @@ impl TlsDeployment {
             options = options.with(name, &files.text(file));
         }
         options = options.with("tls-cluster", "yes").with("port", "0");
-        let mut all = E2eDeployment::prepare(&options).expect("folders")?;
+        let mut all = E2eDeployment::prepare(&options)?;
         for node in 0..3 {
-            let port = all.nodes[node].address.port().to_string();
+            let port = all.nodes[node].address().port().to_string();
             all.nodes[node].set("tls-port", &port);
-            all.start_node(node).expect("it starts");
+            all.start_node(node);
         }
         let started = TlsDeployment { all, files, password: "secret" };
         started.wait_healthy(&[0, 1, 2]);
@@ -58,7 +60,7 @@ impl TlsDeployment {
     }
 
     fn port(&self, node: usize) -> u16 {
-        self.all.nodes[node].address.port()
+        self.all.nodes[node].address().port()
     }
 
     fn address(&self, node: usize) -> String {
@@ -88,7 +90,7 @@ impl TlsDeployment {
     fn wait_healthy(&self, nodes: &[usize]) {
         for node in nodes {
             until("the node is in sync", || {
-                let program = ServerKind::Ours.program().expect("our own program");
+                let program = our_program();
                 let (port, authority) = (self.port(*node).to_string(), self.files.text("ca.crt"));
                 let mut probe = Command::new(program);
                 probe.args(["health", "-p", &port, "-a", self.password, "--cacert", &authority]);
@@ -101,7 +103,7 @@ impl TlsDeployment {
 
 /// Redis with a TLS port, which wants to see certificates.
 fn encrypted_redis(files: &TestCertificates) -> Option<(TestServer, u16)> {
-    let port = redoubt_e2e::network::E2eNetwork::Loopback.port().expect("a free port");
+    let port = free_port();
     let (text, own) = (port.to_string(), ["server.crt", "server.key", "ca.crt"].map(|name| files.text(name)));
     let settings = [
         ("tls-port", text.as_str()),
@@ -116,9 +118,9 @@ fn encrypted_redis(files: &TestCertificates) -> Option<(TestServer, u16)> {
 
 #[test]
 fn three_nodes_with_tls_alone() {
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let Some((redis, old_port)) = encrypted_redis(&files) else {
-        return eprintln!("SKIPPED: there is no redis-server");
+        return;
     };
     let Some(mut new) = TlsDeployment::start(files) else { return };
     moves_in(&redis, old_port, &new);
@@ -150,12 +152,12 @@ fn three_nodes_with_tls_alone() {
     }
     // Whoever starts now shows the one and knows the other.
     for node in 0..3 {
-        new.all.kill(node).expect("killed");
+        new.all.nodes[node].kill();
         let others: Vec<usize> = (0..3).filter(|other| *other != node).collect();
         new.wait_healthy(&others);
         new.all.nodes[node].set("requirepass", "next");
         new.all.nodes[node].set("masterauth", "next");
-        new.all.start_node(node).expect("it starts");
+        new.all.start_node(node);
         new.wait_healthy(&[0, 1, 2]);
     }
     assert_eq!(new.call(1, &["GET", "key:2"]), "v");
@@ -205,11 +207,11 @@ fn encrypted_cluster(files: &TestCertificates) -> Option<E2eDeployment> {
     {
         options = options.with(name, &files.text(file));
     }
-    let mut cluster = E2eDeployment::prepare(&options).expect("folders")?;
+    let mut cluster = E2eDeployment::prepare(&options)?;
     for node in 0..cluster.nodes.len() {
-        let port = redoubt_e2e::network::E2eNetwork::Loopback.port().expect("a free port");
+        let port = free_port();
         cluster.nodes[node].set("tls-port", &port.to_string());
-        cluster.start_node(node).expect("it starts");
+        cluster.start_node(node);
     }
     wait_well(&cluster, None);
     Some(cluster)
@@ -218,9 +220,9 @@ fn encrypted_cluster(files: &TestCertificates) -> Option<E2eDeployment> {
 /// Waits until each node of a cluster says that it is well.
 fn wait_well(cluster: &E2eDeployment, password: Option<&str>) {
     for node in &cluster.nodes {
-        let port = node.address.port().to_string();
+        let port = node.address().port().to_string();
         until("it is well", || {
-            let program = ServerKind::Ours.program().expect("our own program");
+            let program = our_program();
             let mut probe = Command::new(program);
             probe.args(["health", "-p", &port]).args(password.iter().flat_map(|password| ["-a", password]));
             probe.output().expect("it runs").status.success()
@@ -231,9 +233,9 @@ fn wait_well(cluster: &E2eDeployment, password: Option<&str>) {
 #[test]
 fn a_cluster_of_six() {
     let Some(redis) = TestServer::start(ServerKind::Redis7, &[("save", "")]) else {
-        return eprintln!("SKIPPED: there is no redis-server");
+        return;
     };
-    let files = TestCertificates::new();
+    let Some(files) = TestCertificates::new() else { return };
     let Some(mut cluster) = encrypted_cluster(&files) else { return };
     let mut client = redis.client();
     for key in 0..2000 {
@@ -244,7 +246,7 @@ fn a_cluster_of_six() {
         "LOAD",
         "#!lua name=lib\nredis.register_function('one', function() return 1 end)",
     ]);
-    let url = |node: usize| format!("redis://{}", cluster.nodes[node].address);
+    let url = |node: usize| format!("redis://{}", cluster.nodes[node].address());
     let old = format!("redis://127.0.0.1:{}", redis.port);
     redoubt(&["migrate", "--copy", "--cutover", "auto", "--from", &old, "--to", &url(1)]);
     assert_eq!(client.line("CONFIG GET notify-keyspace-events").list()[1].text(), "", "as it was");
@@ -282,7 +284,7 @@ fn a_cluster_of_six() {
     // Other certificates, and a node that starts with them.
     files.sign("server", 9);
     for node in &cluster.nodes {
-        let port = node.address.port().to_string();
+        let port = node.address().port().to_string();
         until("it has the new certificate", || {
             let cli = ["-p", &port, "-a", "secret", "--no-auth-warning", "INFO", "server"];
             let info =
@@ -291,9 +293,9 @@ fn a_cluster_of_six() {
             left.and_then(|left| left.parse::<i64>().ok()).is_some_and(|left| left < 10 * 86_400)
         });
     }
-    cluster.kill(5).expect("killed");
+    cluster.nodes[5].kill();
     cluster.nodes[5].set("requirepass", "secret");
     cluster.nodes[5].set("masterauth", "secret");
-    cluster.start_node(5).expect("it starts");
+    cluster.start_node(5);
     wait_well(&cluster, Some("secret"));
 }

@@ -19,8 +19,9 @@ def embeddings(sentences):
         # The same weights in ONNX form, which needs no PyTorch.
         weights = hf_hub_download("Xenova/all-MiniLM-L6-v2", "onnx/model.onnx")
     except OSError as error:
-        print(f"skipped: the model cannot be downloaded: {error}")
-        sys.exit()
+        print(f"the model cannot be downloaded: {error}")
+        # The test that runs this script then counts as skipped.
+        sys.exit(77)
     tokenizer, options = Tokenizer.from_file(vocabulary).compile(), onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
     model = onnxruntime.InferenceSession(weights, options)
@@ -34,7 +35,7 @@ def embeddings(sentences):
 parts = re.split(r"(?<=[.:;])\s+|\n\n", "\n\n".join(topics.values()))
 parts = {" ".join(re.findall("[a-z]+", part.lower())) for part in parts}
 SENTENCES = sorted(part for part in parts if 4 <= len(part.split()) <= 30)[:2500]
-VECTORS = dict(zip(SENTENCES, embeddings(SENTENCES)))
+VECTORS = dict(zip(SENTENCES, embeddings(SENTENCES), strict=True))
 ASKED = SENTENCES[::20]
 STORED = [sentence for sentence in SENTENCES if sentence not in ASKED]
 MATRIX = numpy.array([VECTORS[sentence] for sentence in STORED])

@@ -133,7 +133,7 @@ fn xtask(words: &[&str]) -> Result<(), String> {
     if !help.contains(&format!("\n  {command} ")) && !help.contains(&format!("\n  {command}\n")) {
         return Err(format!("cargo xtask has no {command}"));
     }
-    match rest.iter().find(|word| word.starts_with("--") && !known(word)) {
+    match rest.iter().take_while(|word| **word != "--").find(|word| word.starts_with("--") && !known(word)) {
         Some(flag) => Err(format!("cargo xtask {command} has no {flag}")),
         None => Ok(()),
     }

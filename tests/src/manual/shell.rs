@@ -7,13 +7,16 @@ use super::elsewhere;
 use super::{CodeBlock, root};
 use crate::TestClient;
 use crate::data::TestDir;
-use crate::loopback::{LoopbackDeployment, LoopbackNode, free_network};
+use crate::deployment::TestDeployment;
+use crate::node::TestNode;
+use crate::ports::{free_addresses, free_ports};
 use crate::process::ChildGuard;
 use crate::server::ServerKind;
+use crate::server::our_program;
 use crate::wait::until;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -85,15 +88,12 @@ pub struct PageRunner {
 }
 
 impl PageRunner {
-    /// None, with a line on stderr, where there is no Redis: its `redis-cli` is what the manual uses.
+    /// `None` where there is no Redis: its `redis-cli` is what the manual uses.
     ///
     /// # Panics
     /// When no folder can be made.
     pub fn new() -> Option<PageRunner> {
-        let Some(redis) = ServerKind::Redis7.program() else {
-            eprintln!("skipped: there is no redis-cli without redis-server");
-            return None;
-        };
+        let redis = ServerKind::Redis7.program()?;
         let (folder, state) = (TestDir::with("note", b""), TestDir::with("log", b""));
         for (name, text) in [("redis-cli", CLIENT), ("redoubt-server", SERVER), ("redis-server", SERVER)] {
             let path = state.0.join(name);
@@ -104,7 +104,7 @@ impl PageRunner {
             fs::create_dir_all(folder.0.join(path)).expect("a folder");
         }
         fs::write(folder.0.join("etc/redis/redis.conf"), "save \"\"\n").expect("a file");
-        Some(PageRunner { folder, state, here: free_address(), redis, settings: String::new() })
+        Some(PageRunner { folder, state, here: free_addresses(1)[0], redis, settings: String::new() })
     }
 
     /// Does what a block says.
@@ -132,7 +132,7 @@ impl PageRunner {
         text.clone_into(&mut self.settings);
         let path = self.folder.0.join("redis.conf");
         fs::write(&path, text).expect("a file");
-        let ours = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
+        let ours = our_program();
         run(Command::new(ours).arg("--check-config").arg(path))
     }
 
@@ -171,7 +171,7 @@ impl PageRunner {
                 here = deployment.nodes[0].ip;
             }
         }
-        let new = named(&"new").then(|| empty(LoopbackDeployment::start(1, &[])));
+        let new = named(&"new").then(|| empty(TestDeployment::start(1, &[])));
         new.iter().for_each(|new| protect(new, script));
         names.extend(new.iter().map(|new| ("new.example".to_owned(), new.nodes[0].ip)));
         let old = named(&"old").then(|| self.old(script.contains("sentinel://old")));
@@ -194,9 +194,9 @@ impl PageRunner {
     }
 
     /// The deployment that the page speaks of: with the settings that it has shown last, and the password that the commands know.
-    fn deployment(&self, script: &str) -> LoopbackDeployment {
+    fn deployment(&self, script: &str) -> TestDeployment {
         if script.contains("--cluster create") {
-            return LoopbackDeployment::start_apart(6, &[]);
+            return TestDeployment::start_apart(6, &[]);
         }
         let is_own =
             |name: &str| !["ha-enabled", "ha-peers", "bind", "requirepass", "masterauth"].contains(&name);
@@ -205,9 +205,9 @@ impl PageRunner {
         let settings: Vec<(&str, &str)> =
             settings.filter(|(name, _)| is_own(name) && *name != "cluster-enabled").collect();
         let mut deployment = empty(match is_cluster {
-            true => LoopbackDeployment::start_cluster(3, 1, &settings),
+            true => TestDeployment::start_cluster(3, 1, &settings),
             false => {
-                let mut deployment = LoopbackDeployment::new(3, &settings);
+                let mut deployment = TestDeployment::new(3, &settings);
                 deployment.nodes.iter_mut().for_each(|node| {
                     node.keep_settings();
                     node.start();
@@ -225,7 +225,7 @@ impl PageRunner {
 
     /// Redis, with a key, and a Sentinel that knows it if that is asked for.
     fn old(&self, with_sentinel: bool) -> (Ipv4Addr, Vec<ChildGuard>) {
-        let ip = free_address();
+        let ip = free_addresses(1)[0];
         let start = |name: &str, settings: String| {
             let path = self.state.0.join(name);
             fs::write(&path, settings).expect("a file");
@@ -273,7 +273,7 @@ impl PageRunner {
 
     fn shell(&self, script: &str, here: Ipv4Addr) -> Result<(), String> {
         let path = std::env::var("PATH").unwrap_or_default();
-        let ours = ServerKind::Ours.program().expect("our own program exists or program() has panicked");
+        let ours = our_program();
         let mut command = Command::new("timeout");
         command.args([PATIENCE, "sh", "-euc", &format!("set -x\n{script}")]).current_dir(&self.folder.0);
         command.env("PATH", format!("{}:{path}", self.state.path())).env("STATE", self.state.path());
@@ -288,7 +288,8 @@ impl Drop for PageRunner {
     fn drop(&mut self) {
         if let Ok(pid) = fs::read_to_string(self.state.0.join("pid")) {
             // It may have ended by itself.
-            let _ = Command::new("kill").args(["-KILL", pid.trim()]).stderr(Stdio::null()).status();
+            let _ =
+                Command::new("sh").args(["-c", "kill -KILL $0", pid.trim()]).stderr(Stdio::null()).status();
         }
     }
 }
@@ -307,40 +308,30 @@ fn run(command: &mut Command) -> Result<(), String> {
 
 /// The first of three ports in a row that are free, with those that nodes have above them.
 fn demo_port() -> u16 {
-    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    let all_free = |first: &u16| {
-        (*first..first + 3).all(|port| [0, 2121, 10_000, 20_000].iter().all(|more| is_free(port + more)))
-    };
-    std::iter::repeat_with(|| fastrand::u16(7_000..12_000))
-        .find(all_free)
-        .expect("it goes on until there is one")
-}
-
-/// An address of the loopback that nobody has.
-fn free_address() -> Ipv4Addr {
-    let [_, a, b, _] = free_network(1).octets();
-    Ipv4Addr::new(127, a, b, 1)
+    let offsets: Vec<u16> =
+        (0..3).flat_map(|node| [0, 2121, 10_000, 20_000].map(|more| node + more)).collect();
+    free_ports(&offsets)
 }
 
 /// Gives a deployment the password that the commands know. One node is told, and all agree on it.
-fn protect(deployment: &LoopbackDeployment, script: &str) {
+fn protect(deployment: &TestDeployment, script: &str) {
     if script.contains("secret") {
         let reply = deployment.nodes[0].client().line("CONFIG SET masterauth secret requirepass secret");
         assert!(!reply.is_error(), "{reply}");
-        let asks = |node: &LoopbackNode| node.ask("PING").is_some_and(|reply| reply.is_error());
+        let asks = |node: &TestNode| node.ask("PING").is_some_and(|reply| reply.is_error());
         until("all ask for the password", || deployment.nodes.iter().all(asks));
     }
 }
 
 /// Ends all nodes but the last, which notices.
-fn lose_majority(deployment: &mut LoopbackDeployment) {
+fn lose_majority(deployment: &mut TestDeployment) {
     let (last, others) = deployment.nodes.split_last_mut().expect("it has nodes");
-    others.iter_mut().for_each(LoopbackNode::kill);
+    others.iter_mut().for_each(TestNode::kill);
     until("the majority is lost", || last.field("ha", "ha_majority") == "0");
 }
 
 /// Without the key that showed that it works.
-fn empty(deployment: LoopbackDeployment) -> LoopbackDeployment {
+fn empty(deployment: TestDeployment) -> TestDeployment {
     for node in &deployment.nodes {
         // A replica of a cluster says who the primary is.
         node.ask("FLUSHALL");

@@ -1,7 +1,7 @@
 //! Nothing is written while writes are paused, however long ago the call began.
 
 use super::fill;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::process::StopGuard;
 use redoubt_tests::replication::follow;
 use redoubt_tests::wait::{field, info_field, number, until};
@@ -82,13 +82,13 @@ fn no_short_write_gets_through_a_pause() {
 #[test]
 fn a_new_script_that_only_reads_does_not_move_the_offset_of_a_paused_deployment() {
     let deployment =
-        LoopbackDeployment::start(3, &[("repl-ping-replica-period", "3600"), ("repl-timeout", "7200")]);
+        TestDeployment::start(3, &[("repl-ping-replica-period", "3600"), ("repl-timeout", "7200")]);
     let primary = &deployment.nodes[deployment.wait_ready()];
     let mut client = primary.client();
     client.run("CLIENT PAUSE 600000 WRITE");
-    let before = primary.field("replication", "master_repl_offset");
+    let before = number(primary, "replication", "master_repl_offset");
     assert_eq!(client.run("EVAL_RO 'return 41' 0").int(), 41);
-    assert_eq!(primary.field("replication", "master_repl_offset"), before);
+    assert_eq!(number(primary, "replication", "master_repl_offset"), before);
 }
 
 #[test]

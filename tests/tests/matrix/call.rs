@@ -6,7 +6,7 @@ use super::cell::{Cell, Kind, Route, Stage};
 use super::hook::Hold;
 use super::site::{Site, has_waiter};
 use redoubt_tests::client::{REPLY_TIMEOUT, ReadResult, encode};
-use redoubt_tests::loopback::LoopbackNode;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
 use redoubt_tests::words::split;
 use redoubt_tests::{TestClient, TestReply};
@@ -120,7 +120,7 @@ impl HeldCall {
     }
 
     /// Sets the call off, and returns when the primary holds it.
-    pub(super) fn start(&mut self, primary: &LoopbackNode, has_company: bool) {
+    pub(super) fn start(&mut self, primary: &TestNode, has_company: bool) {
         if has_company && self.cell.route == Route::Replica {
             // After WAIT a client shares its connection to the primary with nobody.
             self.client.run("WAIT 0 0");

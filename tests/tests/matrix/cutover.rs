@@ -4,8 +4,9 @@ use super::cell::Stage;
 use super::event::Event;
 use super::hook::{Hold, within};
 use super::site::{Site, Topology};
-use redoubt_tests::loopback::{LoopbackNode, PORT};
 use redoubt_tests::moving::{command, url};
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::PORT;
 use redoubt_tests::wait::field;
 use redoubt_tests::{TestReply, TestServer};
 use std::process::Child;
@@ -15,10 +16,10 @@ use std::time::Duration;
 const MOVE_TIME: Duration = Duration::from_secs(2);
 
 /// Runs a move. `hold` gets the old server and functions that start the move and send an INCR, and returns the held INCR.
-fn move_with_held_write(hold: impl FnOnce(&LoopbackNode, &mut dyn FnMut(), &mut dyn FnMut()) -> Hold) {
+fn move_with_held_write(hold: impl FnOnce(&TestNode, &mut dyn FnMut(), &mut dyn FnMut()) -> Hold) {
     let site = Site::start(Topology::Pair, Event::Pause);
     if !site.has_hook() {
-        return eprintln!("skipped: only a server with debug assertions can hold calls");
+        return;
     }
     let (old, new) = (&site.nodes()[0], TestServer::ours(&[]));
     let (from, to) = (format!("redis://{}:{PORT}", old.ip), url(&new));

@@ -8,7 +8,7 @@ use super::call::{HeldCall, request};
 use super::hook::within;
 use super::site::{Site, Topology, first_slot, wait_loaded};
 use redoubt_tests::client::REPLY_TIMEOUT;
-use redoubt_tests::loopback::LoopbackNode;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{until, until_some};
 use redoubt_tests::{TestClient, TestReply, TestServer};
 use std::net::TcpListener;
@@ -129,7 +129,7 @@ impl RunningEvent {
             Event::Suspend => {
                 let others = site.replicas(self.primary);
                 node.signal("STOP");
-                let serves = |other: &&LoopbackNode| other.field("ha", "ha_serving") == "1";
+                let serves = |other: &&TestNode| other.field("ha", "ha_serving") == "1";
                 return until("another node serves", || others.iter().any(serves));
             }
         };
@@ -137,7 +137,7 @@ impl RunningEvent {
     }
 
     /// Sends the event's command, and waits until the server has read it.
-    fn send(&mut self, node: &LoopbackNode, line: &str) {
+    fn send(&mut self, node: &TestNode, line: &str) {
         let list = format!("CLIENT LIST ID {}", self.client.run("CLIENT ID").int());
         let mut observer = node.client();
         let mut activity = || {
@@ -152,7 +152,7 @@ impl RunningEvent {
     }
 
     /// True once the event's command has its reply.
-    fn is_answered(&mut self, node: &LoopbackNode) -> bool {
+    fn is_answered(&mut self, node: &TestNode) -> bool {
         if self.reply.is_none() && self.client.has_data(Duration::ZERO).unwrap() {
             self.reply = Some(self.client.read().unwrap());
             self.offset = node.field("replication", "master_repl_offset");
@@ -161,7 +161,7 @@ impl RunningEvent {
     }
 
     /// Sends a write unless one is under way, and returns true if that has been refused.
-    fn refuses_writes(&mut self, node: &LoopbackNode) -> bool {
+    fn refuses_writes(&mut self, node: &TestNode) -> bool {
         let probe = self.probe.get_or_insert_with(|| {
             let mut probe = node.client();
             probe.send_raw(&request("SET probe 1")).unwrap();
@@ -222,7 +222,7 @@ impl RunningEvent {
                 let moves = node.client().run("CLUSTER GETSLOTMIGRATIONS").list();
                 assert_eq!(moves[0].get("state").unwrap().text(), "success", "{}", moves[0]);
                 let has_moved =
-                    |node: &LoopbackNode| node.ask("CLUSTER SLOTS") == site.nodes()[0].ask("CLUSTER SLOTS");
+                    |node: &TestNode| node.ask("CLUSTER SLOTS") == site.nodes()[0].ask("CLUSTER SLOTS");
                 until("all nodes know where the slot is", || {
                     site.servers.try_primary_of(first_slot()) == Some(self.successor)
                         && site.nodes().iter().all(has_moved)
@@ -233,7 +233,7 @@ impl RunningEvent {
     }
 
     /// Checks that nothing was written since the event's command was answered, and then sends `undo`.
-    fn stand_still(&mut self, node: &LoopbackNode, calls: &mut [HeldCall], undo: &str) {
+    fn stand_still(&mut self, node: &TestNode, calls: &mut [HeldCall], undo: &str) {
         wait_for_calls(calls);
         let offset = node.field("replication", "master_repl_offset");
         if offset != self.offset {
@@ -277,7 +277,7 @@ fn wait_for_calls(calls: &mut [HeldCall]) {
 }
 
 /// Returns a server that has loaded the snapshot of this node.
-fn load_snapshot(node: &LoopbackNode) -> TestServer {
+fn load_snapshot(node: &TestNode) -> TestServer {
     let reader = TestServer::ours(&[("enable-debug-command", "yes"), ("io-threads", "1")]);
     let file = node.dir.join("dump.rdb");
     assert!(within(REPLY_TIMEOUT, || file.exists()), "there is no snapshot");

@@ -2,17 +2,18 @@
 
 use super::cell::Stage;
 use super::event::Event;
-use super::hook::Hold;
+use super::hook::{Hold, can_hold_calls};
 use super::site::{Site, Topology, first_slot, tags};
 use redoubt_tests::TestReply;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::until;
 
 #[test]
 fn a_write_that_is_routed_during_a_handover_reaches_the_new_owner() {
     let site = Site::start(Topology::Cluster, Event::Pause);
     if !site.has_hook() {
-        return eprintln!("skipped: only a server with debug assertions can hold calls");
+        return;
     }
     let primary = site.reset();
     let other = site.primaries(primary).into_iter().find(|node| *node != primary).unwrap();
@@ -37,18 +38,18 @@ fn a_write_that_is_routed_during_a_handover_reaches_the_new_owner() {
 fn a_slot_that_comes_back_before_its_first_owner_has_seen_it_leave_keeps_its_writes() {
     let options =
         [("enable-debug-command", "yes"), ("ha-route", "forward"), ("cluster-auto-rebalance", "no")];
-    let cluster = LoopbackDeployment::start_cluster(3, 0, &options);
+    let cluster = TestDeployment::start_cluster(3, 0, &options);
     let owner = cluster.primary_of(first_slot());
     let [first, second, third] = [0, 1, 2].map(|step| &cluster.nodes[(owner + step) % 3]);
-    if first.client().call(&["DEBUG", "HOLD-CALLS", first.dir.to_str().unwrap()]).is_error() {
-        return eprintln!("skipped: only a server with debug assertions can hold calls");
+    if !can_hold_calls(first) {
+        return;
     }
-    let start = |from: &LoopbackNode, to: &LoopbackNode| {
+    let start = |from: &TestNode, to: &TestNode| {
         let id = to.client().run("CLUSTER MYID").text();
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {0} {0} NODE {id}", first_slot());
         until("the node has the slot, and moves it", || !from.client().line(&line).is_error());
     };
-    let wait_ended = |from: &LoopbackNode| {
+    let wait_ended = |from: &TestNode| {
         until("the move has ended", || {
             ["bytes have moved to", "slots did not move"].iter().any(|end| from.log().contains(end))
         });

@@ -2,9 +2,20 @@
 
 use super::cell::Stage;
 use redoubt_tests::client::REPLY_TIMEOUT;
-use redoubt_tests::loopback::LoopbackNode;
+use redoubt_tests::needs;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::server::our_program;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
+
+/// Requires a server that can hold calls, and tells it where their files are.
+pub(super) fn can_hold_calls(node: &TestNode) -> bool {
+    let reply = node.client().call(&["DEBUG", "HOLD-CALLS", node.dir.to_str().unwrap()]);
+    // A server of the tests' own build has them, so a refusal there is a fault.
+    let is_own_build = our_program().ends_with("debug/redoubt-server");
+    assert!(!is_own_build || !reply.is_error(), "{reply}");
+    needs::has(!reply.is_error(), "a server with debug assertions")
+}
 
 /// Waits for a condition, and returns false if it does not hold within `limit`.
 pub(super) fn within(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
@@ -25,7 +36,7 @@ pub(super) struct Hold {
 
 impl Hold {
     /// Runs `cause`, and returns when the next call of this name has reached the stage on this node.
-    pub(super) fn next(node: &LoopbackNode, stage: Stage, name: &str, cause: impl FnOnce()) -> Hold {
+    pub(super) fn next(node: &TestNode, stage: Stage, name: &str, cause: impl FnOnce()) -> Hold {
         let listener = UnixListener::bind(node.dir.join(format!("{stage:?}-{name}"))).unwrap();
         listener.set_nonblocking(true).unwrap();
         cause();

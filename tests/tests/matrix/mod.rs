@@ -40,7 +40,7 @@ fn run_round(site: &mut Site, event: Event, cells: &[Cell]) -> Vec<Vec<String>> 
 fn run(event: Event, topology: Topology) {
     let (began, mut site) = (Instant::now(), Site::start(topology, event));
     if !site.has_hook() {
-        return eprintln!("skipped: only a server with debug assertions can hold calls");
+        return;
     }
     let (mut count, mut failed) = (0, Vec::new());
     for cells in cell::rounds(event, topology) {

@@ -1,9 +1,12 @@
 //! The servers of one event. They are brought back to the same state before each round.
 
 use super::event::Event;
+use super::hook::can_hold_calls;
 use super::hook::within;
 use redoubt_tests::client::REPLY_TIMEOUT;
-use redoubt_tests::loopback::{LoopbackDeployment, LoopbackNode, PORT};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::PORT;
 use redoubt_tests::wait::{until, until_some};
 use std::collections::BTreeSet;
 
@@ -52,7 +55,7 @@ pub(super) fn first_slot() -> i64 {
 /// Running servers.
 pub(super) struct Site {
     pub(super) topology: Topology,
-    pub(super) servers: LoopbackDeployment,
+    pub(super) servers: TestDeployment,
 }
 
 impl Site {
@@ -62,7 +65,7 @@ impl Site {
             Topology::Pair => {
                 let options =
                     with(&[("ha-enabled", "no"), ("ha-peers", ""), ("shutdown-on-sigterm", "save")]);
-                let mut pair = LoopbackDeployment::new(2, &options);
+                let mut pair = TestDeployment::new(2, &options);
                 for node in &mut pair.nodes {
                     // FAILOVER connects to this address. The replica's link comes from another.
                     node.set("replica-announce-ip", &node.ip.to_string());
@@ -73,22 +76,21 @@ impl Site {
             }
             // Each round waits for the lease to end.
             Topology::Deployment if event == Event::Suspend => {
-                LoopbackDeployment::start(3, &with(&[("ha-node-timeout", "1000")]))
+                TestDeployment::start(3, &with(&[("ha-node-timeout", "1000")]))
             }
-            Topology::Deployment => LoopbackDeployment::start(3, OPTIONS),
-            Topology::Cluster => LoopbackDeployment::start_cluster(2, 1, OPTIONS),
+            Topology::Deployment => TestDeployment::start(3, OPTIONS),
+            Topology::Cluster => TestDeployment::start_cluster(2, 1, OPTIONS),
         };
         Site { topology, servers }
     }
 
-    pub(super) fn nodes(&self) -> &[LoopbackNode] {
+    pub(super) fn nodes(&self) -> &[TestNode] {
         &self.servers.nodes
     }
 
     /// True if the server is a build that can hold calls.
     pub(super) fn has_hook(&self) -> bool {
-        let node = &self.nodes()[0];
-        !node.client().call(&["DEBUG", "HOLD-CALLS", node.dir.to_str().unwrap()]).is_error()
+        can_hold_calls(&self.nodes()[0])
     }
 
     /// Waits until there is a primary whose replicas follow it, and returns it. In a cluster it has `first_slot`.
@@ -112,7 +114,7 @@ impl Site {
     }
 
     /// Returns the replicas of the current primary.
-    pub(super) fn replicas(&self, primary: usize) -> Vec<&LoopbackNode> {
+    pub(super) fn replicas(&self, primary: usize) -> Vec<&TestNode> {
         match self.topology {
             Topology::Cluster => vec![&self.nodes()[self.servers.replica_of(first_slot())]],
             _ => self.nodes().iter().filter(|node| node.ip != self.nodes()[primary].ip).collect(),
@@ -147,7 +149,7 @@ impl Site {
     /// Waits until the replicas have the same data as the primary. Returns false if they never do.
     pub(super) fn agree(&self, primary: usize) -> bool {
         // Keys that have expired count too, until they are removed.
-        let data = |node: &LoopbackNode| {
+        let data = |node: &TestNode| {
             let keys = node.field("keyspace", "db0").split(',').next().map(str::to_owned);
             (keys, node.ask("DEBUG DIGEST"))
         };
@@ -160,12 +162,12 @@ impl Site {
 }
 
 /// True if a client of this node is blocked in BLMOVE.
-pub(super) fn has_waiter(node: &LoopbackNode) -> bool {
+pub(super) fn has_waiter(node: &TestNode) -> bool {
     let clients = node.client().run("CLIENT LIST").text();
     clients.lines().any(|client| client.contains(" flags=b") && client.contains(" cmd=blmove "))
 }
 
 /// Waits until a node that was started has read its files.
-pub(super) fn wait_loaded(node: &LoopbackNode) {
+pub(super) fn wait_loaded(node: &TestNode) {
     until("the node has loaded its data", || node.field("persistence", "loading") == "0");
 }

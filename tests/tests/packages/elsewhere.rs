@@ -2,6 +2,7 @@
 
 use super::{package, package_for, run};
 use redoubt_tests::data::TestDir;
+use redoubt_tests::needs::{TestNeed, require};
 use redoubt_tests::process::keeps_data;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -14,11 +15,8 @@ mount --make-rprivate / && mount --bind "$1" "$0/mnt" && mount -t proc proc "$0/
 "#;
 
 fn root(name: &str) -> Option<PathBuf> {
-    let root = std::env::var_os(name).map(PathBuf::from);
-    if root.is_none() {
-        eprintln!("skipped: {name} is not set; `cargo xtask check-dist` sets it");
-    }
-    root
+    let need = format!("{name}, which `cargo xtask check-dist` sets");
+    require(std::env::var_os(name).map(PathBuf::from), TestNeed::Other(&need))
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{ENDLESS, send_eval};
 use redoubt_tests::data::TestDir;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::replication::follow;
 use redoubt_tests::wait::{info_field, until};
 use redoubt_tests::{TestClient, TestServer};
@@ -126,7 +126,7 @@ fn a_snapshot_that_waits_for_a_script_holds_up_no_other_partition() {
 
 #[test]
 fn scripts_and_libraries_of_a_running_transaction_are_shown_only_if_they_are_safe() {
-    let deployment = LoopbackDeployment::start(3, &[SOON_BUSY]);
+    let deployment = TestDeployment::start(3, &[SOON_BUSY]);
     let primary = deployment.wait_ready();
     let (mut client, mut other) = (deployment.nodes[primary].client(), deployment.nodes[primary].client());
     client.run("MULTI");
@@ -194,7 +194,7 @@ fn a_plain_failover_is_refused_beside_a_script_that_has_written() {
 
 #[test]
 fn a_handover_is_refused_beside_a_script_that_has_written() {
-    let deployment = LoopbackDeployment::start(3, &[SOON_BUSY]);
+    let deployment = TestDeployment::start(3, &[SOON_BUSY]);
     let primary = &deployment.nodes[deployment.wait_ready()];
     is_refused(|| primary.client(), "FAILOVER");
 }

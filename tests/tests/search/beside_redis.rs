@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 fn pair() -> Option<([TestServer; 2], [TestClient; 2])> {
     let servers = [TestServer::start(ServerKind::Redis8Modules, &[])?, TestServer::ours(&[])];
-    let mut clients = servers.each_ref().map(TestServer::client);
+    let mut clients = servers.each_ref().map(|server| server.client());
     for client in &mut clients {
         create(client, "FLAT");
         fill(client, 0..300);

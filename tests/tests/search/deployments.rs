@@ -4,14 +4,14 @@ use super::corpus::{compare, count, create, document, fill, info, run};
 use crate::cluster_slots::migrate;
 use fastrand::Rng;
 use redoubt_tests::TestServer;
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::wait::until;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 #[test]
 fn the_first_search_after_a_failover_finds_every_acknowledged_document() {
-    let mut deployment = LoopbackDeployment::start(3, &[]);
+    let mut deployment = TestDeployment::start(3, &[]);
     let primary = deployment.wait_ready();
     let (mut writer, acknowledged) = (deployment.nodes[primary].client(), AtomicU32::new(0));
     create(&mut writer, "HNSW");
@@ -42,7 +42,7 @@ fn the_first_search_after_a_failover_finds_every_acknowledged_document() {
 #[test]
 fn no_search_shows_a_write_that_is_not_on_all_replicas() {
     let deployment =
-        LoopbackDeployment::start(3, &[("ha-replica-timeout", "60000"), ("ha-node-timeout", "2000")]);
+        TestDeployment::start(3, &[("ha-replica-timeout", "60000"), ("ha-node-timeout", "2000")]);
     let primary = deployment.wait_ready();
     let replica = (0..3).find(|node| *node != primary && Some(*node) != deployment.leader()).unwrap();
     let [mut writer, mut plain, mut transaction, mut script] =
@@ -70,7 +70,7 @@ fn no_search_shows_a_write_that_is_not_on_all_replicas() {
 
 #[test]
 fn a_replica_answers_reads_that_need_a_thread_of_their_own() {
-    let deployment = LoopbackDeployment::start(3, &[]);
+    let deployment = TestDeployment::start(3, &[]);
     let mut client = deployment.nodes[(deployment.wait_ready() + 1) % 3].client();
     for from in (0..60_000).step_by(1000) {
         run(
@@ -87,7 +87,7 @@ fn a_replica_answers_reads_that_need_a_thread_of_their_own() {
 #[test]
 fn any_node_of_a_cluster_answers_for_all_shards() {
     let (mut cluster, single) =
-        (LoopbackDeployment::start_cluster(2, 1, &[("ha-route", "forward")]), TestServer::ours(&[]));
+        (TestDeployment::start_cluster(2, 1, &[("ha-route", "forward")]), TestServer::ours(&[]));
     let (mut model, rng) = (single.client(), &mut Rng::with_seed(3));
     let mut client = cluster.nodes[cluster.replica_of(0)].client();
     for client in [&mut client, &mut model] {
@@ -117,7 +117,7 @@ fn any_node_of_a_cluster_answers_for_all_shards() {
 
 #[test]
 fn definitions_reach_every_shard_of_a_cluster() {
-    let cluster = LoopbackDeployment::start_apart(2, &[("ha-route", "forward")]);
+    let cluster = TestDeployment::start_apart(2, &[("ha-route", "forward")]);
     let (mut first, mut second) = (cluster.nodes[0].client(), cluster.nodes[1].client());
     run(&mut first, "CLUSTER ADDSLOTSRANGE 0 16383");
     cluster.primary_of(0);

@@ -5,7 +5,9 @@ use fastrand::Rng;
 use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{migrate, text, url};
+use redoubt_tests::node::TestNode;
 use redoubt_tests::replication::{follow, settle};
+use redoubt_tests::server::our_program;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{ServerKind, TestClient, TestServer};
 use std::process::Command;
@@ -27,7 +29,7 @@ fn prepare(client: &mut TestClient, algorithm: &str) {
 }
 
 #[track_caller]
-fn check(original: &TestServer, copy: &TestServer) {
+fn check(original: &TestNode, copy: &TestNode) {
     let (mut original, mut copy) = (original.client(), copy.client());
     assert_eq!(copy.line("FT._LIST").list().len(), 2);
     assert_eq!(info(&mut copy, "h", "attributes"), info(&mut original, "h", "attributes"));
@@ -90,7 +92,7 @@ fn the_append_only_file_has_indexes_before_and_after_a_rewrite() {
 }
 
 fn tool(words: &[&str]) -> String {
-    let output = Command::new(ServerKind::Ours.program().unwrap()).args(words).output().unwrap();
+    let output = Command::new(our_program()).args(words).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     text(&output)
 }
@@ -133,13 +135,13 @@ fn migrations_bring_indexes_along() {
         let Some(old) = TestServer::start(kind, &[("repl-diskless-sync-delay", "0")]) else { continue };
         // One hears of the indexes from the stream, the others from FT.INFO and from a snapshot.
         let (replica, copy, deployment) =
-            (TestServer::ours(&[]), TestServer::ours(&[]), TestDeployment::start(&[]));
+            (TestServer::ours(&[]), TestServer::ours(&[]), TestDeployment::on_localhost(&[]));
         follow(&replica, old.port);
         prepare(&mut old.client(), "FLAT");
         settle(&old, &replica);
         check(&old, &replica);
         run(&mut replica.client(), "REPLICAOF NO ONE");
-        for (new, more) in [(&copy, &["--copy"][..]), (deployment.other(), &[])] {
+        for (new, more) in [(&*copy, &["--copy"][..]), (deployment.other(), &[])] {
             let output = migrate(
                 &[&["--from", &url(&old), "--to", &url(new), "--cutover", "auto", "--replace"], more]
                     .concat(),

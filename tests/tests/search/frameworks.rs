@@ -1,21 +1,15 @@
 //! The Python frameworks that use search. `cargo xtask test` installs them; llama-index needs an older redisvl than the others.
 
-use redoubt_tests::loopback::LoopbackDeployment;
+use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::moving::{text, url};
+use redoubt_tests::needs;
 use redoubt_tests::{ServerKind, TestServer};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 fn python(variable: &str, script: &str) -> Option<Command> {
-    let Some(program) = std::env::var_os(variable) else {
-        eprintln!("skipped: {variable} is not set; `cargo xtask test` sets it");
-        return None;
-    };
-    let mut command = Command::new(program);
-    command
-        .env_remove("PYTHONPATH")
-        .args(["-B", "-W", "ignore"])
-        .arg(format!("{}/python/search/{script}", env!("CARGO_MANIFEST_DIR")));
+    let mut command = Command::new(needs::variable(variable)?);
+    command.args(["-W", "ignore"]).arg(format!("{}/python/search/{script}", env!("CARGO_MANIFEST_DIR")));
     Some(command)
 }
 
@@ -23,7 +17,7 @@ fn python(variable: &str, script: &str) -> Option<Command> {
 fn over_a_failover(variable: &str, script: &str) {
     let Some(mut command) = python(variable, script) else { return };
     // redisvl sends FT.HYBRID from this version on.
-    let mut deployment = LoopbackDeployment::start(3, &[("announce-version", "8.4.0")]);
+    let mut deployment = TestDeployment::start(3, &[("announce-version", "8.4.0")]);
     let primary = deployment.wait_ready();
     command.arg(format!("redis://{}", deployment.nodes[(primary + 1) % 3].address()));
     let mut child =
@@ -53,7 +47,9 @@ fn real_sentences_get_the_answers_of_exact_search_and_of_redis() {
         .into_iter()
         .filter_map(|kind| TestServer::start(kind, &[]))
         .collect();
-    let output = command.args(servers.iter().map(url)).output().unwrap();
+    let output = command.args(servers.iter().map(|server| url(server))).output().unwrap();
     println!("{}", text(&output));
-    assert!(output.status.success());
+    if needs::has(output.status.code() != Some(77), "a model from Hugging Face, which cannot be fetched") {
+        assert!(output.status.success());
+    }
 }

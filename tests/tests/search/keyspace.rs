@@ -2,7 +2,7 @@
 
 use super::corpus::{compare, count, create, fill, info, run};
 use fastrand::Rng;
-use redoubt_tests::deployment::free_port;
+use redoubt_tests::ports::free_port;
 use redoubt_tests::wait::{number, until};
 use redoubt_tests::{TestClient, TestServer, http};
 
@@ -18,7 +18,7 @@ fn write_vectors(client: &mut TestClient, count: usize) {
 #[test]
 fn an_index_over_existing_keys_answers_completely_at_once() {
     let servers = [TestServer::ours(&[]), TestServer::ours(&[])];
-    let [mut early, mut late] = servers.each_ref().map(TestServer::client);
+    let [mut early, mut late] = servers.each_ref().map(|server| server.client());
     create(&mut early, "FLAT");
     fill(&mut early, 0..1600);
     fill(&mut late, 0..1500);

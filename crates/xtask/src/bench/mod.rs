@@ -32,11 +32,10 @@ mod stall;
 mod vectors;
 mod workers;
 
-use crate::process::{cargo, find_program, output, run as run_program, target_dir};
+use crate::process::{cargo, find_program, output, peers_dir, run as run_program, target_dir};
 use anyhow::{Context, Result};
 use options::BenchOptions;
 use server::Contender;
-use std::path::PathBuf;
 use std::process::Command;
 
 pub(crate) use options::USAGE;
@@ -52,6 +51,9 @@ const LOAD_CORE: &str = "1";
 /// When a program is missing or a server fails.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let options = BenchOptions::parse(arguments)?;
+    if cfg!(debug_assertions) {
+        return run_optimized(arguments);
+    }
     for program in ["taskset", "redis-benchmark"] {
         find_program(program)
             .with_context(|| format!("{program} is not in PATH (packages util-linux, redis-tools)"))?;
@@ -144,6 +146,13 @@ fn run_from_here(options: &BenchOptions, contenders: &[Contender]) -> Result<()>
     Ok(())
 }
 
+/// Runs the same command in a release build. Some of the load comes from this program, which `cargo xtask` does not optimize.
+fn run_optimized(arguments: &[String]) -> Result<()> {
+    let mut optimized = cargo();
+    optimized.args(["run", "--release", "--package", "xtask", "--", "bench"]).args(arguments);
+    run_program(optimized.envs(crate::needs::installed_variables()))
+}
+
 /// Returns the servers to measure: Redoubt first, built if necessary, then the peers that are installed.
 fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
     let ours = match &options.server {
@@ -155,7 +164,7 @@ fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
         }
     };
     let mut contenders = vec![Contender::new("redoubt", ours)];
-    let folder = std::env::var_os("REDOUBT_PEERS").map_or_else(|| target_dir().join("peers"), PathBuf::from);
+    let folder = peers_dir();
     let peers = [
         ("redis7", find_program("redis-server")),
         ("redis8", Some(folder.join("redis8/redis-server"))),
@@ -178,7 +187,7 @@ fn contenders(options: &BenchOptions) -> Result<Vec<Contender>> {
         }
         match program.filter(|path| path.exists()) {
             Some(program) => contenders.push(Contender::new(name, program)),
-            None => eprintln!("{name} is not on this machine: `cargo xtask peers` gets redis8 and valkey9"),
+            None => eprintln!("{name} is not on this machine: `cargo xtask peers` gets it"),
         }
     }
     for path in options.peers.iter().flatten().filter(|peer| peer.contains('/')) {

@@ -2,7 +2,7 @@
 
 use super::program::{Architecture, Program};
 use crate::apt::Apt;
-use crate::needs::environment;
+use crate::needs::python::environment;
 use crate::process::{output, root, run as run_program, target_dir};
 use anyhow::{Context, Result};
 use std::path::PathBuf;

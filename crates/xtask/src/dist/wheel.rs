@@ -2,7 +2,7 @@
 
 use super::program::Program;
 use super::{VERSION, copy, copy_licenses, run_tool, staging};
-use crate::needs::environment;
+use crate::needs::python::environment;
 use crate::process::root;
 use anyhow::Result;
 use std::fs;

@@ -107,8 +107,8 @@ fn rescue(client: &mut AppClient, gone: &AbandonedLists) -> Result<(), AppCallEr
         call.invoke(connection)
     })?;
     for line in found {
-        let (list, job) = line.split_once(' ').unwrap_or_default();
-        let added: u64 = job.split(':').nth(1).and_then(|time| time.parse().ok()).unwrap_or(0);
+        let (list, job) = line.split_once(' ').expect("the script names the list and the job");
+        let added: u64 = job.split(':').nth(1).and_then(|time| time.parse().ok()).expect("the id has a time");
         let left = lists.iter().find(|(name, _)| name == list).map_or(u64::MAX, |(_, left)| *left);
         if added > left.saturating_add(GONE) {
             let late = added - left;

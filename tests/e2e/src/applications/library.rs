@@ -5,8 +5,8 @@
 use super::world::lock;
 use super::{AppCallError, AppClient, AppContext, Application, RoundPhase, StartedApp};
 use anyhow::{Context, Result};
+use redoubt_tests::scripts::{node, python};
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
@@ -24,7 +24,7 @@ struct LibraryApp {
 /// # Errors
 /// When the program cannot be started.
 pub(super) fn bullmq(world: &Arc<AppContext>) -> StartedApp {
-    start(world, "REDOUBT_NODE", "node/bullmq.js")
+    start(world, "bullmq.js", node)
 }
 
 /// Starts Celery. Each task runs. A worker may lose one that it was just taking from the queue when its call failed, and no other.
@@ -33,20 +33,12 @@ pub(super) fn bullmq(world: &Arc<AppContext>) -> StartedApp {
 /// When the program cannot be started.
 pub(super) fn celery(world: &Arc<AppContext>) -> StartedApp {
     // It knows nothing of clusters.
-    if world.is_simple { start(world, "REDOUBT_PYTHON", "python/tasks.py") } else { Ok(None) }
+    if world.is_simple { start(world, "tasks.py", python) } else { Ok(None) }
 }
 
-fn start(world: &Arc<AppContext>, interpreter: &str, script: &str) -> StartedApp {
-    let Some(interpreter) = std::env::var_os(interpreter) else {
-        eprintln!("skipped {script}: {interpreter} is not set; `cargo xtask torture` sets it where it can");
-        return Ok(None);
-    };
-    let tests: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut command = Command::new(interpreter);
-    if let Some(modules) = std::env::var_os("REDOUBT_NODE_MODULES") {
-        command.env("NODE_PATH", modules);
-    }
-    command.arg(tests.join(script)).args(world.addresses.iter().map(ToString::to_string));
+fn start(world: &Arc<AppContext>, script: &str, find: fn(&str) -> Option<Command>) -> StartedApp {
+    let Some(mut command) = find(script) else { return Ok(None) };
+    command.args(world.addresses.iter().map(ToString::to_string));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut program = command.spawn().with_context(|| format!("running {command:?}"))?;
     let output = program.stdout.take().context("a pipe")?;

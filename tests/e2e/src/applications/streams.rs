@@ -120,7 +120,7 @@ fn look(client: &mut AppClient, gone: &Mutex<BTreeMap<String, u64>>) -> Result<(
     let pending: Vec<(String, String, u64, u64)> = client.call(&pending)?;
     let gone = lock(gone);
     for (id, name, _, _) in pending {
-        let added: u64 = id.split('-').next().and_then(|time| time.parse().ok()).unwrap_or(0);
+        let added: u64 = id.split('-').next().and_then(|time| time.parse().ok()).expect("the id has a time");
         if let Some(left) = gone.get(&name).filter(|left| added > **left + GONE) {
             let late = added - left;
             client

@@ -17,7 +17,7 @@ pub(super) fn run(options: &E2eOptions) -> Result<()> {
     for _ in 0..REPEATS {
         for (_, deployment, rates) in &mut modes {
             let primary = deployment.wait_ready()?;
-            rates.push(rate(deployment.nodes[primary].address.port())?);
+            rates.push(rate(deployment.nodes[primary].address().port())?);
         }
     }
     println!("| `ha-acks` | SET, -P 16, 50 connections, median | worst | best |\n|---|---|---|---|");

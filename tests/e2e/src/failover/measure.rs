@@ -5,11 +5,11 @@ use crate::clock;
 use crate::deployment::{E2eDeployment, E2eOptions, PATIENCE};
 use crate::heavy::{HeavyLoad, value};
 use crate::history::{ClientHistory, RequestOutcome, RequestRecord};
-use crate::link::E2eConnection;
 use crate::load::{ClientLoad, ClientTarget, LoadOptions};
 use crate::network::{NetworkSite, PortGroup};
 use crate::waiting::{self, WaitingWriters};
 use anyhow::{Context, Result};
+use redoubt_tests::TestClient;
 use std::fmt;
 use std::time::Duration;
 
@@ -98,9 +98,10 @@ impl FailoverBench {
     /// Writes so many values of a megabyte, and starts clients that go on writing such values.
     pub(super) fn fill(&mut self, megabytes: usize) -> Result<()> {
         let (primary, value) = (self.deployment.wait_ready()?, value(MEGABYTE));
-        let mut link = E2eConnection::connect(self.deployment.nodes[primary].address, PATIENCE)?;
+        let mut link = TestClient::connect_within(self.deployment.nodes[primary].address(), PATIENCE)?;
         for key in 0..megabytes {
-            let reply = link.call(&[&b"SET"[..], format!("data:{key}").as_bytes(), &value], PATIENCE)?;
+            let reply =
+                link.call_within(&[&b"SET"[..], format!("data:{key}").as_bytes(), &value], PATIENCE)?;
             anyhow::ensure!(!reply.is_error(), "{reply}");
         }
         self.heavy = Some(HeavyLoad::start(&self.deployment.addresses(), HEAVY_CLIENTS, MEGABYTE));
@@ -148,7 +149,7 @@ impl FailoverBench {
             Err(error) => return self.fail(&history, error),
         };
         let now_primary = self.deployment.wait_ready()?;
-        let data = FinalData::read(self.deployment.nodes[now_primary].address, &history)?;
+        let data = FinalData::read(self.deployment.nodes[now_primary].address(), &history)?;
         let wrong = checker::check(&history, &data);
         if !wrong.is_empty() {
             eprintln!("{}", wrong.join("\n"));
@@ -185,17 +186,24 @@ impl FailoverBench {
         record.outcome != RequestOutcome::Acked && is_plain && !given_up && !of_away
     }
 
+    /// Lets the suspended nodes go on, and starts those that have ended.
+    fn resume(&mut self) -> Result<()> {
+        self.deployment.nodes.iter().filter(|node| node.is_running()).for_each(|node| node.signal("CONT"));
+        self.deployment.start_missing();
+        Ok(())
+    }
+
     pub(super) fn kill(&mut self, node: usize) -> Result<()> {
         let from = clock::now();
-        self.deployment.kill(node)?;
-        self.come_back(node, from, |bench| bench.deployment.start_node(node))
+        self.deployment.nodes[node].kill();
+        self.come_back(node, from, FailoverBench::resume)
     }
 
     pub(super) fn silence(&mut self, node: usize) -> Result<()> {
         let from = clock::now();
         if !self.can_cut() {
-            self.deployment.nodes[node].stop()?;
-            return self.come_back(node, from, |bench| bench.deployment.nodes[node].cont());
+            self.deployment.nodes[node].signal("STOP");
+            return self.come_back(node, from, FailoverBench::resume);
         }
         self.deployment.network.isolate(&[NetworkSite::Node(node)])?;
         self.come_back(node, from, |bench| bench.deployment.network.heal())
@@ -208,28 +216,28 @@ impl FailoverBench {
         let mut waiting = WaitingWriters::default();
         for other in (0..nodes).filter(|other| *other != node) {
             self.deployment.network.cut_wire(node, other, PortGroup::Clients)?;
-            waiting.send(self.deployment.nodes[node].address, WAITING)?;
+            waiting.send(self.deployment.nodes[node].address(), WAITING)?;
             std::thread::sleep(Duration::from_millis(100));
         }
         self.come_back(node, from, |bench| bench.deployment.network.heal())?;
         let primary = self.deployment.wait_ready()?;
-        let missing = waiting::missing(self.deployment.nodes[primary].address, waiting.told(PATIENCE))?;
+        let missing = waiting::missing(self.deployment.nodes[primary].address(), waiting.told(PATIENCE))?;
         anyhow::ensure!(missing.is_empty(), "{} waiting clients were told of lost writes", missing.len());
         Ok(())
     }
 
     pub(super) fn suspend(&mut self, node: usize) -> Result<()> {
         let from = clock::now();
-        self.deployment.nodes[node].stop()?;
+        self.deployment.nodes[node].signal("STOP");
         std::thread::sleep(Duration::from_secs(10));
-        self.come_back(node, from, |bench| bench.deployment.nodes[node].cont())
+        self.come_back(node, from, FailoverBench::resume)
     }
 
     pub(super) fn terminate(&mut self, node: usize) -> Result<()> {
         let from = clock::now();
-        self.deployment.nodes[node].term()?;
+        self.deployment.nodes[node].signal("TERM");
         self.deployment.nodes[node].wait_exit(PATIENCE)?;
-        self.come_back(node, from, |bench| bench.deployment.start_node(node))
+        self.come_back(node, from, FailoverBench::resume)
     }
 
     pub(super) fn roll(&mut self, _primary: usize) -> Result<()> {

@@ -23,7 +23,7 @@ pub struct FailoverBenchOptions {
 /// When a deployment does not come back, or a promise was broken.
 pub fn run(settings: &FailoverBenchOptions) -> Result<()> {
     let options = E2eOptions { program: settings.program.clone(), ..E2eOptions::default() };
-    let cuttable = rustix::process::geteuid().is_root();
+    let cuttable = redoubt_tests::needs::is_root();
     let few = settings.rounds.div_ceil(5);
     let mut rows = Vec::new();
     {

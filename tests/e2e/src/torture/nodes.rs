@@ -6,11 +6,11 @@ use crate::clock;
 use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE};
 use crate::disk::SmallDisk;
 use crate::heavy::HeavyLoad;
-use crate::link::E2eConnection;
 use crate::load::{ClientLoad, ClientTarget, LoadOptions};
 use crate::network::NetworkSite;
 use anyhow::{Context, Result, bail};
 use fastrand::Rng;
+use redoubt_tests::TestClient;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ impl NodeFault {
 pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
     let mut rng = Rng::with_seed(seed);
     let count = if rng.u8(0..4) == 0 { 5 } else { 3 };
-    let is_root = rustix::process::geteuid().is_root();
+    let is_root = redoubt_tests::needs::is_root();
     // Large values would fill the small disks by themselves.
     let heavy = (rng.u8(0..3) == 0).then(|| 1 << rng.u32(16..26));
     let readers = if rng.u8(0..4) == 0 { rng.usize(1..count) } else { 0 };
@@ -220,17 +220,20 @@ impl Round {
         };
         match fault {
             NodeFault::Kill(node) => self.kill(&[node]),
-            NodeFault::Lose(node) => self.kill(&[node]).and_then(|()| self.deployment.nodes[node].empty()),
+            NodeFault::Lose(node) => self.kill(&[node]).map(|()| self.deployment.nodes[node].empty()),
             NodeFault::KillMajority(node) => {
                 self.kill(&(0..=count / 2).map(|n| (node + n) % count).collect::<Vec<_>>())
             }
             NodeFault::KillAll => self.kill(&(0..count).collect::<Vec<_>>()),
             NodeFault::Terminate(node) if all.nodes[node].is_up() => {
                 all.disks.iter().for_each(SmallDisk::thaw);
-                all.nodes[node].term()?;
+                all.nodes[node].signal("TERM");
                 all.nodes[node].wait_exit(PATIENCE).map(drop)
             }
-            NodeFault::Suspend(node) if all.nodes[node].is_up() => all.nodes[node].stop(),
+            NodeFault::Suspend(node) if all.nodes[node].is_up() => {
+                all.nodes[node].signal("STOP");
+                Ok(())
+            }
             NodeFault::Terminate(_) | NodeFault::Suspend(_) => Ok(()),
             NodeFault::Silence(node) => all.network.isolate(&[NetworkSite::Node(node)]),
             NodeFault::Part(node) => {
@@ -269,8 +272,9 @@ impl Round {
     fn say(&self, node: usize, line: &str) {
         let words: Vec<String> = line.split(' ').map(|word| word.replace('|', " ")).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let link = E2eConnection::connect(self.deployment.nodes[node].address, Duration::from_millis(200));
-        let _ = link.and_then(|mut link| link.call(&words, Duration::from_secs(1)));
+        let link =
+            TestClient::connect_within(self.deployment.nodes[node].address(), Duration::from_millis(200));
+        let _ = link.and_then(|mut link| link.call_within(&words, Duration::from_secs(1)));
     }
 
     fn forget(&mut self, node: usize) -> Result<()> {
@@ -286,8 +290,8 @@ impl Round {
         self.deployment.until("a dead node is forgotten", PATIENCE, |all| {
             let asked = (0..all.nodes.len()).find(|other| all.nodes[*other].is_up())?;
             let limit = Duration::from_secs(1);
-            let mut link = E2eConnection::connect(all.nodes[asked].address, limit).ok()?;
-            let reply = link.call(&["CLUSTER", "FORGET", facts.node()], limit).ok()?;
+            let mut link = TestClient::connect_within(all.nodes[asked].address(), limit).ok()?;
+            let reply = link.call_within(&["CLUSTER", "FORGET", facts.node()], limit).ok()?;
             (!reply.is_error()).then_some(())
         })
     }
@@ -299,7 +303,7 @@ impl Round {
                 disk.thaw();
             }
             if self.deployment.nodes[node].is_running() {
-                self.deployment.kill(node)?;
+                self.deployment.nodes[node].kill();
             }
         }
         Ok(())
@@ -313,11 +317,11 @@ impl Round {
         let mut order: Vec<usize> = (0..self.deployment.nodes.len()).collect();
         self.rng.shuffle(&mut order);
         for node in order {
-            if self.deployment.nodes[node].stopped {
-                self.deployment.nodes[node].cont()?;
+            if self.deployment.nodes[node].is_running() {
+                self.deployment.nodes[node].signal("CONT");
             }
             if !self.deployment.nodes[node].is_running() {
-                self.deployment.start_node(node)?;
+                self.deployment.start_node(node);
                 self.pause(0, 300);
             }
         }
@@ -344,7 +348,7 @@ impl Round {
 /// When nodes do not come to hold the same.
 pub fn judge(deployment: &mut E2eDeployment, history: &crate::history::ClientHistory) -> Result<Vec<String>> {
     let primary = deployment.wait_ready()?;
-    let data = FinalData::read(deployment.nodes[primary].address, history)?;
+    let data = FinalData::read(deployment.nodes[primary].address(), history)?;
     let wrong = checker::check(history, &data);
     if !wrong.is_empty() {
         return Ok(wrong);
@@ -353,9 +357,9 @@ pub fn judge(deployment: &mut E2eDeployment, history: &crate::history::ClientHis
         (0..deployment.nodes.len()).filter(|node| deployment.nodes[*node].is_running()).collect();
     for node in there {
         deployment.until(&format!("node {node} has what the primary has"), PATIENCE, |all| {
-            let held = FinalData::read_local(all.nodes[node].address, history).ok()?;
+            let held = FinalData::read_local(all.nodes[node].address(), history).ok()?;
             // A request without an answer may be executed yet, however late: a link may have held it up.
-            let data = FinalData::read(all.nodes[primary].address, history).ok()?;
+            let data = FinalData::read(all.nodes[primary].address(), history).ok()?;
             held.agrees(&data).then_some(())
         })?;
     }

@@ -145,7 +145,7 @@ impl FaultInjector<'_> {
 
     /// Waits until all nodes are back.
     pub(super) fn recover(&mut self) -> Result<()> {
-        self.deployment.start_missing()?;
+        self.deployment.start_missing();
         match self.is_cluster {
             true => self.deployment.wait_cluster(),
             false => self.deployment.wait_ready().map(drop),
@@ -230,7 +230,7 @@ impl FaultInjector<'_> {
         // With one copy fewer nothing may be lost, if all have everything.
         self.recover()?;
         if let Some(node) = self.victim(is_primary) {
-            self.deployment.kill(node)?;
+            self.deployment.nodes[node].kill();
             self.pause(100, 3000);
         }
         self.recover()

@@ -2,9 +2,9 @@
 
 use super::{ARGS, KEYS, RandomScript, ScriptInvocation};
 use crate::client::{REPLY_TIMEOUT, TestClient, encode};
+use crate::node::TestNode;
 use crate::random::state;
-use crate::server::TestServer;
-use crate::wait::{field, until};
+use crate::wait::until;
 use crate::words;
 use anyhow::{Context, Result, ensure};
 use std::io::{Read, Write};
@@ -100,7 +100,7 @@ impl RawConnection {
     }
 }
 
-fn connect(server: &TestServer) -> Result<RawConnection> {
+fn connect(server: &TestNode) -> Result<RawConnection> {
     let stream = TcpStream::connect(server.address())?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     stream.set_nodelay(true)?;
@@ -151,7 +151,7 @@ impl ScriptTarget {
     ///
     /// # Errors
     /// When the server does not answer.
-    pub fn new(server: &TestServer) -> Result<ScriptTarget> {
+    pub fn new(server: &TestNode) -> Result<ScriptTarget> {
         let looking = TestClient::connect(server.address())?;
         let mut side = ScriptTarget { raw: [connect(server)?, connect(server)?], looking, stream: None };
         side.raw[1].call(&[b"HELLO".to_vec(), b"3".to_vec()])?;
@@ -162,12 +162,12 @@ impl ScriptTarget {
     ///
     /// # Errors
     /// When the server does not answer.
-    pub fn following(server: &TestServer) -> Result<ScriptTarget> {
+    pub fn following(server: &TestNode) -> Result<ScriptTarget> {
         let mut side = ScriptTarget::new(server)?;
         let mut stream = connect(server)?;
         stream.stream.write_all(b"PSYNC ? -1\r\n")?;
         // What is written now is in the stream, and not only in the snapshot.
-        until("the replica is there", || field(server, "replication", "slave0").contains("state=online"));
+        until("the replica is there", || server.field("replication", "slave0").contains("state=online"));
         side.looking.try_call(&MARK)?;
         stream.skip_to(&MARK)?;
         side.stream = Some(stream);

@@ -1,8 +1,6 @@
 //! Round trips: values are read back as they were written, in every RDB version.
 
-mod common;
-
-use common::{all, describe, file, hash, info, json, keys, limits, list, people, set, stream, zset};
+use crate::common::{all, describe, file, hash, info, json, keys, limits, list, people, set, stream, zset};
 use proptest::prelude::*;
 use redoubt_persistence::rdb::{Options, Reader, Record, Trailer, Writer, dump, restore, write_select};
 use redoubt_persistence::{ErrorKind, PartPlace};

@@ -1,8 +1,6 @@
 //! A file read in parts says the same as one read record by record, whole or damaged.
 
-mod common;
-
-use common::{files, limits};
+use crate::common::{files, limits};
 use redoubt_persistence::rdb::{Block, KeyRecord, Part, RawKey, RawValue, Reader, Record, dump};
 use redoubt_persistence::{Error, ErrorKind};
 use redoubt_store::{Expiry, Keyspace, Txn, Value};

@@ -1,8 +1,6 @@
 //! Files as redis 8.8 to 8.12 and valkey 9.2 write them, made byte by byte from what is published of their formats.
 
-mod common;
-
-use common::{describe, limits};
+use crate::common::{describe, limits};
 use crc_fast::{CrcAlgorithm, checksum};
 use redoubt_persistence::rdb::{Part, RawValue, Reader, Record, restore};
 use redoubt_persistence::{Error, ErrorKind};

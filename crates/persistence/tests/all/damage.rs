@@ -1,8 +1,6 @@
 //! Damaged files end in an error that names the place: no panic, no memory taken because a length said so.
 
-mod common;
-
-use common::{files, limits};
+use crate::common::{files, limits};
 use redoubt_persistence::rdb::{Reader, Record};
 use redoubt_persistence::{Error, ErrorKind};
 use tikv_jemalloc_ctl::thread::allocatedp;

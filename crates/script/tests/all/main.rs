@@ -1,0 +1,5 @@
+//! The tests of this crate, in one program: linking one for each file takes longer than running them.
+
+mod functions;
+mod interpreter;
+mod limits;

@@ -1,0 +1,199 @@
+//! Installs the reference servers, client libraries and tools that the tests need, below `target/` wherever they work from there.
+
+mod conda;
+mod debian;
+mod modules;
+mod npm;
+pub(crate) mod python;
+mod system;
+mod table;
+
+use crate::apt;
+use crate::process::{find_program, peers_dir, run, target_dir};
+use anyhow::{Context, Result, ensure};
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use table::{LIBRARIES, Need, NeedSource, PEERS, TOOLS};
+
+/// The file that marks a finished installation, and says what was installed.
+const STAMP: &str = "installed.txt";
+
+/// A set of needs: what is to be installed, and what cannot be on this machine.
+pub(crate) struct SetUp {
+    system_packages: Vec<&'static str>,
+    /// The needs that are not installed yet, each with the reason why it cannot be, if any.
+    missing: Vec<(&'static Need, Option<String>)>,
+}
+
+impl SetUp {
+    /// Plans everything that the tests need.
+    pub(crate) fn all() -> SetUp {
+        SetUp::plan(&[PEERS, LIBRARIES, TOOLS], system::missing_packages())
+    }
+
+    /// Plans the clients and job queues of other languages.
+    pub(crate) fn libraries() -> SetUp {
+        SetUp::plan(&[LIBRARIES], Vec::new())
+    }
+
+    /// Finds out what is missing, and prints what will be installed and where.
+    fn plan(needs: &[&'static [Need]], mut system_packages: Vec<&'static str>) -> SetUp {
+        if !system_packages.is_empty() {
+            let packages = system_packages.join(", ");
+            if system::can_install() {
+                eprintln!("Will install on this system, with apt-get: {packages}");
+            } else {
+                eprintln!("Will not install, because that takes root on Debian: {packages}");
+                system_packages.clear();
+            }
+        }
+        let gets_python = system_packages.contains(&"python3-venv");
+        let missing = needs.iter().copied().flatten().filter(|need| !need.is_installed());
+        let missing: Vec<_> = missing.map(|need| (need, need.source.obstacle(gets_python))).collect();
+        for (need, obstacle) in &missing {
+            match obstacle {
+                None => eprintln!("Will install into {}: {}", need.path().display(), need.source),
+                Some(obstacle) => eprintln!("Will not install, because {obstacle}: {}", need.source),
+            }
+        }
+        SetUp { system_packages, missing }
+    }
+
+    /// Installs what was planned, and goes on after a failure.
+    ///
+    /// # Errors
+    /// Names the installations that failed.
+    pub(crate) fn install(&self) -> Result<()> {
+        let mut failures: Vec<_> = system::install(&self.system_packages).err().into_iter().collect();
+        let mut releases = debian::Releases::new(target_dir().join("downloads/apt"));
+        for (need, _) in self.missing.iter().filter(|(_, obstacle)| obstacle.is_none()) {
+            failures.extend(need.install(&mut releases).with_context(|| need.folder).err());
+        }
+        // Package lists and caches: a gigabyte that no test reads.
+        let _ = fs::remove_dir_all(target_dir().join("downloads"));
+        let failures: Vec<String> = failures.iter().map(|error| format!("{error:#}")).collect();
+        ensure!(failures.is_empty(), "not installed:\n  {}", failures.join("\n  "));
+        Ok(())
+    }
+
+    /// Returns the variables that tell the tests where the installed things are, and what this machine cannot have.
+    pub(crate) fn variables(&self) -> Vec<(&'static str, OsString)> {
+        let impossible = self.missing.iter().filter(|(_, obstacle)| obstacle.is_some());
+        let mut unavailable: Vec<&str> = impossible.flat_map(|(need, _)| need.provides).copied().collect();
+        if !system::can_install() {
+            unavailable.extend(table::SYSTEM_PACKAGES.map(|(program, _)| program));
+            unavailable.push("dpkg-deb");
+        }
+        [installed_variables(), vec![("REDOUBT_UNAVAILABLE", unavailable.join(",").into())]].concat()
+    }
+}
+
+/// `cargo xtask peers`: installs the reference servers, into the given folder or the usual one.
+///
+/// # Errors
+/// When one that this machine can have is not installed.
+pub(crate) fn peers(arguments: &[String]) -> Result<()> {
+    match arguments.first().map(std::path::absolute).transpose()? {
+        Some(folder) if folder != peers_dir() => {
+            run(Command::new(std::env::current_exe()?).arg("peers").env("REDOUBT_PEERS", folder))
+        }
+        _ => SetUp::plan(&[PEERS], Vec::new()).install(),
+    }
+}
+
+/// Returns the variables that tell the tests where the things are that are installed already.
+pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
+    let mut variables = vec![
+        ("HF_HOME", target_dir().join("tools/models")),
+        ("PYTHONPYCACHEPREFIX", target_dir().join("tools/pycache")),
+    ];
+    let mut folders = Vec::new();
+    for need in [PEERS, LIBRARIES, TOOLS].into_iter().flatten().filter(|need| need.is_installed()) {
+        let path = need.path();
+        let values = match need.source {
+            NeedSource::Python(_) => vec![path.join("bin/python")],
+            NeedSource::PythonWithSource(_) => vec![path.join("bin/python"), path.join(python::SOURCE)],
+            NeedSource::Npm(_) => {
+                find_program("node").map_or(Vec::new(), |node| vec![node, path.join("node_modules")])
+            }
+            // Of the reference servers, only Redis 7.0 is found by the names of its programs.
+            _ if need.folder.starts_with("peers/") && need.folder != "peers/redis7" => continue,
+            _ => {
+                folders.extend([path.join("bin"), path]);
+                continue;
+            }
+        };
+        variables.extend(need.provides.iter().copied().zip(values));
+    }
+    folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+    variables.extend(std::env::join_paths(folders).map(|path| ("PATH", path.into())));
+    variables.into_iter().map(|(name, path)| (name, path.into())).collect()
+}
+
+impl Need {
+    fn path(&self) -> PathBuf {
+        self.folder
+            .strip_prefix("peers/")
+            .map_or_else(|| target_dir().join(self.folder), |peer| peers_dir().join(peer))
+    }
+
+    /// Scripts in the folder name its path, so a folder that has moved is installed again.
+    fn stamp(&self) -> String {
+        format!("{}\n{}\n", self.path().display(), self.source)
+    }
+
+    fn is_installed(&self) -> bool {
+        fs::read_to_string(self.path().join(STAMP)).is_ok_and(|stamp| stamp == self.stamp())
+    }
+
+    fn install(&self, releases: &mut debian::Releases) -> Result<()> {
+        let path = self.path();
+        if path.exists() {
+            fs::remove_dir_all(&path)?;
+        }
+        fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
+        match self.source {
+            NeedSource::Debian(suite, packages) => debian::unpack(releases.get(suite)?, packages, &path)?,
+            NeedSource::Conda(packages) => conda::create(&path, packages)?,
+            NeedSource::Python(packages) => python::create(&path, packages)?,
+            NeedSource::PythonWithSource(packages) => python::create_with_source(&path, packages)?,
+            NeedSource::Npm(packages) => npm::install(&path, packages)?,
+            NeedSource::Modules => modules::install(&path, releases)?,
+        }
+        Ok(fs::write(path.join(STAMP), self.stamp())?)
+    }
+}
+
+impl NeedSource {
+    /// Returns the reason why this machine cannot install from here. `gets_python`: Python is about to be installed.
+    fn obstacle(&self, gets_python: bool) -> Option<String> {
+        let debian = || apt::mirror().err().map(|error| error.to_string());
+        let lacks = |is_there: bool, what: &str| (!is_there).then(|| format!("there is no {what}"));
+        let python = || lacks(gets_python || python::is_usable(), "python3 with venv");
+        match self {
+            NeedSource::Debian(..) => debian(),
+            NeedSource::Conda(_) => lacks(conda::installer().is_some(), "micromamba, mamba or conda"),
+            NeedSource::Python(_) | NeedSource::PythonWithSource(_) => python(),
+            NeedSource::Npm(_) => lacks(npm::is_usable(), "npm with Node.js 20 or later"),
+            NeedSource::Modules => lacks(cfg!(target_arch = "x86_64"), "build for this processor")
+                .or_else(debian)
+                .or_else(python),
+        }
+    }
+}
+
+impl std::fmt::Display for NeedSource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            NeedSource::Debian(suite, packages) => write!(f, "{} (Debian {suite})", packages.join(" ")),
+            NeedSource::Conda(packages) => write!(f, "{} (conda-forge)", packages.join(" ")),
+            NeedSource::Python(packages) | NeedSource::PythonWithSource(packages) => {
+                write!(f, "{} (PyPI)", packages.join(" "))
+            }
+            NeedSource::Npm(packages) => write!(f, "{} (npm)", packages.join(" ")),
+            NeedSource::Modules => f.write_str(&modules::description()),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Everything that the tests need beside Rust, and where it comes from.
+
+/// A folder below `target/` with programs or libraries that tests need.
+pub(super) struct Need {
+    pub(super) folder: &'static str,
+    pub(super) source: NeedSource,
+    /// The programs, variables and reference servers that it provides, by the names under which tests require them.
+    pub(super) provides: &'static [&'static str],
+}
+
+/// The origin of a need, with its packages.
+pub(super) enum NeedSource {
+    /// Packages of this release of Debian, unpacked with their libraries.
+    Debian(&'static str, &'static [&'static str]),
+    /// An environment of conda-forge's packages.
+    Conda(&'static [&'static str]),
+    /// A virtual environment with packages of PyPI.
+    Python(&'static [&'static str]),
+    /// The same, with the source of the first package, which has that package's own tests.
+    PythonWithSource(&'static [&'static str]),
+    /// Packages of npm.
+    Npm(&'static [&'static str]),
+    /// Redis with its modules.
+    Modules,
+}
+
+/// Programs that do not work from a folder of their own, each with its Debian package. Only root installs them.
+pub(super) const SYSTEM_PACKAGES: [(&str, &str); 10] = [
+    ("buildah", "buildah"),
+    ("chromium", "chromium"),
+    ("docker-compose", "docker-compose"),
+    ("git", "git"),
+    ("ip", "iproute2"),
+    ("mkfs.ext4", "e2fsprogs"),
+    ("openssl", "openssl"),
+    ("python3", "python3-venv"),
+    ("readelf", "binutils"),
+    ("xz", "xz-utils"),
+];
+
+const REDIS: &[&str] = &["redis-server", "redis-tools"];
+
+/// The reference servers.
+pub(super) const PEERS: &[Need] = &[
+    Need {
+        folder: "peers/redis7",
+        source: NeedSource::Debian("bookworm", REDIS),
+        provides: &[
+            "redis7",
+            "redis-server",
+            "redis-cli",
+            "redis-benchmark",
+            "redis-check-rdb",
+            "redis-check-aof",
+        ],
+    },
+    Need { folder: "peers/redis6", source: NeedSource::Debian("bullseye", REDIS), provides: &["redis6"] },
+    Need { folder: "peers/redis8", source: NeedSource::Debian("sid", REDIS), provides: &["redis8"] },
+    Need {
+        folder: "peers/valkey9",
+        source: NeedSource::Debian("sid", &["valkey-server", "valkey-tools"]),
+        provides: &["valkey9"],
+    },
+    Need {
+        folder: "peers/redis8.8",
+        source: NeedSource::Conda(&["redis-server=8.8.0"]),
+        provides: &["redis8.8"],
+    },
+    Need { folder: "peers/redis8-modules", source: NeedSource::Modules, provides: &["redis8-modules"] },
+];
+
+/// The clients and job queues of Python and JavaScript, with the linters and type checkers of these languages.
+pub(super) const LIBRARIES: &[Need] = &[
+    Need {
+        folder: "tools/python",
+        source: NeedSource::Python(&[
+            "redis==8.1.0",
+            "rq==3.1.0",
+            "celery[redis]==5.7.0",
+            "pytest==9.2.0",
+            "kubernetes-validate==1.37.0",
+            "PyYAML",
+            "mypy==2.5.0",
+            "ruff==0.17.8",
+        ]),
+        provides: &["REDOUBT_PYTHON"],
+    },
+    Need {
+        folder: "tools/node",
+        source: NeedSource::Npm(&[
+            "ioredis@5.11.1",
+            "redis@6.4.0",
+            "bullmq@6.7.12",
+            "typescript@7.1.2",
+            "@types/node@20",
+            "eslint@9",
+            "@eslint/js@9",
+            "globals@17",
+        ]),
+        provides: &["REDOUBT_NODE", "REDOUBT_NODE_MODULES", "npm"],
+    },
+];
+
+/// All other needs.
+pub(super) const TOOLS: &[Need] = &[
+    Need {
+        folder: "tools/debian",
+        source: NeedSource::Debian(
+            "bookworm",
+            &["haproxy", "prometheus", "prometheus-redis-exporter", "shellcheck"],
+        ),
+        provides: &["haproxy", "prometheus", "promtool", "prometheus-redis-exporter", "shellcheck"],
+    },
+    Need {
+        folder: "tools/conda",
+        source: NeedSource::Conda(&["kubernetes-helm=3.19.0", "cargo-deny=0.19.0"]),
+        provides: &["helm", "cargo-deny"],
+    },
+    Need {
+        folder: "tools/redis-py",
+        source: NeedSource::PythonWithSource(&[
+            "redis==8.2.1",
+            "ujson==6.1.0",
+            "pytest==9.2.0",
+            "pytest-asyncio",
+            "numpy",
+            "mock",
+            "xxhash",
+            "hatchling",
+            "packaging",
+        ]),
+        provides: &["REDOUBT_REDIS_PY_PYTHON", "REDOUBT_REDIS_PY"],
+    },
+    Need {
+        folder: "tools/frameworks",
+        source: NeedSource::Python(&[
+            "redisvl==0.30.0",
+            "langgraph==1.3.6",
+            "langgraph-checkpoint-redis==0.5.2",
+            "langchain-redis==0.2.6",
+            "redis-om==1.2.0",
+        ]),
+        provides: &["REDOUBT_FRAMEWORKS_PYTHON"],
+    },
+    // llama-index needs an older redisvl than the frameworks above.
+    Need {
+        folder: "tools/retrieval",
+        source: NeedSource::Python(&[
+            "llama-index-vector-stores-redis==0.9.0",
+            "onnxruntime==1.32.0",
+            "tokenizers==1.0.0",
+            "huggingface_hub==2.8.0",
+        ]),
+        provides: &["REDOUBT_RETRIEVAL_PYTHON"],
+    },
+];

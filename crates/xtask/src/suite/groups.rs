@@ -1,0 +1,55 @@
+//! Which tests may run beside which, and which of them `--quick` runs.
+
+/// The way in which a test shares the machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TestGroup {
+    /// Breaks a deployment under load, with the default timeouts. Takes the room of two other tests of servers.
+    Faults,
+    /// Starts servers, and waits for them much of its time.
+    Servers,
+    /// Only computes. Runs with the lowest priority, in the time that the servers leave.
+    Computing,
+    /// Needs a quiet machine. Runs at the end, with nothing beside it.
+    Alone,
+}
+
+/// Folders of the packages whose tests start servers.
+const WITH_SERVERS: [&str; 6] = ["consensus", "e2e", "programs", "redoubt", "server", "tests"];
+
+const ALONE: [&str; 1] = [
+    // Three nodes copy and save 200 MB. Without the processors for it, the primary reaches no replica in time and is replaced.
+    "e2e/deployments data::a_large_value_is_no_failure",
+];
+
+/// Tests whose names have one of these parts are not quick.
+const SLOW: [&str; 9] = [
+    "e2e/deployments ",
+    "sim/seeds ",
+    "tests/servers ",
+    "::reference",
+    "persistence/all damage::",
+    "persistence/all parts::damaged_files",
+    "server/inside guards::",
+    "server/inside load::damaged_files",
+    "server/inside snapshot::",
+];
+
+impl TestGroup {
+    /// Returns the group of a test, by its full name.
+    pub(crate) fn of(name: &str) -> TestGroup {
+        if ALONE.contains(&name) {
+            TestGroup::Alone
+        } else if name.starts_with("e2e/deployments ") {
+            TestGroup::Faults
+        } else if name.split_once('/').is_some_and(|(package, _)| WITH_SERVERS.contains(&package)) {
+            TestGroup::Servers
+        } else {
+            TestGroup::Computing
+        }
+    }
+}
+
+/// True if `--quick` runs the test of this full name.
+pub(crate) fn is_quick(name: &str) -> bool {
+    !SLOW.iter().any(|part| name.contains(part))
+}

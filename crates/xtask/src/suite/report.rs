@@ -1,0 +1,91 @@
+//! The results of a run, and the lines that close it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Names of skipped tests that the summary shows for each reason.
+const EXAMPLES: usize = 3;
+
+/// The verdict on one test.
+pub(crate) enum TestOutcome {
+    Passed,
+    /// With its output.
+    Failed(String),
+    /// Left out a part or all of its work, for these reasons. What it did run has passed.
+    Skipped(Vec<String>),
+}
+
+/// One test's verdict and cost.
+pub(crate) struct TestResult {
+    pub(crate) name: String,
+    pub(crate) outcome: TestOutcome,
+    pub(crate) time: Duration,
+    /// With that of the servers which it has started.
+    pub(crate) processor_time: Duration,
+}
+
+/// The results of all tests that have ended.
+#[derive(Default)]
+pub(crate) struct TestReport {
+    results: Vec<TestResult>,
+}
+
+impl TestReport {
+    /// Adds a result. A failure is printed at once.
+    pub(super) fn add(&mut self, result: TestResult) {
+        if let TestOutcome::Failed(output) = &result.outcome {
+            println!("---- FAILED {}\n{output}\n", result.name);
+        }
+        self.results.push(result);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.results.len()
+    }
+
+    /// Returns the names of the tests that have failed.
+    pub(crate) fn failed(&self) -> Vec<&str> {
+        let failed = self.results.iter().filter(|result| matches!(result.outcome, TestOutcome::Failed(_)));
+        failed.map(|result| result.name.as_str()).collect()
+    }
+
+    /// Returns a line for each test: seconds, seconds of processor time, verdict and name. The slowest comes first.
+    pub(crate) fn table(&self) -> String {
+        let mut results: Vec<&TestResult> = self.results.iter().collect();
+        results.sort_by_key(|result| std::cmp::Reverse(result.time));
+        let line = |result: &TestResult| {
+            let verdict = match result.outcome {
+                TestOutcome::Passed => "passed",
+                TestOutcome::Failed(_) => "failed",
+                TestOutcome::Skipped(_) => "skipped",
+            };
+            let (time, processor) = (result.time.as_secs_f64(), result.processor_time.as_secs_f64());
+            format!("{time:7.2} {processor:7.2} {verdict:7} {}\n", result.name)
+        };
+        results.into_iter().map(line).collect()
+    }
+
+    /// Returns the reasons for skips, the failed tests, and last the line with the counts.
+    pub(crate) fn summary(&self) -> String {
+        let (mut reasons, mut skipped) = (BTreeMap::<&str, BTreeSet<&str>>::new(), 0);
+        for result in &self.results {
+            let TestOutcome::Skipped(own) = &result.outcome else { continue };
+            skipped += 1;
+            own.iter().for_each(|reason| _ = reasons.entry(reason).or_default().insert(&result.name));
+        }
+        let mut text = String::new();
+        for (reason, tests) in reasons {
+            let plural = if tests.len() == 1 { "" } else { "s" };
+            text += &format!("skipped: {reason}: {} test{plural}\n", tests.len());
+            text.extend(tests.iter().take(EXAMPLES).map(|test| format!("    {test}\n")));
+            text += if tests.len() > EXAMPLES { "    ...\n" } else { "" };
+        }
+        let failed = self.failed();
+        text.extend(failed.iter().map(|test| format!("FAILED: {test}\n")));
+        text + &format!(
+            "{} passed, {} failed, {skipped} skipped",
+            self.len() - failed.len() - skipped,
+            failed.len()
+        )
+    }
+}

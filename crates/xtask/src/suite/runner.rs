@@ -1,0 +1,239 @@
+//! Runs each test once, several at a time, each within a time limit.
+
+use super::report::{TestOutcome, TestReport, TestResult};
+use super::{TestGroup, TestJob};
+use crate::process::show;
+use anyhow::{Context, Result};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::time::TimeValLike;
+use nix::unistd::Pid;
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// The interval of the lines that show progress.
+const PROGRESS: Duration = Duration::from_secs(30);
+
+/// Limits of a run.
+pub(crate) struct RunLimits {
+    /// Tests of servers that run at a time.
+    pub(crate) servers: usize,
+    /// Tests that only compute and run at a time.
+    pub(crate) computing: usize,
+    /// A test that takes longer is killed, and has failed. One with the lowest priority gets ten times as long.
+    pub(crate) time: Duration,
+}
+
+/// A test whose process has been started.
+struct RunningTest {
+    job: TestJob,
+    child: Child,
+    began: Instant,
+    /// Its stdout and stderr. A file, because a server that outlives the test would keep a pipe open.
+    output: PathBuf,
+    /// The file in which it records why it is skipped.
+    skips: PathBuf,
+    is_timed_out: bool,
+}
+
+/// Runs the jobs. `folder` takes their output while they run.
+///
+/// # Errors
+/// When a process cannot be started or waited for.
+pub(crate) fn run(mut jobs: Vec<TestJob>, limits: &RunLimits, folder: &Path) -> Result<TestReport> {
+    fs::create_dir_all(folder)?;
+    let (total, began, mut shown) = (jobs.len(), Instant::now(), Instant::now());
+    jobs.sort_by_key(|job| job.group);
+    let (computing, others): (VecDeque<_>, _) =
+        jobs.into_iter().partition(|job| job.group == TestGroup::Computing);
+    let (mut queues, mut running, mut report) = ([computing, others], Vec::new(), TestReport::default());
+    while report.len() < total {
+        for queue in &mut queues {
+            while let Some(job) = queue.pop_front_if(|job| has_room(job.group, &running, limits)) {
+                let files = folder.join((report.len() + running.len()).to_string());
+                running.push(RunningTest::start(job, &files)?);
+            }
+        }
+        // Most tests end within milliseconds, and the others take seconds.
+        let youngest = running.iter().map(|test| test.began.elapsed()).min().unwrap_or_default();
+        std::thread::sleep((youngest / 8).clamp(Duration::from_millis(2), Duration::from_millis(50)));
+        for index in (0..running.len()).rev() {
+            if let Some(result) = running[index].poll(limits.time)? {
+                running.swap_remove(index);
+                report.add(result);
+            }
+        }
+        if shown.elapsed() >= PROGRESS {
+            shown = Instant::now();
+            let oldest = running.iter().min_by_key(|test| test.began).map_or("", |test| &test.job.name);
+            println!(
+                "[{} s] {} of {total} have run; the longest running is {oldest}",
+                began.elapsed().as_secs(),
+                report.len()
+            );
+        }
+    }
+    fs::remove_dir_all(folder)?;
+    Ok(report)
+}
+
+fn has_room(group: TestGroup, running: &[RunningTest], limits: &RunLimits) -> bool {
+    let count = |group| running.iter().filter(|test| test.job.group == group).count();
+    let servers = 2 * count(TestGroup::Faults) + count(TestGroup::Servers);
+    match group {
+        _ if running.is_empty() => true,
+        TestGroup::Faults => servers + 2 <= limits.servers.max(2),
+        TestGroup::Servers => servers < limits.servers,
+        TestGroup::Computing => count(TestGroup::Computing) < limits.computing,
+        TestGroup::Alone => false,
+    }
+}
+
+impl RunningTest {
+    /// Starts a job. `files` is the path of its files, without an extension.
+    fn start(mut job: TestJob, files: &Path) -> Result<RunningTest> {
+        let (output, skips) = (files.with_extension("output"), files.with_extension("skips"));
+        let (file, _) = (File::create(&output)?, File::create(&skips)?);
+        if job.group == TestGroup::Computing {
+            job.command = with_lowest_priority(&job.command);
+        }
+        job.command.env("REDOUBT_SKIPS", &skips).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
+        let child = job.command.spawn().with_context(|| format!("starting {}", show(&job.command)))?;
+        Ok(RunningTest { job, child, began: Instant::now(), output, skips, is_timed_out: false })
+    }
+
+    /// Returns the result if the test has ended. Kills it if it has exceeded its time.
+    fn poll(&mut self, limit: Duration) -> Result<Option<TestResult>> {
+        let limit = if self.job.group == TestGroup::Computing { 10 * limit } else { limit };
+        if self.began.elapsed() > limit && !self.is_timed_out {
+            self.is_timed_out = true;
+            kill_with_descendants(self.child.id());
+        }
+        let before = processor_time_of_children()?;
+        let Some(status) = self.child.try_wait()? else { return Ok(None) };
+        let processor_time = processor_time_of_children()?.saturating_sub(before);
+        let output = String::from_utf8_lossy(&fs::read(&self.output)?).into_owned();
+        let reasons: Vec<String> = fs::read_to_string(&self.skips)?.lines().map(str::to_owned).collect();
+        let outcome = match () {
+            () if self.is_timed_out => TestOutcome::Failed(format!("{output}\nkilled after {limit:?}")),
+            () if !status.success() => TestOutcome::Failed(format!("{output}\n{status}")),
+            () if !reasons.is_empty() => TestOutcome::Skipped(reasons),
+            () if !self.job.is_single_test || output.contains("test result: ok. 1 passed") => {
+                TestOutcome::Passed
+            }
+            () if output.contains("; 1 ignored") => TestOutcome::Skipped(vec!["marked as ignored".into()]),
+            () => TestOutcome::Failed(format!("{output}\nthe process ended without the result of its test")),
+        };
+        Ok(Some(TestResult {
+            name: self.job.name.clone(),
+            outcome,
+            time: self.began.elapsed(),
+            processor_time,
+        }))
+    }
+}
+
+/// Returns the processor time of all child processes that have been waited for, with that of their own children.
+fn processor_time_of_children() -> Result<Duration> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    Ok(Duration::from_micros((usage.user_time() + usage.system_time()).num_microseconds().unsigned_abs()))
+}
+
+fn with_lowest_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    if let Some(folder) = command.get_current_dir() {
+        nice.current_dir(folder);
+    }
+    nice
+}
+
+/// Kills a process and all that it has started. Tests get no process group of their own, because Ctrl-C would not reach that.
+fn kill_with_descendants(pid: u32) {
+    let Ok(process) = i32::try_from(pid).map(Pid::from_raw) else { return };
+    // A process that has ended meanwhile needs no signal.
+    let _ = kill(process, Signal::SIGSTOP);
+    let has_this_parent = |other: &u32| {
+        let status = fs::read_to_string(format!("/proc/{other}/status")).unwrap_or_default();
+        status.contains(&format!("\nPPid:\t{pid}\n"))
+    };
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let all = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    all.filter(has_this_parent).for_each(kill_with_descendants);
+    let _ = kill(process, Signal::SIGKILL);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs shell scripts as tests, in a folder of their own, and returns the closing lines and the file `marks` of that folder.
+    fn run_scripts(test: &str, time: Duration, scripts: &[(TestGroup, &str)]) -> (String, String) {
+        let folder = std::env::temp_dir().join(format!("redoubt-runner-{}-{test}", std::process::id()));
+        fs::create_dir_all(&folder).expect("a folder");
+        let job = |(group, script): &(TestGroup, &str)| {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]).current_dir(&folder);
+            TestJob { name: (*script).to_owned(), command, group: *group, is_single_test: true }
+        };
+        let limits = RunLimits { servers: 4, computing: 2, time };
+        let report =
+            run(scripts.iter().map(job).collect(), &limits, &folder.join("output")).expect("they run");
+        let marks = fs::read_to_string(folder.join("marks")).expect("a script has written it");
+        fs::remove_dir_all(folder).expect("it is ours");
+        (report.summary(), marks)
+    }
+
+    const LONG: Duration = Duration::from_secs(600);
+
+    #[test]
+    fn a_test_that_would_pass_the_second_time_has_failed() {
+        let script = "test -e marks && echo test result: ok. 1 passed && exit; echo run >> marks; false";
+        let (summary, marks) = run_scripts("once", LONG, &[(TestGroup::Servers, script)]);
+        assert!(summary.ends_with("0 passed, 1 failed, 0 skipped"), "{summary}");
+        assert_eq!(marks, "run\n");
+    }
+
+    #[test]
+    fn only_a_test_that_ran_whole_has_passed() {
+        let scripts = [
+            "echo test result: ok. 1 passed | tee marks",
+            "echo helm is missing >> $REDOUBT_SKIPS; echo test result: ok. 1 passed",
+            "echo helm is missing >> $REDOUBT_SKIPS; false",
+            "echo test result: ok. 0 passed",
+            "echo 'test result: ok. 0 passed; 0 failed; 1 ignored'",
+        ];
+        let (summary, _) = run_scripts("whole", LONG, &scripts.map(|script| (TestGroup::Computing, script)));
+        assert!(summary.contains("helm is missing: 1 test\n"), "{summary}");
+        assert!(summary.ends_with("\n1 passed, 2 failed, 2 skipped"), "{summary}");
+    }
+
+    #[test]
+    fn a_test_that_needs_a_quiet_machine_runs_after_all_others() {
+        let others = [TestGroup::Servers, TestGroup::Computing, TestGroup::Faults];
+        let mut scripts = vec![(TestGroup::Alone, "echo alone >> marks")];
+        scripts.extend(others.repeat(4).into_iter().map(|group| (group, "sleep 0.05; echo other >> marks")));
+        assert_eq!(run_scripts("alone", LONG, &scripts).1, "other\n".repeat(12) + "alone\n");
+    }
+
+    #[test]
+    fn a_test_that_hangs_is_killed_with_its_servers() {
+        let script = "sleep 600 & echo $! > marks; wait";
+        let (summary, server) =
+            run_scripts("hangs", Duration::from_secs(10), &[(TestGroup::Servers, script)]);
+        assert!(summary.ends_with("0 passed, 1 failed, 0 skipped"), "{summary}");
+        let status = || fs::read_to_string(format!("/proc/{}/status", server.trim()));
+        while status().is_ok_and(|status| !status.contains("zombie")) {
+            assert!(!status().is_ok_and(|status| status.contains("sleeping")), "the server is still there");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Programs, libraries and rights that not every machine has. A test that goes without one counts as skipped, not as passed.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Names the file to which a test adds its reasons for skipping. `cargo xtask test` sets it for each test.
+const SKIPS_FILE: &str = "REDOUBT_SKIPS";
+/// Lists, with commas, what `cargo xtask test` has no way to install on this machine.
+const UNAVAILABLE: &str = "REDOUBT_UNAVAILABLE";
+
+/// The kind of thing that a test needs.
+#[derive(Clone, Copy, Debug)]
+pub enum TestNeed<'a> {
+    /// The program, variable or file of this name, which `cargo xtask test` provides.
+    Installed(&'a str),
+    /// Something that no installation provides, in words: "root", "a server with debug assertions".
+    Other(&'a str),
+}
+
+/// Returns `found`. If that is `None`, records that the running test is skipped, and why.
+///
+/// # Panics
+/// When `CI` is set and the missing thing could have been installed.
+pub fn require<T>(found: Option<T>, need: TestNeed<'_>) -> Option<T> {
+    if found.is_some() {
+        return found;
+    }
+    let reason = match need {
+        TestNeed::Installed(name) => {
+            let unavailable = std::env::var(UNAVAILABLE).unwrap_or_default();
+            let is_excused =
+                std::env::var_os("CI").is_none() || unavailable.split(',').any(|item| item == name);
+            assert!(is_excused, "{name} is missing, and CI is set: `cargo xtask test` installs it");
+            format!("{name} is missing\n")
+        }
+        TestNeed::Other(what) => format!("needs {what}\n"),
+    };
+    let recorded = match std::env::var_os(SKIPS_FILE) {
+        Some(path) => File::options().create(true).append(true).open(path),
+        // Not `eprintln!`: libtest hides what a test prints unless the test fails.
+        None => return std::io::stderr().write_all(format!("skipped: {reason}").as_bytes()).ok().and(None),
+    };
+    recorded.and_then(|mut file| file.write_all(reason.as_bytes())).expect("a skip can be recorded");
+    None
+}
+
+/// Returns `is_there`. If that is false, records a skip for something that no installation provides.
+pub fn has(is_there: bool, what: &str) -> bool {
+    require(is_there.then_some(()), TestNeed::Other(what)).is_some()
+}
+
+/// Requires a program in `PATH`.
+pub fn program(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&path).map(|folder| folder.join(name)).find(|path| path.is_file());
+    require(found, TestNeed::Installed(name))
+}
+
+/// Requires a variable in which `cargo xtask test` names a program or a folder.
+pub fn variable(name: &str) -> Option<PathBuf> {
+    require(std::env::var_os(name).map(PathBuf::from), TestNeed::Installed(name))
+}
+
+/// Requires a file of a reference server, by its path in `REDOUBT_PEERS` or `target/peers`.
+pub fn peer_file(path: &str) -> Option<PathBuf> {
+    let peers = std::env::var_os("REDOUBT_PEERS")
+        .map_or_else(|| profile_dir().with_file_name("peers"), PathBuf::from);
+    let peer = path.split('/').next().unwrap_or(path);
+    require(Some(peers.join(path)).filter(|path| path.exists()), TestNeed::Installed(peer))
+}
+
+/// True if the tests run as root. Records no skip.
+pub fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+/// Requires root.
+pub fn root() -> bool {
+    has(is_root(), "root")
+}
+
+/// Requires the right to mount file systems in a mount namespace of the test's own.
+pub fn mounts() -> bool {
+    let unshare = || Command::new("unshare").args(["--mount", "true"]).output();
+    root() && has(unshare().is_ok_and(|output| output.status.success()), "mount namespaces")
+}
+
+/// Returns `target/<profile>`: test programs live in its `deps`.
+pub(crate) fn profile_dir() -> PathBuf {
+    let program = std::env::current_exe().expect("a test knows its own path");
+    let dir = program.parent().expect("a program is in a folder");
+    if dir.ends_with("deps") { dir.parent().expect("deps is in a profile folder").into() } else { dir.into() }
+}
