@@ -87,6 +87,8 @@ fn end(mut server: TestServer) -> KeyspaceDump {
 }
 
 fn rewrite(server: &TestServer) {
+    // Ours begins one at its start if the base file is newer than `rdb-version` allows.
+    until_rewritten(server);
     server.client().run("BGREWRITEAOF");
     until_rewritten(server);
 }
