@@ -146,9 +146,9 @@ pub fn on_both(options: &[(&str, &str)], test: impl Fn(&TestServer)) {
 /// Requires the configuration files in Debian's packages of Redis and Valkey.
 pub fn shipped_configurations() -> Vec<PathBuf> {
     let files = [
-        "redis7/root/etc/redis/redis.conf",
-        "redis8/root/etc/redis/redis.conf",
-        "valkey9/root/etc/valkey/valkey.conf",
+        "redis7/unpacked/etc/redis/redis.conf",
+        "redis8/unpacked/etc/redis/redis.conf",
+        "valkey9/unpacked/etc/valkey/valkey.conf",
     ];
     files.into_iter().filter_map(needs::peer_file).collect()
 }

@@ -29,9 +29,9 @@ impl Releases {
     }
 }
 
-/// Unpacks the packages and their libraries into `root` in the folder, and writes a script for each program into the folder itself.
+/// Unpacks the packages and their libraries into `unpacked` in the folder, and writes a script for each program into the folder itself.
 pub(super) fn unpack(apt: &Apt, packages: &[&str], folder: &Path) -> Result<()> {
-    let root = folder.join("root");
+    let root = folder.join("unpacked");
     fs::create_dir_all(&root)?;
     let dependencies = apt.dependencies(packages)?;
     let libraries = dependencies.iter().map(String::as_str).filter(|name| is_library(name));

@@ -187,7 +187,9 @@ impl NeedSource {
 impl std::fmt::Display for NeedSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            NeedSource::Debian(suite, packages) => write!(f, "{} (Debian {suite})", packages.join(" ")),
+            NeedSource::Debian(suite, packages) => {
+                write!(f, "{} (Debian {suite}, unpacked)", packages.join(" "))
+            }
             NeedSource::Conda(packages) => write!(f, "{} (conda-forge)", packages.join(" ")),
             NeedSource::Python(packages) | NeedSource::PythonWithSource(packages) => {
                 write!(f, "{} (PyPI)", packages.join(" "))
