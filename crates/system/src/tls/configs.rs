@@ -84,7 +84,7 @@ impl Tls {
             tracing::warn!("Clients will refuse encrypted connections: {why}");
         }
         *self.loaded.write() = match loaded {
-            // Nobody has asked for encryption yet.
+            // No setting turns TLS on, so a certificate that cannot be loaded is only a warning.
             Err(why) if !values.is_on() => {
                 tracing::warn!("No encrypted connections are taken: {why}");
                 None
