@@ -4,6 +4,7 @@ An answered increment must never be lost, whatever happens to the nodes meanwhil
 """
 
 import asyncio
+import faulthandler
 import sys
 import threading
 import time
@@ -14,6 +15,7 @@ from redis.cluster import RedisCluster
 
 host, port = sys.argv[1].rsplit(":", 1)
 PATIENCE = 60
+CALL_TIMEOUT = 20
 ended = threading.Event()
 
 
@@ -50,7 +52,7 @@ async def count_async():
         for key in keys:
             pipeline.incr(key)
         try:
-            values = await pipeline.execute(raise_on_error=False)
+            values = await asyncio.wait_for(pipeline.execute(raise_on_error=False), CALL_TIMEOUT)
         except errors():
             assert time.monotonic() - last < PATIENCE, "the cluster does not come back"
             continue
@@ -81,6 +83,7 @@ for thread in threads:
 print("ready", flush=True)
 sys.stdin.read()
 ended.set()
+faulthandler.dump_traceback_later(2 * PATIENCE, exit=True)
 for thread in threads:
     thread.join()
 sys.exit(1 if failed else 0)

@@ -202,7 +202,9 @@ fn the_rest_goes_on_when_a_majority_is_lost_for_good() {
     let left: Vec<usize> = (0..4).filter(|node| !lost.contains(node)).collect();
     until("they know it", || left.iter().all(|node| cluster.nodes[*node].field("ha", "ha_majority") == "0"));
     assert_eq!(cluster.nodes[left[0]].client().line(take_over), ok(), "nothing is missing");
-    until("both serve", || left.iter().all(|node| is_up(&cluster.nodes[*node])));
+    // The cluster is up for a node before that node has applied its own promotion.
+    let serves = |node: &TestNode| is_up(node) && node.field("ha", "ha_serving") == "1";
+    until("both serve", || left.iter().all(|node| serves(&cluster.nodes[*node])));
     check_keys(&cluster);
     // The one that has begun the cluster anew votes alone. Without it the other answers for all slots, and misses half of the keys.
     cluster.nodes[left[0]].kill();

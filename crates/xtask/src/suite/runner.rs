@@ -36,7 +36,8 @@ struct RunningTest {
     output: PathBuf,
     /// The file in which it records why it is skipped.
     skips: PathBuf,
-    is_timed_out: bool,
+    /// The command lines of its processes, once they are killed for exceeding the time limit.
+    killed: Option<String>,
 }
 
 /// Runs the jobs. `folder` takes their output while they run.
@@ -102,15 +103,14 @@ impl RunningTest {
         }
         job.command.env("REDOUBT_SKIPS", &skips).stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
         let child = job.command.spawn().with_context(|| format!("starting {}", show(&job.command)))?;
-        Ok(RunningTest { job, child, began: Instant::now(), output, skips, is_timed_out: false })
+        Ok(RunningTest { job, child, began: Instant::now(), output, skips, killed: None })
     }
 
     /// Returns the result if the test has ended. Kills it if it has exceeded its time.
     fn poll(&mut self, limit: Duration) -> Result<Option<TestResult>> {
         let limit = if self.job.group == TestGroup::Computing { 10 * limit } else { limit };
-        if self.began.elapsed() > limit && !self.is_timed_out {
-            self.is_timed_out = true;
-            kill_with_descendants(self.child.id());
+        if self.began.elapsed() > limit && self.killed.is_none() {
+            self.killed = Some(kill_with_descendants(self.child.id()));
         }
         let before = processor_time_of_children()?;
         let Some(status) = self.child.try_wait()? else { return Ok(None) };
@@ -118,7 +118,9 @@ impl RunningTest {
         let output = String::from_utf8_lossy(&fs::read(&self.output)?).into_owned();
         let reasons: Vec<String> = fs::read_to_string(&self.skips)?.lines().map(str::to_owned).collect();
         let outcome = match () {
-            () if self.is_timed_out => TestOutcome::Failed(format!("{output}\nkilled after {limit:?}")),
+            () if let Some(killed) = &self.killed => {
+                TestOutcome::Failed(format!("{output}\nkilled after {limit:?}:\n{killed}"))
+            }
             () if !status.success() => TestOutcome::Failed(format!("{output}\n{status}")),
             () if !reasons.is_empty() => TestOutcome::Skipped(reasons),
             () if !self.job.is_single_test || output.contains("test result: ok. 1 passed") => {
@@ -157,9 +159,11 @@ fn with_lowest_priority(command: &Command) -> Command {
     nice
 }
 
-/// Kills a process and all that it has started. Tests get no process group of their own, because Ctrl-C would not reach that.
-fn kill_with_descendants(pid: u32) {
-    let Ok(process) = i32::try_from(pid).map(Pid::from_raw) else { return };
+/// Kills a process and all that it has started, and returns their command lines. Tests get no process group of their own, because
+/// Ctrl-C would not reach that.
+fn kill_with_descendants(pid: u32) -> String {
+    let Ok(process) = i32::try_from(pid).map(Pid::from_raw) else { return String::new() };
+    let command = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default().replace('\0', " ");
     // A process that has ended meanwhile needs no signal.
     let _ = kill(process, Signal::SIGSTOP);
     let has_this_parent = |other: &u32| {
@@ -168,8 +172,9 @@ fn kill_with_descendants(pid: u32) {
     };
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     let all = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    all.filter(has_this_parent).for_each(kill_with_descendants);
+    let descendants: String = all.filter(has_this_parent).map(kill_with_descendants).collect();
     let _ = kill(process, Signal::SIGKILL);
+    format!("    {command:.160}\n{descendants}")
 }
 
 #[cfg(test)]
