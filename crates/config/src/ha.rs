@@ -44,6 +44,8 @@ pub struct HaValues {
     /// `host:port`; empty: found out.
     pub announce_peers: String,
     pub zone: String,
+    /// The zone that clients are told.
+    pub availability_zone: String,
     /// Settings of a deployment with several shards.
     pub cluster: ClusterValues,
 }
@@ -72,9 +74,15 @@ impl Config {
             },
             announce_clients: self.text("ha-announce-clients"),
             announce_peers: self.text("ha-announce-peers"),
-            zone: self.text("ha-zone"),
+            zone: self.first_text(["ha-zone", "availability-zone"]),
+            availability_zone: self.first_text(["availability-zone", "ha-zone"]),
             cluster: self.cluster(),
         }
+    }
+
+    /// Returns the first of these settings that is not empty.
+    fn first_text(&self, names: [&str; 2]) -> String {
+        names.into_iter().map(|name| self.text(name)).find(|text| !text.is_empty()).unwrap_or_default()
     }
 
     /// Returns the number of nodes needed to bootstrap. A cluster needs all nodes of its shards.

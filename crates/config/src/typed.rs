@@ -87,6 +87,7 @@ pub struct SnapshotValues {
     pub rdb_key_save_delay: i64,
     /// Seconds between snapshots that are kept; 0: none is.
     pub every_s: i64,
+    pub last_backup_time: i64,
     /// Number of snapshots that are kept.
     pub keep: usize,
 }
@@ -555,6 +556,7 @@ impl Config {
             rdb_key_save_delay: self.integer("rdb-key-save-delay"),
             every_s: self.integer("snapshot-every"),
             keep: self.number("snapshot-keep"),
+            last_backup_time: self.integer("last-backup-time"),
         }
     }
 

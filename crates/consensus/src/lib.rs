@@ -36,7 +36,8 @@ mod types;
 pub use driver::{Driver, Inbox};
 pub use group::GroupError;
 pub use network::{
-    Connection, Connections, Encryption, MemberKeys, Peer, Plain, PublicKey, Secret, Stream, Traffic,
+    Connection, Connections, Encryption, MemberKeys, Peer, PeerAddresses, PeerAnswer, Plain, PublicKey,
+    Secret, Stream, Traffic,
 };
 pub use node::Node;
 pub use propose::ProposeError;

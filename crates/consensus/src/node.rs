@@ -5,8 +5,8 @@
 
 use super::group::GroupError;
 use super::network::{
-    Connections, Encryption, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PublicKey, RaftCallError,
-    RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
+    Connections, Encryption, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PeerAddresses, PeerAnswer,
+    PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
 };
 use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
@@ -262,6 +262,18 @@ impl Node {
     #[must_use]
     pub fn connections(&self) -> Arc<Connections> {
         Arc::clone(&self.net.connections)
+    }
+
+    /// The IP addresses of the nodes that announce names.
+    #[must_use]
+    pub fn addresses(&self) -> Arc<PeerAddresses> {
+        Arc::clone(&self.net.ips)
+    }
+
+    /// Returns the outcome of the last attempt to connect for [`Node::control_to`].
+    #[must_use]
+    pub fn answer_at(&self, address: &str) -> PeerAnswer {
+        self.net.answer_at(address)
     }
 
     /// Records a node's address as reported by a third node. An address announced by its current incarnation takes

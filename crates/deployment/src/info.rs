@@ -33,6 +33,7 @@ pub fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_node_protocol", shared.replication.node_protocol());
     page.field("ha_shared_key", u8::from(shared.replication.nodes().has_shared_key()));
     page.field("ha_majority", u8::from(!view.is_cut_off));
+    page.field("ha_ready", u8::from(ha.readiness().is_ok()));
     if let Some(shard) = view.shard() {
         page.field("ha_epoch", shard.epoch);
         page.field("ha_primary", name(shard.primary.node));

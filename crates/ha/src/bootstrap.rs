@@ -73,6 +73,11 @@ impl Bootstrap {
         Bootstrap { me, expect, rules, tries, attempt: None, promised, peers, gone }
     }
 
+    /// Sets the number of promises that initialising takes.
+    pub(crate) fn expect(&mut self, count: usize) {
+        self.expect = count;
+    }
+
     /// Returns the state that must be persisted before the next hello is sent.
     #[must_use]
     pub fn to_keep(&self) -> (u64, Option<BootstrapAttempt>) {

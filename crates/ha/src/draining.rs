@@ -33,9 +33,7 @@ impl DrainPlan {
     /// Derives the plan from the topology. `wanted` is the desired number of copies per shard.
     #[must_use]
     pub fn new(topology: &Topology, wanted: usize) -> DrainPlan {
-        let named = topology.settings.get(DRAIN).and_then(|value| named(value)).unwrap_or_default();
-        let nodes: BTreeSet<NodeId> =
-            named.into_iter().filter(|node| topology.members.contains_key(node)).collect();
+        let nodes = topology.draining();
         let slots = |id: ShardId| -> u64 {
             let own = topology.slots.iter().filter(|range| range.shard == id);
             own.map(|range| u64::from(range.last - range.first) + 1).sum()
@@ -77,14 +75,15 @@ impl DrainPlan {
     /// Number of draining nodes that cannot be stopped yet without losing keys or copies.
     #[must_use]
     pub fn needed(&self, topology: &Topology) -> usize {
-        let is_needed = |node: &&NodeId| {
-            let Some((id, shard)) = topology.shard_of(**node) else { return false };
-            let has_slots = topology.slots.iter().any(|range| range.shard == id);
-            let others =
-                topology.current_in_sync(shard).filter(|one| !self.nodes.contains(&one.node)).count();
-            has_slots && (shard.primary.node == **node || others < self.copies)
-        };
-        self.nodes.iter().filter(is_needed).count()
+        self.nodes.iter().filter(|node| self.needs(topology, **node)).count()
+    }
+
+    /// True if a draining node cannot be stopped yet.
+    pub(crate) fn needs(&self, topology: &Topology, node: NodeId) -> bool {
+        let Some((id, shard)) = topology.shard_of(node) else { return false };
+        let has_slots = topology.slots.iter().any(|range| range.shard == id);
+        let others = topology.current_in_sync(shard).filter(|one| !self.nodes.contains(&one.node)).count();
+        has_slots && (shard.primary.node == node || others < self.copies)
     }
 }
 

@@ -30,6 +30,7 @@ pub mod agent;
 pub mod bootstrap;
 pub mod claims;
 pub mod controller;
+pub mod departure;
 pub mod draining;
 pub mod entry;
 pub mod event;

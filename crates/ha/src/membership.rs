@@ -7,16 +7,23 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Most voters a group has: more make every commit slower and no deployment safer.
 const VOTERS_MAX: usize = 5;
 
+/// Returns the desired number of voters: the largest odd number that so many members can fill.
+#[must_use]
+pub fn voters_for(members: usize) -> usize {
+    let count = members.min(VOTERS_MAX);
+    if count.is_multiple_of(2) { count.saturating_sub(1) } else { count }.max(1)
+}
+
 /// The members, their zones and their liveness, from which the next voters are chosen.
 #[derive(Debug, Clone, Default)]
 pub struct MembershipView {
     /// The current voters.
     pub voters: BTreeSet<NodeId>,
-    /// All members, with their zones. A voter that is not among them was forgotten.
+    /// All members, with their zones. A voter that is not among them was forgotten, or is leaving.
     pub members: BTreeMap<NodeId, String>,
     /// Members that were heard just now and have the log.
     pub live: BTreeSet<NodeId>,
-    /// Removed members that still vote and were heard recently.
+    /// Removed or leaving members that still vote and were heard recently.
     pub leaving: BTreeSet<NodeId>,
     /// Members that were silent for `Timing::replace`.
     pub dead: BTreeSet<NodeId>,
@@ -37,10 +44,8 @@ impl MembershipView {
         (has_majority(&self.voters) && has_majority(&next)).then_some(next)
     }
 
-    /// Returns the desired number of voters: the largest odd number that the members can fill.
     fn target(&self) -> usize {
-        let count = self.members.len().min(VOTERS_MAX);
-        if count.is_multiple_of(2) { count.saturating_sub(1) } else { count }.max(1)
+        voters_for(self.members.len())
     }
 
     fn forgotten_removed(&self) -> Option<BTreeSet<NodeId>> {

@@ -110,8 +110,16 @@ pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(Sha
         // As nearly always, and the controller asks at every step.
         return Vec::new();
     }
-    let mut copies: BTreeMap<ShardId, Vec<NodeId>> =
-        topology.shards.iter().map(|(&id, shard)| (id, shard.replicas.iter().copied().collect())).collect();
+    // A shard that has lost its slots and its last node has ended.
+    let exists = |(id, shard): &(&ShardId, &Shard)| {
+        !shard.replicas.is_empty() || topology.slots.iter().any(|range| range.shard == **id)
+    };
+    let mut copies: BTreeMap<ShardId, Vec<NodeId>> = topology
+        .shards
+        .iter()
+        .filter(exists)
+        .map(|(&id, shard)| (id, shard.replicas.iter().copied().collect()))
+        .collect();
     let (mut inherited, mut chosen) = (Vec::new(), Vec::new());
     for node in new() {
         if let Some(home) = shard_at_address(topology, node) {

@@ -9,6 +9,7 @@ use super::link::{PrimaryAddress, PrimaryLinkState};
 use super::{Feed, Replication, new_id};
 use crate::Replicated;
 use parking_lot::{Mutex, MutexGuard};
+use redoubt_consensus::PeerAddresses;
 use redoubt_engine::client::Client;
 use redoubt_engine::situation::Situation;
 use redoubt_files::{ReplicationMetadata, epoch_record, said_epoch};
@@ -85,6 +86,8 @@ pub(super) struct ManagedReplication {
     in_sync: Mutex<Vec<Process>>,
     /// Present address of the primary that is followed: its port may change while it leads.
     primary: Mutex<Option<EpochPrimary>>,
+    /// The IP addresses behind the names of the other nodes.
+    pub(super) addresses: Mutex<Arc<PeerAddresses>>,
 }
 
 /// Address of a primary, and the epoch in which it leads a shard: each shard counts its own epochs.
@@ -145,6 +148,7 @@ impl Default for ManagedReplication {
             held: Mutex::default(),
             in_sync: Mutex::default(),
             primary: Mutex::default(),
+            addresses: Mutex::default(),
             watches_end: AtomicBool::new(false),
             defers_acks: AtomicBool::new(false),
             protocol: AtomicU8::new(0),

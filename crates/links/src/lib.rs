@@ -28,6 +28,7 @@ mod client;
 mod cron;
 mod cursor;
 mod deployment;
+mod dial;
 pub mod digest;
 mod external_primary;
 mod external_stream;

@@ -53,7 +53,8 @@ Usage: {} [/path/to/redis.conf] [options] [-]
        {} migrate --from redis://[[user]:password@]host[:port] --to redis://... [--cutover ask|auto|never]
        {} migrate --check --from redis://...   what moving a running Redis takes
        {} backup --from redis://... <file or ->   all data of a running server, deployment or cluster
-       {} restore [--merge|--replace] [--skip-unknown] --to redis://... <file or ->   and back
+       {} backup --keep <count> --from redis://... <folder or s3://bucket/prefix>   a series of backups
+       {} restore [--merge|--replace] [--skip-unknown] --to redis://... <file, series or ->   and back
        {} ping | health [-h <host>] [-p <port>] [--user <name>] [-a <password>] [-t <seconds>]
                [--tls] [--cacert <file>] [--cert <file> --key <file>] [--insecure]   for probes
        For servers with TLS, migrate, backup and restore take rediss:// and the same files.

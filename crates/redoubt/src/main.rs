@@ -7,6 +7,8 @@ mod check;
 mod cli;
 mod demo;
 mod encryption;
+mod https;
+mod kubernetes;
 mod migrate;
 mod password;
 mod probe;
@@ -84,5 +86,15 @@ fn load(sources: &ConfigSources) -> Result<Config, String> {
         std::io::stdin().read_to_end(&mut text)?;
         Ok(decode_text(&text))
     })?;
-    password::add(config, |name| std::env::var(name).ok())
+    password::add(add_zone(config)?, |name| std::env::var(name).ok())
+}
+
+/// Returns the configuration with the zone of the environment, unless it has one.
+fn add_zone(config: Config) -> Result<Config, String> {
+    let mut variables =
+        ["REDOUBT_ZONE", "REDOUBT_DEFAULT_ZONE"].into_iter().filter_map(|name| std::env::var(name).ok());
+    match variables.find(|zone| !zone.is_empty() && config.values().ha.zone.is_empty()) {
+        Some(zone) => config.with("ha-zone", &zone).map_err(|error| error.to_string()),
+        None => Ok(config),
+    }
 }

@@ -1,6 +1,8 @@
 //! From a configuration to a process that serves until it is told to end.
 
+use crate::kubernetes::StatefulSet;
 use redoubt_server::config::{Config, Values};
+use redoubt_server::ha::{Founders, WorkloadFollower};
 use redoubt_server::load::LoadError;
 use redoubt_server::shared::Shared;
 use redoubt_server::snapshot::{Shutdown, shut_down};
@@ -72,14 +74,18 @@ fn check_folder(values: &Values) -> Result<(), String> {
 }
 
 fn serve(config: Config, values: &Values, signals: process::Signals) -> Result<(), String> {
+    let stateful_set = StatefulSet::from_environment()?.filter(|_| values.ha.enabled);
     let server = Server::builder()
         .config(config)
+        .founders(if stateful_set.is_some() { Founders::Unknown } else { Founders::Configured })
         .secret_files(crate::password::files())
         .open()
         .map_err(|error| error.to_string())?;
     logging::serve(server.shared());
     tracing::warn!("Server initialized");
-    end_by_signal(&server, signals)?;
+    let follower =
+        stateful_set.map(|set| WorkloadFollower::start(server.shared(), Box::new(set))).transpose();
+    end_by_signal(&server, signals, follower.map_err(|error| format!("could not start a thread: {error}"))?)?;
     match server.load() {
         Ok(()) => announce(&server, values),
         Err(StartError::Load(stopped @ LoadError::Stopped)) => tracing::warn!("{stopped}"),
@@ -109,18 +115,26 @@ fn announce(server: &Handle, values: &Values) {
     notify_supervisor(values, "STATUS=Ready to accept connections\nREADY=1\n");
 }
 
-fn end_by_signal(server: &Handle, signals: process::Signals) -> Result<(), String> {
+fn end_by_signal(
+    server: &Handle,
+    signals: process::Signals,
+    follower: Option<Arc<WorkloadFollower>>,
+) -> Result<(), String> {
     let shared = Arc::clone(server.shared());
     std::thread::Builder::new()
         .name("signals".into())
-        .spawn(move || handle_signals(&signals, &shared))
+        .spawn(move || handle_signals(&signals, &shared, follower.as_ref()))
         .map(drop)
         .map_err(|error| format!("could not start a thread: {error}"))
 }
 
 /// Ends the server at a signal, as its setting says. Shells and containers send signals twice: another one meanwhile cuts
 /// short the wait for replicas, never the save. After a save that failed, the next one ends the server without.
-fn handle_signals(signals: &process::Signals, shared: &Arc<Shared>) {
+fn handle_signals(
+    signals: &process::Signals,
+    shared: &Arc<Shared>,
+    follower: Option<&Arc<WorkloadFollower>>,
+) {
     let ending = Arc::new(AtomicBool::new(false));
     loop {
         let signal = signals.wait();
@@ -139,9 +153,13 @@ fn handle_signals(signals: &process::Signals, shared: &Arc<Shared>) {
             process::Signal::Term => &values.shutdown_on_sigterm,
         });
         how.force |= shared.snapshots.has_shutdown_failed_to_save();
-        let (shared, again) = (Arc::clone(shared), Arc::clone(&ending));
+        let (shared, again, follower) = (Arc::clone(shared), Arc::clone(&ending), follower.cloned());
         let end = move || {
+            if let Some(follower) = &follower {
+                follower.prepare_stop(|| how.now || shared.snapshots.ending.hurried.load(Relaxed));
+            }
             if shut_down(&shared, how).is_err() {
+                follower.iter().for_each(|follower| follower.cancel_stop());
                 let next = match shared.snapshots.has_shutdown_failed_to_save() {
                     true => ". The next signal ends the server without saving",
                     false => "",

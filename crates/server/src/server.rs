@@ -46,6 +46,7 @@ pub struct Builder {
     config: Config,
     disk: Option<Arc<dyn Folder>>,
     secrets: SecretFiles,
+    founders: ha::Founders,
 }
 
 impl Builder {
@@ -64,6 +65,12 @@ impl Builder {
     /// Follows these files with secrets: what changes in them holds without a restart.
     pub fn secret_files(mut self, files: SecretFiles) -> Builder {
         self.secrets = files;
+        self
+    }
+
+    /// Sets where the number of nodes that begin the deployment comes from, for a node with a [`ha::WorkloadFollower`].
+    pub fn founders(mut self, founders: ha::Founders) -> Builder {
+        self.founders = founders;
         self
     }
 
@@ -97,6 +104,7 @@ impl Builder {
         shared.publish(&shared.config.read());
         shared.change_users(None, |all| *all = users);
         self.disk.into_iter().for_each(|disk| shared.use_disk(disk));
+        shared.ha.iter().for_each(|ha| ha.set_founders(self.founders));
         shared.loading.begin(0);
         shared.memory.recalibrate();
         shared.port.store(port, Relaxed);

@@ -35,6 +35,8 @@ const ROWS: &[Setting] = &[
         .about("seconds between snapshots that are kept in the folder `snapshots`; 0: none"),
     Setting::new("snapshot-keep", int(1, 100_000), "7")
         .about("how many of these snapshots are kept"),
+    Setting::new("last-backup-time", int(0, i64::MAX), "0")
+        .about("Unix time of the last backup, for the metrics; `backup --keep` sets it"),
     Setting::new("appendonly", ValueKind::Bool, "no").of_data(),
     Setting::new(
         "appendfilename",

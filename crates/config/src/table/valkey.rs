@@ -12,12 +12,10 @@ const ONE_ADDRESS: &str = "clients and nodes are told the same address";
 
 const ROWS: &[Setting] = &[
     of_valkey("active-defrag-cycle-us", int(0, 100_000), "500", DEFRAG),
-    of_valkey(
-        "availability-zone",
-        ValueKind::Text,
-        "",
-        "clients are not told; ha-zone spreads copies over zones",
-    ),
+    Setting::new("availability-zone", ValueKind::Text, "")
+        .hidden()
+        .of_node()
+        .about("the zone that HELLO and INFO name, if not `ha-zone`; also the default of that setting"),
     of_valkey("cluster-announce-client-ipv4", ValueKind::Text, "", ONE_ADDRESS),
     of_valkey("cluster-announce-client-ipv6", ValueKind::Text, "", ONE_ADDRESS),
     of_valkey("cluster-announce-client-port", int(0, 65535), "0", ONE_ADDRESS),

@@ -26,6 +26,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 /// Version of the protocol between nodes.
 pub(super) const PROTOCOL: u16 = 1;
 
+/// The end of the nonce of a program that reads `Frame::Addresses`. Released nodes refuse an introduction with another field.
+const READS_ADDRESSES: &[u8] = b"address1";
+
 /// A node's identity and nonce, sent in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Introduction {
@@ -36,6 +39,12 @@ pub(super) struct Introduction {
     /// The node's listening address, `host:port`.
     pub(super) address: String,
     pub(super) nonce: [u8; 32],
+}
+
+impl Introduction {
+    pub(super) fn reads_addresses(&self) -> bool {
+        self.nonce.ends_with(READS_ADDRESSES)
+    }
 }
 
 /// One message of the handshake in which two nodes authenticate each other: hello, challenge, proof, welcome or refusal.
@@ -114,7 +123,9 @@ pub(super) struct Authenticator {
 /// Returns an unpredictable nonce.
 pub(super) fn nonce() -> std::io::Result<[u8; 32]> {
     let mut nonce = [0; 32];
-    getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
+    let (random, mark) = nonce.split_at_mut(32 - READS_ADDRESSES.len());
+    getrandom::fill(random).map_err(std::io::Error::other)?;
+    mark.copy_from_slice(READS_ADDRESSES);
     Ok(nonce)
 }
 

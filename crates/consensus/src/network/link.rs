@@ -2,10 +2,12 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::{FrameQueue, Outbox};
+use super::dial::DialledPeer;
 use super::handshake::HandshakeError;
+use super::lookup::NameLookup;
 use super::trust::{GRACE, TrustedPeer};
-use super::wire::{self, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
-use super::{Peer, RaftTransport, Stream};
+use super::wire::{self, AddressReport, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
+use super::{RaftTransport, Stream};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
@@ -13,7 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
@@ -53,6 +54,34 @@ pub(crate) enum RaftCallError {
     Encoding(String),
 }
 
+/// The outcome of the last attempt to connect to an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerAnswer {
+    /// Not tried yet, no answer in time, or a node that does not admit this one.
+    Unknown,
+    /// The machine says that nothing listens there.
+    NotListening,
+    /// A node that belonged to no deployment.
+    Alone,
+    /// A node of a deployment.
+    Member,
+}
+
+impl PeerAnswer {
+    fn of(outcome: &Result<DialledPeer, HandshakeError>) -> PeerAnswer {
+        match outcome {
+            Ok(dialled) if dialled.other.peer.cluster.is_some() => PeerAnswer::Member,
+            Ok(_) => PeerAnswer::Alone,
+            Err(HandshakeError::Wire(WireError::Io(error)))
+                if error.kind() == io::ErrorKind::ConnectionRefused =>
+            {
+                PeerAnswer::NotListening
+            }
+            Err(_) => PeerAnswer::Unknown,
+        }
+    }
+}
+
 /// The requests on a link that await a response: by request id, the channel to the caller.
 type PendingRpcs = HashMap<u64, oneshot::Sender<RaftResponse>>;
 
@@ -79,6 +108,7 @@ enum RaftLinkState {
 pub(super) struct RaftLink {
     state: watch::Receiver<RaftLinkState>,
     demand: Arc<Notify>,
+    answer: Arc<Mutex<PeerAnswer>>,
     ids: AtomicU64,
     used: Mutex<Instant>,
     silence: Duration,
@@ -100,10 +130,23 @@ impl RaftLink {
         let (tell, state) = watch::channel(RaftLinkState::Down(0, "not tried yet".into()));
         let demand = Arc::new(Notify::new());
         let silence = net.times.silence;
-        let link =
-            RaftLink { state, demand, ids: AtomicU64::new(0), used: Mutex::new(Instant::now()), silence };
+        let answer = Arc::new(Mutex::new(PeerAnswer::Unknown));
+        let link = RaftLink {
+            state,
+            demand,
+            answer,
+            ids: AtomicU64::new(0),
+            used: Mutex::new(Instant::now()),
+            silence,
+        };
         let link = Arc::new(link);
-        let task = keep(Arc::downgrade(net), target, class, Arc::clone(&link.demand), tell);
+        let task = keep(
+            Arc::downgrade(net),
+            (target, class),
+            Arc::clone(&link.demand),
+            Arc::clone(&link.answer),
+            tell,
+        );
         let mut stop = net.stop.subscribe();
         tokio::spawn(async move {
             tokio::select! {
@@ -112,6 +155,10 @@ impl RaftLink {
             }
         });
         link
+    }
+
+    pub(super) fn answer(&self) -> PeerAnswer {
+        *self.answer.lock()
     }
 
     pub(super) fn unused_for(&self) -> Duration {
@@ -187,12 +234,12 @@ impl RaftLink {
 /// Connects whenever that is asked for, until the link is dropped.
 async fn keep(
     net: Weak<RaftTransport>,
-    target: LinkTarget,
-    class: TrafficClass,
+    (target, class): (LinkTarget, TrafficClass),
     demand: Arc<Notify>,
+    answer: Arc<Mutex<PeerAnswer>>,
     state: watch::Sender<RaftLinkState>,
 ) {
-    let mut tries = 0;
+    let (mut tries, mut lookup) = (0, NameLookup::default());
     loop {
         tokio::select! {
             () = demand.notified() => {}
@@ -200,10 +247,12 @@ async fn keep(
         }
         let Some(net) = net.upgrade() else { return };
         tries += 1;
-        match timeout(net.times.connect, connect(&net, &target)).await {
-            Ok(Ok((stream, peer))) => {
+        let outcome = connect(&net, &target, &mut lookup).await;
+        *answer.lock() = PeerAnswer::of(&outcome);
+        match outcome {
+            Ok(DialledPeer { stream, other, at }) => {
                 let why = tokio::select! {
-                    why = run(&net, stream, &peer, class, &state) => why,
+                    why = run(&net, stream, (&other, &at), class, &state) => why,
                     () = state.closed() => return,
                 };
                 if matches!(why, WireError::Revoked) {
@@ -212,19 +261,15 @@ async fn keep(
                 }
                 state.send_replace(RaftLinkState::Down(tries, why.to_string()));
             }
-            Ok(Err(error)) => {
+            Err(error) => {
                 if error.is_refusal() {
                     let about = net.describe(&target);
                     net.complain(&about, &error);
                 }
                 state.send_replace(RaftLinkState::Down(tries, error.to_string()));
-                tokio::time::sleep(net.times.pause).await;
-            }
-            Err(_) => {
-                state.send_replace(RaftLinkState::Down(
-                    tries,
-                    format!("no connection in {:?}", net.times.connect),
-                ));
+                if !matches!(error, HandshakeError::Wire(WireError::Silent(_))) {
+                    tokio::time::sleep(net.times.pause).await;
+                }
             }
         }
     }
@@ -240,36 +285,23 @@ impl RaftTransport {
 }
 
 async fn connect(
-    net: &Arc<RaftTransport>,
+    net: &RaftTransport,
     target: &LinkTarget,
-) -> Result<(Box<dyn Stream>, TrustedPeer), HandshakeError> {
+    lookup: &mut NameLookup,
+) -> Result<DialledPeer, HandshakeError> {
     let (address, node) = match target {
         LinkTarget::Node(node) => (net.address(*node), Some(*node)),
         LinkTarget::Address(address) => (Some(address.clone()), None),
     };
     let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
-    let address = address.ok_or_else(|| WireError::from(unknown()))?;
-    let timeouts = ReadTimeouts { silence: net.times.connect, frame: net.times.connect };
-    let mut party = net.party(timeouts).map_err(WireError::from)?;
-    let (stream, (other, credential)) = loop {
-        let stream = TcpStream::connect(&address).await.map_err(WireError::from)?;
-        stream.set_nodelay(true).map_err(WireError::from)?;
-        let mut stream = net.encryption.call(stream).map_err(WireError::from)?;
-        match party.call(&mut stream, node).await {
-            Err(HandshakeError::NextCredential) => party.refused += 1,
-            outcome => break (stream, outcome?),
-        }
-    };
-    let peer = Peer::from(other);
-    net.learn(peer.node, &peer.address, peer.incarnation);
-    Ok((stream, TrustedPeer::new(peer, credential, true)))
+    net.dial(&address.ok_or_else(|| WireError::from(unknown()))?, node, lookup).await
 }
 
 /// Runs an established connection until it ends, and returns the reason.
 async fn run(
     net: &RaftTransport,
     stream: Box<dyn Stream>,
-    other: &TrustedPeer,
+    (other, at): (&TrustedPeer, &AddressReport),
     class: TrafficClass,
     state: &watch::Sender<RaftLinkState>,
 ) -> WireError {
@@ -296,6 +328,8 @@ async fn run(
     let why = tokio::select! {
         why = receive(net, reader, other, &live) => why,
         () = revoked => WireError::Revoked,
+        never = net.tell_addresses(other, &live.out) => never,
+        () = net.outdated(at, other) => WireError::Closed,
         why = write(net, writer, queue) => why,
         () = live.close.notified() => WireError::Silent(net.times.silence),
     };
@@ -324,6 +358,7 @@ async fn receive(
                 drop(waiter.map(|waiter| waiter.send(response)));
             }
             Ok(Frame::Keys { members, password }) => net.take_keys(other, members, password),
+            Ok(Frame::Addresses { own, others }) => net.take_addresses(other, own, others),
             Ok(Frame::Request { .. } | Frame::Control(_)) => {
                 let error = io::Error::new(io::ErrorKind::InvalidData, "a question where answers go");
                 return error.into();

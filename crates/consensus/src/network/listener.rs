@@ -6,7 +6,7 @@ use super::handshake::{Authenticator, HandshakeError, HandshakeRefusal};
 use super::link::write;
 use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, Frame, ReadTimeouts, WireError};
-use super::{Peer, RaftTransport, RpcHandler, Stream};
+use super::{RaftTransport, RpcHandler, Stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -59,6 +59,7 @@ impl RaftTransport {
         service: Arc<dyn RpcHandler>,
     ) {
         let mut stop = self.stop.subscribe();
+        self.listening.lock().extend(listener.local_addr().map(|address| address.ip()));
         let (unauthenticated, mut number) = (Arc::new(PendingHandshakes::default()), 0);
         let peers = Arc::new(Semaphore::new(PEERS_MAX));
         let mut connections = JoinSet::new();
@@ -99,17 +100,14 @@ impl RaftTransport {
         let (limit, is_local) = (self.times.handshake, address.ip().to_canonical().is_loopback());
         let outcome = async {
             stream.set_nodelay(true).map_err(WireError::from)?;
+            let own_ip = self.own_ip(stream.local_addr().map_err(WireError::from)?.ip());
             let mut stream = self.encryption.answer(stream).map_err(WireError::from)?;
             let party = self.party(ReadTimeouts { silence: limit, frame: limit }).map_err(WireError::from)?;
             let other = Authenticator { is_local, ..party }.answer(&mut stream).await?;
-            Ok::<_, HandshakeError>((stream, other))
+            Ok::<_, HandshakeError>((stream, self.trust(other, is_local, own_ip)))
         };
         match tokio::time::timeout(limit, outcome).await {
-            Ok(Ok((stream, (other, credential)))) => {
-                let peer = Peer::from(other);
-                self.learn(peer.node, &peer.address, peer.incarnation);
-                return Some((stream, TrustedPeer::new(peer, credential, is_local)));
-            }
+            Ok(Ok(admitted)) => return Some(admitted),
             Ok(Err(HandshakeError::Refusing(HandshakeRefusal::Secret)))
                 if !is_local && self.keyring.borrow().is_protected =>
             {
@@ -140,6 +138,7 @@ impl RaftTransport {
             why = self.answer_all(BufReader::new(reader), from, service, &out) => why,
             why = write(self, writer, queue) => why,
             () = revoked => WireError::Revoked,
+            never = self.tell_addresses(from, &out) => never,
         }
     }
 
@@ -175,6 +174,7 @@ impl RaftTransport {
                 }
                 Ok(Frame::Control(bytes)) => service.control(from, bytes),
                 Ok(Frame::Keys { members, password }) => self.take_keys(caller, members, password),
+                Ok(Frame::Addresses { own, others }) => self.take_addresses(caller, own, others),
                 Ok(Frame::Response { .. }) => {
                     let text = "an answer where questions go";
                     return std::io::Error::new(std::io::ErrorKind::InvalidData, text).into();

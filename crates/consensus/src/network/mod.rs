@@ -1,24 +1,29 @@
 //! Nodes talking to each other, on a port of their own: requests of Raft and messages of the control plane over one
 //! authenticated connection per direction, and a second one for snapshots, which must not hold up heartbeats.
 
+mod addresses;
 mod client;
 mod connections;
+mod dial;
 mod encryption;
 mod handshake;
 mod keyring;
 mod link;
 mod listener;
+mod lookup;
 mod secret;
 #[cfg(test)]
 mod tests;
 mod trust;
 mod wire;
 
+pub use addresses::PeerAddresses;
 pub(super) use client::RaftClientFactory;
 pub use connections::{Connection, Connections, Traffic};
 pub use encryption::{Encryption, Plain, Stream};
 pub(super) use keyring::{KeyPair, Keyring};
 pub use keyring::{MemberKeys, PublicKey};
+pub use link::PeerAnswer;
 pub(super) use link::RaftCallError;
 pub use secret::Secret;
 pub(super) use wire::{RaftRequest, RaftResponse};
@@ -30,6 +35,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -110,6 +116,9 @@ pub(super) struct RaftTransport {
     encryption: Arc<dyn Encryption>,
     times: NetworkTimeouts,
     addresses: Mutex<HashMap<u64, PeerAddress>>,
+    pub(super) ips: Arc<PeerAddresses>,
+    /// The IP addresses of this node's listening sockets.
+    listening: Mutex<Vec<IpAddr>>,
     links: Mutex<HashMap<(LinkTarget, TrafficClass), Arc<RaftLink>>>,
     pub(super) connections: Arc<Connections>,
     complaints: Mutex<HashMap<String, Instant>>,
@@ -135,6 +144,8 @@ impl RaftTransport {
             encryption,
             times,
             addresses: Mutex::default(),
+            ips: Arc::default(),
+            listening: Mutex::default(),
             links: Mutex::default(),
             connections: Arc::default(),
             complaints: Mutex::default(),
@@ -217,6 +228,12 @@ impl RaftTransport {
     /// Sends a control message to an address. Delivery is not guaranteed.
     pub(super) fn control_to(self: &Arc<RaftTransport>, address: &str, bytes: Vec<u8>) {
         self.link(LinkTarget::Address(address.to_owned()), TrafficClass::Main).control(bytes);
+    }
+
+    /// Returns the outcome of the last attempt to send a control message to an address.
+    pub(super) fn answer_at(&self, address: &str) -> PeerAnswer {
+        let key = (LinkTarget::Address(address.to_owned()), TrafficClass::Main);
+        self.links.lock().get(&key).map_or(PeerAnswer::Unknown, |link| link.answer())
     }
 
     /// Logs what is wrong with a peer, unless that was said a moment ago.

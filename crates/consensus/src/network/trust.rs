@@ -3,11 +3,14 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
+use super::handshake::Introduction;
 use super::keyring::{Credential, Keyring, MemberKeys};
 use super::wire::Frame;
 use super::{Peer, RaftTransport};
 use parking_lot::Mutex;
+use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Time in which the caller finishes its requests on a connection whose credential has ended.
@@ -25,13 +28,13 @@ pub(super) struct TrustedPeer {
     is_local: bool,
     /// The last `password_check` that the peer has sent.
     password: Mutex<Option<[u8; 32]>>,
+    /// The IP address that this node tells the peer as its own; `None` if the peer's version reads no addresses.
+    pub(super) tells_own_ip: Option<IpAddr>,
+    /// The IP address that the peer has told as its own.
+    pub(super) ip: OnceLock<IpAddr>,
 }
 
 impl TrustedPeer {
-    pub(super) fn new(peer: Peer, credential: Credential, is_local: bool) -> TrustedPeer {
-        TrustedPeer { peer, credential, is_local, password: Mutex::default() }
-    }
-
     /// Returns a value that is equal on both ends of a connection if they have the same password, and tells others nothing.
     fn password_check(&self, keyring: &Keyring) -> Option<[u8; 32]> {
         Some(keyring.secret_of(&self.credential)?.sign(&keyring.passwords.first()?.0))
@@ -39,6 +42,26 @@ impl TrustedPeer {
 }
 
 impl RaftTransport {
+    /// Accepts a peer after its handshake, and records the address that it announces.
+    pub(super) fn trust(
+        &self,
+        (other, credential): (Introduction, Credential),
+        is_local: bool,
+        own_ip: IpAddr,
+    ) -> TrustedPeer {
+        let tells_own_ip = other.reads_addresses().then_some(own_ip);
+        let peer = Peer::from(other);
+        self.learn(peer.node, &peer.address, peer.incarnation);
+        TrustedPeer {
+            peer,
+            credential,
+            is_local,
+            password: Mutex::default(),
+            tells_own_ip,
+            ip: OnceLock::new(),
+        }
+    }
+
     /// Returns when the peer's credential is no longer accepted. Until then it sends a member the keys whenever they
     /// change.
     pub(super) async fn follow_keyring(&self, other: &TrustedPeer, out: &Outbox) {

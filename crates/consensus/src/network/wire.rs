@@ -9,6 +9,7 @@ use openraft::raft::{
 };
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -48,7 +49,16 @@ pub(crate) enum RaftResponse {
     Failed(String),
 }
 
-/// A message after the handshake: a request, a response, a control message or keys.
+/// The IP address at which a process with a name was reached.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct AddressReport {
+    /// The address that the node announces, `name:port`.
+    pub(super) address: String,
+    pub(super) incarnation: u64,
+    pub(super) ip: IpAddr,
+}
+
+/// A message after the handshake: a request, a response, a control message, keys or addresses.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Frame {
     Request {
@@ -67,6 +77,11 @@ pub(super) enum Frame {
         members: MemberKeys,
         /// Lets the receiver see whether both nodes have the same password.
         password: Option<[u8; 32]>,
+    },
+    /// The sender's IP address, and those at which it has reached other nodes. Sent only to a node that reads it.
+    Addresses {
+        own: Option<IpAddr>,
+        others: Vec<AddressReport>,
     },
 }
 

@@ -171,7 +171,7 @@ async fn connect(shared: &Shared, node: NodeId, address: &str) -> io::Result<Soc
 
 async fn connect_as(shared: &Shared, address: &str, login: Option<NodeCredentials>) -> io::Result<Socket> {
     let (host, port) = host_and_port(address).ok_or(io::ErrorKind::InvalidInput)?;
-    let mut stream = Socket::connect(&host, port, shared.tls.to_nodes()).await?;
+    let mut stream = shared.dial_node(&host, port).await?;
     let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default();
     let (greeting, count) = greeting(login, cluster, shared.replication.node_protocol());
     stream.write_all(&greeting).await?;

@@ -15,7 +15,6 @@ use redoubt_engine::session::{Multi, Session};
 use redoubt_replication::NodeCommand;
 use redoubt_resp::write_request;
 use redoubt_system::socket::{Socket, poll_fill};
-use redoubt_system::tls::ClientConfig;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -308,7 +307,7 @@ impl Forwarder {
             if self.shares { UpstreamState::of(session, self.refused_logins).common() } else { None };
         let link = match common {
             Some(state) => UpstreamLink::Shared(shared_connections.board(&self.shared, &endpoint, state)),
-            None => UpstreamLink::Connecting(open(&endpoint, self.shared.tls.to_nodes())),
+            None => UpstreamLink::Connecting(open(&endpoint, Arc::clone(&self.shared))),
         };
         self.upstream =
             Some(Upstream { endpoint, link, since: now, state: UpstreamState::default(), watches: false });
@@ -633,10 +632,10 @@ impl Drop for Forwarder {
     }
 }
 
-fn open(endpoint: &Endpoint, tls: Option<Arc<ClientConfig>>) -> Connecting {
+fn open(endpoint: &Endpoint, shared: Arc<Shared>) -> Connecting {
     let (host, port) = (endpoint.host.clone(), endpoint.port);
     Box::pin(async move {
-        let stream = Socket::connect(&host, port, tls).await?;
+        let stream = shared.dial_node(&host, port).await?;
         if !redoubt_system::process::is_for_clients(stream.fd()) {
             return Err(std::io::Error::other("too many open files: the rest is for the nodes"));
         }

@@ -121,7 +121,7 @@ impl SharedConnection {
     /// Connects, then exchanges requests and replies until the connection is lost.
     async fn serve(&self) -> io::Result<()> {
         let Endpoint { host, port, .. } = &self.endpoint;
-        let mut stream = Socket::connect(host, *port, self.shared.tls.to_nodes()).await?;
+        let mut stream = self.shared.dial_node(host, *port).await?;
         let mut buf = self.greet(&mut stream).await?;
         self.phase.set(SharedPhase::Ready);
         self.wake_all();

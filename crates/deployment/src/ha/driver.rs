@@ -7,6 +7,7 @@ use super::logins::NodeLogins;
 use super::own_address::OwnAddress;
 use super::peers::{HaRaftGroup, Invitation};
 use super::published::LastPublished;
+use super::seeking::PeerSearch;
 use super::view::is_covered;
 use super::watchdog::Watchdog;
 use super::{Done, Ha, Request, key, message, peers, settings};
@@ -41,7 +42,7 @@ pub(crate) struct HaDriver {
     data_events: Arc<DataPlaneEvents>,
     watchdog: Watchdog,
     promise: peers::StoredPromise,
-    pub(super) addresses: mpsc::Receiver<Vec<String>>,
+    pub(super) search: PeerSearch,
     /// A step of a change of the group.
     regrouping: Option<JoinHandle<()>>,
     /// Another led the shard when this node was last part of one.
@@ -127,6 +128,7 @@ impl HaDriver {
         if let Some(ha) = &shared.ha {
             *ha.connections.lock() = group.connections();
         }
+        shared.use_addresses(group.addresses());
         let PreviousNode { orders, data_events, asked } = former.unwrap_or_else(|| {
             let data_events = Arc::new(DataPlaneEvents::default());
             shared.replication.watch(Arc::clone(&data_events) as _);
@@ -154,7 +156,7 @@ impl HaDriver {
             data_events,
             watchdog: Watchdog::default(),
             promise,
-            addresses: peers::look_up(values.ha.peers.clone(), invitation.peers.clone()),
+            search: PeerSearch::start(&values.ha),
             regrouping: None,
             was_replica: false,
             departure: None,
@@ -218,7 +220,6 @@ impl HaDriver {
                     self.on_standing(standing).await;
                 }
                 Some(request) = requests.recv() => self.on_request(request).await,
-                Some(addresses) = self.addresses.recv() => self.tell(NodeInput::Addresses(addresses)).await,
                 () = ticks.tick(period) => self.tick().await,
             }
             self.group.set_idle(self.is_idle());
@@ -262,6 +263,10 @@ impl HaDriver {
         if let Err(error) = self.orders.start(&self.shared) {
             tracing::error!("could not start a thread: {error}");
         }
+        if self.node.topology().shards.is_empty() {
+            let founders = self.founders();
+            self.node.expect_founders(founders);
+        }
         self.is_between = !self.is_between && !self.is_idle();
         if !self.is_between {
             self.housekeeping().await;
@@ -299,6 +304,9 @@ impl HaDriver {
     /// Does periodic housekeeping.
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
+        if let Some(addresses) = self.changed_addresses() {
+            self.tell(NodeInput::Addresses(addresses)).await;
+        }
         self.follow_logins().await;
         self.tune_links();
         self.update_owned_slots();
@@ -580,8 +588,10 @@ impl HaDriver {
             NodeEffect::Drain(number) => self.drain(number),
             NodeEffect::Event(event) => super::events::tell(&event, &self.ha().view()),
             NodeEffect::Meeting(decision) => {
-                super::events::log_bootstrap(&decision, &self.shared.values().ha);
+                let founders = *self.ha().founders.lock();
+                super::events::log_bootstrap(&decision, &self.shared.values().ha, founders);
             }
+            NodeEffect::StartOver if self.ha().leaves_for_good.load(Acquire) => {}
             NodeEffect::StartOver => self.leave(),
             NodeEffect::Learn(process, address) => self.group.learn(process, &address),
             NodeEffect::Refound(cluster, left) => self.departure = Some(ResetReason::Refounds(cluster, left)),

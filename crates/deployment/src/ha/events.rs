@@ -1,6 +1,6 @@
 //! Log messages for the events of a deployment.
 
-use super::View;
+use super::{Founders, View};
 use redoubt_config::HaValues;
 use redoubt_ha::NodeId;
 use redoubt_ha::bootstrap::BootstrapDecision;
@@ -109,8 +109,11 @@ fn reason(cause: FailoverCause) -> Option<String> {
 }
 
 /// Logs the progress of bootstrapping a deployment.
-pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues) {
+pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues, founders: Founders) {
     match decision {
+        BootstrapDecision::Wait(heard) if let Founders::Counted(count) = founders => {
+            tracing::info!("Waiting for the nodes of the deployment: {heard} of {count} are here");
+        }
         BootstrapDecision::Wait(heard) => tracing::info!("{}", waiting(*heard, values)),
         BootstrapDecision::Join(_) => tracing::info!("Joining the deployment that is there already"),
         BootstrapDecision::Initialise(_) => {}
@@ -118,10 +121,11 @@ pub(super) fn log_bootstrap(decision: &BootstrapDecision, values: &HaValues) {
 }
 
 fn waiting(heard: usize, values: &HaValues) -> String {
-    let (named, expect) = (values.peers.len(), values.bootstrap_expect);
+    let named = values.peers.iter().filter(|peer| !values.joining.contains(peer)).count();
+    let expect = values.bootstrap_expect;
     let text = format!("Waiting for the nodes of the deployment: {heard} of {expect} are here");
     // One name may stand for many nodes, several hardly do.
-    if named > 1 && heard >= named {
+    if named > 1 && heard >= named && heard < expect {
         return format!("{text}. If there are no more, set 'ha-bootstrap-expect {heard}' on all of them");
     }
     text

@@ -3,7 +3,7 @@
 
 use super::driver::HaDriver;
 use super::settings::HOST_NAME;
-use super::{peers, view};
+use super::view;
 use redoubt_config::{host_and_port, join_host_port};
 use redoubt_ha::NodeId;
 use redoubt_ha::claims::claims;
@@ -49,22 +49,12 @@ impl HaDriver {
             let kept = self.invitation.keep(&self.group).await;
             kept.map_err(|error| format!("raft.redb cannot be written: {error}"))?;
         }
-        self.seek();
         Ok(())
     }
 
     /// Updates the hostnames at which peers are looked for, since all addresses may change at once.
     pub(super) fn follow_names(&mut self) {
-        let addresses = named_addresses(self.node.topology());
-        if addresses != self.named_addresses {
-            self.named_addresses = addresses;
-            self.seek();
-        }
-    }
-
-    fn seek(&mut self) {
-        let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned().collect();
-        self.addresses = peers::look_up(self.shared.values().ha.peers.clone(), met);
+        self.named_addresses = named_addresses(self.node.topology());
     }
 }
 

@@ -8,7 +8,8 @@
 //!   and time, and carries out what the node decides.
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
-//! - `peers` finds the other nodes, `settings` brings CONFIG SET to all of them.
+//! - `seeking` finds the other nodes, `settings` brings CONFIG SET to all of them.
+//! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 
 mod address;
 mod data;
@@ -19,17 +20,21 @@ mod key;
 mod logins;
 mod manual_cluster;
 mod message;
+mod orchestration;
 mod own_address;
 mod password;
 mod peers;
 mod publish_view;
 mod published;
+mod readiness;
+mod seeking;
 mod settings;
 mod start;
 mod view;
 mod watchdog;
 
 pub(crate) use key::{hex, is_key};
+pub use orchestration::{Founders, NodeWorkload, Orchestrator, WorkloadFollower};
 pub use peers::Invitation;
 #[doc(hidden)]
 pub use peers::new_name;
@@ -166,6 +171,11 @@ pub struct Ha {
     claims: (AtomicU64, AtomicU64),
     /// This node knew its deployment when it started.
     had_record: AtomicBool,
+    founders: Mutex<Founders>,
+    /// The id of this node, once it has been able to serve writes under it.
+    has_served: AtomicU64,
+    /// True while this node has itself removed before it stops: it must not join again as a new one.
+    leaves_for_good: AtomicBool,
     /// Peer connections of the running node; replaced when the node starts over.
     connections: Mutex<Arc<Connections>>,
     /// Taken by the driver when it starts.
@@ -185,9 +195,17 @@ impl Ha {
             applied: AtomicU64::new(0),
             claims: Default::default(),
             had_record: AtomicBool::new(true),
+            founders: Mutex::default(),
+            has_served: AtomicU64::new(0),
+            leaves_for_good: AtomicBool::new(false),
             connections: Mutex::default(),
             pending: Mutex::new(Some(pending)),
         }
+    }
+
+    /// Sets the source of the number of nodes that begin the deployment.
+    pub fn set_founders(&self, founders: Founders) {
+        *self.founders.lock() = founders;
     }
 
     /// Returns the current view of the deployment.

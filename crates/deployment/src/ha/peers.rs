@@ -1,12 +1,10 @@
-//! Resolves the nodes of `ha-peers`, and persists this node's promises to them during bootstrap (rule 8).
+//! The records that a node keeps about joining: its promises during bootstrap (rule 8), and its invitation.
 
 use redoubt_consensus::codec::{self, RecordKind};
 use redoubt_ha::NodeId;
 use redoubt_ha::bootstrap::BootstrapAttempt;
 use redoubt_ha::topology::Topology;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use tokio::sync::mpsc;
 
 /// The handle to this server's own Raft node, which replicates the deployment's `Topology`.
 pub(super) type HaRaftGroup = redoubt_consensus::Driver<Topology>;
@@ -15,39 +13,6 @@ pub(super) type HaRaftGroup = redoubt_consensus::Driver<Topology>;
 const KEPT: &str = "bootstrap";
 /// The Raft port is the client port and this.
 pub(super) const RAFT_PORT_OFFSET: u16 = 10_000;
-const LOOK_UP: std::time::Duration = std::time::Duration::from_secs(1);
-
-/// Resolves the peers' names periodically, because their addresses change. Ends with the receiver.
-/// `met`: where nodes are that this one was told to meet.
-pub(super) fn look_up(peers: Vec<(String, u16)>, met: Vec<String>) -> mpsc::Receiver<Vec<String>> {
-    let (found, addresses) = mpsc::channel(1);
-    tokio::spawn(look_up_for(peers, met, found));
-    addresses
-}
-
-async fn look_up_for(peers: Vec<(String, u16)>, met: Vec<String>, found: mpsc::Sender<Vec<String>>) {
-    let mut complained = false;
-    loop {
-        let mut addresses = met.clone();
-        for (host, port) in &peers {
-            let port = port.saturating_add(RAFT_PORT_OFFSET);
-            match tokio::net::lookup_host((host.as_str(), port)).await {
-                Ok(all) => addresses.extend(all.map(|address: SocketAddr| address.to_string())),
-                Err(error) if !complained => {
-                    complained = true;
-                    tracing::info!("{host} has no address yet: {error}");
-                }
-                Err(_) => {}
-            }
-        }
-        addresses.sort();
-        addresses.dedup();
-        if found.send(addresses).await.is_err() {
-            return;
-        }
-        tokio::time::sleep(LOOK_UP).await;
-    }
-}
 
 /// Number of this node's bootstrap attempts, and the attempt that it takes part in.
 type BootstrapPromise = (u64, Option<BootstrapAttempt>);

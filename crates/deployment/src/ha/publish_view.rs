@@ -74,6 +74,7 @@ impl HaDriver {
             name: old.name.clone(),
             timing: old.timing.clone(),
         };
+        self.ha().note_service(&view, &self.shared.values().ha.cluster);
         self.ha().show(view);
     }
 }

@@ -5,6 +5,7 @@ use super::{Request, await_applied};
 use crate::Shared;
 use crate::settings::change;
 use redoubt_config::Config;
+use redoubt_ha::departure::LEAVING;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::topology::{ACKS, MIN_REPLICAS, SHARDS};
 use std::collections::BTreeMap;
@@ -78,7 +79,10 @@ fn await_primary(shared: &Shared, done: impl Fn() -> bool) {
 /// Applies the committed settings. Call it on a thread that may block.
 pub(super) fn take_over(shared: &Arc<Shared>, settings: &BTreeMap<String, String>) {
     for (name, value) in settings {
-        if name.starts_with(HOST_NAME) || holds(&shared.config.read(), name, value) {
+        if name.starts_with(HOST_NAME)
+            || name.starts_with(LEAVING)
+            || holds(&shared.config.read(), name, value)
+        {
             continue;
         }
         if name == SHARDS {

@@ -4,6 +4,7 @@ use redoubt_config::{ClusterValues, HaValues, host_and_port};
 use redoubt_consensus::Standing;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::event::FailoverCause;
+use redoubt_ha::membership::voters_for;
 use redoubt_ha::node::FailoverCheck;
 pub use redoubt_ha::node::Heard;
 use redoubt_ha::topology::{Announcement, Shard, SlotAssignment, Topology, TopologyMember};
@@ -243,6 +244,22 @@ impl View {
             None => !self.is_cut_off && !self.topology.shards.is_empty(),
         };
         is_led && self.takes_writes(cluster)
+    }
+
+    /// True if the deployment has as many voters as its members allow, and has forgotten the node that this one replaces. Until
+    /// then the stop of another node may cost the majority.
+    pub(super) fn has_all_votes(&self) -> bool {
+        let (members, me) = (&self.topology.members, self.me.node);
+        let Some(own) = members.get(&me) else { return false };
+        let is_replaced = |(node, member): (&NodeId, &TopologyMember)| {
+            *node != me && member.announcement.peers == own.announcement.peers
+        };
+        let without_vote = self.topology.without_vote();
+        let staying = || members.keys().filter(|node| !without_vote.contains(node));
+        let voting = staying().filter(|node| self.standing.voters.contains(node));
+        self.standing.settled
+            && !members.iter().any(is_replaced)
+            && voting.count() >= voters_for(staying().count())
     }
 
     /// True if this node is the primary or in the in-sync set, so that writes wait for it.

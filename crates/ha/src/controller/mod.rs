@@ -138,6 +138,8 @@ pub struct Controller {
     moving: BTreeMap<ShardId, (Epoch, Time)>,
     /// Time since which a successor has been available for the failing primary of an epoch.
     settling: BTreeMap<ShardId, (Epoch, Time)>,
+    /// Time since which a new member waits for its place, so that writes go on.
+    deferring_since: Option<Time>,
     /// Recent proposals and their times.
     proposed: Vec<(ControllerEffect, Time)>,
 }
@@ -170,8 +172,14 @@ impl Controller {
             granted: BTreeMap::new(),
             moving: BTreeMap::new(),
             settling: BTreeMap::new(),
+            deferring_since: None,
             proposed: Vec::new(),
         }
+    }
+
+    /// Sets the number of nodes that must be there before the first shards are created.
+    pub(crate) fn expect_founders(&mut self, count: usize) {
+        self.expect = count;
     }
 
     /// Returns true if this controller is the active one: its node is the Raft leader, and it has applied the log entry
@@ -482,14 +490,21 @@ impl Controller {
 
     fn decide_voters(&mut self, now: Time, effects: &mut Vec<ControllerEffect>) {
         let members = &self.topology.members;
-        let is_gone =
-            |node: &NodeId| self.topology.forgotten.contains(node) || self.replacement(now, *node).is_some();
-        let is_live = |node: &NodeId| {
-            let heard = self.seen.get(node).is_some_and(|seen| now.since(seen.heard) < self.timing.reachable);
-            heard && !is_gone(node)
+        // A leader that leaves transfers its leadership, and the next one takes its vote.
+        let mut without_vote = self.topology.without_vote();
+        without_vote.remove(&self.me.node);
+        let is_gone = |node: &NodeId| {
+            self.topology.forgotten.contains(node)
+                || without_vote.contains(node)
+                || self.replacement(now, *node).is_some()
         };
+        let is_heard = |node: &NodeId| {
+            self.seen.get(node).is_some_and(|seen| now.since(seen.heard) < self.timing.reachable)
+        };
+        let is_live = |node: &NodeId| is_heard(node) && !is_gone(node);
         let is_leaving = |node: &NodeId| {
             self.leaving.get(node).is_some_and(|heard| now.since(*heard) < self.timing.reachable)
+                || (without_vote.contains(node) && is_heard(node))
         };
         let is_dead = |node: &NodeId| self.silent_for(now, *node) > self.timing.replace;
         // A founder that has not announced itself yet votes all the same.

@@ -23,6 +23,8 @@ const LIFE: u32 = 20;
 pub(super) struct Discovery {
     /// While this node belongs to no deployment.
     bootstrap: Option<Bootstrap>,
+    /// True if this node never begins a deployment.
+    only_joins: bool,
     /// This node's listening address.
     own: String,
     /// Time and sender of the last hello from each address.
@@ -45,6 +47,7 @@ impl Discovery {
     ) -> Discovery {
         Discovery {
             bootstrap: (!initialised).then(|| Bootstrap::new(me, expect, tries, promised, rules)),
+            only_joins: expect == usize::MAX,
             own,
             hellos: BTreeMap::new(),
             addresses: Vec::new(),
@@ -102,6 +105,17 @@ impl Discovery {
 }
 
 impl HaNode {
+    /// Replaces the number of nodes that begin the deployment. With `None` this node takes no part in beginning one for now,
+    /// because a node that it has not heard may have the data.
+    pub fn expect_founders(&mut self, count: Option<usize>) {
+        if let Some(bootstrap) = &mut self.discovery.bootstrap {
+            bootstrap.expect(count.filter(|_| !self.discovery.only_joins).unwrap_or(usize::MAX));
+        }
+        if let Some(count) = count {
+            self.controller.expect_founders(count);
+        }
+    }
+
     /// Sends hellos while discovery is needed.
     pub(super) fn meet(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let has_begun = self.discovery.is_alone() && self.status.initialised;

@@ -32,6 +32,7 @@ impl HaNode {
         !is_settled
             || self.plan.is_some()
             || self.drain.is_some()
+            || self.topology.departures().next().is_some()
             || self.leaves_until.is_some_and(|until| now < until)
     }
 

@@ -9,6 +9,7 @@ mod quorum_recovery;
 mod serving;
 #[cfg(test)]
 mod tests;
+mod votes;
 
 pub use plans::{FailoverCheck, OperatorRequest};
 
@@ -469,46 +470,6 @@ impl HaNode {
         self.hand_data_on(now, effects);
         self.keep_stream(now, effects);
         self.meet(now, effects);
-    }
-
-    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall.
-    fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
-        if self.status.lacks_space && is_due {
-            self.transferred_at = Some(now);
-            effects.extend(self.standing.heir(self.me().node).map(NodeEffect::Transfer));
-        }
-    }
-
-    /// On the leader, starts the next step of a membership change once the previous one has ended.
-    fn change_membership(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        let may = self.standing.leads && (self.standing.settled || self.standing.half_changed);
-        if !may || self.status.regrouping {
-            return;
-        }
-        let since = Time(now.0.saturating_sub(self.timing.reachable.0));
-        if self.standing.voters.len() <= 2 && self.leaves_until.is_some_and(|until| now < until) {
-            return effects.extend(self.pass_vote_on(now));
-        }
-        effects.extend(self.changes.next(&self.standing, &self.topology, since).map(NodeEffect::Regroup));
-    }
-
-    /// Moves the only vote to another node before this one stops, so that a leader can still be elected. First both
-    /// vote; then the other node leads and removes this one.
-    fn pass_vote_on(&mut self, now: Time) -> Option<NodeEffect> {
-        // Both are needed from then on: it must be there, not only have been.
-        let since = Time(now.0.saturating_sub(self.timing.heartbeat.times(2).0));
-        let (me, standing) = (self.me().node, &self.standing);
-        if standing.voters.len() == 1 {
-            let is_successor =
-                |node: &&NodeId| !self.topology.forgotten.contains(node) && standing.may_vote(**node, since);
-            let successor = standing.learners.iter().find(is_successor)?;
-            return Some(NodeEffect::Regroup(GroupStep::Vote([me, *successor].into())));
-        }
-        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.election_max);
-        let successor = standing.heir(me).filter(|_| standing.voters.len() == 2 && is_due)?;
-        self.transferred_at = Some(now);
-        Some(NodeEffect::Transfer(successor))
     }
 
     fn agent_input(&mut self, input: agent::AgentInput) {

@@ -107,7 +107,9 @@ fn run_once(shared: &Arc<Replicated>, state: &Arc<PrimaryLinkState>) -> Result<(
         None if shared.gate.is_some() => shared.tls.to_nodes(),
         None => shared.tls.to_primary(),
     };
-    let mut wire = PrimarySocket::connect(state, &values, tls.as_ref(), &shared.replication.read)?;
+    let (source, timeout) = (&values.replication.bind_source_addr, values.replication.repl_timeout);
+    let stream = shared.dial((&host, port), source, timeout)?;
+    let mut wire = PrimarySocket::new((stream, tls), state, &values, Arc::clone(&shared.replication.read))?;
     if !state.adopt(wire.stream.socket())? {
         return Ok(());
     }

@@ -6,11 +6,10 @@ use redoubt_clock::steady_ms;
 use redoubt_config::Values;
 use redoubt_persistence::ErrorKind;
 use redoubt_replication::SyncError;
-use redoubt_system::socket;
 use redoubt_system::tls::{ClientConfig, PeerSocket};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -82,27 +81,7 @@ pub(super) struct PrimarySocket {
 }
 
 impl PrimarySocket {
-    pub(super) fn connect(
-        state: &PrimaryLinkState,
-        values: &Values,
-        tls: Option<&Arc<ClientConfig>>,
-        traffic: &Arc<AtomicU64>,
-    ) -> io::Result<PrimarySocket> {
-        let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        let (host, port) = state.address();
-        for address in (host.as_str(), port).to_socket_addrs()? {
-            let source = &values.replication.bind_source_addr;
-            match socket::connect_from(source, address, values.replication.repl_timeout) {
-                Ok(stream) => {
-                    return PrimarySocket::new((stream, tls.cloned()), state, values, Arc::clone(traffic));
-                }
-                Err(error) => failed = error,
-            }
-        }
-        Err(failed)
-    }
-
-    fn new(
+    pub(super) fn new(
         (stream, tls): (TcpStream, Option<Arc<ClientConfig>>),
         state: &PrimaryLinkState,
         values: &Values,

@@ -2,8 +2,10 @@
 //! back into an empty one.
 
 mod restore;
+mod s3;
 mod save;
 mod sender;
+mod series;
 
 use crate::check::SKIP_UNKNOWN;
 use crate::encryption;
@@ -33,6 +35,10 @@ pub(crate) struct BackupOptions {
     server: Source,
     /// The file; none: standard output or input.
     file: Option<String>,
+    /// The number of backups to keep; with it, `file` names a series.
+    keep: Option<usize>,
+    /// Seconds for which to wait for a server that is not there yet.
+    wait: Option<usize>,
     /// Keys of types that are not known are left out.
     skips_unknown: bool,
     /// Treatment of keys that the server has.
@@ -49,12 +55,16 @@ pub(crate) fn parse(direction: BackupDirection, args: &[String]) -> Result<Backu
     };
     let more = match direction {
         BackupDirection::Restore => format!(" [--merge|--replace] [{SKIP_UNKNOWN}]"),
-        BackupDirection::Save => String::new(),
+        BackupDirection::Save => " [--keep <count>]".to_owned(),
     };
-    let form =
-        || format!("{name}{more} {option} redis://[[user]:password@]host[:port] <file, or - for a pipe>");
+    let form = || {
+        format!(
+            "{name}{more} [--wait <seconds>] {option} redis://[[user]:password@]host[:port] <file, folder, s3://bucket/prefix, or - for a pipe>"
+        )
+    };
     let (mut skips_unknown, mut existing) = (false, ExistingKeyPolicy::default());
-    let (args, files) = encryption::split(args)?;
+    let (mut args, files) = encryption::split(args)?;
+    let (keep, wait) = (take_number(&mut args, "--keep")?, take_number(&mut args, "--wait")?);
     let mut words = Vec::new();
     for word in &args {
         let chosen = match word.as_str() {
@@ -77,22 +87,46 @@ pub(crate) fn parse(direction: BackupDirection, args: &[String]) -> Result<Backu
     if (skips_unknown || existing != ExistingKeyPolicy::Refused) && direction == BackupDirection::Save {
         return Err(form());
     }
-    if given != option || file.is_empty() {
+    if given != option
+        || file.is_empty()
+        || (keep.is_some() && (direction != BackupDirection::Save || file == "-"))
+    {
         return Err(form());
     }
+    if direction == BackupDirection::Save && keep.is_none() && series::is_series(file) {
+        return Err(format!("{file} takes a series of backups: say with --keep how many"));
+    }
     let file = Some(file.clone()).filter(|file| file != "-");
-    Ok(BackupOptions { direction, server: server.parse()?, file, skips_unknown, existing, files })
+    Ok(BackupOptions { direction, server: server.parse()?, file, keep, wait, skips_unknown, existing, files })
+}
+
+/// Removes an option with its number from the arguments.
+fn take_number(args: &mut Vec<String>, option: &str) -> Result<Option<usize>, String> {
+    let Some(at) = args.iter().position(|word| word == option) else { return Ok(None) };
+    let number = args.get(at + 1).and_then(|word| word.parse().ok()).filter(|number| *number > 0);
+    let number = number.ok_or_else(|| format!("{option} needs a number above 0"))?;
+    args.drain(at..=at + 1);
+    Ok(Some(number))
 }
 
 /// Runs the backup or restore. The error says what failed.
 pub(crate) fn run(options: &BackupOptions) -> Result<(), String> {
     encryption::use_files(&options.files);
-    match options.direction {
-        BackupDirection::Save => save::run(&options.server, options.file.as_deref()),
-        BackupDirection::Restore => {
-            let BackupOptions { server, file, skips_unknown, existing, .. } = options;
-            restore::run(server, file.as_deref(), *skips_unknown, *existing)
-        }
+    let (mut server, file) = (options.server.clone(), options.file.as_deref());
+    // An address that names its user asks for the password of the container. Others may lead to a server that must not see it.
+    if server.user.is_some() && server.password.is_none() {
+        server.password = crate::password::read(|name| std::env::var(name).ok())?;
+    }
+    let began = Instant::now();
+    while options.wait.is_some_and(|limit| began.elapsed().as_secs() < limit as u64)
+        && connect(&server).is_err()
+    {
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    match (options.direction, file.zip(options.keep)) {
+        (BackupDirection::Save, Some((place, keep))) => series::add(&server, place, keep),
+        (BackupDirection::Save, None) => save::run(&server, file),
+        (BackupDirection::Restore, _) => restore::run(&server, file, options.skips_unknown, options.existing),
     }
 }
 

@@ -1,6 +1,7 @@
 //! From a file to a server, key by key: any node of a deployment will do, and clients see it grow.
 
 use super::sender::{ExistingKeyPolicy, KeySender, RestoreOutcome};
+use super::series::{StoredBackup, is_series};
 use super::{ProgressLine, connect, info, of_shard};
 use crate::migrate::nodes::shards;
 use crate::migrate::server::RemoteServer;
@@ -25,6 +26,15 @@ pub(super) fn run(
 ) -> Result<(), String> {
     let mut target = RestoreTarget::open(server, existing)?;
     let Some(path) = file else { return restore(&mut target, Box::new(io::stdin().lock()), skips_unknown) };
+    if is_series(path) {
+        let backup = StoredBackup::find(path)?;
+        // The connections may have timed out while the files were checked.
+        target = RestoreTarget::open(server, existing)?;
+        return backup.files.iter().try_for_each(|file| {
+            eprintln!("{file}:");
+            restore(&mut target, backup.read(file)?, skips_unknown)
+        });
+    }
     let open = |path: &str| File::open(path).map_err(|error| format!("{path}: {error}"));
     let whole = open(path);
     let mut shards =

@@ -1,14 +1,15 @@
 //! From a server to a file, or from each shard of a cluster to one: it sends what it sends to a new replica.
 
 use super::{ProgressLine, connect, connect_to, info, mebibytes, of_shard};
-use crate::migrate::nodes::primaries;
+use crate::migrate::nodes::{primaries, shards};
 use crate::migrate::server::RemoteServer;
 use redoubt_server::config::{Source, host_and_port};
 use redoubt_server::persistence::rdb::{Reader, Record};
 use redoubt_server::remote::{Client, Header, Payload, header};
 use redoubt_server::store::EncodingLimits;
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 pub(super) fn run(server: &Source, file: Option<&str>) -> Result<(), String> {
@@ -21,14 +22,24 @@ pub(super) fn run(server: &Source, file: Option<&str>) -> Result<(), String> {
     let Some(path) = file else {
         return Err("a cluster has a file for each of its shards: name the files instead of '-'".into());
     };
-    let shards = primaries(&mut start)?;
+    let (before, shards) = (owners(&mut start)?, primaries(&mut start)?);
     for (number, shard) in (1..).zip(&shards) {
         save(connect(&shard.address)?, Some(&of_shard(path, number)))?;
+    }
+    if owners(&mut start)? != before {
+        return Err(
+            "slots have moved meanwhile, so the files may lack keys or have them twice. Try again".into()
+        );
     }
     // There may have been more shards at an earlier backup.
     let surplus = (shards.len() + 1..).map(|number| of_shard(path, number));
     surplus.take_while(|old| std::fs::remove_file(old).is_ok()).for_each(drop);
     Ok(())
+}
+
+/// Returns the slots of each shard of a cluster.
+fn owners(server: &mut RemoteServer) -> Result<BTreeSet<Vec<(u16, u16)>>, String> {
+    Ok(shards(server)?.into_iter().map(|(_, slots)| slots).collect())
 }
 
 fn save(mut client: Client, file: Option<&str>) -> Result<(), String> {
@@ -42,7 +53,7 @@ fn save(mut client: Client, file: Option<&str>) -> Result<(), String> {
     let mut out = File::create(&part).map_err(failed)?;
     let done = receive(&mut client, &mut out).and_then(|bytes| {
         out.sync_all().map_err(failed)?;
-        check(&part)?;
+        check(File::open(&part).map_err(failed)?)?;
         std::fs::rename(&part, path).map_err(failed)?;
         Ok(bytes)
     });
@@ -112,9 +123,8 @@ fn receive(client: &mut Client, out: &mut dyn Write) -> Result<u64, String> {
 }
 
 /// Checks that the file is a complete, valid RDB file by reading it as a server would.
-fn check(path: &Path) -> Result<(), String> {
+pub(super) fn check(file: impl Read) -> Result<(), String> {
     let bad = |why: &dyn std::fmt::Display| format!("what came is no good backup: {why}");
-    let file = File::open(path).map_err(|error| bad(&error))?;
     let reader = Reader::new(file, EncodingLimits::default()).map_err(|error| bad(&error))?;
     let mut is_whole = false;
     for record in reader {

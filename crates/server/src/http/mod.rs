@@ -48,24 +48,17 @@ const PAGE: &str = "text/html; charset=utf-8";
 /// The page loads nothing and runs nothing.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; base-uri 'none'";
 
-/// State shared by all HTTP connections: handles to the server and its workers, the start time, and the history for the
-/// status page.
+/// State shared by all HTTP connections: handles to the server and its workers, and the history for the status page.
 struct HttpState {
     shared: Arc<Shared>,
     workers: Workers,
-    started: Instant,
     history: StatusHistory,
 }
 
 /// Starts the thread, which ends with the server.
 pub(crate) fn start(workers: &Workers, listeners: Vec<TcpListener>) -> std::io::Result<JoinHandle<()>> {
     let shared = Arc::clone(workers.shared());
-    let state = HttpState {
-        shared,
-        workers: workers.clone(),
-        started: Instant::now(),
-        history: StatusHistory::default(),
-    };
+    let state = HttpState { shared, workers: workers.clone(), history: StatusHistory::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new().name("http".into()).spawn(move || {
         let state = Arc::new(state);
@@ -125,9 +118,9 @@ impl HttpState {
         let path = request.uri().path();
         Ok(match path {
             "/livez" => probe(health::is_alive(&self.shared)),
-            "/readyz" => probe(health::is_ready(&self.shared, self.started)),
+            "/readyz" => probe(health::is_ready(&self.shared)),
             "/primary" => probe(health::is_primary(&self.shared)),
-            "/replica" => probe(health::is_replica(&self.shared, self.started)),
+            "/replica" => probe(health::is_replica(&self.shared)),
             "/metrics" | "/" => match access::check(&self.shared, request.headers(), from) {
                 Err(refusal) => refuse(&refusal),
                 Ok(()) => self.tell(path == "/metrics").await,

@@ -185,6 +185,7 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("ha_relayed_clients", "redoubt_ha_relayed_clients", 1.0),
     ("ha_slots_leaving", "redoubt_ha_slots_leaving", 1.0),
     ("tls_server_cert_expires_in_seconds", "redoubt_tls_certificate_expires_seconds", 1.0),
+    ("redoubt_last_backup_time", "redoubt_last_backup_timestamp_seconds", 1.0),
     ("redoubt_memory_limit", "redoubt_memory_limit_bytes", 1.0),
 ];
 
@@ -230,6 +231,10 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
     ),
     ("redoubt_ha_node_silent_seconds", "For each node: seconds since this one has heard it"),
     ("redoubt_tls_certificate_expires_seconds", "Seconds for which the server's certificate is valid"),
+    (
+        "redoubt_last_backup_timestamp_seconds",
+        "Unix time of the last complete backup of a series, once there is one",
+    ),
     ("redoubt_memory_limit_bytes", "Bytes of memory that the machine or the container offers"),
     ("redoubt_long_calls_total", "Commands and scripts that took long enough to leave their worker"),
     (

@@ -41,6 +41,7 @@ pub(super) fn server(context: &InfoContext<'_>, page: &mut InfoPage) {
     let file = shared.config.read().file().map(|file| file.display().to_string());
     page.field("config_file", file.unwrap_or_default());
     page.field("io_threads_active", u8::from(values.io_threads > 1));
+    page.field("availability_zone", values.ha.availability_zone.replace(['\r', '\n'], " "));
     page.field("redoubt_workers", values.io_threads);
     if let Some(left) = shared.snapshots.shutdown_in_ms() {
         page.field("shutdown_in_milliseconds", left);
@@ -154,6 +155,9 @@ fn snapshots(context: &InfoContext<'_>, page: &mut InfoPage) {
     let since = save.map_or(-1, |save| save.started.elapsed().as_secs() as i64);
     page.field("rdb_current_bgsave_time_sec", since);
     page.field("rdb_saves", saves.count());
+    if context.values.snapshot.last_backup_time > 0 {
+        page.field("redoubt_last_backup_time", context.values.snapshot.last_backup_time);
+    }
     page.field("rdb_last_cow_size", snapshots.staged_peak());
 }
 

@@ -170,8 +170,9 @@ fn greet(call: &mut ServerCall<'_, '_>) {
     let (resp3, sentinel) = (call.session.resp3(), call.session.is_sentinel());
     let role = if reported_role(shared) == ReportedRole::Primary { "master" } else { "replica" };
     let (mode, version) = (mode(call.batch.values, sentinel), announced(call.batch.values).to_owned());
+    let zone = Some(call.batch.values.ha.availability_zone.clone()).filter(|zone| !zone.is_empty());
     let mut reply = call.reply();
-    reply.map(if sentinel { 7 } else { 8 });
+    reply.map(7 + usize::from(!sentinel) + usize::from(zone.is_some()));
     reply.bulk_field("server", "redis");
     reply.bulk_field("version", &version);
     reply.int_field("proto", if resp3 { 3 } else { 2 });
@@ -182,6 +183,9 @@ fn greet(call: &mut ServerCall<'_, '_>) {
     }
     reply.bulk(b"modules");
     super::module::reply_list(&mut reply);
+    if let Some(zone) = zone {
+        reply.bulk_field("availability_zone", &zone);
+    }
     reply.bulk_field("server_name", "redoubt");
 }
 

@@ -30,6 +30,18 @@ impl Encryption {
     /// # Errors
     /// Which cannot be used, and why.
     pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, String> {
+        self.load_checking(false)
+    }
+
+    /// Reads the files for HTTPS, where the certificate must also have the server's name.
+    ///
+    /// # Errors
+    /// Which cannot be used, and why.
+    pub fn load_for_https(&self) -> Result<Arc<ClientConfig>, String> {
+        self.load_checking(true)
+    }
+
+    fn load_checking(&self, checks_name: bool) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(provider(&redoubt_config::Config::new().values().tls)?);
         let authorities = if self.insecure {
             None
@@ -38,7 +50,8 @@ impl Encryption {
             let file = self.ca_file.clone().or_else(system).ok_or("--cacert is missing: whom to believe?")?;
             Some(certificates(&file)?)
         };
-        let verifier = ServerVerifier::new(authorities, &provider)?;
+        let mut verifier = ServerVerifier::new(authorities, &provider)?;
+        verifier.checks_name = checks_name;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?

@@ -177,11 +177,12 @@ pub(super) fn roots(authorities: &CertificateList) -> Result<Arc<RootCertStore>,
 }
 
 /// A verifier of the TLS certificates of servers. The chain is checked if `chain` is set; otherwise every certificate
-/// is accepted. Host names are never checked, as in Redis, because servers are known by their addresses.
+/// is accepted. As in Redis, host names are not checked by default, because servers are known by their addresses.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     /// Checks that an authority has signed the certificate; without it every certificate is accepted.
     chain: Option<Arc<WebPkiServerVerifier>>,
+    pub(super) checks_name: bool,
     trust: TrustStore,
 }
 
@@ -200,6 +201,7 @@ impl ServerVerifier {
         let algorithms = provider.signature_verification_algorithms;
         Ok(ServerVerifier {
             chain,
+            checks_name: false,
             trust: TrustStore { authorities: authorities.unwrap_or_default(), algorithms },
         })
     }
@@ -215,6 +217,12 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(chain) = &self.chain else { return Ok(ServerCertVerified::assertion()) };
+        if self.checks_name {
+            rustls::client::verify_server_name(
+                &rustls::server::ParsedCertificate::try_from(certificate)?,
+                name,
+            )?;
+        }
         match chain.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             // The name comes last: the chain is good.
             Err(Error::InvalidCertificate(

@@ -8,7 +8,7 @@ use redoubt_resp::ReplyScanner;
 use redoubt_system::tls::PeerSocket;
 use std::collections::VecDeque;
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -43,14 +43,12 @@ impl MigrationLink {
         let logins = shared.replication.nodes().all(to.node, &shared.values().replication);
         // A refused login ends its connection: without one, even PING is an error.
         let tries = if logins.is_empty() { vec![None] } else { logins.into_iter().map(Some).collect() };
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut last = io::Error::from(io::ErrorKind::PermissionDenied);
         for login in tries {
-            for address in (to.host.as_str(), to.port).to_socket_addrs()? {
-                let stream = TcpStream::connect_timeout(&address, TIMEOUT);
-                match stream.and_then(|stream| MigrationLink::begin(shared, stream, login.as_ref())) {
-                    Ok(link) => return Ok(link),
-                    Err(error) => last = error,
-                }
+            match MigrationLink::begin(shared, shared.dial((&to.host, to.port), "", TIMEOUT)?, login.as_ref())
+            {
+                Ok(link) => return Ok(link),
+                Err(error) => last = error,
             }
         }
         Err(last)

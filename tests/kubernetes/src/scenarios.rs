@@ -1,0 +1,308 @@
+//! The operations that people do to a release.
+
+use crate::release::{HelmRelease, NAME, PODS, eventually, items};
+use anyhow::{Context, Result, ensure};
+use redoubt_tests::certificates::TestCertificates;
+use redoubt_tests::manual::root;
+use redoubt_tests::needs;
+use redoubt_tests::wait::field_in;
+use serde_json::{Value, json};
+
+/// Operations on one release.
+pub(crate) struct KubeScenario {
+    pub(crate) name: &'static str,
+    pub(crate) run: fn(&HelmRelease<'_>) -> Result<()>,
+}
+
+pub(crate) const SCENARIOS: [KubeScenario; 13] = [
+    KubeScenario { name: "short", run: short },
+    KubeScenario { name: "pods", run: pods },
+    KubeScenario { name: "rollouts", run: rollouts_without_persistence },
+    KubeScenario { name: "no-disks", run: pods_without_persistence },
+    KubeScenario { name: "upgrade", run: upgrade },
+    KubeScenario { name: "scale", run: scale },
+    KubeScenario { name: "cluster", run: cluster },
+    KubeScenario { name: "modes", run: modes },
+    KubeScenario { name: "tls", run: tls },
+    KubeScenario { name: "backup", run: backup_to_volume },
+    KubeScenario { name: "s3", run: backup_to_s3 },
+    KubeScenario { name: "cache", run: cache },
+    KubeScenario { name: "manifests", run: manifests },
+];
+
+fn delete_primary(release: &HelmRelease<'_>, title: &str, options: &str) -> Result<()> {
+    let primary = release.primary()?;
+    release.under_writer(title, || {
+        release.kubectl(&format!("delete pod {NAME}-{primary} {options}"))?;
+        release.wait_ready(3)
+    })
+}
+
+fn roll(release: &HelmRelease<'_>, pods: usize) -> Result<()> {
+    release.kubectl(&format!("rollout restart statefulset {NAME}"))?;
+    release.wait_ready(pods)
+}
+
+fn delete_all(release: &HelmRelease<'_>, pods: usize) -> Result<()> {
+    release.kubectl(&format!("delete pods {PODS} --wait=false"))?;
+    release.wait_ready(pods)
+}
+
+fn replace_disk(release: &HelmRelease<'_>, ordinal: usize) -> Result<()> {
+    release.kubectl(&format!(
+        "delete persistentvolumeclaim/data-{NAME}-{ordinal} pod/{NAME}-{ordinal} --wait=false"
+    ))?;
+    release.wait_ready(3)
+}
+
+/// Changes the number of pods, and checks that those that stay keep running.
+fn resize(
+    release: &HelmRelease<'_>,
+    (pods, voters): (usize, usize),
+    change: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let containers = || -> Result<Vec<Value>> {
+        Ok(release
+            .pods()?
+            .iter()
+            .map(|pod| pod["status"]["containerStatuses"][0]["containerID"].clone())
+            .collect())
+    };
+    let before = containers()?;
+    change()?;
+    release.wait_ready(pods)?;
+    release.wait_members(pods, voters)?;
+    ensure!(before.iter().zip(&containers()?).all(|(old, new)| old == new), "a pod that stays has restarted");
+    Ok(())
+}
+
+fn scale_with_kubectl(release: &HelmRelease<'_>, pods: usize) -> Result<()> {
+    release.kubectl(&format!("scale statefulset {NAME} --replicas={pods}")).map(drop)
+}
+
+/// The scenario of CI.
+fn short(release: &HelmRelease<'_>) -> Result<()> {
+    release.install_from(&root(), "--wait --set=persistence.enabled=false,drainSeconds=2,zone=north")?;
+    ensure!(
+        release.run_client(NAME, "call SET first 1")? == "OK",
+        "no write works after helm install --wait"
+    );
+    ensure!(
+        field_in(&release.info(0, "server")?, "availability_zone") == Some("north"),
+        "the zone is not named"
+    );
+    release.under_writer("Rollout without persistence, and 3 to 1 replicas", || {
+        roll(release, 3)?;
+        resize(release, (1, 1), || scale_with_kubectl(release, 1))
+    })
+}
+
+fn pods(release: &HelmRelease<'_>) -> Result<()> {
+    release.install_from(
+        &root(),
+        "--set-json=podLabels={\"topology.kubernetes.io/zone\":\"east\"} --set=zone=north",
+    )?;
+    release.under_writer("Install", || release.wait_ready(3))?;
+    ensure!(release.info(0, "ha")?.matches(",zone=east,").count() == 3, "the label does not give the zone");
+    delete_primary(release, "Delete the primary", "--wait=false")?;
+    delete_primary(release, "Force-delete the primary", "--force --grace-period=0")?;
+    release.under_writer("Rollout", || roll(release, 3))?;
+    release.under_writer("New disks, one pod after the other", || {
+        (0..3).try_for_each(|pod| replace_disk(release, pod))
+    })?;
+    release.under_writer("All pods deleted", || delete_all(release, 3))?;
+    release.wait_members(3, 3)
+}
+
+fn rollouts_without_persistence(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=persistence.enabled=false", 3)?;
+    release
+        .under_writer("Ten rollouts without persistence", || (0..10).try_for_each(|_| roll(release, 3)))?;
+    release.wait_members(3, 3)
+}
+
+fn pods_without_persistence(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=persistence.enabled=false", 3)?;
+    delete_primary(release, "Force-delete the primary without persistence", "--force --grace-period=0")?;
+    release.under_writer("All pods deleted without persistence", || delete_all(release, 3))?;
+    release.wait_members(3, 3)
+}
+
+fn upgrade(release: &HelmRelease<'_>) -> Result<()> {
+    let released = release.cluster.options.released.as_ref().context("--released is missing")?;
+    release.cluster.load("redoubt:released", &released.join("redoubt-server"))?;
+    release.install_from(released, "--set=image.tag=released")?;
+    // Pods of that version are ready before they have met.
+    let wait = || release.wait_ready(3).and_then(|()| release.wait_members(3, 3));
+    wait()?;
+    eventually(|| release.run_client(NAME, "call SET first 1"))?;
+    release
+        .under_writer("Upgrade from 0a1f7cc8", || release.upgrade("image.tag=test").and_then(|()| wait()))?;
+    release.under_writer("Rollback to 0a1f7cc8", || {
+        release.helm(&format!("rollback {NAME}")).and_then(|_| wait())
+    })
+}
+
+fn scale(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=replicas=1", 1)?;
+    let sizes = [3, 5, 3, 1];
+    release.under_writer("1, 3, 5, 3, 1 replicas with kubectl scale", || {
+        sizes
+            .into_iter()
+            .try_for_each(|pods| resize(release, (pods, pods), || scale_with_kubectl(release, pods)))
+    })?;
+    // The pods come back with the disks of forgotten nodes.
+    release.under_writer("The same with Helm", || {
+        sizes.into_iter().try_for_each(|pods| {
+            resize(release, (pods, pods), || release.upgrade(&format!("replicas={pods}")))
+        })
+    })
+}
+
+fn cluster(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=mode=cluster", 6)?;
+    let wait_shards = |shards: &str| {
+        eventually(|| {
+            let info = release.run_client(NAME, "call CLUSTER INFO")?;
+            ensure!(field_in(&info, "cluster_size") == Some(shards), "not {shards} shards:\n{info}");
+            Ok(())
+        })
+    };
+    release.under_writer("A cluster from 6 to 8 to 6 nodes", || {
+        resize(release, (8, 5), || release.upgrade("replicas=8"))?;
+        wait_shards("4")?;
+        resize(release, (6, 5), || scale_with_kubectl(release, 6))?;
+        wait_shards("3")
+    })
+}
+
+fn modes(release: &HelmRelease<'_>) -> Result<()> {
+    let is_refused = |values| {
+        let error = release.upgrade(values).err().with_context(|| format!("{values} is accepted"))?;
+        ensure!(error.to_string().contains("would lose"), "{error}");
+        Ok(())
+    };
+    release.install("--set=mode=standalone", 1)?;
+    release.run_client(NAME, "call SET first 1")?;
+    is_refused("mode=cluster")?;
+    release.under_writer("Standalone to ha", || {
+        release.upgrade("mode=ha").and_then(|()| release.wait_ready(3))
+    })?;
+    ensure!(release.run_client(NAME, "call GET first")? == "1", "the first key is lost");
+    release.wait_members(3, 3)?;
+    is_refused("mode=standalone").and(is_refused("mode=cluster"))
+}
+
+fn tls(release: &HelmRelease<'_>) -> Result<()> {
+    let certificates = TestCertificates::new().context("openssl is missing")?;
+    let file = |(key, name)| format!("--from-file={key}={}", certificates.text(name));
+    let files = [("tls.crt", "server.crt"), ("tls.key", "server.key"), ("ca.crt", "ca.crt")].map(file);
+    release.kubectl(&format!("create secret generic certificates {}", files.join(" ")))?;
+    release.has_tls.set(true);
+    release.install("--set=tls.enabled=true,tls.secret=certificates", 3)?;
+    delete_primary(release, "Force-delete the primary with TLS", "--force --grace-period=0")
+}
+
+/// Backs a release up three times, and fills a new one from the last backup. `place` has the values that say where.
+fn back_up_and_restore(release: &HelmRelease<'_>, title: &str, place: &str) -> Result<()> {
+    // The schedule never comes: each job is started by hand.
+    let schedule = format!(
+        "--set=backup.enabled=true,backup.keep=2,backup.schedule=@yearly,backup.{}",
+        place.replace(',', ",backup.")
+    );
+    release.install(&schedule, 3)?;
+    release.under_writer(title, || {
+        (1..=3).try_for_each(|number| {
+            release.run_client(NAME, &format!("call SET backup {number}"))?;
+            release.kubectl(&format!("create job backup-{number} --from=cronjob/{NAME}-backup"))?;
+            release
+                .kubectl(&format!("wait --for=condition=Complete --timeout=240s job/backup-{number}"))
+                .map(drop)
+        })
+    })?;
+    ensure!(
+        release.info(0, "persistence")?.contains("redoubt_last_backup_time:"),
+        "the time of the backup is not known"
+    );
+    let keys = release.run_client(NAME, "call DBSIZE")?;
+    release.helm(&format!("uninstall {NAME} --wait --cascade=foreground"))?;
+    // Under another name, the new release gets other disks and addresses.
+    let values = format!(
+        "--set=fullnameOverride=new,mode=ha,restore.enabled=true,restore.{}",
+        place.replace(',', ",restore.")
+    );
+    release.install_from(&root(), &values)?;
+    ensure!(release.run_client("new", "call GET backup")? == "3", "the newest backup was not restored");
+    ensure!(release.run_client("new", "call DBSIZE")? == keys, "keys are missing");
+    Ok(())
+}
+
+fn backup_to_volume(release: &HelmRelease<'_>) -> Result<()> {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    release.apply(&json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": spec}))?;
+    back_up_and_restore(release, "Backups to a volume, and a restore", "claim=backups")
+}
+
+fn backup_to_s3(release: &HelmRelease<'_>) -> Result<()> {
+    release.cluster.load("rclone:test", &needs::program("rclone").context("rclone is missing")?)?;
+    // Each folder of the served one is a bucket.
+    let args = ["serve", "s3", "--addr=:9000", "--auth-key=tester,secret", "/"];
+    release.start_pod(
+        "s3",
+        json!({"image": "rclone:test", "args": args, "readinessProbe": {"tcpSocket": {"port": 9000}}}),
+    )?;
+    release.kubectl("expose pod s3 --port=9000")?;
+    release.kubectl("create secret generic s3 --from-literal=AWS_ACCESS_KEY_ID=tester --from-literal=AWS_SECRET_ACCESS_KEY=secret")?;
+    back_up_and_restore(
+        release,
+        "Backups to S3, and a restore",
+        "s3.url=s3://data/db,s3.endpoint=http://s3:9000,s3.secret=s3",
+    )
+}
+
+fn cache(release: &HelmRelease<'_>) -> Result<()> {
+    release.install("--set=resources.limits.memory=256Mi,maxmemoryPolicy=volatile-lru", 3)?;
+    let replica = (release.primary()? + 1) % 3;
+    release.under_writer("A cache at its memory limit, and a new disk", || {
+        release.run_client(NAME, "fill 300000")?;
+        release
+            .kubectl(&format!("delete persistentvolumeclaim/data-{NAME}-{replica} pod/{NAME}-{replica}"))?;
+        release.run_client(NAME, "fill 400000")?;
+        release.wait_ready(3)
+    })?;
+    let stats = release.info(release.primary()?, "stats")?;
+    ensure!(field_in(&stats, "evicted_keys").is_some_and(|count| count != "0"), "the cache was never full");
+    let statuses = release.pods()?.into_iter().map(|pod| pod["status"]["containerStatuses"][0].clone());
+    let restarted: Vec<Value> = statuses.filter(|status| status["restartCount"] != 0).collect();
+    ensure!(restarted.is_empty(), "containers have restarted: {restarted:?}");
+    Ok(())
+}
+
+/// The plain manifests form a deployment in any namespace, and announce names that other namespaces resolve.
+fn manifests(release: &HelmRelease<'_>) -> Result<()> {
+    let folder = root().join("deploy/kubernetes");
+    let mut all: Value = serde_json::from_str(
+        &release
+            .kubectl(&format!("apply --dry-run=client --output=json --kustomize={}", folder.display()))?,
+    )?;
+    let objects: Vec<Value> = items(&all["items"]).cloned().map(for_tests).collect();
+    all["items"] = objects.into();
+    release.apply(&all)?;
+    release.kubectl("rollout status statefulset redoubt --timeout=240s")?;
+    let info = release.run_client("redoubt", "call INFO ha")?;
+    let names = info.matches(&format!(".redoubt-nodes.{}.svc:6379,", release.namespace)).count();
+    ensure!(names == 3, "the names lack the namespace:\n{info}");
+    Ok(())
+}
+
+/// Returns an object of the plain manifests with the image, the password and the small requests of the tests.
+fn for_tests(mut object: Value) -> Value {
+    if object["kind"] == "Secret" {
+        object["stringData"] = json!({"password": crate::client::PASSWORD});
+    } else if object["kind"] == "StatefulSet" {
+        let container = &mut object["spec"]["template"]["spec"]["containers"][0];
+        (container["image"], container["resources"]["requests"]) =
+            ("redoubt:test".into(), json!({"cpu": "20m", "memory": "64Mi"}));
+    }
+    object
+}

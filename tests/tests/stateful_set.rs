@@ -1,0 +1,200 @@
+//! Nodes that follow their StatefulSet. `openssl s_server` stands in for the API of Kubernetes, and serves its objects from files.
+
+use crate::joining::{is_ready, name_as_pods};
+use redoubt_tests::certificates::TestCertificates;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::ports::free_port;
+use redoubt_tests::process::{ChildGuard, StopGuard};
+use redoubt_tests::wait::{field, until};
+use redoubt_tests::{TestClient, TestReply};
+use serde_json::{Value, json};
+use std::fs;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The pods of a StatefulSet `db`, and its API.
+struct TestPods {
+    all: TestDeployment,
+    files: TestCertificates,
+    volumes: Value,
+    _api: ChildGuard,
+}
+
+impl TestPods {
+    /// Prepares so many pods without starting them.
+    fn new(count: u8, keeps_disks: bool, options: &[(&str, &str)]) -> Option<TestPods> {
+        let (files, port) = (TestCertificates::new()?, free_port());
+        // Self-signed and marked as an authority, as small clusters have it.
+        files.openssl(
+            "req -x509 -key ca.key -subj /CN=kubernetes -addext subjectAltName=IP:127.0.0.1 -out ca.crt",
+        );
+        let mut serve = Command::new("openssl");
+        serve.args(["s_server", "-WWW", "-quiet", "-cert", "ca.crt", "-key", "ca.key", "-accept"]);
+        let api = ChildGuard::start(
+            serve.arg(format!("127.0.0.1:{port}")).current_dir(&files.0.0).stderr(Stdio::null()),
+        );
+        let mut all = TestDeployment::new(count, options);
+        name_as_pods(&mut all);
+        for node in &mut all.nodes {
+            node.environment = vec![
+                ("REDOUBT_STATEFULSET", "db".into()),
+                ("REDOUBT_SERVICE_ACCOUNT", files.0.0.clone()),
+                ("KUBERNETES_SERVICE_HOST", "127.0.0.1".into()),
+                ("KUBERNETES_SERVICE_PORT", port.to_string().into()),
+            ];
+        }
+        let volumes = if keeps_disks { json!([]) } else { json!([{"name": "data", "emptyDir": {}}]) };
+        let pods = TestPods { all, files, volumes, _api: api };
+        pods.put("namespace", "shop");
+        pods.put("token", "token");
+        let first = json!({"spec": {"containers": [{"args": ["--ha-announce-peers"]}]}});
+        pods.put("api/v1/namespaces/shop/pods/db-0", &first.to_string());
+        Some(pods)
+    }
+
+    fn put(&self, name: &str, text: &str) {
+        let path = self.files.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(self.files.path("next"), text).unwrap();
+        fs::rename(self.files.path("next"), path).unwrap();
+    }
+
+    fn scale(&self, replicas: usize) {
+        let set = json!({"spec": {"replicas": replicas, "template": {"spec": {"volumes": self.volumes}}}});
+        self.put("apis/apps/v1/namespaces/shop/statefulsets/db", &set.to_string());
+    }
+
+    /// Scales up, and waits until all pods are ready.
+    fn grow(&mut self, replicas: usize) {
+        self.scale(replicas);
+        self.all.nodes[..replicas].iter_mut().filter(|node| !node.is_running()).for_each(TestNode::start);
+        until("all pods are ready", || self.all.nodes[..replicas].iter().all(is_ready));
+    }
+
+    fn stop(&mut self, pods: Range<usize>) {
+        self.all.nodes[pods.clone()].iter().for_each(|node| node.signal("TERM"));
+        for node in &mut self.all.nodes[pods] {
+            assert_eq!(node.wait_exit(Duration::from_secs(120)).unwrap(), Some(0));
+        }
+    }
+
+    fn wait_members(&self, members: usize, voters: usize) {
+        until("the members and voters are as wanted", || {
+            let info = self.all.nodes[0].client().line("INFO ha").text();
+            (info.matches(",voter=").count(), info.matches(",voter=1").count()) == (members, voters)
+        });
+    }
+}
+
+/// Counts up until `stops`. Each increment must succeed, once.
+fn count(address: SocketAddr, stops: &AtomicBool) {
+    let mut client = TestClient::connect(address).unwrap();
+    for expected in (1..).take_while(|_| !stops.load(Relaxed)) {
+        assert_eq!(client.line("INCR count"), TestReply::Int(expected));
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+#[test]
+fn scaling_needs_no_command_and_fails_no_write() {
+    let Some(mut pods) = TestPods::new(5, true, &[("ha-bootstrap-expect", "3")]) else { return };
+    pods.grow(1);
+    // A full sync takes longer than writes wait for a replica.
+    pods.all.nodes[0].client().run("CONFIG SET rdb-key-save-delay 100000");
+    (0..50).for_each(|key| drop(pods.all.nodes[0].client().run(&format!("SET {key} v"))));
+    let (address, stops) = (pods.all.nodes[0].address(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let _stop = StopGuard(&stops);
+        scope.spawn(|| count(address, &stops));
+        for (from, to) in [(5, 3), (3, 1), (5, 1)] {
+            pods.grow(from);
+            pods.all.nodes[0].client().run("CONFIG SET rdb-key-save-delay 0");
+            let last = &pods.all.nodes[from - 1];
+            until("the last pod leads", || {
+                last.ask("CLUSTER FAILOVER");
+                last.field("ha", "ha_serving") == "1"
+            });
+            pods.scale(to);
+            pods.stop(to..from);
+            pods.wait_members(to, to);
+        }
+    });
+}
+
+#[test]
+fn a_pod_that_restarts_stays_a_member_and_a_killed_surplus_one_is_forgotten() {
+    let Some(mut pods) = TestPods::new(5, true, &[]) else { return };
+    pods.grow(5);
+    let id = field(&pods.all.nodes[2], "ha", "ha_node_id");
+    pods.stop(2..3);
+    pods.grow(5);
+    assert_eq!(field(&pods.all.nodes[2], "ha", "ha_node_id"), id);
+    pods.all.nodes[3..].iter_mut().for_each(TestNode::kill);
+    pods.scale(3);
+    pods.wait_members(3, 3);
+    pods.scale(0);
+    pods.stop(0..3);
+}
+
+#[test]
+fn the_last_pod_with_data_stays_until_another_has_them() {
+    let Some(mut pods) = TestPods::new(3, false, &[]) else { return };
+    pods.grow(3);
+    pods.all.nodes[0].client().run("SET kept 1");
+    pods.all.nodes.iter().for_each(|node| node.signal("TERM"));
+    let ended = |pods: &mut TestPods| pods.all.nodes.iter_mut().map(TestNode::has_ended).collect::<Vec<_>>();
+    until("two have ended", || ended(&mut pods).iter().filter(|has| **has).count() == 2);
+    let last = ended(&mut pods).iter().position(|has| !has).unwrap();
+    until("the last says why it stays", || pods.all.nodes[last].log().contains("does not stop yet"));
+    assert_eq!(pods.all.nodes[last].client().line("INCR kept"), TestReply::Int(2));
+    for number in [(last + 1) % 3, (last + 2) % 3, last] {
+        let node = &mut pods.all.nodes[number];
+        assert_eq!(node.wait_exit(Duration::from_secs(60)).unwrap(), Some(0));
+        node.empty();
+        node.start();
+    }
+    pods.grow(3);
+    pods.wait_members(3, 3);
+    assert_eq!(pods.all.nodes[last].client().line("GET kept").text(), "2");
+}
+
+#[test]
+fn no_deployment_begins_without_all_pods_or_without_the_api() {
+    let Some(mut pods) = TestPods::new(3, true, &[("ha-bootstrap-expect", "2")]) else { return };
+    pods.all.nodes[..2].iter_mut().for_each(TestNode::start);
+    let wait_alone = |line: &str, seconds: u32| {
+        let first = &pods.all.nodes[0];
+        let uptime = || first.field("server", "uptime_in_seconds").parse().unwrap_or(0);
+        until(line, || first.log().contains(line) && seconds < uptime());
+        assert_eq!(field(first, "ha", "ha_cluster_id"), "");
+    };
+    wait_alone("The number of nodes is not known", 3);
+    pods.scale(3);
+    wait_alone("2 of ", 7);
+    pods.grow(3);
+}
+
+#[test]
+fn a_cluster_moves_its_slots_away_before_pods_end() {
+    let options = [("cluster-enabled", "yes"), ("cluster-shards", "3"), ("ha-route", "forward")];
+    let Some(mut pods) = TestPods::new(6, true, &options) else { return };
+    pods.grow(6);
+    let keys: Vec<String> = (0..300).map(|number| format!("key:{number}")).collect();
+    let mut client = pods.all.nodes[0].client();
+    keys.iter().for_each(|key| drop(client.run(&format!("SET {key} {key}"))));
+    for (from, to, voters, shards) in [(6, 4, 3, "2"), (4, 2, 1, "1")] {
+        pods.scale(to);
+        pods.stop(to..from);
+        pods.wait_members(to, voters);
+        let info = client.line("CLUSTER INFO").text();
+        assert!(
+            info.contains(&format!("cluster_size:{shards}\r")) && info.contains("cluster_state:ok"),
+            "{info}"
+        );
+        keys.iter().for_each(|key| assert_eq!(client.line(&format!("GET {key}")).text(), *key));
+    }
+}
