@@ -4,6 +4,7 @@
 #   docker/build-local.sh PROGRAM    the small image, with this server
 #   docker/build-local.sh            both images, from the sources, with this machine's Rust; needs debootstrap. PROFILE=dev is quicker, and
 #                                    STORAGE_DRIVER=overlay needs less room.
+# ARCHIVE=FILE:NAME:TAG also writes the small image into a file, as 'docker save' does.
 set -eu
 cd "$(dirname "$0")/.."
 # Nothing of it touches the images of the machine.
@@ -47,7 +48,8 @@ if [ $# = 1 ]; then
     # This machine's libraries, which the program was linked with.
     (cd "$store/packages" && apt-get -qq -o APT::Sandbox::User=root download base-files libc6 libgcc-s1)
     distroless "$store/packages"
-    install -D --strip "$1" "$store/program/image/usr/local/bin/redoubt-server"
+    install -D "$1" "$store/program/image/usr/local/bin/redoubt-server"
+    strip "$store/program/image/usr/local/bin/redoubt-server" || echo "$1 keeps its symbols" >&2
     chown 999:999 "$store/program/image/data"
     build server --build-context "build=$store/program"
 else
@@ -67,6 +69,9 @@ else
         build "$stage" --layers --network host --build-arg "PROFILE=${PROFILE:-dist}" \
             --volume "$(rustc --print sysroot):/usr/local/rust:ro" --volume /etc/ssl/certs:/etc/ssl/certs:ro
     done
+fi
+if [ -n "${ARCHIVE:-}" ]; then
+    images push --quiet redoubt:server "docker-archive:$ARCHIVE"
 fi
 images rm built > /dev/null 2>&1 || true
 images from --pull=never --name built redoubt:server > /dev/null

@@ -1,7 +1,32 @@
 # Three nodes that fail over, as the chart makes them. See kustomization.yaml.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/instance: redoubt
+      app.kubernetes.io/name: redoubt
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt-nodes
+---
 apiVersion: v1
 data:
   redis.conf: |
+    # All pods begin the deployment together: any that is missing may have data.
+    ha-bootstrap-expect 3
     bind * -::*
     protected-mode no
     dir /data
@@ -11,16 +36,95 @@ data:
     maxmemory-policy noeviction
     appendonly yes
     appendfsync everysec
-    ha-peers redoubt-nodes:6379
+    ha-peers redoubt-nodes:6379,redoubt-seed:6379
+    # Leads to the same nodes, so it does not count as one.
+    ha-joining redoubt-seed:6379
     ha-enabled yes
-    # More than half: no two parts of the nodes can begin a deployment each.
-    ha-bootstrap-expect 2
 kind: ConfigMap
 metadata:
   labels:
     app.kubernetes.io/instance: redoubt
     app.kubernetes.io/name: redoubt
   name: redoubt
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt-nodes
+rules:
+- apiGroups:
+  - apps
+  resourceNames:
+  - redoubt
+  resources:
+  - statefulsets
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resourceNames:
+  - redoubt-0
+  resources:
+  - pods
+  verbs:
+  - get
+  - delete
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: redoubt-nodes
+subjects:
+- kind: ServiceAccount
+  name: redoubt-nodes
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt-nodes
+spec:
+  clusterIP: None
+  ports:
+  - name: redis
+    port: 6379
+    targetPort: redis
+  - name: nodes
+    port: 16379
+    targetPort: nodes
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+---
+apiVersion: v1
+kind: Service
+metadata:
+  labels:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
+  name: redoubt-seed
+spec:
+  ports:
+  - name: nodes
+    port: 16379
+    targetPort: nodes
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/instance: redoubt
+    app.kubernetes.io/name: redoubt
 ---
 apiVersion: v1
 kind: Service
@@ -45,27 +149,6 @@ spec:
     app.kubernetes.io/instance: redoubt
     app.kubernetes.io/name: redoubt
   type: ClusterIP
----
-apiVersion: v1
-kind: Service
-metadata:
-  labels:
-    app.kubernetes.io/instance: redoubt
-    app.kubernetes.io/name: redoubt
-  name: redoubt-nodes
-spec:
-  clusterIP: None
-  ports:
-  - name: redis
-    port: 6379
-    targetPort: redis
-  - name: nodes
-    port: 16379
-    targetPort: nodes
-  publishNotReadyAddresses: true
-  selector:
-    app.kubernetes.io/instance: redoubt
-    app.kubernetes.io/name: redoubt
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -93,14 +176,26 @@ spec:
       - args:
         - /config/redis.conf
         - --ha-announce-clients
-        - $(POD_NAME).redoubt-nodes:6379
+        - $(POD_NAME).redoubt-nodes.$(POD_NAMESPACE).svc:6379
         - --ha-announce-peers
-        - $(POD_NAME).redoubt-nodes:16379
+        - $(POD_NAME).redoubt-nodes.$(POD_NAMESPACE).svc:16379
         env:
         - name: POD_NAME
           valueFrom:
             fieldRef:
               fieldPath: metadata.name
+        - name: POD_NAMESPACE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.namespace
+        - name: REDOUBT_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: REDOUBT_STATEFULSET
+          value: redoubt
+        - name: REDOUBT_SERVICE_ACCOUNT
+          value: /kubernetes
         - name: REDOUBT_PASSWORD_FILE
           value: /password/password
         image: redoubt:0.1.0
@@ -127,10 +222,11 @@ spec:
         - containerPort: 9121
           name: http
         readinessProbe:
+          failureThreshold: 5
           httpGet:
             path: /readyz
             port: http
-          periodSeconds: 2
+          periodSeconds: 1
           timeoutSeconds: 2
         resources:
           limits:
@@ -145,11 +241,11 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         startupProbe:
-          failureThreshold: 60
+          failureThreshold: 120
           httpGet:
             path: /livez
             port: http
-          periodSeconds: 2
+          periodSeconds: 1
         volumeMounts:
         - mountPath: /data
           name: data
@@ -159,6 +255,9 @@ spec:
         - mountPath: /password
           name: password
           readOnly: true
+        - mountPath: /kubernetes
+          name: kubernetes
+          readOnly: true
       securityContext:
         fsGroup: 999
         fsGroupChangePolicy: OnRootMismatch
@@ -167,6 +266,8 @@ spec:
         runAsUser: 999
         seccompProfile:
           type: RuntimeDefault
+      serviceAccount: redoubt-nodes
+      serviceAccountName: redoubt-nodes
       terminationGracePeriodSeconds: 120
       topologySpreadConstraints:
       - labelSelector:
@@ -191,6 +292,21 @@ spec:
         secret:
           defaultMode: 288
           secretName: redoubt-password
+      - name: kubernetes
+        projected:
+          sources:
+          - serviceAccountToken:
+              path: token
+          - configMap:
+              items:
+              - key: ca.crt
+                path: ca.crt
+              name: kube-root-ca.crt
+          - downwardAPI:
+              items:
+              - fieldRef:
+                  fieldPath: metadata.namespace
+                path: namespace
   volumeClaimTemplates:
   - metadata:
       name: data
@@ -200,17 +316,3 @@ spec:
       resources:
         requests:
           storage: 8Gi
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  labels:
-    app.kubernetes.io/instance: redoubt
-    app.kubernetes.io/name: redoubt
-  name: redoubt
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/instance: redoubt
-      app.kubernetes.io/name: redoubt

@@ -1,6 +1,7 @@
 """Installs the Helm chart into a stand-in for Kubernetes' API on this machine, and checks what came against the API's schemas."""
 
 import http.server
+import itertools
 import json
 import pathlib
 import re
@@ -25,6 +26,8 @@ CASES = {
         "metrics": {"serviceMonitor": True, "prometheusRule": True, "dashboard": True, "labels": {"release": "p"}},
         "config": "timeout 60\ntcp-keepalive 30",
         "snapshots": {"everySeconds": 3600},
+        "backup": {"enabled": True, "s3": {"url": "s3://backups/db", "secret": "s3", "region": "north"}},
+        "zone": "a",
         "nodeSelector": {"disk": "fast"},
         "tolerations": [{"key": "redis", "operator": "Exists"}],
         "podLabels": {"team": "x"},
@@ -35,16 +38,22 @@ CASES = {
 }
 # Files with more of them.
 CASES.update({path: yaml.safe_load(pathlib.Path(path).read_text()) for path in sys.argv[3:]})
+MODES = ["standalone", "ha", "cluster"]
 REFUSED = [
     {"mode": "ring"},
     {"replicas": 0},
     {"maxmemory": "lots"},
     {"replica": 3},
     {"tls": {"enabled": True}},
+    {"backup": {"enabled": True}},
+    {"backup": {"enabled": True, "s3": {"url": "s3://backups"}}},
+    {"mode": "cluster", "statefulSet": {"podManagementPolicy": "OrderedReady"}},
     {"service": {"nodePorts": {"http": 0}}},
 ]
 KINDS = {
-    "v1": ["Service", "Secret", "ConfigMap"],
+    "v1": ["Service", "Secret", "ConfigMap", "ServiceAccount"],
+    "rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
+    "batch/v1": ["CronJob"],
     "apps/v1": ["StatefulSet"],
     "policy/v1": ["PodDisruptionBudget"],
     "networking.k8s.io/v1": ["NetworkPolicy"],
@@ -152,6 +161,18 @@ def check(name, objects):
     print(" ".join(pod["containers"][0]["args"]), settings["data"]["redis.conf"].replace("\n", "\\n"), sep="\t")
 
 
+def check_modes(config):
+    """Only a standalone server with a volume can change its mode, and only to ha."""
+    for was, mode, persistence in [*itertools.product(MODES, MODES, [True]), ("standalone", "ha", False)]:
+        install("demo", {"mode": was, "persistence": {"enabled": persistence}}, config)
+        command = [HELM, "install", "demo", CHART, "--namespace=data", "--kubeconfig", config, "--dry-run=server", "--take-ownership"]
+        command += ["--disable-openapi-validation", f"--set=mode={mode},persistence.enabled={persistence}"]
+        done = subprocess.run(command, capture_output=True, text=True, env={"HOME": str(pathlib.Path(config).parent)})
+        is_safe = was == mode or (was, mode, persistence) == ("standalone", "ha", True)
+        assert done.returncode == 0 if is_safe else "would lose data" in done.stderr, (was, mode, persistence, done.stderr)
+        assert not is_safe or ("clients for Redis Cluster" in done.stdout) == (mode == "cluster"), done.stdout
+
+
 def main():
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Api)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -166,6 +187,7 @@ def main():
             check(name, install("demo", values, str(config)))
         made = [password(install("demo", {}, str(config), again)) for again in [False, True, False]]
         assert made[0] == made[1] != made[2], "what was made once stays"
+        check_modes(str(config))
         for values in REFUSED:
             try:
                 install("demo", values, str(config))

@@ -58,7 +58,30 @@ def sizes():
         assert objects["StatefulSet demo-redoubt"]["spec"]["replicas"] == nodes, values
         assert f"cluster-shards {shards}\n" in settings(objects), values
     assert render(PASSWORD)["StatefulSet demo-redoubt"]["spec"]["replicas"] == 3
-    assert "ha-bootstrap-expect 3\n" in settings(render(PASSWORD | {"replicas": 5}))
+    assert "ha-bootstrap-expect 5\n" in settings(render(PASSWORD | {"replicas": 5}))
+    for mode in ["ha", "cluster"]:
+        sets = [render(PASSWORD | {"mode": mode, "replicas": count})["StatefulSet demo-redoubt"] for count in [6, 8]]
+        assert sets[0]["spec"]["template"] == sets[1]["spec"]["template"], "scaling restarts no pod"
+
+
+def rights():
+    """Nodes may read their own StatefulSet, unless the values say otherwise."""
+    objects = render(PASSWORD | {"pod": {"serviceAccountName": "{{ .Release.Name }}"}})
+    assert objects["RoleBinding demo-redoubt-nodes"]["subjects"] == [{"kind": "ServiceAccount", "name": "demo"}]
+    assert all(len(rule["resourceNames"]) == 1 for rule in objects["Role demo-redoubt-nodes"]["rules"])
+    for values in [{"rbac": {"create": False}}, {"mode": "standalone"}, {"config": "timeout 1\nha-bootstrap-expect 5"}]:
+        text = json.dumps(render(PASSWORD | values))
+        assert "StatefulSet" in text and "REDOUBT_STATEFULSET" not in text and "RoleBinding" not in text, values
+
+
+def backups():
+    values = {"backup": {"enabled": True, "claim": "mine", "alertAfterHours": 3}, "metrics": {"prometheusRule": True}}
+    objects = render(PASSWORD | values | {"service": {"spec": {"ports": [{"name": "redis", "port": 6380}]}}})
+    template = objects["CronJob demo-redoubt-backup"]["spec"]["jobTemplate"]["spec"]["template"]
+    assert "redis://default:@demo-redoubt.default.svc:6380" in template["spec"]["containers"][0]["args"]
+    assert not objects["Service demo-redoubt"]["spec"]["selector"].items() <= template["metadata"]["labels"].items()
+    old, none = objects["PrometheusRule demo-redoubt"]["spec"]["groups"][1]["rules"]
+    assert old["expr"].endswith("> 3") and 'service="demo-redoubt"' in old["expr"] and none["for"] == "3h"
 
 
 def merged():
@@ -96,8 +119,8 @@ def merged():
     assert spec["serviceAccountName"] == "demo"
     assert spec["securityContext"]["runAsUser"] == 1000 and spec["securityContext"]["runAsNonRoot"]
     assert "fsGroupChangePolicy" not in spec["securityContext"]
-    assert [volume["name"] for volume in spec["volumes"]] == ["config", "password", "data", "more"]
-    assert spec["volumes"][2]["emptyDir"] == {"medium": "Memory"}
+    assert [volume["name"] for volume in spec["volumes"]] == ["config", "password", "kubernetes", "data", "more"]
+    assert spec["volumes"][3]["emptyDir"] == {"medium": "Memory"}
     assert objects["StatefulSet db"]["spec"]["minReadySeconds"] == 10
     container, beside = spec["containers"]
     assert beside["name"] == "beside" and container["args"][-2:] == ["--timeout", "60"]
@@ -133,12 +156,13 @@ def manifests():
     values = {"fullnameOverride": "redoubt", "auth": {"existingSecret": "redoubt-password"}}
     made = render(values)
     text = pathlib.Path(CHART, "../../kubernetes/redoubt.yaml").read_text()
+    assert len(list(yaml.safe_load_all(text))) == len(made)
     for value in yaml.safe_load_all(text):
         ours = made[f"{value['kind']} {value['metadata']['name']}"]
         if value["kind"] == "StatefulSet":
             # It says when the settings have changed, which an update by hand has to say itself.
             del ours["spec"]["template"]["metadata"]["annotations"]
-        for part in ["spec", "data"]:
+        for part in ["spec", "data", "rules", "subjects"]:
             plain = json.dumps(ours.get(part), sort_keys=True).replace(".default.svc", "").replace("demo", "redoubt")
             for label in ['"app.kubernetes.io/managed-by": "Helm", ', '"app.kubernetes.io/version": "[^"]*", ', ', "helm.sh/chart": "[^"]*"']:
                 plain = re.sub(label, "", plain)
@@ -162,5 +186,5 @@ def inside_another():
         assert render({"cache": {"enabled": False}}, chart=parent) == {}
 
 
-for test in [passwords, sizes, merged, platforms, manifests, inside_another]:
+for test in [passwords, sizes, rights, backups, merged, platforms, manifests, inside_another]:
     test()

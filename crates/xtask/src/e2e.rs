@@ -36,7 +36,11 @@ fn harness(command: &str, arguments: &[String], needs: Vec<(&str, OsString)>) ->
     run_program(run.args(arguments))
 }
 
-fn build(release: bool) -> Result<String> {
+/// Builds the server, and returns its path.
+///
+/// # Errors
+/// When it cannot be built.
+pub(crate) fn build(release: bool) -> Result<String> {
     let profile: &[&str] = if release { &["--release"] } else { &[] };
     run_program(
         cargo().args(["build", "--package", "redoubt-daemon", "--bin", "redoubt-server"]).args(profile),

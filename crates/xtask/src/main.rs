@@ -5,6 +5,7 @@ mod bench;
 mod dist;
 mod docs;
 mod e2e;
+mod kubernetes;
 mod needs;
 mod process;
 mod sim;
@@ -23,6 +24,8 @@ usage: cargo xtask <command>
   test --quick                  between edits: unit tests, and conversations with our server. Installs nothing
   test <part of a name>...      the tests with one of these in their name, such as cluster_slots::, store/unit or clippy
   test <cargo test arguments>   with any option, such as --test: what `cargo test` makes of these, with all that the tests need
+  test-kubernetes [--kubeconfig FILE --load COMMAND] [--server PATH] [--jobs N] [SCENARIO...]
+                                the chart on a real Kubernetes, which it starts unless it is given one. As root
   tidy                          the house rules a compiler does not check
   sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving] [--without RULE]
                                 the simulator of whole deployments: a seed with its trace, or as many as fit
@@ -51,6 +54,7 @@ fn run(arguments: &[String]) -> Result<ExitCode> {
     };
     match command.as_str() {
         "test" => return test::run(rest),
+        "test-kubernetes" => kubernetes::run(rest),
         "bench" => bench::run(rest),
         "sim" => sim::run(rest),
         "torture" => e2e::torture(rest),

@@ -55,6 +55,39 @@ snapshots:
   everySeconds: 0
   keep: 7
 
+# A CronJob that writes a checked backup, and keeps the newest. Set claim or s3.url.
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  keep: 7
+  # A PersistentVolumeClaim that is there already.
+  claim: ""
+  s3:
+    # s3://bucket/prefix. Each release needs a prefix of its own.
+    url: ""
+    # Empty: AWS.
+    endpoint: ""
+    region: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    secret: ""
+  # With metrics.prometheusRule: the age of the last backup at which an alert fires.
+  alertAfterHours: 26
+  resources: {}
+  # Merged into the spec of the job's pod.
+  pod: {}
+
+# Fills a new release from such a backup, before helm install returns. Upgrades do not repeat it.
+restore:
+  enabled: false
+  claim: ""
+  s3: {url: "", endpoint: "", region: "", secret: ""}
+  # The backup's folder, such as backup-20261226T031700.000Z. Empty: the newest.
+  name: ""
+  # Whether keys that applications have written meanwhile are kept. Otherwise the restore fails if there are any.
+  merge: false
+  resources: {}
+  pod: {}
+
 # Further lines of redis.conf.
 config: ""
 
@@ -122,7 +155,14 @@ priorityClassName: ""
 # Nodes go to different machines and zones where there are some.
 topologySpread: true
 
+# The zone of pods to which Kubernetes gives no label topology.kubernetes.io/zone. Copies of a shard go to different zones.
+zone: ""
+
 podDisruptionBudget: true
+
+rbac:
+  # Lets the nodes read their StatefulSet, so that they leave the deployment when it is scaled down or has no persistence.
+  create: true
 
 networkPolicy:
   # Only pods of the release reach the nodes' own port, and only these the others.

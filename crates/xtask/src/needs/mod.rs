@@ -15,7 +15,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use table::{LIBRARIES, Need, NeedSource, PEERS, TOOLS};
+use table::{KUBERNETES, LIBRARIES, Need, NeedSource, PEERS, TOOLS};
 
 /// The file that marks a finished installation, and says what was installed.
 const STAMP: &str = "installed.txt";
@@ -30,7 +30,8 @@ pub(crate) struct SetUp {
 impl SetUp {
     /// Plans everything that the tests need.
     pub(crate) fn all() -> SetUp {
-        SetUp::plan(&[PEERS, LIBRARIES, TOOLS], system::missing_packages())
+        let kubernetes = if nix::unistd::geteuid().is_root() { KUBERNETES } else { &[] };
+        SetUp::plan(&[PEERS, LIBRARIES, TOOLS, kubernetes], system::missing_packages())
     }
 
     /// Plans the clients and job queues of other languages.
@@ -110,7 +111,8 @@ pub(crate) fn installed_variables() -> Vec<(&'static str, OsString)> {
         ("PYTHONPYCACHEPREFIX", target_dir().join("tools/pycache")),
     ];
     let mut folders = Vec::new();
-    for need in [PEERS, LIBRARIES, TOOLS].into_iter().flatten().filter(|need| need.is_installed()) {
+    for need in [PEERS, LIBRARIES, TOOLS, KUBERNETES].into_iter().flatten().filter(|need| need.is_installed())
+    {
         let path = need.path();
         let values = match need.source {
             NeedSource::Python(_) => vec![path.join("bin/python")],

@@ -101,6 +101,29 @@ pub(super) const LIBRARIES: &[Need] = &[
     },
 ];
 
+/// A Kubernetes of one node, which only root can run.
+pub(super) const KUBERNETES: &[Need] = &[
+    Need {
+        folder: "tools/kubernetes",
+        source: NeedSource::Conda(&[
+            "kubernetes-server=1.34",
+            "kubernetes-node=1.34",
+            "kubernetes-client=1.34",
+            "etcd",
+            "coredns",
+        ]),
+        provides: &["kubelet", "kubectl"],
+    },
+    Need {
+        folder: "tools/containerd",
+        source: NeedSource::Debian(
+            "bookworm",
+            &["containerd", "runc", "containernetworking-plugins", "nftables", "busybox-static"],
+        ),
+        provides: &["nft"],
+    },
+];
+
 /// All other needs.
 pub(super) const TOOLS: &[Need] = &[
     Need {
@@ -113,8 +136,8 @@ pub(super) const TOOLS: &[Need] = &[
     },
     Need {
         folder: "tools/conda",
-        source: NeedSource::Conda(&["kubernetes-helm=3.19.0", "cargo-deny=0.19.0"]),
-        provides: &["helm", "cargo-deny"],
+        source: NeedSource::Conda(&["kubernetes-helm=3.19.0", "cargo-deny=0.19.0", "rclone"]),
+        provides: &["helm", "cargo-deny", "rclone"],
     },
     Need {
         folder: "tools/redis-py",

@@ -48,6 +48,18 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- .Values.auth.existingSecret | empty | ternary "password" .Values.auth.existingSecretKey -}}
 {{- end }}
 
+{{- /* Whether nodes ask Kubernetes how many they are. Not if the release's own settings say who begins the deployment. */}}
+{{- define "redoubt.usesApi" -}}
+{{- $mayAsk := and (dig "create" true (.Values.rbac | default dict)) (.Capabilities.APIVersions.Has "rbac.authorization.k8s.io/v1") -}}
+{{- if and $mayAsk (ne .Values.mode "standalone") (not (regexMatch "(?im)^\\s*ha-(peers|bootstrap-expect)\\s" .Values.config)) }}yes{{ end -}}
+{{- end }}
+
+{{- /* The port of the Service for clients, which service.spec can change. */}}
+{{- define "redoubt.servicePort" -}}
+{{- $spec := include "redoubt.with" (list . (include "redoubt.service" .) .Values.service.spec) | fromYaml -}}
+{{- range $spec.ports }}{{ if eq .name "redis" }}{{ .port }}{{ end }}{{ end -}}
+{{- end }}
+
 {{- /* OpenShift gives each namespace users of its own, and refuses pods that ask for others. */}}
 {{- define "redoubt.choosesUser" -}}
 {{- if eq (toString .Values.openshift) "auto" -}}

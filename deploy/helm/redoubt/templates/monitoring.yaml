@@ -38,7 +38,14 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | nindent 2 }}
+  {{- $groups := (.Files.Get "files/rules.yaml" | fromYaml).groups }}
+  {{- $backup := .Values.backup | default dict }}
+  {{- if $backup.enabled }}
+  {{- $hours := $backup.alertAfterHours | default 26 | int }}
+  {{- $rules := .Files.Get "files/backup-rules.yaml" | replace "> 26" (printf "> %d" $hours) | replace "26h" (printf "%dh" $hours) }}
+  {{- $groups = concat $groups ($rules | replace "{}" (printf "{namespace=%q,service=%q}" .Release.Namespace $name) | fromYaml).groups }}
+  {{- end }}
+  groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}
 {{- if .Values.metrics.dashboard }}
 ---

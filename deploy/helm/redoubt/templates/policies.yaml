@@ -25,6 +25,11 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "redoubt.selector" . | nindent 14 }}
+    - from:
+        - podSelector:
+            matchLabels: {redoubt/job-of: {{ $name | quote }}}
+      ports:
+        - {port: redis}
     - ports:
         - {port: redis}
         - {port: sentinel}

@@ -31,6 +31,20 @@ spec:
   ports:
     - {name: redis, port: 6379, targetPort: redis}
     - {name: nodes, port: 16379, targetPort: nodes}
+{{- if ne .Values.mode "standalone" }}
+---
+# An address that stays and leads to any node, for the time in which DNS still has the pods' former addresses.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-seed
+  labels: {{- include "redoubt.labels" . | nindent 4 }}
+spec:
+  publishNotReadyAddresses: true
+  selector: {{- include "redoubt.selector" . | nindent 4 }}
+  ports:
+    - {name: nodes, port: 16379, targetPort: nodes}
+{{- end }}
 ---
 # Where clients go.
 apiVersion: v1

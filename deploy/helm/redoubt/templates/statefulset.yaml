@@ -1,6 +1,6 @@
 {{- $name := include "redoubt.name" . }}
 {{- define "redoubt.container" }}
-{{- $peers := printf "%s-nodes.%s.svc" (include "redoubt.name" .) .Release.Namespace }}
+{{- $peers := printf "%s-nodes.$(POD_NAMESPACE).svc" (include "redoubt.name" .) }}
 name: redoubt
 image: {{ include "redoubt.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -19,6 +19,18 @@ args:
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  - name: POD_NAMESPACE
+    valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+  # Kubernetes copies this label from the pod's machine where it is set to.
+  - name: REDOUBT_ZONE
+    valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+  {{- with .Values.zone }}
+  - {name: REDOUBT_DEFAULT_ZONE, value: {{ quote . }}}
+  {{- end }}
+  {{- if include "redoubt.usesApi" . }}
+  - {name: REDOUBT_STATEFULSET, value: {{ include "redoubt.name" . | quote }}}
+  - {name: REDOUBT_SERVICE_ACCOUNT, value: /kubernetes}
+  {{- end }}
   {{- if .Values.auth.enabled }}
   - {name: REDOUBT_PASSWORD_FILE, value: /password/{{ include "redoubt.secretKey" . }}}
   {{- end }}
@@ -33,8 +45,8 @@ ports:
 # None of these waits for commands, and a node that loads or copies its data is alive.
 startupProbe:
   httpGet: {path: /livez, port: http}
-  periodSeconds: 2
-  failureThreshold: 60
+  periodSeconds: 1
+  failureThreshold: 120
 livenessProbe:
   httpGet: {path: /livez, port: http}
   periodSeconds: 10
@@ -42,30 +54,26 @@ livenessProbe:
   failureThreshold: 6
 readinessProbe:
   httpGet: {path: /readyz, port: http}
-  periodSeconds: 2
+  periodSeconds: 1
   timeoutSeconds: 2
+  failureThreshold: 5
 {{- if and .Values.drainSeconds (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
 # Services stop sending clients here before the node hands over and ends.
 lifecycle:
   preStop:
     sleep: {seconds: {{ .Values.drainSeconds }}}
 {{- end }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{- include "redoubt.containerSecurity" . | nindent 2 }}
 resources: {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:
   - {name: data, mountPath: /data}
   - {name: config, mountPath: /config, readOnly: true}
-  {{- if .Values.auth.enabled }}
-  - {name: password, mountPath: /password, readOnly: true}
-  {{- end }}
+  {{- include "redoubt.secretMounts" . }}
   {{- if .Values.users }}
   - {name: users, mountPath: /users, readOnly: true}
   {{- end }}
-  {{- if .Values.tls.enabled }}
-  - {name: tls, mountPath: /tls, readOnly: true}
+  {{- if include "redoubt.usesApi" . }}
+  - {name: kubernetes, mountPath: /kubernetes, readOnly: true}
   {{- end }}
 {{- end }}
 
@@ -73,21 +81,12 @@ volumeMounts:
 {{- $name := include "redoubt.name" . }}
 automountServiceAccountToken: false
 terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-{{- with concat (dig "imagePullSecrets" list (.Values.global | default dict)) .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - {name: {{ kindIs "string" . | ternary . (get (kindIs "map" . | ternary . dict) "name") }}}
-  {{- end }}
+{{- if and (include "redoubt.usesApi" .) (not (dig "serviceAccountName" "" (.Values.pod | default dict))) }}
+serviceAccountName: {{ $name }}-nodes
+# Kubernetes fills each of these two from the other. A rollback can only remove the one that Helm has set.
+serviceAccount: {{ $name }}-nodes
 {{- end }}
-{{- with .Values.priorityClassName }}
-priorityClassName: {{ . }}
-{{- end }}
-{{- with .Values.nodeSelector }}
-nodeSelector: {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .Values.tolerations }}
-tolerations: {{- toYaml . | nindent 2 }}
-{{- end }}
+{{- include "redoubt.podBasics" . }}
 {{- with .Values.affinity }}
 affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -101,31 +100,23 @@ topologySpreadConstraints:
       matchLabels: {{- include "redoubt.selector" $ | nindent 8 }}
   {{- end }}
 {{- end }}
-securityContext:
-  runAsNonRoot: true
-  {{- if include "redoubt.choosesUser" . }}
-  runAsUser: 999
-  runAsGroup: 999
-  fsGroup: 999
-  {{- end }}
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
 containers:
   - {{- include "redoubt.with" (list . (include "redoubt.container" .) .Values.container) | nindent 4 }}
 volumes:
   - name: config
     configMap: {name: {{ $name }}}
-  {{- if .Values.auth.enabled }}
-  - name: password
-    secret: {secretName: {{ include "redoubt.secret" . }}, defaultMode: 0440}
-  {{- end }}
+  {{- include "redoubt.secretVolumes" . }}
   {{- if .Values.users }}
   - name: users
     secret: {secretName: {{ $name }}-users, defaultMode: 0440}
   {{- end }}
-  {{- if .Values.tls.enabled }}
-  - name: tls
-    secret: {secretName: {{ required "tls.secret is missing" .Values.tls.secret }}, defaultMode: 0440}
+  {{- if include "redoubt.usesApi" . }}
+  - name: kubernetes
+    projected:
+      sources:
+        - serviceAccountToken: {path: token}
+        - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+        - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
   {{- end }}
   {{- if not .Values.persistence.enabled }}
   - name: data
@@ -148,7 +139,7 @@ template:
       {{- toYaml . | nindent 6 }}
       {{- end }}
     annotations:
-      redoubt/config: {{ include (print $.Template.BasePath "/configmap.yaml") . | sha256sum | trunc 16 }}
+      redoubt/config: {{ include "redoubt.settings" . | sha256sum | trunc 16 }}
       {{- with .Values.podAnnotations }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
