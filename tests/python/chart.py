@@ -51,7 +51,7 @@ REFUSED = [
     {"service": {"nodePorts": {"http": 0}}},
 ]
 KINDS = {
-    "v1": ["Service", "Secret", "ConfigMap", "ServiceAccount"],
+    "v1": ["Service", "Secret", "ConfigMap", "ServiceAccount", "PersistentVolumeClaim"],
     "rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
     "batch/v1": ["CronJob"],
     "apps/v1": ["StatefulSet"],

@@ -69,7 +69,7 @@ def rights():
     objects = render(PASSWORD | {"pod": {"serviceAccountName": "{{ .Release.Name }}"}})
     assert objects["RoleBinding demo-redoubt-nodes"]["subjects"] == [{"kind": "ServiceAccount", "name": "demo"}]
     assert all(len(rule["resourceNames"]) == 1 for rule in objects["Role demo-redoubt-nodes"]["rules"])
-    for values in [{"rbac": {"create": False}}, {"mode": "standalone"}, {"config": "timeout 1\nha-bootstrap-expect 5"}]:
+    for values in [{"rbac": {"create": False}}, {"config": "timeout 1\nha-bootstrap-expect 5"}]:
         text = json.dumps(render(PASSWORD | values))
         assert "StatefulSet" in text and "REDOUBT_STATEFULSET" not in text and "RoleBinding" not in text, values
 
@@ -148,6 +148,8 @@ def platforms():
     for objects in chosen:
         assert pod(objects)["securityContext"].keys().isdisjoint({"runAsUser", "runAsGroup", "fsGroup"})
     assert pod(render(PASSWORD))["containers"][0]["lifecycle"]["preStop"] == {"sleep": {"seconds": 5}}
+    cases = [{}, {"mode": "cluster"}, {"terminationGracePeriodSeconds": 30}]
+    assert [pod(render(PASSWORD | values))["terminationGracePeriodSeconds"] for values in cases] == [120, 1800, 30]
     assert "lifecycle" not in pod(render(PASSWORD, "--kube-version", "1.29"))["containers"][0]
 
 

@@ -198,3 +198,40 @@ fn a_cluster_moves_its_slots_away_before_pods_end() {
         keys.iter().for_each(|key| assert_eq!(client.line(&format!("GET {key}")).text(), *key));
     }
 }
+
+#[test]
+fn an_empty_pod_joins_those_that_are_being_scaled_away() {
+    let Some(mut pods) = TestPods::new(3, true, &[]) else { return };
+    pods.grow(3);
+    pods.all.nodes[0].client().run("SET kept 1");
+    pods.all.nodes[0].kill();
+    pods.all.nodes[0].empty();
+    pods.scale(1);
+    pods.all.nodes[1..].iter().for_each(|node| node.signal("TERM"));
+    pods.grow(1);
+    assert_eq!(pods.all.nodes[0].client().line("GET kept").text(), "1");
+    pods.wait_members(1, 1);
+}
+
+#[test]
+fn a_pod_that_stops_waits_for_an_answer_of_the_api() {
+    let Some(mut pods) = TestPods::new(3, true, &[]) else { return };
+    pods.grow(3);
+    pods.put("apis/apps/v1/namespaces/shop/statefulsets/db", "the API is starting");
+    pods.all.nodes[1..].iter().for_each(|node| node.signal("TERM"));
+    let has_asked = |node: &TestNode| {
+        node.log().split_once("SIGTERM").is_some_and(|(_, later)| later.contains("it is not known whether"))
+    };
+    until("both have asked in vain", || pods.all.nodes[1..].iter().all(has_asked));
+    pods.scale(1);
+    pods.wait_members(1, 1);
+    pods.all.nodes[0].client().run("SET works 1");
+}
+
+#[test]
+fn a_cluster_begins_with_as_many_shards_as_its_pods_are_enough_for() {
+    let options = [("cluster-enabled", "yes"), ("cluster-shards", "3")];
+    let Some(mut pods) = TestPods::new(4, true, &options) else { return };
+    pods.grow(4);
+    assert!(pods.all.nodes[0].client().line("CLUSTER INFO").text().contains("cluster_size:2\r"));
+}

@@ -25,6 +25,7 @@ pub(crate) fn agent(config: ConfigBuilder<AgentScope>, ca_file: Option<PathBuf>)
     Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
+/// Adds TLS to connections for `https`. Holds its configuration, or the reason why there is none.
 #[derive(Debug)]
 struct HttpsConnector(Result<Arc<ClientConfig>, String>);
 

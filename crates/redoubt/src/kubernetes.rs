@@ -5,12 +5,14 @@ use redoubt_server::config::join_host_port;
 use redoubt_server::ha::{NodeWorkload, Orchestrator};
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use ureq::Agent;
 use ureq::http::{Method, Request, StatusCode};
 
 /// Time for a whole request. A node that stops waits so long if the API is down.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The rights of the service account end with the release. A denial that is shorter comes from an API server that is starting.
+const DENIED_FOR_GOOD: Duration = Duration::from_secs(10);
 /// The argument by which the chart makes a server a node.
 const OF_NODES: &str = "--ha-announce-peers";
 
@@ -24,6 +26,7 @@ pub(crate) struct StatefulSet {
     account: PathBuf,
     /// The last description of the StatefulSet.
     last: Value,
+    denied_since: Option<Instant>,
     /// True once this process has done its part about a single server in the first pod.
     has_met_standalone: bool,
 }
@@ -44,6 +47,7 @@ impl StatefulSet {
             server,
             account,
             last: Value::Null,
+            denied_since: None,
             has_met_standalone: false,
         };
         set.namespace = set.read("namespace")?;
@@ -127,21 +131,20 @@ impl Orchestrator for StatefulSet {
         let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/{}", self.namespace, self.name);
         let (status, set) = self.request(Method::GET, &path, "")?;
         let refusal = format!("the API of Kubernetes answers {status} for the StatefulSet {}", self.name);
-        match status {
-            // The rights of the service account end with the release.
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND
-                if !self.last.is_null() =>
-            {
-                return Ok(None);
-            }
-            status if !status.is_success() => return Err(refusal),
-            _ => self.last = set,
+        let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Instant::now));
+        let is_deleted = self.denied_since.is_some_and(|since| since.elapsed() > DENIED_FOR_GOOD);
+        if (is_deleted || status == StatusCode::NOT_FOUND) && !self.last.is_null() {
+            return Ok(None);
         }
+        let replicas = set["spec"]["replicas"].as_u64().filter(|_| status.is_success()).ok_or(refusal)?;
+        self.last = set;
         let (spec, first) = (&self.last["spec"], first_ordinal(&self.last));
-        let replicas = spec["replicas"].as_u64().ok_or(refusal)?;
+        // Pods that are being scaled away count too: they may have the data.
+        let existing = self.last["status"]["replicas"].as_u64().unwrap_or(0).max(1);
         // With this policy the next pod starts when the one before is ready.
-        let started = self.last["status"]["replicas"].as_u64().unwrap_or(0).clamp(1, replicas.max(1));
-        let founders = if spec["podManagementPolicy"] == "OrderedReady" { started } else { replicas };
+        let founders =
+            if spec["podManagementPolicy"] == "OrderedReady" { existing } else { existing.max(replicas) };
         let workload = NodeWorkload {
             name: self.name.clone(),
             ordinals: first..first.saturating_add(replicas),

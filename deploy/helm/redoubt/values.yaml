@@ -132,8 +132,9 @@ external:
   # Merged into the spec of each node's Service.
   spec: {}
 
-# Seconds that a pod has for handing over, and for saving its data.
-terminationGracePeriodSeconds: 120
+# Seconds that a pod has for handing over, and for saving its data. Empty: 120, and 1800 in a cluster, where a pod that is scaled
+# away gives its slots to the others.
+terminationGracePeriodSeconds: null
 # Seconds between the moment from which Services send no more clients to a pod and its SIGTERM (Kubernetes 1.30 and later).
 drainSeconds: 5
 

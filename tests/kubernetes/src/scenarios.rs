@@ -190,7 +190,16 @@ fn modes(release: &HelmRelease<'_>) -> Result<()> {
     })?;
     ensure!(release.run_client(NAME, "call GET first")? == "1", "the first key is lost");
     release.wait_members(3, 3)?;
-    is_refused("mode=standalone").and(is_refused("mode=cluster"))
+    is_refused("mode=standalone").and(is_refused("mode=cluster"))?;
+    eventually(|| {
+        release.run_client(NAME, "call SENTINEL FAILOVER mymaster")?;
+        ensure!(release.primary()? != 0, "the pod that stays is the primary");
+        Ok(())
+    })?;
+    release.under_writer("Rollback from ha to standalone", || {
+        release.helm(&format!("rollback {NAME} 1")).and_then(|_| release.wait_ready(1))
+    })?;
+    is_refused("mode=ha")
 }
 
 fn tls(release: &HelmRelease<'_>) -> Result<()> {

@@ -265,7 +265,7 @@ impl HaDriver {
         }
         if self.node.topology().shards.is_empty() {
             let founders = self.founders();
-            self.node.expect_founders(founders);
+            self.node.expect_founders(founders, self.shared.values().ha.cluster.copies());
         }
         self.is_between = !self.is_between && !self.is_idle();
         if !self.is_between {
@@ -304,7 +304,8 @@ impl HaDriver {
     /// Does periodic housekeeping.
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
-        if let Some(addresses) = self.changed_addresses() {
+        let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
+        if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names())) {
             self.tell(NodeInput::Addresses(addresses)).await;
         }
         self.follow_logins().await;

@@ -16,6 +16,7 @@ mod data;
 mod driver;
 mod encryption;
 mod events;
+mod founding;
 mod key;
 mod logins;
 mod manual_cluster;

@@ -18,6 +18,8 @@ const ASK_URGENTLY: Duration = Duration::from_millis(500);
 /// Time between two looks at the view, of a node that runs and of one that stops.
 const LOOK_RUNNING: Duration = Duration::from_millis(250);
 const LOOK_STOPPING: Duration = Duration::from_millis(5);
+/// Time for which a stop waits for an answer, before it goes by the last one. Well below the shortest usual grace period.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// Time after which a node that still cannot stop says why.
 const COMPLAINT: Duration = Duration::from_secs(10);
 
@@ -195,12 +197,15 @@ impl WorkloadFollower {
     /// deployment for good, and any other waits for those that do. Only `is_hurried` or the orchestrator ends the wait early.
     pub fn prepare_stop(&self, is_hurried: impl Fn() -> bool) {
         let (mut state, mut complained) = (self.state.lock(), Instant::now());
+        let (began, mut is_answered) = (Instant::now(), false);
         state.asked = None;
         while !is_hurried() {
             self.ask(&mut state, ASK_URGENTLY);
-            let Some(why) = state.workload.as_ref().and_then(|workload| self.obstacle(workload)) else {
-                return;
-            };
+            is_answered |= state.error.is_none() || began.elapsed() > ANSWER_MAX;
+            let Some(workload) = &state.workload else { return };
+            let unknown = (!is_answered && !self.ha().leaves_for_good.load(Relaxed))
+                .then_some("it is not known whether it will come back");
+            let Some(why) = self.obstacle(workload).or(unknown) else { return };
             if complained.elapsed() > COMPLAINT {
                 complained = Instant::now();
                 tracing::warn!("This node does not stop yet: {why}");

@@ -1,7 +1,5 @@
-//! Looks for the other nodes: resolves `ha-peers`, and holds a new deployment back while one of them has not answered.
+//! Looks for the other nodes: resolves `ha-peers`, and says which of them has not answered.
 
-use super::Founders;
-use super::driver::HaDriver;
 use super::peers::RAFT_PORT_OFFSET;
 use redoubt_config::HaValues;
 use redoubt_consensus::PeerAnswer;
@@ -12,8 +10,9 @@ use tokio::sync::watch;
 /// The first and the longest time between two lookups of `ha-peers`. It grows while the answers stay the same.
 const PAUSE_FIRST: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
-/// Time after which a peer that holds the deployment back is named in the log, and again.
+/// Time after which a peer that has not answered is named in the log, and the time until that is repeated.
 const COMPLAINT: Duration = Duration::from_secs(5);
+const COMPLAINT_AGAIN: Duration = Duration::from_secs(30);
 
 /// The addresses of one entry of `ha-peers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,14 +28,46 @@ pub(super) struct PeerSearch {
     resolved: watch::Receiver<Option<Vec<ResolvedPeer>>>,
     /// The addresses that the state machine was last told.
     told: Vec<String>,
-    complained: Instant,
+    complains_at: Instant,
 }
 
 impl PeerSearch {
     pub(super) fn start(values: &HaValues) -> PeerSearch {
         let (found, resolved) = watch::channel(None);
         tokio::spawn(resolve(values.peers.clone(), values.joining.clone(), found));
-        PeerSearch { resolved, told: Vec::new(), complained: Instant::now() }
+        PeerSearch { resolved, told: Vec::new(), complains_at: Instant::now() + COMPLAINT }
+    }
+
+    /// Returns the addresses of `ha-peers` and `others` together, if they have changed.
+    pub(super) fn changed_addresses(&mut self, others: impl Iterator<Item = String>) -> Option<Vec<String>> {
+        let resolved = self.resolved.borrow();
+        let found = resolved.iter().flatten().flat_map(|peer| &peer.addresses).map(SocketAddr::to_string);
+        let mut addresses: Vec<String> = found.chain(others).collect();
+        addresses.sort();
+        addresses.dedup();
+        (addresses != self.told).then(|| {
+            self.told.clone_from(&addresses);
+            addresses
+        })
+    }
+
+    /// True if a member of a deployment has answered at one of the addresses.
+    pub(super) fn has_met_member(&self, answer: impl Fn(&str) -> PeerAnswer) -> bool {
+        self.told.iter().any(|address| answer(address) == PeerAnswer::Member)
+    }
+
+    /// True if `ha-peers` is resolved, and none of its nodes can belong to a deployment.
+    pub(super) fn have_all_answered(&mut self, answer: impl Fn(&str) -> PeerAnswer) -> bool {
+        let Some(resolved) = &*self.resolved.borrow() else { return false };
+        let answer = |address: &SocketAddr| answer(&address.to_string());
+        let Some(address) = resolved.iter().find_map(|peer| peer.unanswered(answer)) else { return true };
+        if Instant::now() > self.complains_at && answer(&address) != PeerAnswer::Member {
+            self.complains_at = Instant::now() + COMPLAINT_AGAIN;
+            tracing::warn!(
+                "No deployment begins before {address} has answered, which may have the data. Start that node, or name it in ha-joining"
+            );
+        }
+        false
     }
 }
 
@@ -80,48 +111,6 @@ impl ResolvedPeer {
         let is_one_machine = v4.len() <= 1 && v6.len() <= 1;
         let is_absent = |address: &SocketAddr| is_one_machine && answer(address) == PeerAnswer::NotListening;
         self.addresses.iter().copied().find(|address| !is_alone(address) && !is_absent(address))
-    }
-}
-
-impl HaDriver {
-    /// Returns the addresses at which to look for other nodes, if they have changed.
-    pub(super) fn changed_addresses(&mut self) -> Option<Vec<String>> {
-        let mut addresses = self.group.addresses().names();
-        addresses.extend(self.invitation.peers.iter().chain(&self.named_addresses).cloned());
-        let resolved = self.search.resolved.borrow().clone().unwrap_or_default();
-        addresses.extend(resolved.iter().flat_map(|peer| &peer.addresses).map(SocketAddr::to_string));
-        addresses.sort();
-        addresses.dedup();
-        (addresses != self.search.told).then(|| {
-            self.search.told.clone_from(&addresses);
-            addresses
-        })
-    }
-
-    /// Returns the number of nodes that begin the deployment; `None` while it must not begin.
-    pub(super) fn founders(&mut self) -> Option<usize> {
-        match *self.ha().founders.lock() {
-            Founders::Configured => {}
-            Founders::Unknown => return None,
-            Founders::Counted(count) => return Some(count),
-        }
-        let own = &self.node.agent().announcement().peers;
-        let answer = |address: &SocketAddr| match address.to_string() {
-            address if address == *own || !self.node.is_alone() => PeerAnswer::Alone,
-            address => self.group.answer_at(&address),
-        };
-        let unanswered =
-            self.search.resolved.borrow().as_ref()?.iter().find_map(|peer| peer.unanswered(answer));
-        let Some(address) = unanswered else { return Some(self.shared.values().ha.bootstrap_expect) };
-        if self.search.complained.elapsed() > COMPLAINT
-            && self.group.answer_at(&address.to_string()) != PeerAnswer::Member
-        {
-            self.search.complained = Instant::now() + 6 * COMPLAINT;
-            tracing::warn!(
-                "No deployment begins before {address} has answered, which may have the data. Start that node, or name it in ha-joining"
-            );
-        }
-        None
     }
 }
 

@@ -117,6 +117,8 @@ pub struct Controller {
     expect: usize,
     /// `cluster-shards`, if this node is to begin the deployment.
     shards: u64,
+    /// The number of shards that the founders are enough for.
+    shards_max: u64,
     timing: Timing,
     rules: SafetyRules,
     topology: Arc<Topology>,
@@ -158,6 +160,7 @@ impl Controller {
             me,
             expect,
             shards,
+            shards_max: u64::MAX,
             timing,
             rules,
             topology: Arc::default(),
@@ -178,8 +181,8 @@ impl Controller {
     }
 
     /// Sets the number of nodes that must be there before the first shards are created.
-    pub(crate) fn expect_founders(&mut self, count: usize) {
-        self.expect = count;
+    pub(crate) fn expect_founders(&mut self, count: usize, copies: usize) {
+        (self.expect, self.shards_max) = (count, (count / copies.max(1)).max(1) as u64);
     }
 
     /// Returns true if this controller is the active one: its node is the Raft leader, and it has applied the log entry

@@ -437,7 +437,10 @@ impl Controller {
             _ => None,
         }));
         let copies = |other: &NodeId| {
-            !shard.in_sync.contains_key(other) && self.silent_for(now, *other) < self.timing.replica_timeout
+            let hangs = |seen: &LastHeartbeat| seen.heartbeat.stalled_for >= self.timing.replica_timeout;
+            !self.seen.get(other).is_some_and(hangs)
+                && !shard.in_sync.contains_key(other)
+                && self.silent_for(now, *other) < self.timing.replica_timeout
         };
         grown.replicas.insert(node)
             && grown.replicas.iter().filter(|other| **other != node).any(copies)
@@ -451,8 +454,9 @@ impl Controller {
         if topology.shard_count() > 1 {
             return self.create_missing_shards(now, effects);
         }
-        if self.shards != 1 {
-            let (name, value) = (SHARDS.into(), Some(self.shards.to_string()));
+        let shards = self.shards.min(self.shards_max);
+        if shards != 1 {
+            let (name, value) = (SHARDS.into(), Some(shards.to_string()));
             self.once(now, ControllerEffect::Propose(TopologyEntry::Set { name, value }), effects);
             return;
         }

@@ -106,13 +106,13 @@ impl Discovery {
 
 impl HaNode {
     /// Replaces the number of nodes that begin the deployment. With `None` this node takes no part in beginning one for now,
-    /// because a node that it has not heard may have the data.
-    pub fn expect_founders(&mut self, count: Option<usize>) {
+    /// because a node that it has not heard may have the data. There are at most as many shards as can have `copies` each.
+    pub fn expect_founders(&mut self, count: Option<usize>, copies: usize) {
         if let Some(bootstrap) = &mut self.discovery.bootstrap {
             bootstrap.expect(count.filter(|_| !self.discovery.only_joins).unwrap_or(usize::MAX));
         }
         if let Some(count) = count {
-            self.controller.expect_founders(count);
+            self.controller.expect_founders(count, copies);
         }
     }
 

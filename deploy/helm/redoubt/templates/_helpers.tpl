@@ -48,10 +48,16 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- .Values.auth.existingSecret | empty | ternary "password" .Values.auth.existingSecretKey -}}
 {{- end }}
 
-{{- /* Whether nodes ask Kubernetes how many they are. Not if the release's own settings say who begins the deployment. */}}
-{{- define "redoubt.usesApi" -}}
+{{- /* Whether the release has a Role. Not if its own settings say who begins the deployment. A standalone one has it too, so that
+the nodes can leave during a rollback to that mode. */}}
+{{- define "redoubt.hasRole" -}}
 {{- $mayAsk := and (dig "create" true (.Values.rbac | default dict)) (.Capabilities.APIVersions.Has "rbac.authorization.k8s.io/v1") -}}
-{{- if and $mayAsk (ne .Values.mode "standalone") (not (regexMatch "(?im)^\\s*ha-(peers|bootstrap-expect)\\s" .Values.config)) }}yes{{ end -}}
+{{- if and $mayAsk (not (regexMatch "(?im)^\\s*ha-(peers|bootstrap-expect)\\s" .Values.config)) }}yes{{ end -}}
+{{- end }}
+
+{{- /* Whether nodes ask Kubernetes how many they are. */}}
+{{- define "redoubt.usesApi" -}}
+{{- if ne .Values.mode "standalone" }}{{ include "redoubt.hasRole" . }}{{ end -}}
 {{- end }}
 
 {{- /* The port of the Service for clients, which service.spec can change. */}}

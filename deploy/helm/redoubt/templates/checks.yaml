@@ -7,6 +7,9 @@
 {{- if and (ne $was $.Values.mode) (not $keepsData) }}
 {{- fail (printf "changing mode from %s to %s would lose data: only standalone with persistence can become ha. Install a second release, and move the data with 'redoubt-server migrate' or a backup" $was $.Values.mode) }}
 {{- end }}
+{{- if and $keepsData (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-1" $name)) }}
+{{- fail (printf "changing mode to ha would lose data: data-%s-1 is left of an earlier deployment. Delete all claims but data-%s-0 first" $name $name) }}
+{{- end }}
 {{- end }}
 {{- $isOrdered := eq (dig "podManagementPolicy" "" (.Values.statefulSet | default dict)) "OrderedReady" }}
 {{- if and $isOrdered .Release.IsInstall (ne .Values.mode "standalone") (or (eq .Values.mode "cluster") (not (include "redoubt.usesApi" .))) }}

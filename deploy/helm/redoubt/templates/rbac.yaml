@@ -1,4 +1,4 @@
-{{- if include "redoubt.usesApi" . }}
+{{- if include "redoubt.hasRole" . }}
 {{- $name := include "redoubt.name" . }}
 {{- $own := dig "serviceAccountName" "" (.Values.pod | default dict) }}
 {{- if not $own }}

@@ -80,7 +80,8 @@ volumeMounts:
 {{- define "redoubt.pod" }}
 {{- $name := include "redoubt.name" . }}
 automountServiceAccountToken: false
-terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+{{- $grace := .Values.terminationGracePeriodSeconds }}
+terminationGracePeriodSeconds: {{ kindIs "invalid" $grace | ternary (eq .Values.mode "cluster" | ternary 1800 120) $grace | int }}
 {{- if and (include "redoubt.usesApi" .) (not (dig "serviceAccountName" "" (.Values.pod | default dict))) }}
 serviceAccountName: {{ $name }}-nodes
 # Kubernetes fills each of these two from the other. A rollback can only remove the one that Helm has set.
