@@ -71,7 +71,10 @@ fn empty_nodes_wait_unready_for_a_peer_that_does_not_answer() {
 /// Each next node is killed as soon as the last is ready, as in a rollout.
 #[test]
 fn a_node_with_a_new_disk_is_ready_when_it_has_the_data_and_the_vote() {
-    let mut deployment = TestDeployment::start(3, &[("http-port", "9121")]);
+    let mut deployment = TestDeployment::new(3, &[]);
+    name_as_pods(&mut deployment);
+    deployment.nodes.iter_mut().for_each(TestNode::start);
+    until("all are ready", || deployment.nodes.iter().all(is_ready));
     assert_eq!(deployment.nodes[0].client().line("SET kept 1"), ok());
     for node in &mut deployment.nodes {
         node.kill();

@@ -47,7 +47,10 @@ impl RaftTransport {
             }
         }
         if is_name(address) {
-            self.ips.failed(address);
+            // The link to a node that has lost its disk is refused by its successor, whose address is right.
+            if !failure.as_ref().is_some_and(HandshakeError::is_refusal) {
+                self.ips.failed(address);
+            }
             lookup.start_if_due(address);
         }
         Err(failure.unwrap_or_else(|| WireError::from(lookup.error()).into()))

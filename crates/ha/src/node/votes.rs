@@ -23,7 +23,7 @@ impl HaNode {
         }
         let since = Time(now.0.saturating_sub(self.timing.reachable.0));
         let (voters, without_vote) = (&self.standing.voters, self.topology.without_vote());
-        // It takes the votes of the others that leave first.
+        // A leader that leaves removes the other leaving voters before it transfers its leadership.
         let leaves = without_vote.intersection(voters).eq([&self.me().node]) && self.standing.settled;
         if leaves || (voters.len() <= 2 && self.leaves_until.is_some_and(|until| now < until)) {
             let (effect, is_awaited) = (self.pass_vote_on(now), !leaves || self.standing.voters.len() == 2);
