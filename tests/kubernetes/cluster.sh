@@ -55,8 +55,8 @@ check() {
 
 # The image that holds a pod's namespaces.
 write_sandbox_image() {
-    install -D "$(unpacked)/bin/busybox" image/root/sleep
-    tar -C image/root -cf image/layer.tar sleep
+    install -D "$(unpacked)/bin/busybox" image/layer/sleep
+    tar -C image/layer -cf image/layer.tar sleep
     cat > image/config.json <<END
 {"architecture": "$(dpkg --print-architecture)", "os": "linux", "config": {"Cmd": ["/sleep", "2147483647"], "User": "65535"},
  "rootfs": {"type": "layers", "diff_ids": ["sha256:$(sha256sum < image/layer.tar | cut -d' ' -f1)"]}}

@@ -82,7 +82,7 @@ impl BackupStore {
             BackupStore::Folder(folder) => {
                 let path = folder.join(backup).join(file);
                 fs::remove_file(&path).map_err(at(&path))?;
-                // It is empty after its last file.
+                // Removes the backup's folder with its last file, and fails while others are left.
                 let _ = fs::remove_dir(folder.join(backup));
                 Ok(())
             }
