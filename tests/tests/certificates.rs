@@ -120,8 +120,12 @@ fn keys_may_be_encrypted_in_every_form() {
             [("tls-cert-file", &*own[0]), ("tls-key-file", &*own[1]), ("tls-key-file-pass", "secret")];
         let (server, _) = start(&files, &options);
         assert_eq!(server.client().line("PING").text(), "PONG", "{command}");
-        let refused = server.client().call(&["CONFIG", "SET", "tls-key-file-pass", "wrong"]);
-        assert!(refused.text().contains("does not open it"), "{command}: {refused}");
+        // Some wrong passwords give a valid padding. PKCS #8 takes too long for each try.
+        let (mut client, tries) = (server.client(), if command.starts_with("pkcs8") { 1 } else { 500 });
+        for wrong in 0..tries {
+            let refused = client.line(&format!("CONFIG SET tls-key-file-pass wrong{wrong}"));
+            assert!(refused.text().contains("does not open it"), "{command}: {refused}");
+        }
     }
 }
 

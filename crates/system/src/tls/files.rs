@@ -141,6 +141,8 @@ impl OldKey {
             "DES-EDE3-CBC" => self.decrypt::<TdesEde3>(password),
             _ => None,
         }?;
+        // One wrong password in 256 gives a valid padding.
+        pkcs8::SecretDocument::try_from(key.as_slice()).ok()?;
         match self.kind.as_str() {
             "RSA" => Some(PrivateKeyDer::Pkcs1(key.into())),
             "EC" => Some(PrivateKeyDer::Sec1(key.into())),
