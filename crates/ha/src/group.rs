@@ -60,6 +60,12 @@ impl Standing {
             && self.answered.get(&node).is_some_and(|sent| *sent >= since)
     }
 
+    /// True if a majority of `voters` is the leader `me` or has answered a message sent at `since` or later.
+    fn has_majority_of(&self, voters: &BTreeSet<NodeId>, me: NodeId, since: Time) -> bool {
+        let answers = |node: &&NodeId| **node == me || self.answered.get(node).is_some_and(|at| *at >= since);
+        voters.iter().filter(answers).count() > voters.len() / 2
+    }
+
     /// True if the two differ at most in the times of heartbeats and their answers.
     #[must_use]
     pub fn is_like(&self, other: &Standing) -> bool {
@@ -101,7 +107,7 @@ pub enum GroupStep {
 /// Pending Raft membership changes, kept on the leader.
 #[derive(Debug, Default)]
 pub(crate) struct GroupChanges {
-    /// The voters that the controller asked for, and when. Its choice reflects the nodes that were alive then.
+    /// The voters that were asked for, and since when. The choice reflects the nodes that seemed alive then.
     wanted: Option<(Time, BTreeSet<NodeId>)>,
     /// Nodes that asked to join, with their addresses.
     joining: BTreeMap<NodeId, (Process, String)>,
@@ -109,7 +115,9 @@ pub(crate) struct GroupChanges {
 
 impl GroupChanges {
     pub(crate) fn want_voters(&mut self, now: Time, voters: BTreeSet<NodeId>) {
-        self.wanted = Some((now, voters));
+        if self.wanted.as_ref().is_none_or(|(_, wanted)| *wanted != voters) {
+            self.wanted = Some((now, voters));
+        }
     }
 
     pub(crate) fn let_in(&mut self, process: Process, address: String) {
@@ -122,6 +130,7 @@ impl GroupChanges {
         &mut self,
         standing: &Standing,
         topology: &Topology,
+        me: NodeId,
         since: Time,
     ) -> Option<GroupStep> {
         if standing.half_changed {
@@ -134,9 +143,18 @@ impl GroupChanges {
         if let Some((_, (process, address))) = self.joining.pop_first() {
             return Some(GroupStep::Learn(process, address));
         }
-        let (_, wanted) = self.wanted.take().filter(|(at, _)| *at >= since)?;
-        let ready = wanted.difference(&standing.voters).all(|node| standing.may_vote(*node, since));
-        (ready && wanted != standing.voters && !wanted.is_empty()).then_some(GroupStep::Vote(wanted))
+        self.next_voters(standing, me, since)
+    }
+
+    /// Returns the change of voters once a majority of the new ones has answered after it was asked for. A change cannot be
+    /// taken back, so one that needs a node that has just died would stop the group until that node returns.
+    pub(crate) fn next_voters(&mut self, standing: &Standing, me: NodeId, since: Time) -> Option<GroupStep> {
+        self.wanted.take_if(|(at, wanted)| *at < since || *wanted == standing.voters);
+        let (_, wanted) = self.wanted.take_if(|(at, wanted)| {
+            wanted.difference(&standing.voters).all(|node| standing.may_vote(*node, since))
+                && standing.has_majority_of(wanted, me, *at)
+        })?;
+        Some(GroupStep::Vote(wanted))
     }
 }
 
@@ -144,6 +162,8 @@ impl GroupChanges {
 mod tests {
     use super::*;
     use crate::ids::Incarnation;
+
+    const ME: NodeId = NodeId(1);
 
     fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()
@@ -158,17 +178,28 @@ mod tests {
         standing.matched = [(NodeId(2), 1000), (NodeId(3), 10)].into();
         standing.answered = [(NodeId(2), Time(70)), (NodeId(3), Time(60))].into();
         changes.want_voters(Time(60), ids(&[1, 2, 3]));
-        assert_eq!(changes.next(&standing, &topology, Time(50)), None);
+        assert_eq!(changes.next(&standing, &topology, ME, Time(50)), None);
         standing.matched.insert(NodeId(3), 990);
         changes.want_voters(Time(60), ids(&[1, 2, 3]));
         standing.answered.insert(NodeId(3), Time(50));
-        assert_eq!(changes.next(&standing, &topology, Time(55)), None, "3 has not answered lately");
-        standing.answered.insert(NodeId(3), Time(60));
-        changes.want_voters(Time(45), ids(&[1, 2, 3]));
-        assert_eq!(changes.next(&standing, &topology, Time(50)), None, "that was long ago");
+        assert_eq!(changes.next(&standing, &topology, ME, Time(55)), None, "3 has not answered lately");
+        standing.answered.insert(NodeId(3), Time(70));
+        assert_eq!(changes.next(&standing, &topology, ME, Time(65)), None, "that was long ago");
         changes.want_voters(Time(60), ids(&[1, 2, 3]));
-        assert_eq!(changes.next(&standing, &topology, Time(50)), Some(GroupStep::Vote(ids(&[1, 2, 3]))));
-        assert_eq!(changes.next(&standing, &topology, Time(50)), None, "not without being asked again");
+        assert_eq!(changes.next(&standing, &topology, ME, Time(50)), Some(GroupStep::Vote(ids(&[1, 2, 3]))));
+        assert_eq!(changes.next(&standing, &topology, ME, Time(50)), None, "not without being asked again");
+    }
+
+    #[test]
+    fn no_change_begins_that_needs_a_voter_which_has_not_answered_since() {
+        let answered = [(NodeId(2), Time(59)), (NodeId(3), Time(70))].into();
+        let mut standing = Standing { voters: ids(&[1, 2, 3]), answered, ..Standing::default() };
+        let mut changes = GroupChanges::default();
+        changes.want_voters(Time(60), ids(&[1, 2]));
+        assert_eq!(changes.next_voters(&standing, ME, Time(50)), None);
+        standing.answered.insert(NodeId(2), Time(61));
+        changes.want_voters(Time(62), ids(&[1, 2]));
+        assert_eq!(changes.next_voters(&standing, ME, Time(50)), Some(GroupStep::Vote(ids(&[1, 2]))));
     }
 
     #[test]
@@ -176,7 +207,7 @@ mod tests {
         let standing =
             Standing { voters: ids(&[1, 2]), learners: ids(&[4]), half_changed: true, ..Standing::default() };
         let topology = Topology { forgotten: ids(&[4]), ..Topology::default() };
-        assert_eq!(GroupChanges::default().next(&standing, &topology, Time(0)), Some(GroupStep::End));
+        assert_eq!(GroupChanges::default().next(&standing, &topology, ME, Time(0)), Some(GroupStep::End));
     }
 
     #[test]
@@ -188,13 +219,13 @@ mod tests {
             changes.let_in(process(node), format!("h:{node}"));
         }
         let topology = Topology { forgotten: ids(&[4, 6]), ..Topology::default() };
-        assert_eq!(changes.next(&standing, &topology, Time(0)), Some(GroupStep::Remove(NodeId(4))));
+        assert_eq!(changes.next(&standing, &topology, ME, Time(0)), Some(GroupStep::Remove(NodeId(4))));
         let standing = Standing { learners: BTreeSet::new(), ..standing };
         assert_eq!(
-            changes.next(&standing, &topology, Time(0)),
+            changes.next(&standing, &topology, ME, Time(0)),
             Some(GroupStep::Learn(process(5), "h:5".into()))
         );
-        assert_eq!(changes.next(&standing, &topology, Time(0)), None);
+        assert_eq!(changes.next(&standing, &topology, ME, Time(0)), None);
     }
 
     #[test]

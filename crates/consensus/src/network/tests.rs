@@ -121,6 +121,16 @@ async fn assert_answers(called: &TestListener, caller: &Arc<RaftTransport>) {
     }
 }
 
+#[tokio::test]
+async fn a_name_keeps_its_address_when_another_node_answers_there() {
+    let (called, caller) = (called(net(2, None, "")).await, net(1, None, ""));
+    let at: std::net::SocketAddr = called.address.parse().unwrap();
+    let address = format!("localhost:{}", at.port());
+    caller.ips.report(wire::AddressReport { address: address.clone(), incarnation: 1, ip: at.ip() }, true);
+    assert!(caller.dial(&address, Some(3), &mut lookup::NameLookup::default()).await.is_err());
+    assert_eq!(caller.ips.ip_of("localhost"), Some(at.ip()));
+}
+
 /// Runs a handshake and returns the results of both sides.
 async fn meet(
     caller: &RaftTransport,

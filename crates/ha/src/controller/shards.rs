@@ -443,6 +443,7 @@ impl Controller {
                 && self.silent_for(now, *other) < self.timing.replica_timeout
         };
         grown.replicas.insert(node)
+            && self.is_heard(now, shard.primary)
             && grown.replicas.iter().filter(|other| **other != node).any(copies)
             && self.topology.has_enough_copies(shard)
             && !self.topology.has_enough_copies(&grown)

@@ -1,7 +1,6 @@
 //! The Raft leader's changes of the group: the next step of a membership change, and passing on its own leadership and vote.
 
 use super::{HaNode, NodeEffect};
-use crate::group::GroupStep;
 use crate::ids::NodeId;
 use crate::time::Time;
 
@@ -26,26 +25,27 @@ impl HaNode {
         // A leader that leaves removes the other leaving voters before it transfers its leadership.
         let leaves = without_vote.intersection(voters).eq([&self.me().node]) && self.standing.settled;
         if leaves || (voters.len() <= 2 && self.leaves_until.is_some_and(|until| now < until)) {
-            let (effect, is_awaited) = (self.pass_vote_on(now), !leaves || self.standing.voters.len() == 2);
+            let (effect, is_awaited) =
+                (self.pass_vote_on(now, since), !leaves || self.standing.voters.len() == 2);
             if effect.is_some() || is_awaited {
                 return effects.extend(effect);
             }
         }
-        effects.extend(self.changes.next(&self.standing, &self.topology, since).map(NodeEffect::Regroup));
+        let step = self.changes.next(&self.standing, &self.topology, self.me().node, since);
+        effects.extend(step.map(NodeEffect::Regroup));
     }
 
     /// Transfers leadership before this node stops or leaves. The only vote moves too, so that a leader can still be elected:
     /// first both nodes vote; then the other leads and removes this one.
-    fn pass_vote_on(&mut self, now: Time) -> Option<NodeEffect> {
-        // Both are needed from then on: it must be there, not only have been.
-        let since = Time(now.0.saturating_sub(self.timing.heartbeat.times(2).0));
+    fn pass_vote_on(&mut self, now: Time, since: Time) -> Option<NodeEffect> {
         let (me, standing, without_vote) = (self.me().node, &self.standing, self.topology.without_vote());
         if standing.voters.len() == 1 {
             let stays =
                 |node: &NodeId| !self.topology.forgotten.contains(node) && !without_vote.contains(node);
             let successor =
                 standing.learners.iter().find(|node| stays(node) && standing.may_vote(**node, since))?;
-            return Some(NodeEffect::Regroup(GroupStep::Vote([me, *successor].into())));
+            self.changes.want_voters(now, [me, *successor].into());
+            return self.changes.next_voters(standing, me, since).map(NodeEffect::Regroup);
         }
         let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.election_max);
         let answering = standing.voters.iter().filter(|node| **node != me).filter_map(|node| {
