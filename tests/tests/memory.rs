@@ -414,6 +414,22 @@ fn a_flushed_server_takes_writes_at_once() {
     }
 }
 
+#[test]
+fn a_worker_reuses_the_memory_of_keys_that_another_has_written() {
+    let options = [("maxmemory", "32mb"), ("maxmemory-policy", "allkeys-random"), ("io-threads", "2")];
+    let server = TestServer::ours(&options);
+    let (mut clients, value) = ([server.client(), server.client()], "v".repeat(1000));
+    for (client, prefix) in clients.iter_mut().zip(["a", "b"]) {
+        for batch in 0..250 {
+            let call = |key| encode(&["SET", &format!("{prefix}:{batch}:{key}"), &value]);
+            client.send_raw(&(0..100).flat_map(call).collect::<Vec<u8>>()).unwrap();
+            (0..100).for_each(|_| assert_eq!(client.read().unwrap().text(), "OK"));
+        }
+    }
+    let active = number(&mut clients[0], "memory", "allocator_active");
+    assert!(active < 36 << 20, "the allocator's pages in use take {active} bytes");
+}
+
 /// The memory of clients on other threads counts as free as soon as they disconnect.
 #[test]
 fn memory_that_clients_give_back_costs_no_keys() {

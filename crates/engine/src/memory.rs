@@ -38,6 +38,9 @@ impl Buffers {
 /// Room for data that `maxmemory` leaves in any case, if it is not itself lower, bytes.
 const DATA_MIN: u64 = 4 << 20;
 
+/// Size that a buffer may reach however little memory `maxmemory` leaves, bytes.
+const BUFFER_MIN: u64 = 4 << 20;
+
 /// Tracks the server's memory use against `maxmemory`.
 #[derive(Debug, Default)]
 pub struct Memory {
@@ -52,6 +55,8 @@ pub struct Memory {
     pub buffers: Arc<Buffers>,
     /// `maxmemory`, bytes; 0 = none.
     pub limit: AtomicU64,
+    /// Bytes that the machine or container has beyond `maxmemory`; 0 = not known, or no limit.
+    headroom: AtomicU64,
     /// Bytes that were in use when this server took over from one with a higher limit: nothing is removed for those.
     taken_over: AtomicU64,
     /// Time since which `maxmemory` has been exceeded, by `micros`; 0 = not exceeded.
@@ -203,11 +208,22 @@ impl Memory {
 
     /// Sets `maxmemory` and returns the previous limit.
     pub fn set_limit(&self, limit: u64) -> u64 {
+        let available = redoubt_config::available_memory().filter(|_| limit != 0);
+        self.headroom.store(available.map_or(0, |bytes| bytes.saturating_sub(limit)), Relaxed);
         let before = self.limit.swap(limit, Relaxed);
         if before != limit {
             self.taken_over.store(0, Relaxed);
         }
         before
+    }
+
+    /// Returns the size at which a buffer that `maxmemory` does not count must stop growing: `usual`, or less if the process
+    /// could be killed for it. Several such buffers and the allocator's waste share the memory beyond `maxmemory`.
+    pub fn buffer_max(&self, usual: u64) -> u64 {
+        match self.headroom.load(Relaxed) {
+            0 => usual,
+            headroom => usual.min((headroom / 4).max(BUFFER_MIN)),
+        }
     }
 
     /// Called when this server takes over as primary. If the data far exceeds its own `maxmemory`, exempts the current
@@ -353,6 +369,18 @@ mod tests {
             memory.used.fetch_add(100, Relaxed);
             assert!(memory.is_over());
             assert_eq!(memory.not_counted(), 100 + 100 * number as u64);
+        }
+    }
+
+    #[test]
+    fn buffers_fit_into_the_memory_that_the_limit_leaves() {
+        let (memory, usual) = (Memory::default(), 256 << 20);
+        let available = redoubt_config::available_memory().unwrap();
+        for (limit, most) in
+            [(available - (64 << 20), 16 << 20), (available - 1, 4 << 20), (available + 1, usual), (0, usual)]
+        {
+            memory.set_limit(limit);
+            assert_eq!(memory.buffer_max(usual), most, "{limit}");
         }
     }
 

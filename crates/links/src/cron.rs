@@ -159,10 +159,14 @@ impl Replication {
         let is_awaited =
             |feed: &Feed| feed.peer().member.is_some() && !pace.has_stopped(now, feed.client().id);
         for feed in self.feeds() {
+            let hard = match feed.peer().member {
+                Some(_) if limit.hard_bytes != 0 => crate::pace::member_lag_max(shared, values),
+                _ => at_least(limit.hard_bytes),
+            };
             if feed.silent_ms(now) > values.replication.repl_timeout.as_millis() as u64 {
                 tracing::warn!("Disconnecting timedout replica {}", feed.name());
                 shared.kill(feed.client());
-            } else if !is_awaited(&feed) && feed.is_over(at_least(limit.hard_bytes), soft, now) {
+            } else if !is_awaited(&feed) && feed.is_over(hard, soft, now) {
                 shared.stats.output_buffer_limit(feed.client());
                 shared.kill(feed.client());
             }

@@ -17,11 +17,17 @@ pub(super) struct ReplicaProgress {
     joins: AtomicBool,
 }
 
+/// Returns the bytes that a node of the deployment may lack: the hard output limit of replicas, as far as memory allows.
+pub(super) fn member_lag_max(shared: &Replicated, values: &Values) -> u64 {
+    let hard = values.client_output_buffer_limit.replica.hard_bytes;
+    shared.memory.buffer_max(hard).max(values.replication.repl_backlog_size)
+}
+
 impl Replication {
     /// Checks the progress of this server's replicas, and admits as many writes as it allows.
     pub(super) fn keep_pace(&self, shared: &Replicated, values: &Values, pace: &mut WritePacer) {
         let hard = values.client_output_buffer_limit.replica.hard_bytes;
-        let limit = hard.max(values.replication.repl_backlog_size) / 4 * 3;
+        let limit = member_lag_max(shared, values) / 4 * 3;
         let leads = self.deployment.role().leads();
         let feeds = if leads { self.feeds() } else { Vec::new() };
         let followers: Vec<_> = feeds.iter().filter_map(|feed| self.follower(shared, feed)).collect();

@@ -294,18 +294,18 @@ impl PrimarySocket {
     /// memory, and resumes once the disk has caught up. The primary keeps the stream as long as its buffer may grow, and
     /// sees the lag from the acknowledgements.
     fn check_disk_backlog(&mut self, shared: &Replicated) {
-        let lacks = shared.aof.gathered_bytes();
+        let (lacks, most) = (shared.aof.gathered_bytes(), shared.memory.buffer_max(BEHIND_BYTES_MAX));
         if self.waits_for_disk {
             // This node is slow, and well.
             shared.replication.note_receiving(true);
             // It is not the primary that is silent.
             self.heard = Instant::now();
-            if lacks <= BEHIND_BYTES_MAX / 2 {
+            if lacks <= most / 2 {
                 self.waits_for_disk = false;
                 shared.replication.note_receiving(!self.input.is_empty());
                 tracing::info!("The disk has caught up: replication goes on");
             }
-        } else if lacks > BEHIND_BYTES_MAX {
+        } else if lacks > most {
             self.waits_for_disk = true;
             tracing::warn!(
                 "The disk is slow: replication waits until {lacks} bytes of the append-only file are written"
