@@ -25,6 +25,7 @@ pub mod reply;
 pub mod scripts;
 pub mod sentinel;
 pub mod server;
+pub mod slowness;
 pub mod wait;
 pub mod words;
 

@@ -62,7 +62,7 @@ impl TestNode {
     }
 
     /// Adds settings for all later starts, each value split at blanks.
-    pub(crate) fn set_all(&mut self, settings: &[(&str, &str)]) {
+    pub fn set_all(&mut self, settings: &[(&str, &str)]) {
         for (name, value) in settings {
             self.arguments.push(format!("--{name}"));
             self.arguments.extend(value.split(' ').map(str::to_owned));

@@ -43,6 +43,7 @@ mod loading;
 mod loading_aof;
 mod logins;
 mod long_calls;
+mod machines;
 mod manual;
 mod matrix;
 mod maxmemory;
@@ -86,6 +87,7 @@ mod valkey;
 mod vectors;
 mod whole;
 mod without_peer;
+mod witness;
 mod writable_replica;
 
 /// A file that no line above names would not be run.

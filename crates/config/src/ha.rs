@@ -38,6 +38,8 @@ pub struct HaValues {
     pub sentinel_auth: bool,
     /// Everything that follows from `ha-node-timeout` and the other timeouts.
     pub timing: Timing,
+    /// True if this node votes and holds no data.
+    pub is_witness: bool,
     pub route: Routing,
     /// `host:port`; empty: found out.
     pub announce_clients: String,
@@ -64,7 +66,9 @@ impl Config {
             sentinel_port: if self.flag("cluster-enabled") { 0 } else { self.number("ha-sentinel-port") },
             sentinel_auth: self.flag("ha-sentinel-auth"),
             timing: self.timing(),
+            is_witness: self.flag("ha-witness"),
             route: match self.choice("ha-route") {
+                _ if self.flag("ha-witness") => Routing::Forward,
                 "forward" => Routing::Forward,
                 // Clients of a cluster are told where a key is.
                 _ if self.flag("cluster-enabled") => Routing::Off,

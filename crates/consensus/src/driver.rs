@@ -92,7 +92,8 @@ impl<F: Facts> Driver<F> {
         settings: Settings,
         encryption: Arc<dyn Encryption>,
     ) -> Result<(Driver<F>, Inbox<F>), StartError> {
-        let (node, control, standing) = Node::start(store.parts, settings, encryption).await?;
+        let nothing = F::nothing().and_then(|entry| Proposal::new(&entry).ok());
+        let (node, control, standing) = Node::start(store.parts, settings, encryption, nothing).await?;
         let driver = Driver { node: Arc::new(node), facts: PhantomData };
         Ok((driver, Inbox { applied: store.applied, control, standing }))
     }

@@ -9,6 +9,10 @@ impl Facts for Topology {
     type Entry = TopologyEntry;
     type Outcome = Result<TopologyChange, VoidReason>;
 
+    fn nothing() -> Option<TopologyEntry> {
+        Some(TopologyEntry::Set { name: String::new(), value: None })
+    }
+
     fn apply(&mut self, entry: &TopologyEntry) -> Self::Outcome {
         Topology::apply(self, entry, SafetyRules::default())
     }

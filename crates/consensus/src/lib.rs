@@ -7,7 +7,8 @@
 //! - `network`: connections on a port of their own. Both ends prove a key of their own or a password. Requests of Raft and
 //!   messages of the control plane share a connection, and snapshots have another.
 //! - `promise`: keeps a voter from voting while a lease may be live.
-//! - `ticker`: the leader's heartbeats.
+//! - `elections`: when a node stands, and whom it votes for. `ticker`: the leader's heartbeats.
+//! - `restore`: a node that runs from an older copy of its file.
 //! - [`Node`]: one node. [`Driver`] adds the type of the facts, and its [`Inbox`] is what controllers and agents are told.
 //!
 //! What is agreed on is [`Facts`]: the topology of `redoubt_ha`, and whatever tests like.
@@ -15,6 +16,7 @@
 mod clock;
 pub mod codec;
 mod driver;
+mod elections;
 mod facts;
 #[cfg(test)]
 mod fixtures;
@@ -24,6 +26,7 @@ mod network;
 mod node;
 mod promise;
 mod propose;
+mod restore;
 #[cfg(test)]
 mod scratch;
 mod service;
@@ -36,8 +39,8 @@ mod types;
 pub use driver::{Driver, Inbox};
 pub use group::GroupError;
 pub use network::{
-    Connection, Connections, Encryption, MemberKeys, Peer, PeerAddresses, PeerAnswer, Plain, PublicKey,
-    Secret, Stream, Traffic,
+    Connection, Connections, Encryption, MemberKeys, NameAnswer, NameCache, Peer, PeerAddresses, PeerAnswer,
+    Plain, PublicKey, Secret, Stream, Traffic,
 };
 pub use node::Node;
 pub use propose::ProposeError;
@@ -47,5 +50,3 @@ pub use standing::Standing;
 pub use storage::{Applied, discard, has_record, leave, leave_for, refound};
 pub use ticker::{AlignedTimer, next_beat};
 pub use types::Facts;
-
-use propose::propose;

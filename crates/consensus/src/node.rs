@@ -3,23 +3,28 @@
 //! What waits returns a boxed future. So openraft is compiled in this crate only: code that awaits a plain `async fn` of another
 //! crate compiles everything that is awaited in there again.
 
+use super::elections::Elections;
 use super::group::GroupError;
 use super::network::{
-    Connections, Encryption, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PeerAddresses, PeerAnswer,
-    PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
+    Connections, Encryption, FileAge, KeyPair, Keyring, MemberKeys, NetworkTimeouts, Peer, PeerAddresses,
+    PeerAnswer, PublicKey, RaftCallError, RaftClientFactory, RaftRequest, RaftTransport, RpcHandler, Secret,
+    WriteCount,
 };
 use super::promise::VotePromise;
 use super::propose::{ProposeError, propose};
 use super::service::{RaftService, proposed};
 use super::settings::{Settings, StartError};
 use super::standing::{self, Standing};
-use super::storage::{DiskThread, IdentityStore, NodeIdentity, PRIVATE_KEY, StateMachine, StorageParts};
+use super::storage::{
+    DiskThread, IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, StateMachine,
+    StorageParts,
+};
 use super::ticker::RaftTicker;
 use super::types::{EncodedOutcome, MemberAddress, Proposal, Types};
 use futures_util::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
-use redoubt_ha::{Incarnation, NodeId, Process, Timing};
+use redoubt_ha::{Incarnation, Latency, NodeId, Process, Timing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -47,7 +52,7 @@ pub struct Node {
     identities: Arc<IdentityStore>,
     promise: Arc<VotePromise>,
     is_idle: Arc<AtomicBool>,
-    times: NetworkTimeouts,
+    elections: Arc<Elections>,
     tasks: Mutex<JoinSet<()>>,
     disk: DiskThread,
 }
@@ -55,43 +60,41 @@ pub struct Node {
 /// A newly started Raft node, with the channels of its incoming control messages and of its Raft status.
 type StartedRaftNode = (Node, mpsc::Receiver<(Peer, Vec<u8>)>, watch::Receiver<Standing>);
 
-fn millis(span: redoubt_ha::TimeSpan) -> Duration {
-    Duration::from_micros(span.0)
-}
-
-fn config(timing: &Timing, elects: bool) -> Config {
-    let ms = |span| u64::try_from(millis(span).as_millis()).unwrap_or(u64::MAX).max(1);
-    let pause = ms(timing.heartbeat);
+fn config(timing: &Timing) -> Config {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 4).max(1);
+    let (pause, durable) = (ms(timing.heartbeat.into()), ms(times(timing).durable));
     Config {
         cluster_name: "redoubt".into(),
-        heartbeat_interval: ms(timing.heartbeat),
-        election_timeout_min: ms(timing.election_min),
-        election_timeout_max: ms(timing.election_max),
-        install_snapshot_timeout: 10_000,
+        // Without openraft's timer these three only limit its requests: heartbeats, and votes.
+        enable_tick: false,
+        heartbeat_interval: ms(timing.lease.into()),
+        election_timeout_min: durable,
+        election_timeout_max: durable + 1,
+        install_snapshot_timeout: durable,
         max_payload_entries: ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: KEEP,
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
         backoff: format!("{pause}ms {pause}ms {pause}ms"),
-        enable_elect: elects,
-        enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
+        // `restore` makes this safe.
+        allow_log_reversion: Some(true),
         ..Config::default()
     }
 }
 
 fn times(timing: &Timing) -> NetworkTimeouts {
-    let limit = millis(timing.node_timeout) * 4;
+    let timeout = Duration::from(timing.node_timeout);
     NetworkTimeouts {
-        connect: millis(timing.election_min) * 2 / 3,
-        handshake: Duration::from_secs(2),
-        pause: millis(timing.heartbeat),
-        append: limit,
-        propose: limit,
-        silence: millis(timing.node_timeout),
+        stagger: timeout / 5,
+        handshake: (timeout * 4).max(Duration::from_secs(5)),
+        pause: timing.heartbeat.into(),
+        durable: (timeout * 8).max(Duration::from_secs(20)),
+        propose: timeout * 4,
+        ping: timeout * 2,
+        silence: timeout,
         idle: Duration::from_secs(60),
         frame: Duration::from_secs(10),
-        snapshot: Duration::from_secs(10),
     }
 }
 
@@ -101,24 +104,27 @@ impl Node {
         parts: StorageParts,
         settings: Settings,
         encryption: Arc<dyn Encryption>,
+        nothing: Option<Proposal>,
     ) -> BoxFuture<'static, Result<StartedRaftNode, StartError>> {
         Box::pin(async move {
             let Settings { listeners, address, secret, timing, .. } = settings;
-            let StorageParts { log, machine, identity, identities, disk } = parts;
+            let StorageParts { log, machine, identity, identities, meter, disk } = parts;
             let own = identity.notes.get(PRIVATE_KEY).and_then(|bytes| KeyPair::new(bytes));
             let own =
                 own.ok_or_else(|| StartError::Storage(io::Error::other("the key in raft.redb is damaged")))?;
             let NodeIdentity { node, incarnation, cluster, .. } = identity;
-            let was_member = log.is_initialised();
-            let lease = millis(timing.lease);
-            let promise = Arc::new(VotePromise::new(lease, was_member));
-            let me = Peer { node, incarnation, address, cluster };
-            let net = RaftTransport::new(me, Keyring::new(own, secret), times(&timing), encryption);
-            let config = config(&timing, !was_member);
-            let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
-            let raft = Raft::new(node, Arc::new(config), RaftClientFactory(Arc::clone(&net)), log, machine)
-                .await
-                .map_err(|error| StartError::Raft(error.to_string()))?;
+            let promise = Arc::new(VotePromise::new(timing.lease.into(), log.is_initialised()));
+            let me = (Peer { node, incarnation, address, cluster }, Keyring::new(own, secret));
+            let opened = WriteCount { process: incarnation, writes: meter.writes() };
+            let file = (meter, FileAge::new(opened, identity.notes.contains_key(OUTDATED)));
+            let net = RaftTransport::new(me, file, times(&timing), encryption);
+            let config = config(&timing).validate().map_err(|error| StartError::Raft(error.to_string()))?;
+            let raft =
+                Raft::new(node, Arc::new(config), RaftClientFactory(Arc::clone(&net)), log.clone(), machine);
+            let raft = raft.await.map_err(|error| StartError::Raft(error.to_string()))?;
+            let elections =
+                Elections::new((raft.clone(), log), Arc::clone(&net), Arc::clone(&promise), timing.clone());
+            let elections = Arc::new(elections);
             let (control, messages) = mpsc::channel(CONTROL_MAX);
             let answers = RaftService {
                 raft: raft.clone(),
@@ -126,8 +132,8 @@ impl Node {
                 identities: Arc::clone(&identities),
                 promise: Arc::clone(&promise),
                 control,
-                propose_limit: times(&timing).propose,
-                answer_timeout: millis(timing.heartbeat) / 4,
+                elections: Arc::clone(&elections),
+                answer_timeout: Duration::from(timing.heartbeat) / 4,
                 early: Arc::new(Semaphore::new(EARLY_ANSWERS_MAX)),
             };
             let service: Arc<dyn RpcHandler> = Arc::new(answers);
@@ -137,16 +143,16 @@ impl Node {
                 let listener = TcpListener::from_std(listener).map_err(StartError::Listen)?;
                 tasks.spawn(Arc::clone(&net).listen(listener, Arc::clone(&service)));
             }
-            if was_member {
-                let raft = raft.clone();
-                tasks.spawn(async move {
-                    tokio::time::sleep(lease).await;
-                    raft.runtime_config().elect(true);
-                });
+            tasks.spawn(Arc::clone(&elections).run());
+            if let Some(nothing) = nothing {
+                let restore =
+                    super::restore::run(raft.clone(), Arc::clone(&net), Arc::clone(&identities), nothing);
+                // A disk that fails ends the whole node.
+                tasks.spawn(async move { drop(restore.await) });
             }
             let (tell, standing) = watch::channel(Standing::default());
             let is_idle = Arc::new(AtomicBool::new(false));
-            let ticker = RaftTicker::new(raft.clone(), Arc::clone(&promise), &timing, Arc::clone(&is_idle));
+            let ticker = RaftTicker::new(raft.clone(), &timing, Arc::clone(&is_idle));
             tasks.spawn(standing::watch(
                 raft.metrics(),
                 Arc::clone(&net),
@@ -154,9 +160,8 @@ impl Node {
                 ticker,
                 tell,
             ));
-            let times = times(&timing);
             let node =
-                Node { raft, net, identities, promise, is_idle, times, tasks: Mutex::new(tasks), disk };
+                Node { raft, net, identities, promise, is_idle, elections, tasks: Mutex::new(tasks), disk };
             Ok((node, messages, standing))
         })
     }
@@ -166,7 +171,7 @@ impl Node {
         &self,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<(u64, EncodedOutcome), ProposeError>> {
-        Box::pin(propose(&self.raft, proposal, self.times.propose))
+        Box::pin(propose(&self.raft, &self.promise, proposal, self.net.commit_limit()))
     }
 
     /// Proposes an entry through the leader.
@@ -177,7 +182,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<(u64, EncodedOutcome), ProposeError>> {
         Box::pin(async move {
             // The leader gives up first, so that its answer says more than a timeout here.
-            let limit = self.times.propose + self.times.silence;
+            let limit = self.net.commit_limit() + self.net.times.silence;
             match self.net.call(leader.0, RaftRequest::Propose(proposal), limit).await {
                 Ok(response) => proposed(response),
                 Err(RaftCallError::Unreachable(_)) => Err(ProposeError::NotLeader(Some(leader))),
@@ -189,6 +194,41 @@ impl Node {
     /// Switches between the heartbeats of an idle deployment and the normal ones.
     pub fn set_idle(&self, on: bool) {
         self.is_idle.store(on, Relaxed);
+    }
+
+    /// Lets the other voters stand for election before this one does.
+    pub fn stand_last(&self) {
+        self.elections.stands_last.store(true, Relaxed);
+    }
+
+    /// Returns the measured times that a commit waits for.
+    #[must_use]
+    pub fn latency(&self) -> Latency {
+        self.net.latency()
+    }
+
+    /// Returns the round trip to each node that answers.
+    #[must_use]
+    pub fn round_trips(&self) -> BTreeMap<NodeId, Duration> {
+        self.net.round_trips()
+    }
+
+    /// Returns the duration of the last write to this node's file, or of the running one if that is longer.
+    #[must_use]
+    pub fn sync_time(&self) -> Duration {
+        self.net.disk.sync_time()
+    }
+
+    /// Returns the addresses to which this node has just failed to connect, each with the reason.
+    #[must_use]
+    pub fn failed_links(&self) -> BTreeMap<String, String> {
+        self.net.failed_links()
+    }
+
+    /// True while this node has no vote, because it runs from an older copy of its file.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.net.file_age.is_outdated()
     }
 
     /// Returns this node's id and incarnation.
@@ -342,16 +382,19 @@ impl Node {
         self.net.control_to(address, message);
     }
 
-    /// Starts a new incarnation of this node. On return it is on the disk.
+    /// Starts a new incarnation of this node. On return the file covers it.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn new_life(&self, incarnation: Incarnation) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let change =
-                |identity: &mut NodeIdentity| identity.incarnation = identity.incarnation.max(incarnation.0);
-            let identity = self.identities.change(change).await?;
-            self.net.set_incarnation(identity.incarnation);
+            let reserve = |identity: &mut NodeIdentity| {
+                if identity.incarnation < incarnation.0 {
+                    identity.incarnation = incarnation.0 + RESERVED_LIVES;
+                }
+            };
+            self.identities.change(reserve).await?;
+            self.net.set_incarnation(incarnation.0);
             Ok(())
         })
     }

@@ -1,14 +1,16 @@
 //! Proposing entries, on the leader.
 
+use super::promise::VotePromise;
 use super::storage::StateMachine;
 use super::types::{EncodedOutcome, Proposal, Types};
 use openraft::Raft;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
+use openraft::type_config::async_runtime::WatchReceiver;
 use redoubt_ha::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Retry interval while a newly elected leader waits for its first quorum.
+/// Retry interval while a leader waits for a quorum.
 const RETRY: Duration = Duration::from_millis(5);
 
 /// The reason why a proposal has no outcome.
@@ -28,11 +30,21 @@ pub enum ProposeError {
 /// Proposes an entry and waits until it is applied here.
 pub(super) async fn propose(
     raft: &Raft<Types, StateMachine>,
+    promise: &VotePromise,
     proposal: Proposal,
     limit: Duration,
 ) -> Result<(u64, EncodedOutcome), ProposeError> {
     let end = Instant::now() + limit;
     loop {
+        // A leader that no majority answers appends nothing, so that the outcome is known.
+        if raft.metrics().borrow_watched().state.is_leader() && promise.left(Instant::now().into()).is_zero()
+        {
+            if Instant::now() >= end {
+                return Err(ProposeError::NotLeader(None));
+            }
+            sleep(RETRY).await;
+            continue;
+        }
         let result = timeout_at(end, raft.client_write(proposal.clone())).await;
         let Ok(result) = result else {
             return Err(ProposeError::Unknown(format!("not committed in {limit:?}")));

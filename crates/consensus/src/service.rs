@@ -1,12 +1,13 @@
 //! Handles requests from other nodes.
 
+use super::elections::Elections;
 use super::network::{Peer, RaftRequest, RaftResponse, RaftTransport, RpcHandler};
 use super::promise::VotePromise;
+use super::propose::{ProposeError, propose};
 use super::storage::{IdentityStore, StateMachine};
 use super::types::{EncodedOutcome, Proposal, RaftSnapshot, SnapshotMeta, Types, Vote};
-use super::{ProposeError, propose};
 use openraft::Raft;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::async_runtime::WatchReceiver;
 use std::fmt::Display;
 use std::future::Future;
@@ -25,7 +26,7 @@ pub(super) struct RaftService {
     pub(super) identities: Arc<IdentityStore>,
     pub(super) promise: Arc<VotePromise>,
     pub(super) control: Sender<(Peer, Vec<u8>)>,
-    pub(super) propose_limit: Duration,
+    pub(super) elections: Arc<Elections>,
     /// Time for which a heartbeat waits for openraft's answer.
     pub(super) answer_timeout: Duration,
     /// For heartbeats that openraft has yet to answer. Without one the leader is not answered before: a disk that hangs for long
@@ -55,20 +56,25 @@ fn text(error: impl Display) -> String {
 
 impl RaftService {
     async fn answer(&self, from: &Peer, request: RaftRequest) -> Result<RaftResponse, String> {
-        self.belong(from).await?;
+        if from.cluster.is_none() || from.cluster != self.net.me().cluster {
+            // On a slow disk this may outlast the connection.
+            let (this, from) = (self.clone(), from.clone());
+            tokio::spawn(async move { this.belong(&from).await }).await.map_err(text)??;
+        }
         match request {
+            RaftRequest::Append(_) | RaftRequest::Snapshot { .. }
+                if !self.net.file_age.may_follow(from.node) =>
+            {
+                Err("this node runs from an older copy of its folder".into())
+            }
             RaftRequest::Append(request) => self.append(request).await.map(RaftResponse::Append),
             RaftRequest::Snapshot { vote, meta, facts } => self.snapshot(vote, meta, facts).await,
-            RaftRequest::PreVote(request) => match self.hold_back(&request) {
-                Some(refusal) => Ok(RaftResponse::Vote(refusal)),
-                None => self.raft.pre_vote(request).await.map(RaftResponse::Vote).map_err(text),
-            },
+            RaftRequest::PreVote(request) => Ok(RaftResponse::Vote(self.elections.pre_vote(&request))),
             RaftRequest::Vote(request) => {
-                let term = request.vote.leader_id().term;
-                match self.promise.may_vote(term, request.leadership_transfer, Instant::now()) {
-                    false => Ok(RaftResponse::Vote(self.refusal())),
-                    true => self.raft.vote(request).await.map(RaftResponse::Vote).map_err(text),
-                }
+                self.elections.vote(request).await.map(RaftResponse::Vote).map_err(text)
+            }
+            RaftRequest::Transfer(_) if self.net.file_age.is_outdated() => {
+                Err("this node has no vote".into())
             }
             RaftRequest::Transfer(request) => {
                 self.promise.handed_over();
@@ -92,8 +98,10 @@ impl RaftService {
                 if now != Some(theirs) {
                     return Err("this node belongs to another deployment".into());
                 }
-                self.net.set_cluster(theirs);
-                tracing::info!("This node belongs to the deployment of {} now", from.address);
+                if self.net.me().cluster.is_none() {
+                    self.net.set_cluster(theirs);
+                    tracing::info!("This node belongs to the deployment of {} now", from.address);
+                }
                 Ok(())
             }
         }
@@ -131,6 +139,7 @@ impl RaftService {
         &self,
         request: AppendEntriesRequest<Types>,
     ) -> Result<AppendEntriesResponse<Types>, String> {
+        let _no_votes = self.elections.hold_votes().await;
         let response = self.raft.append_entries(request).await.map_err(text)?;
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.promise.give(Instant::now());
@@ -140,6 +149,7 @@ impl RaftService {
 
     async fn snapshot(&self, vote: Vote, meta: SnapshotMeta, facts: Vec<u8>) -> Result<RaftResponse, String> {
         let snapshot = RaftSnapshot { meta, snapshot: Arc::new(facts) };
+        let _no_votes = self.elections.hold_votes().await;
         let response = self.raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;
         if response.vote == vote {
             self.promise.give(Instant::now());
@@ -147,20 +157,8 @@ impl RaftService {
         Ok(RaftResponse::Snapshot(response))
     }
 
-    /// Returns a refusal of the vote while a lease may be valid, unless the leader itself transfers leadership.
-    fn hold_back(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {
-        if request.leadership_transfer || self.promise.left(Instant::now()).is_zero() {
-            return None;
-        }
-        Some(self.refusal())
-    }
-
-    fn refusal(&self) -> VoteResponse<Types> {
-        VoteResponse::new(self.raft.metrics().borrow_watched().vote, None, false)
-    }
-
     async fn propose(&self, proposal: Proposal) -> RaftResponse {
-        match propose(&self.raft, proposal, self.propose_limit).await {
+        match propose(&self.raft, &self.promise, proposal, self.net.commit_limit()).await {
             Ok((index, reply)) => RaftResponse::Proposed { index, reply },
             Err(ProposeError::NotLeader(leader)) => RaftResponse::NotLeader(leader.map(|node| node.0)),
             Err(error) => RaftResponse::Failed(error.to_string()),

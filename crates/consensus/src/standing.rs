@@ -26,12 +26,12 @@ pub(super) async fn watch(
 ) {
     let clock = ClockConverter::new();
     loop {
-        let known = RaftSummary::of(&metrics.borrow_watched());
+        let known = RaftSummary::of(&metrics.borrow_watched(), &net);
         clock.observe();
         let new = {
             let metrics = metrics.borrow_watched();
             let before = tell.borrow();
-            read(&metrics, &before, &promise, &clock)
+            read(&metrics, leads(&metrics, &net), &before, &promise, &clock)
         };
         if let Some(why) = &new.failed
             && tell.borrow().failed.is_none()
@@ -47,7 +47,7 @@ pub(super) async fn watch(
             *standing = new;
             is_new
         });
-        if !next(&mut metrics, &known, &mut ticker).await {
+        if !next(&mut metrics, &net, &known, &mut ticker).await {
             return end(&tell);
         }
     }
@@ -57,6 +57,7 @@ pub(super) async fn watch(
 /// at every second one without that. False once there is no openraft any more.
 async fn next(
     metrics: &mut WatchReceiverOf<Types, RaftMetrics<Types>>,
+    net: &RaftTransport,
     known: &RaftSummary,
     ticker: &mut RaftTicker,
 ) -> bool {
@@ -70,10 +71,15 @@ async fn next(
             }
         }
         let metrics = metrics.borrow_watched();
-        if beats > u32::from(!is_only_voter(&metrics)) || RaftSummary::of(&metrics) != *known {
+        if beats > u32::from(!is_only_voter(&metrics)) || RaftSummary::of(&metrics, net) != *known {
             return true;
         }
     }
+}
+
+/// True if this node is the leader. One that was elected before it learned that its file is outdated is none.
+fn leads(metrics: &RaftMetrics<Types>, net: &RaftTransport) -> bool {
+    metrics.state.is_leader() && metrics.running_state.is_ok() && !net.file_age.is_outdated()
 }
 
 fn is_only_voter(metrics: &RaftMetrics<Types>) -> bool {
@@ -101,12 +107,12 @@ struct RaftSummary {
 }
 
 impl RaftSummary {
-    fn of(metrics: &RaftMetrics<Types>) -> RaftSummary {
+    fn of(metrics: &RaftMetrics<Types>, net: &RaftTransport) -> RaftSummary {
         let index = |membership: &StoredMembershipOf<Types>| membership.log_id().map(|id| id.index);
         RaftSummary {
             term: metrics.current_term,
             leader: metrics.current_leader,
-            leads: metrics.state.is_leader(),
+            leads: leads(metrics, net),
             quorum: metrics.last_quorum_acked,
             runs: metrics.running_state.is_ok(),
             indexes: [
@@ -121,12 +127,12 @@ impl RaftSummary {
 
 fn read(
     metrics: &RaftMetrics<Types>,
+    leads: bool,
     before: &Standing,
     promise: &VotePromise,
     clock: &ClockConverter,
 ) -> Standing {
     let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
-    let leads = metrics.state.is_leader() && failed.is_none();
     let leader = metrics.current_leader.map(NodeId).filter(|_| failed.is_none());
     let is_elected = leads && !(before.leads && before.term == metrics.current_term);
     let is_another = leader.is_some() && leader != before.leader && leader != Some(NodeId(metrics.id));

@@ -1,7 +1,6 @@
-//! The heartbeats of the group's leader, and openraft's own timer. That timer ticks five times as often as heartbeats are sent, and each
-//! tick costs more than a heartbeat: it runs only while this node may have to stand for election.
+//! The heartbeats of the group's leader. openraft's own timer would tick five times as often, and each tick costs more than
+//! a heartbeat.
 
-use super::promise::VotePromise;
 use super::storage::StateMachine;
 use super::types::Types;
 use openraft::Raft;
@@ -12,10 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, Sleep};
 
-/// Triggers the leader's heartbeats and switches openraft's timer on and off.
+/// Triggers the leader's heartbeats.
 pub(super) struct RaftTicker {
     raft: Raft<Types, StateMachine>,
-    promise: Arc<VotePromise>,
     heartbeat: Duration,
     idle_heartbeat: Duration,
     is_idle: Arc<AtomicBool>,
@@ -25,20 +23,12 @@ pub(super) struct RaftTicker {
 impl RaftTicker {
     pub(super) fn new(
         raft: Raft<Types, StateMachine>,
-        promise: Arc<VotePromise>,
         timing: &Timing,
         is_idle: Arc<AtomicBool>,
     ) -> RaftTicker {
         let [heartbeat, idle_heartbeat] =
             [timing.heartbeat, timing.idle_heartbeat()].map(|span| Duration::from_micros(span.0));
-        RaftTicker {
-            raft,
-            promise,
-            heartbeat,
-            idle_heartbeat,
-            is_idle,
-            timer: AlignedTimer::new(idle_heartbeat),
-        }
+        RaftTicker { raft, heartbeat, idle_heartbeat, is_idle, timer: AlignedTimer::new(idle_heartbeat) }
     }
 
     /// Waits until the next heartbeat is due.
@@ -46,12 +36,8 @@ impl RaftTicker {
         self.timer.tick(if self.is_idle.load(Relaxed) { self.idle_heartbeat } else { self.heartbeat }).await;
     }
 
-    /// Sends a heartbeat if this node leads, and lets openraft's election timer run only while no leader is heard. Call it
-    /// once per heartbeat period.
+    /// Sends a heartbeat if this node leads.
     pub(super) async fn beat(&self, leads: bool) {
-        // No candidacy comes sooner than a lease after that, which is nine heartbeats.
-        let is_led = self.promise.heard().is_some_and(|heard| heard < self.heartbeat * 3);
-        self.raft.runtime_config().tick(!leads && !is_led);
         if leads {
             // A node that has ended says so in its metrics.
             let _ = self.raft.trigger().heartbeat().await;

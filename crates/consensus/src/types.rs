@@ -14,6 +14,12 @@ pub trait Facts: Clone + Default + fmt::Debug + Serialize + DeserializeOwned + S
 
     /// Applies a committed entry. The outcome depends on the facts and the entry alone.
     fn apply(&mut self, entry: &Self::Entry) -> Self::Outcome;
+
+    /// Returns an entry that changes nothing. Without one, a node that runs from an older copy of its file never votes again.
+    #[must_use]
+    fn nothing() -> Option<Self::Entry> {
+        None
+    }
 }
 
 /// The address that a Raft member had when it joined. It may have moved since; the handshake establishes identity.

@@ -1,6 +1,7 @@
 //! Admission of calls that another node may have to run: collects the facts for `placement` and carries out its decision.
 
 use super::forward::{ForwardingState, LATE, NOT_PRIMARY, await_route};
+use super::ha::View;
 use super::placement::{CallTraits, ClientTraits, Placement, place, place_in_cluster};
 use super::{Shared, cluster};
 use redoubt_commands::CommandError;
@@ -24,11 +25,20 @@ pub fn admit(
     shared: &Shared,
     state: &ForwardingState,
     session: &mut Session,
-    (command, slot): (&'static Command, Option<u16>),
+    call: (&'static Command, Option<u16>),
     values: &Values,
 ) -> Result<Option<Admission>, CommandError> {
     let Some(ha) = &shared.ha else { return Ok(None) };
-    let view = ha.view();
+    admit_in_view((shared, &ha.view()), state, session, call, values).map_err(|error| ha.explain(error))
+}
+
+fn admit_in_view(
+    (shared, view): (&Shared, &View),
+    state: &ForwardingState,
+    session: &mut Session,
+    (command, slot): (&'static Command, Option<u16>),
+    values: &Values,
+) -> Result<Option<Admission>, CommandError> {
     let patience_ms = (view.timing.handover.0 / 1000) as i64;
     let is_exec = matches!(command.spec.run, Run::Engine(EngineOp::Exec));
     let is_doomed = session.multi().is_some_and(Multi::is_doomed);
@@ -42,7 +52,7 @@ pub fn admit(
     };
     let client = ClientTraits {
         is_relayed: state.relays,
-        reads_replicas: state.reads_here,
+        reads_replicas: state.reads_here && !values.ha.is_witness,
         tracks: session.client().has(flag::TRACKING),
         knows_redirect: session.client().has(flag::CAPA_REDIRECT),
     };
@@ -56,7 +66,7 @@ pub fn admit(
             if let Some(admitted) = cluster::admit_filling(shared, state, session, slot)? {
                 return Ok(admitted);
             }
-            let route = cluster::slot_route(shared, state, session, (command, call), (&view, slot), values)?;
+            let route = cluster::slot_route(shared, state, session, (command, call), (view, slot), values)?;
             place_in_cluster(call, client, route, values.ha.route)
         }
     };
@@ -69,7 +79,7 @@ pub fn admit(
         Placement::Wait => await_route(session, 2 * patience_ms, LATE),
         Placement::SendBack { may_serve } => admit_relayed(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {
-            Some(slot) => cluster::redirection(&view, slot, &to, values),
+            Some(slot) => cluster::redirection(view, slot, &to, values),
             None => format!("REDIRECT {}", join_host_port(&to.host, to.port)),
         })),
         Placement::Down(why) => Err(down(why)),

@@ -1,7 +1,7 @@
 //! INFO ha.
 
 use super::Shared;
-use super::ha::{Role, View};
+use super::ha::{NodeMeasures, Role, View};
 use redoubt_clock::unix_ms;
 use redoubt_ha::NodeId;
 use redoubt_ha::draining::DrainPlan;
@@ -34,6 +34,12 @@ pub fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_shared_key", u8::from(shared.replication.nodes().has_shared_key()));
     page.field("ha_majority", u8::from(!view.is_cut_off));
     page.field("ha_ready", u8::from(ha.readiness().is_ok()));
+    let measures = ha.measures.lock().clone();
+    page.field("ha_sync_ms", millis(measures.sync));
+    page.field("ha_lookup_ms", millis(measures.lookup));
+    if let Some(cause) = &measures.outage {
+        page.field("ha_outage_cause", cause);
+    }
     if let Some(shard) = view.shard() {
         page.field("ha_epoch", shard.epoch);
         page.field("ha_primary", name(shard.primary.node));
@@ -59,15 +65,20 @@ pub fn print(shared: &Shared, page: &mut InfoPage) {
     page.field("ha_slots_leaving", shared.jobs.leaving());
     let draining = DrainPlan::new(&view.topology, shared.values().ha.cluster.copies());
     page.field("ha_nodes_draining", draining.needed(&view.topology));
-    print_members(&view, page);
+    print_members(&view, &measures, page);
 }
 
 fn name(node: NodeId) -> String {
     format!("{:016x}", node.0)
 }
 
+fn millis(time: std::time::Duration) -> String {
+    format!("{:.3}", time.as_secs_f64() * 1000.0)
+}
+
 fn role(view: &View) -> &'static str {
     match view.role {
+        Role::Nobody if view.is_witness() => "witness",
         Role::Nobody => "nobody",
         Role::Replica { .. } => "replica",
         Role::Primary { .. } => "primary",
@@ -84,12 +95,16 @@ fn raft_role(view: &View) -> &'static str {
 }
 
 /// Prints a line for each node. `role` and `in_sync` are about this node's shard; what begins with `shard` is about the node's own.
-fn print_members(view: &View, page: &mut InfoPage) {
+fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
     let (now, shard) = (redoubt_consensus::now(), view.shard());
     page.field("ha_members", view.topology.members.len());
     for (number, (&node, member)) in view.topology.members.iter().enumerate() {
         let Some(process) = view.process_of(node) else { continue };
-        let role = if shard.is_some_and(|shard| shard.primary == process) { "primary" } else { "replica" };
+        let (role, priority) = match member.announcement.priority {
+            _ if member.announcement.is_witness() => ("witness", 0),
+            priority if shard.is_some_and(|shard| shard.primary == process) => ("primary", priority),
+            priority => ("replica", priority),
+        };
         let heard = view.heard.get(&node).filter(|heard| heard.process == process);
         let offset = heard.and_then(|heard| heard.position).map_or(-1, |position| position.offset as i64);
         let own = view.topology.shard_of(node);
@@ -99,18 +114,18 @@ fn print_members(view: &View, page: &mut InfoPage) {
             None => "none",
         };
         let line = format_args!(
-            "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={},zone={},shard={},\
-             shard_role={shard_role},shard_in_sync={},down={}",
+            "id={},address={},role={role},in_sync={},voter={},silent_ms={},offset={offset},priority={priority},zone={},shard={},\
+             shard_role={shard_role},shard_in_sync={},down={},round_trip_ms={}",
             name(node),
             member.announcement.clients,
             u8::from(shard.is_some_and(|shard| shard.is_in_sync(process))),
             u8::from(view.standing.voters.contains(&node)),
             view.silent_ms(node, now).map_or(-1, |silent| silent as i64),
-            member.announcement.priority,
             member.announcement.zone,
             own.map(|(id, _)| id.to_string()).unwrap_or_default(),
             u8::from(own.is_some_and(|(_, shard)| shard.is_in_sync(process))),
             u8::from(view.is_down(node, now)),
+            measures.round_trips.get(&node).map_or_else(|| "-1".into(), |trip| millis(*trip)),
         );
         page.field(&format!("ha_node{number}"), line);
     }

@@ -11,6 +11,7 @@ mod secrets;
 pub mod sentinel;
 pub mod settings;
 pub mod users;
+pub mod witness;
 
 pub use admit::{admit, down};
 pub use info::print;

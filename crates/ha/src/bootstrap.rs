@@ -17,6 +17,11 @@ pub struct BootstrapAttempt {
     pub number: u64,
 }
 
+impl BootstrapAttempt {
+    /// The promise of a node that only joins. No attempt has the number 0.
+    pub(crate) const NEVER: BootstrapAttempt = BootstrapAttempt { by: NodeId(0), number: 0 };
+}
+
 /// The discovery message that a node keeps sending to all others until it belongs to a Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
@@ -113,7 +118,8 @@ impl Bootstrap {
     }
 
     fn reachable(&self) -> impl Iterator<Item = &Hello> {
-        self.peers.values().filter(|hello| !self.gone.contains(&hello.node))
+        let may_found = |hello: &Hello| hello.promised != Some(BootstrapAttempt::NEVER);
+        self.peers.values().filter(move |hello| !self.gone.contains(&hello.node) && may_found(hello))
     }
 
     /// Decides the next step. May change the content of the next hello.
@@ -248,6 +254,14 @@ mod tests {
         assert_eq!(node.decide(), BootstrapDecision::Join(NodeId(9)));
         node.silent(NodeId(9));
         assert_eq!(node.decide(), BootstrapDecision::Wait(1));
+    }
+
+    #[test]
+    fn a_node_that_only_joins_is_not_waited_for_although_its_id_is_the_lowest() {
+        let mut node = Bootstrap::new(NodeId(5), 1, 0, None, SafetyRules::default());
+        let promised = Some(BootstrapAttempt::NEVER);
+        node.heard(Hello { node: NodeId(1), seq: 1, initialised: false, attempt: None, promised });
+        assert_eq!(node.decide(), BootstrapDecision::Initialise([NodeId(5)].into()));
     }
 
     #[test]

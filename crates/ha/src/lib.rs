@@ -53,4 +53,4 @@ pub mod topology;
 
 pub use ids::{Epoch, Incarnation, Mandate, NodeId, Process, SetVersion, ShardId, ShardPosition};
 pub use rules::{SafetyRule, SafetyRules};
-pub use time::{Time, TimeSpan, Timing};
+pub use time::{Latency, Time, TimeSpan, Timing};

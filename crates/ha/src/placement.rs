@@ -105,7 +105,8 @@ pub fn primaries(topology: &Topology, nodes: &[NodeId], shards: &[ShardId]) -> V
 /// disk, gets that node's shard. Copies on nodes that are not `live` count for less.
 #[must_use]
 pub fn newcomers(topology: &Topology, live: impl Fn(NodeId) -> bool) -> Vec<(ShardId, NodeId)> {
-    let new = || topology.members.keys().copied().filter(|node| topology.shard_of(*node).is_none());
+    let is_new = |node: &NodeId| topology.shard_of(*node).is_none() && !topology.is_witness(*node);
+    let new = || topology.members.keys().copied().filter(is_new);
     if new().next().is_none() {
         // As nearly always, and the controller asks at every step.
         return Vec::new();

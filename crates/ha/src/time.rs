@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::time::Duration;
 
 /// A moment on one node's clock: microseconds since an origin that means nothing to others. The clock must go on while
 /// the machine sleeps and must not be set (`CLOCK_BOOTTIME`).
@@ -46,6 +47,41 @@ impl TimeSpan {
     #[must_use]
     pub const fn part(self, numerator: u64, denominator: u64) -> TimeSpan {
         TimeSpan(self.0 * numerator / denominator)
+    }
+}
+
+impl From<TimeSpan> for Duration {
+    fn from(span: TimeSpan) -> Duration {
+        Duration::from_micros(span.0)
+    }
+}
+
+impl From<Duration> for TimeSpan {
+    fn from(duration: Duration) -> TimeSpan {
+        TimeSpan(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
+    }
+}
+
+/// The measured times that a commit waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Latency {
+    /// One sync to the disk.
+    pub sync: TimeSpan,
+    /// A message to another node, and its answer.
+    pub round_trip: TimeSpan,
+}
+
+impl Latency {
+    /// Returns the time of one commit. It is limited, because a disk that has hung for a while is no measure.
+    #[must_use]
+    pub fn commit(self) -> TimeSpan {
+        TimeSpan(self.sync.0.saturating_add(self.round_trip.0)).min(TimeSpan::millis(3000))
+    }
+
+    /// Returns the time that a decision gets beyond its timeout: it takes two commits, and each may wait for another.
+    #[must_use]
+    pub fn slack(self) -> TimeSpan {
+        self.commit().times(4)
     }
 }
 
@@ -105,6 +141,21 @@ impl Timing {
             stall_timeout: tenths(200),
             forget_timeout: None,
         }
+    }
+
+    /// Lengthens the waits for decisions by the time that they take on these disks and links. The times for noticing a failure stay.
+    #[must_use]
+    pub fn allowing_for(&self, latency: Latency) -> Timing {
+        let (unchanged, slack) = (Timing::new(self.node_timeout), latency.slack().0);
+        let (retry, handover) =
+            (TimeSpan(unchanged.retry.0 + slack), TimeSpan(unchanged.handover.0 + 2 * slack));
+        Timing { retry, handover, ..self.clone() }
+    }
+
+    /// Returns `span` with the time that `allowing_for` has added to a decision.
+    #[must_use]
+    pub fn with_slack(&self, span: TimeSpan) -> TimeSpan {
+        TimeSpan(span.0 + self.retry.0.saturating_sub(Timing::new(self.node_timeout).retry.0))
     }
 
     /// Returns the time between two heartbeats of an idle node: T/5.

@@ -28,8 +28,19 @@ pub struct Announcement {
     pub peers: String,
     /// Failure zone; voters are spread over them. Empty: unknown.
     pub zone: String,
-    /// `replica-priority`: lower is promoted first, 0 never.
+    /// `replica-priority`: lower is promoted first, 0 never. [`Announcement::WITNESS`] for a witness.
     pub priority: u32,
+}
+
+impl Announcement {
+    /// The priority that marks a witness. No setting has it, and released nodes refuse an announcement with another field.
+    pub const WITNESS: u32 = u32::MAX;
+
+    /// True if the node votes and holds no data.
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        self.priority == Announcement::WITNESS
+    }
 }
 
 /// A node's entry in the topology: its latest incarnation, addresses, zone and priority.
@@ -125,6 +136,12 @@ impl Topology {
     #[must_use]
     pub fn is_current(&self, process: Process) -> bool {
         self.members.get(&process.node).is_some_and(|member| member.incarnation == process.incarnation)
+    }
+
+    /// True if the node is a member that votes and holds no data.
+    #[must_use]
+    pub fn is_witness(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.announcement.is_witness())
     }
 
     /// The members of the shard's in-sync set that have not restarted since they entered.

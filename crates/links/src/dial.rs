@@ -1,16 +1,17 @@
-//! Connections to the client port of another server. A node is tried first at the IP address that the control plane knows for its
-//! name, because DNS may still answer with its former one.
+//! Connections to the client port of another server. Those to a node do not wait for DNS: its name is looked up in the
+//! background, and the IP address at which the control plane reaches it comes first.
 
 use crate::Replicated;
 use redoubt_consensus::PeerAddresses;
 use redoubt_system::socket::{Socket, connect_from};
 use std::io;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time after which the name is looked up after all.
-const KNOWN_IP_TIMEOUT: Duration = Duration::from_millis(250);
+/// Time for each known address of a node, and for one that another follows when a client waits.
+const KNOWN_IP_TIMEOUT: Duration = Duration::from_secs(1);
+const FIRST_IP_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Replicated {
     /// Sets the source of the other nodes' IP addresses.
@@ -18,8 +19,18 @@ impl Replicated {
         *self.replication.deployment.addresses.lock() = addresses;
     }
 
-    fn known_address(&self, host: &str, port: u16) -> Option<SocketAddr> {
-        self.replication.deployment.addresses.lock().ip_of(host).map(|ip| (ip, port).into())
+    /// Returns the known addresses of a node's host name, and has that looked up again for the next time. Empty for other hosts.
+    fn known_addresses(&self, host: &str, port: u16) -> Vec<SocketAddr> {
+        let addresses = Arc::clone(&self.replication.deployment.addresses.lock());
+        let (reached, answer) = (addresses.ip_of(host), addresses.lookups().answer(host));
+        if host.parse::<IpAddr>().is_ok() {
+            return Vec::new();
+        }
+        if reached.is_none() && answer.is_known() {
+            addresses.lookups().refresh(host);
+        }
+        let others = answer.ips.into_iter().filter(|ip| Some(*ip) != reached);
+        reached.into_iter().chain(others).map(|ip| (ip, port).into()).collect()
     }
 
     /// Connects to another server, from the address `source` unless that is empty. `timeout` is for each of its addresses.
@@ -27,12 +38,12 @@ impl Replicated {
     /// # Errors
     /// Returns the error of the last address.
     pub fn dial(&self, (host, port): (&str, u16), source: &str, timeout: Duration) -> io::Result<TcpStream> {
-        let known = self.known_address(host, port);
-        if let Some(Ok(stream)) = known.map(|address| connect_from(source, address, KNOWN_IP_TIMEOUT)) {
-            return Ok(stream);
-        }
+        let (addresses, timeout) = match self.known_addresses(host, port) {
+            known if known.is_empty() => ((host, port).to_socket_addrs()?.collect(), timeout),
+            known => (known, KNOWN_IP_TIMEOUT),
+        };
         let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for address in (host, port).to_socket_addrs()? {
+        for address in addresses {
             match connect_from(source, address, timeout) {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failed = error,
@@ -46,13 +57,15 @@ impl Replicated {
     /// # Errors
     /// When it cannot be reached.
     pub async fn dial_node(&self, host: &str, port: u16) -> io::Result<Socket> {
-        if let Some(address) = self.known_address(host, port) {
-            let ip = address.ip().to_string();
-            let connecting = Socket::connect(&ip, port, self.tls.to_nodes());
-            if let Ok(Ok(socket)) = tokio::time::timeout(KNOWN_IP_TIMEOUT, connecting).await {
+        let ips: Vec<String> =
+            self.known_addresses(host, port).iter().map(|at| at.ip().to_string()).collect();
+        let (last, others) = ips.split_last().map_or((host, &[][..]), |(last, others)| (last, others));
+        for ip in others {
+            let connecting = Socket::connect(ip, port, self.tls.to_nodes());
+            if let Ok(Ok(socket)) = tokio::time::timeout(FIRST_IP_TIMEOUT, connecting).await {
                 return Ok(socket);
             }
         }
-        Socket::connect(host, port, self.tls.to_nodes()).await
+        Socket::connect(last, port, self.tls.to_nodes()).await
     }
 }

@@ -24,7 +24,8 @@ pub enum NodeCommand {
     User,
     /// `timeout|error`: CLIENT UNBLOCK for the forwarded command that is blocked.
     Unblock,
-    /// `<deployment>`: the connection carries messages that were published in another shard.
+    /// `<deployment>`: the connection carries messages that were published in another shard, or outside of a cluster those
+    /// for a witness.
     Messages,
     /// The connection carries slots that migrate: their keys, and the commands that change them.
     SlotStream,

@@ -37,6 +37,7 @@ impl ClientState {
         self.forwarding.leave(&self.shared.forward);
         if self.shared.ha.is_some() {
             self.shared.replication.nodes().leave(session.client().id);
+            self.shared.hub.remove_tap(session.client().id);
         }
         if self.forwarding.filled.is_some() {
             self.shared.jobs.imports().leave(session.client().id);

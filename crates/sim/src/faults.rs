@@ -76,6 +76,8 @@ pub(crate) struct SimPlan {
     pub(crate) shards: u64,
     /// Number of machines that may not lead.
     pub(crate) readers: usize,
+    /// Number of machines that vote and hold no data.
+    pub(crate) witnesses: usize,
     /// Longest time between two moves of keys to other shards; nothing: they stay where they are.
     pub(crate) moves: Option<u64>,
     pub(crate) expect: usize,
@@ -121,6 +123,7 @@ impl SimPlan {
             machines,
             shards: 1,
             readers: 0,
+            witnesses: 0,
             moves: None,
             expect,
             clients: rng.usize(2..=4),
@@ -161,6 +164,11 @@ impl SimPlan {
         SimPlan { machines, expect: machines, late: 0, readers, ..SimPlan::new(rng) }
     }
 
+    /// Two servers and a witness.
+    pub(crate) fn with_witness(rng: &mut Rng) -> SimPlan {
+        SimPlan { machines: 3, expect: 3, late: 0, witnesses: 1, ..SimPlan::new(rng) }
+    }
+
     /// Returns a plan for a healthy deployment whose Raft leader is cut off step by step every few seconds. Bugs that depend
     /// on one lease and one election show only when nothing else is wrong.
     fn patient(rng: &mut Rng) -> SimPlan {
@@ -169,6 +177,7 @@ impl SimPlan {
             machines,
             shards: 1,
             readers: 0,
+            witnesses: 0,
             moves: None,
             expect: machines,
             clients: 4,

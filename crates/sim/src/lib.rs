@@ -38,6 +38,8 @@ pub enum SimKind {
     Readers,
     /// One shard, whose Raft leader is cut off again and again.
     Elections,
+    /// Two servers and a witness.
+    Witness,
 }
 
 /// Runs one seed.

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 const USAGE: &str = "\
-usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving|readers] [--without RULE]
+usage: cargo xtask sim [--seed N] [--minutes M] [--threads T] [--shards one|many|moving|readers|witness] [--without RULE]
 
   --seed N         where to begin; alone: runs this seed and prints what happens in it
   --minutes M      runs seeds from there on for so long
   --threads T      on so many threads; all cores if not given
   --shards many    several shards instead of one; moving: and keys that move between them; readers: one, of whose nodes
-                   some may not lead; elections: one, whose Raft leader is cut off again and again
+                   some may not lead; elections: one, whose Raft leader is cut off again and again; witness: two
+                   servers and a witness
   --without RULE   with a rule broken, by its name in crates/ha/src/rules.rs: something must be found
 ";
 
@@ -72,6 +73,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Option<SimulatorOptio
                     ("moving", SimKind::Moving),
                     ("elections", SimKind::Elections),
                     ("readers", SimKind::Readers),
+                    ("witness", SimKind::Witness),
                 ];
                 options.world.kind = kinds.into_iter().find(|(name, _)| *name == value)?.1;
             }

@@ -86,7 +86,7 @@ impl Simulation {
         };
         if leads(machine) && self.now < leaving.deadline {
             let successor =
-                machine.running.as_ref().and_then(|running| running.node.standing().heir(running.raft.me));
+                machine.running.as_ref().and_then(|running| running.node.heir(machine.local(self.now)));
             if let Some(to) = successor {
                 self.step(index, |machine, now, rng, step| machine.transfer(now, to, rng, step));
             }
@@ -191,7 +191,7 @@ impl Simulation {
         let shards = &self.oracle.topology.shards;
         let copies: usize = shards.values().map(|shard| shard.replicas.len()).sum();
         // Who lost its disk before anybody heard of it may stay a learner.
-        let is_whole = copies == self.machines.len()
+        let is_whole = copies == self.setup.servers()
             && shards.len() as u64 >= self.setup.shards
             && self.machines.iter().all(|machine| machine.id().is_some_and(|id| group.contains(id)));
         // Nobody knows where a founder was that lost its disk before it announced itself. It votes no more, and does no harm as

@@ -86,12 +86,23 @@ pub(crate) struct SimSetup {
     pub(crate) moves: bool,
     /// Number of machines that may not lead.
     pub(crate) readers: usize,
+    /// Number of machines, the last ones, that vote and hold no data.
+    pub(crate) witnesses: usize,
 }
 
 impl SimSetup {
     /// `replica-priority`.
     pub(crate) fn priority(&self, machine: usize) -> u32 {
-        if machine < self.readers { 0 } else { 100 }
+        match machine {
+            _ if machine >= self.servers() => redoubt_ha::topology::Announcement::WITNESS,
+            _ if machine < self.readers => 0,
+            _ => 100,
+        }
+    }
+
+    /// Returns the number of machines that hold data.
+    pub(crate) fn servers(&self) -> usize {
+        self.machines - self.witnesses
     }
 
     /// Returns the peer address of a machine's node.

@@ -157,6 +157,7 @@ impl Simulation {
             SimKind::Sharded => SimPlan::sharded(&mut rng),
             SimKind::Moving => SimPlan::moving(&mut rng),
             SimKind::Elections => SimPlan::elections(&mut rng),
+            SimKind::Witness => SimPlan::with_witness(&mut rng),
             SimKind::Readers => SimPlan::with_readers(&mut rng),
         };
         // Scripts of the simulator are as short as its runs, and the dead are replaced within them.
@@ -176,6 +177,7 @@ impl Simulation {
             machines: plan.machines,
             moves: plan.moves.is_some(),
             readers: plan.readers,
+            witnesses: plan.witnesses,
         };
         let clock = |rng: &mut Rng| (rng.u64(0..1_000_000_000), rng.i64(-2000..2000));
         let machines =
@@ -589,7 +591,7 @@ impl Simulation {
         // For good only one: the others must be enough for a primary and its minimum.
         let hangs_for_good =
             |machine: &SimMachine| machine.hung.is_some_and(|(from, until)| until - from >= FOR_GOOD);
-        let copies = self.machines.len() as u64 / self.setup.shards;
+        let copies = self.setup.servers() as u64 / self.setup.shards;
         let too_many = length >= FOR_GOOD && (self.machines.iter().any(hangs_for_good) || copies < 3);
         if self.machines[index].running.is_some() && !too_many {
             self.machines[index].hung = Some((self.now, self.now + length));
@@ -696,7 +698,7 @@ impl Simulation {
             return false;
         }
         let hung = |machine: &SimMachine| machine.hung.is_some_and(|(_, until)| until > now);
-        let sound = self.machines.iter().filter(|machine| !hung(machine));
+        let sound = self.machines[..self.setup.servers()].iter().filter(|machine| !hung(machine));
         let all_up = self.machines.iter().all(|machine| machine.running.is_some());
         let in_sync: Vec<_> = self.oracle.in_sync().collect();
         let are_in = sound.clone().all(|machine| machine.id().is_some_and(|id| in_sync.contains(&id)));

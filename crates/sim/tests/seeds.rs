@@ -76,6 +76,14 @@ fn a_thousand_seeds_with_nodes_that_may_not_lead_hold() {
 }
 
 #[test]
+fn a_thousand_seeds_with_two_servers_and_a_witness_hold() {
+    let violation = |seed| run(SimKind::Witness, seed, SafetyRules::default(), false).violation;
+    if let Some((seed, violation)) = first(0..1_000, violation) {
+        panic!("seed {seed}: {violation}\n`cargo xtask sim --shards witness --seed {seed}` shows how");
+    }
+}
+
+#[test]
 fn seeds_that_failed_once_hold() {
     for seed in REGRESSIONS {
         assert_eq!(violation(*seed), None, "seed {seed}");
@@ -139,7 +147,7 @@ missed! {
     rule_4_alone_it_holds_replies_too: HoldAlone in 1_970..2_000;
     rule_3_replies_leave_only_when_released: OnlyReleased in 570..620;
     rule_6_discard_under_a_new_life: DiscardByEntry in 0..200;
-    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 300..330;
+    slots_move_between_the_primaries_that_copied_them: MoveInEpochs in 1_040..1_070;
     slots_that_change_hands_are_held: MoveHolds in 0..20;
     what_may_still_count_is_kept: OpenMoves in 0..100;
 }

@@ -3,6 +3,7 @@
 # templates in them, such as {{ .Release.Name }}.
 
 # standalone: one server. ha: all nodes have all data, and one of them is the primary. cluster: the nodes share the keys.
+# witness: as ha, with two servers and a small third pod that only votes.
 mode: ha
 
 # Nodes. Empty: three in mode ha, which keep every acknowledged write when any one of them fails; in a cluster, as many as its
@@ -102,6 +103,13 @@ persistence:
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}
+
+# The third pod of mode witness. It has no volume. statefulSet is merged into its StatefulSet, for example to place it elsewhere.
+witness:
+  resources:
+    requests: {cpu: 50m, memory: 32Mi}
+    limits: {memory: 128Mi}
+  statefulSet: {}
 
 tls:
   # Clients and nodes then connect with TLS only.

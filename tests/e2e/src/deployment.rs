@@ -9,6 +9,7 @@ use redoubt_tests::data::TestDir;
 use redoubt_tests::deployment::prepare_nodes;
 use redoubt_tests::node::TestNode;
 use redoubt_tests::server::our_program;
+use redoubt_tests::slowness::SlowSystem;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,6 +21,26 @@ pub const ASK: Duration = Duration::from_millis(500);
 pub const PATIENCE: Duration = Duration::from_secs(40);
 /// More than a load writes, less than is missed in memory.
 pub(crate) const DISK_MEGABYTES: u32 = 48;
+
+/// The delays of the machines of a deployment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Slowness {
+    /// Of each sync to the disk.
+    pub sync_ms: u64,
+    /// Of each DNS lookup.
+    pub lookup_ms: u64,
+    /// Between two nodes, with jitter.
+    pub round_trip_ms: u64,
+}
+
+impl Slowness {
+    /// Draws delays up to those that default settings have to bear.
+    pub fn choose(rng: &mut fastrand::Rng) -> Slowness {
+        let mut any = |all: [u64; 4]| all[rng.usize(..4)];
+        let (sync_ms, lookup_ms) = (any([0, 50, 300, 1000]), any([0, 120, 1000, 5000]));
+        Slowness { sync_ms, lookup_ms, round_trip_ms: any([0, 2, 40, 100]) }
+    }
+}
 
 /// Configuration of a test deployment.
 #[derive(Clone, Debug)]
@@ -38,6 +59,10 @@ pub struct E2eOptions {
     pub cuttable: bool,
     /// The size of a disk of its own for each node, megabytes, so that it can be filled and made to hang.
     pub disk: Option<u32>,
+    /// The delays at the start, if there may be any. The nodes then know each other by name.
+    pub slowness: Option<Slowness>,
+    /// True if the last node is a witness.
+    pub has_witness: bool,
     /// Further settings, for all nodes.
     pub settings: Vec<(String, String)>,
 }
@@ -52,6 +77,8 @@ impl Default for E2eOptions {
             durable: false,
             cuttable: false,
             disk: None,
+            slowness: None,
+            has_witness: false,
             settings: Vec::new(),
         }
     }
@@ -102,6 +129,12 @@ impl E2eOptions {
         E2eOptions { nodes: self.founders + count, ..self }
     }
 
+    /// With these delays, and links that can be cut.
+    #[must_use]
+    pub fn slow(self, slowness: Slowness) -> E2eOptions {
+        E2eOptions { slowness: Some(slowness), ..self.cuttable() }
+    }
+
     /// With links that can be cut.
     #[must_use]
     pub fn cuttable(self) -> E2eOptions {
@@ -125,6 +158,8 @@ pub struct E2eDeployment {
     /// The nodes that are gone for good or not started yet: nothing waits for them.
     pub away: BTreeSet<usize>,
     folder: Option<TestDir>,
+    system: Option<SlowSystem>,
+    witness: Option<usize>,
 }
 
 impl E2eDeployment {
@@ -147,8 +182,11 @@ impl E2eDeployment {
 
     /// As `start`, without starting any node.
     pub fn prepare(options: &E2eOptions) -> Option<E2eDeployment> {
-        let network =
-            if options.cuttable { E2eNetwork::namespaces(options.nodes)? } else { E2eNetwork::Loopback };
+        let network = if options.cuttable {
+            E2eNetwork::namespaces(options.nodes, options.slowness.is_some())?
+        } else {
+            E2eNetwork::Loopback
+        };
         let program = options.program.clone().unwrap_or_else(our_program);
         let addresses: Vec<_> = (0..options.nodes).map(|node| network.address(node)).collect();
         let folder = TestDir::empty();
@@ -159,14 +197,36 @@ impl E2eDeployment {
             node.log_file = node.dir.with_extension("log");
             configure(node, options);
         }
+        let system = if options.slowness.is_some() { Some(SlowSystem::new()?) } else { None };
+        system
+            .iter()
+            .for_each(|system| system.install_with_names(&mut nodes, |node| format!("{}.test", node.ip)));
+        let witness = options.has_witness.then(|| options.nodes - 1);
+        witness.iter().for_each(|witness| nodes[*witness].set("ha-witness", "yes"));
         let (dir, away) = (folder.0.clone(), (options.founders..options.nodes).collect());
-        let mut deployment =
-            E2eDeployment { nodes, network, disks: Vec::new(), dir, keep: false, away, folder: Some(folder) };
+        let mut deployment = E2eDeployment {
+            nodes,
+            network,
+            disks: Vec::new(),
+            dir,
+            keep: false,
+            away,
+            folder: Some(folder),
+            system,
+            witness,
+        };
+        deployment.slow_down(options.slowness.unwrap_or_default());
         if let Some(megabytes) = options.disk {
             let disks = deployment.nodes.iter().map(|node| SmallDisk::mount(&node.dir, megabytes));
             deployment.disks = disks.collect::<Option<_>>()?;
         }
         Some(deployment)
+    }
+
+    /// Changes the delays, if the options allowed any.
+    pub fn slow_down(&self, slowness: Slowness) {
+        self.system.iter().for_each(|system| system.delay(slowness.sync_ms, slowness.lookup_ms));
+        self.network.delay(slowness.round_trip_ms);
     }
 
     /// Starts a node's process.
@@ -297,10 +357,16 @@ impl E2eDeployment {
     /// # Errors
     /// When it does not come to that in time.
     pub fn wait_ready(&mut self) -> Result<usize> {
-        self.until("all nodes in sync, and writes acknowledged", PATIENCE, |all| {
+        // A start takes a dozen syncs, and the first one twice as many.
+        let patience = if self.system.is_some() { 3 * PATIENCE } else { PATIENCE };
+        self.until("all nodes in sync, and writes acknowledged", patience, |all| {
             let primary = all.primary()?;
             let facts = all.facts(primary)?;
-            let up = all.nodes.iter().filter(|node| node.is_up()).count() as u64;
+            let up =
+                (0..all.nodes.len()).filter(|node| all.nodes[*node].is_up() && Some(*node) != all.witness);
+            let up = up.count() as u64;
+            let votes = |witness: usize| all.facts(witness).is_some_and(|facts| facts.get("ha_ready") == "1");
+            all.witness.filter(|witness| all.nodes[*witness].is_up()).is_none_or(votes).then_some(())?;
             (facts.number("ha_in_sync") == up).then_some(())?;
             let mut link = TestClient::connect_within(all.nodes[primary].address(), ASK).ok()?;
             let reply = link.call_within(&["SET", "e2e:ready", "1"], ASK).ok()?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 const USAGE: &str = "\
 usage: redoubt-e2e torture [--minutes M] [--seed N] [--faults N] [--server PATH]
                            [--on nodes|deployment|cluster] [--applications NAME,...] [--troubles NAME,...]
-       redoubt-e2e failover [--rounds N] [--server PATH]";
+       redoubt-e2e failover|machines [--rounds N] [--server PATH]";
 
 fn main() -> ExitCode {
     let run = match command(std::env::args().skip(1)) {
@@ -51,6 +51,10 @@ fn command(mut arguments: impl Iterator<Item = String>) -> Result<E2eCommand> {
         "failover" => {
             let settings = failover::FailoverBenchOptions { program: settings.program, rounds };
             Box::new(move || failover::run(&settings))
+        }
+        "machines" => {
+            let settings = failover::FailoverBenchOptions { program: settings.program, rounds };
+            Box::new(move || failover::machines::run(&settings))
         }
         _ => bail!("there is no {name:?}"),
     })

@@ -12,7 +12,8 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// A source or destination of packets: a node or the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +46,7 @@ const CLIENT_PORT: u16 = 6379;
 /// Routing table of packets that are to vanish, and the mark of the rules that send them there.
 const LOST: &str = "100";
 const RULE: &str = "protocol 99";
+const CLIENTS_HARDWARE: [u8; 6] = [0x02, 0x72, 0x64, 0, 0, 0xfe];
 /// Nobody has this hardware address.
 const NOBODY: &str = "02:de:ad:00:00:00";
 
@@ -58,10 +60,10 @@ pub enum E2eNetwork {
 }
 
 impl E2eNetwork {
-    /// Requires the means to make a namespace for each of `nodes`, and makes them.
-    pub fn namespaces(nodes: usize) -> Option<E2eNetwork> {
+    /// Requires the means to make a namespace for each of `nodes`, and makes them. With `delays`, their links can be delayed.
+    pub fn namespaces(nodes: usize, delays: bool) -> Option<E2eNetwork> {
         needs::root().then(|| needs::program("ip"))??;
-        let made = Namespaces::create(nodes).inspect_err(|error| eprintln!("{error:#}"));
+        let made = Namespaces::create(nodes, delays).inspect_err(|error| eprintln!("{error:#}"));
         needs::require(made.ok(), TestNeed::Other("network namespaces")).map(E2eNetwork::Namespaces)
     }
 
@@ -129,6 +131,13 @@ impl E2eNetwork {
         spaces.point(&spaces.pairs(), false)
     }
 
+    /// Sets the round trip between the nodes, where links can be delayed. That of the clients stays short.
+    pub fn delay(&self, round_trip_ms: u64) {
+        if let E2eNetwork::Namespaces(Namespaces { round_trip: Some(micros), .. }) = self {
+            micros.store(round_trip_ms * 1000, Relaxed);
+        }
+    }
+
     /// True if packets can be dropped.
     pub fn can_cut(&self) -> bool {
         matches!(self, E2eNetwork::Namespaces(_))
@@ -149,15 +158,17 @@ pub struct Namespaces {
     name: String,
     net: (u8, u8),
     nodes: usize,
+    /// Microseconds, if links can be delayed.
+    round_trip: Option<Arc<AtomicU64>>,
 }
 
 impl Namespaces {
-    fn create(nodes: usize) -> Result<Namespaces> {
+    fn create(nodes: usize, delays: bool) -> Result<Namespaces> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Relaxed) % 100;
         let name = format!("rd{}x{number}", std::process::id() % 100_000);
         let net = (fastrand::u8(100..250), fastrand::u8(..));
-        let spaces = Namespaces { name, net, nodes };
+        let spaces = Namespaces { name, net, nodes, round_trip: delays.then(Arc::default) };
         spaces.build()?;
         Ok(spaces)
     }
@@ -175,10 +186,15 @@ impl Namespaces {
         for node in 0..self.nodes {
             let (space, port) = (self.space(node), format!("{bridge}p{node}"));
             let address = hardware(NetworkSite::Node(node));
-            lines += &format!(
-                "link add {port} type veth peer name eth0 address {address} netns {space}\n\
-                 link set {port} master {bridge}\nlink set {port} up\n"
-            );
+            lines += &match &self.round_trip {
+                None => format!("link add {port} type veth peer name eth0 address {address} netns {space}\n"),
+                Some(round_trip) => {
+                    let inner = format!("{bridge}t{node}");
+                    crate::delay::join(&inner, &port, Arc::clone(round_trip), CLIENTS_HARDWARE)?;
+                    format!("link set {inner} netns {space} name eth0 address {address}\n")
+                }
+            };
+            lines += &format!("link set {port} master {bridge}\nlink set {port} up\n");
         }
         batch(None, &lines)?;
         for node in 0..self.nodes {
@@ -238,8 +254,11 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        // What is not there need not be removed. A port of the bridge goes with its namespace.
+        // What is not there need not be removed. A veth pair goes with its namespace, and a TAP device does not.
         for node in 0..self.nodes {
+            if self.round_trip.is_some() {
+                let _ = ip(&["link", "del", &format!("{}p{node}", self.name)]);
+            }
             let _ = ip(&["netns", "del", &self.space(node)]);
         }
         let _ = ip(&["link", "del", &self.name]);
@@ -249,7 +268,7 @@ impl Drop for Namespaces {
 fn hardware(place: NetworkSite) -> String {
     match place {
         NetworkSite::Node(node) => format!("02:72:64:00:00:{:02x}", node + 1),
-        NetworkSite::Clients => "02:72:64:00:00:fe".into(),
+        NetworkSite::Clients => CLIENTS_HARDWARE.map(|byte| format!("{byte:02x}")).join(":"),
     }
 }
 

@@ -5,6 +5,7 @@ mod data;
 mod disks;
 mod faults;
 mod links;
+mod machines;
 mod members;
 mod migration;
 mod operations;

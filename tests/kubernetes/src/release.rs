@@ -119,7 +119,7 @@ impl<'c> HelmRelease<'c> {
 
     /// Returns the pods of the StatefulSet, and follows the logs of new containers.
     pub(crate) fn pods(&self) -> Result<Vec<Value>> {
-        let pods: Vec<Value> = items(&self.get(&format!("pods {PODS}"))?["items"]).cloned().collect();
+        let mut pods: Vec<Value> = items(&self.get(&format!("pods {PODS}"))?["items"]).cloned().collect();
         for pod in &pods {
             let status = &pod["status"]["containerStatuses"][0];
             let (Some(name), Some(id)) = (pod["metadata"]["name"].as_str(), status["containerID"].as_str())
@@ -138,6 +138,7 @@ impl<'c> HelmRelease<'c> {
                 self.followers.borrow_mut().insert(id.to_owned(), ChildGuard(child));
             }
         }
+        pods.retain(|pod| pod["metadata"]["labels"]["redoubt/role"] != "witness");
         Ok(pods)
     }
 

@@ -14,7 +14,7 @@ pub(crate) struct KubeScenario {
     pub(crate) run: fn(&HelmRelease<'_>) -> Result<()>,
 }
 
-pub(crate) const SCENARIOS: [KubeScenario; 13] = [
+pub(crate) const SCENARIOS: [KubeScenario; 14] = [
     KubeScenario { name: "short", run: short },
     KubeScenario { name: "pods", run: pods },
     KubeScenario { name: "rollouts", run: rollouts_without_persistence },
@@ -23,6 +23,7 @@ pub(crate) const SCENARIOS: [KubeScenario; 13] = [
     KubeScenario { name: "scale", run: scale },
     KubeScenario { name: "cluster", run: cluster },
     KubeScenario { name: "modes", run: modes },
+    KubeScenario { name: "witness", run: witness },
     KubeScenario { name: "tls", run: tls },
     KubeScenario { name: "backup", run: backup_to_volume },
     KubeScenario { name: "s3", run: backup_to_s3 },
@@ -200,6 +201,27 @@ fn modes(release: &HelmRelease<'_>) -> Result<()> {
         release.helm(&format!("rollback {NAME} 1")).and_then(|_| release.wait_ready(1))
     })?;
     is_refused("mode=ha")
+}
+
+fn witness(release: &HelmRelease<'_>) -> Result<()> {
+    let wait = |pods| release.wait_ready(pods).and_then(|()| release.wait_members(3, 3));
+    let wait_all =
+        || release.kubectl(&format!("rollout status statefulset {NAME}-witness")).and_then(|_| wait(2));
+    release.install("--set=mode=witness,witness.resources.requests.cpu=10m", 2)?;
+    wait_all()?;
+    let primary = release.primary()?;
+    release.under_writer("Force-delete the primary beside a witness", || {
+        release
+            .kubectl(&format!("delete pod {NAME}-{primary} --force --grace-period=0"))
+            .and_then(|_| wait(2))
+    })?;
+    release.under_writer("Rollout of two servers and a witness", || {
+        release.upgrade("podAnnotations.changed=yes").and_then(|()| wait_all())
+    })?;
+    release.under_writer("From a witness to three servers and back", || {
+        release.upgrade("mode=ha").and_then(|()| wait(3))?;
+        release.upgrade("mode=witness").and_then(|()| wait_all())
+    })
 }
 
 fn tls(release: &HelmRelease<'_>) -> Result<()> {

@@ -57,6 +57,9 @@ const ROWS: &[Setting] = &[
     Setting::new("ha-announce-peers", ValueKind::Text, "")
         .at_start()
         .about("`host:port` where nodes reach this node, if not where it listens"),
+    Setting::new("ha-witness", ValueKind::Bool, "no").at_start().about(
+        "makes this node a [witness](failover.md#two-servers-and-a-witness), which votes and holds no data",
+    ),
     Setting::new("ha-zone", ValueKind::Text, "")
         .at_start()
         .about("the failure zone of this node; copies are spread over zones"),

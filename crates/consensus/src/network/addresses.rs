@@ -4,10 +4,12 @@
 use super::super::codec::{self, RecordKind};
 use super::RaftTransport;
 use super::connections::Outbox;
+use super::lookup::NameCache;
 use super::trust::TrustedPeer;
 use super::wire::{AddressReport, Frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Maximum number of names. Beyond it, only those that this node reaches are kept.
@@ -25,9 +27,9 @@ struct KnownName {
     has_failed: bool,
 }
 
-/// The IP addresses of the nodes that announce names, by `name:port`.
+/// The IP addresses of the nodes that announce names: those that nodes have told, by `name:port`, and the answers of DNS.
 #[derive(Debug, Default)]
-pub struct PeerAddresses(watch::Sender<BTreeMap<String, KnownName>>);
+pub struct PeerAddresses(watch::Sender<BTreeMap<String, KnownName>>, Arc<NameCache>);
 
 /// True if `host:port` has a name, and not an IP address.
 pub(super) fn is_name(address: &str) -> bool {
@@ -39,6 +41,12 @@ fn has_host(address: &str, host: &str) -> bool {
 }
 
 impl PeerAddresses {
+    /// Returns the answers of DNS.
+    #[must_use]
+    pub fn lookups(&self) -> &Arc<NameCache> {
+        &self.1
+    }
+
     /// Returns the IP address to try before looking up the name of another node.
     #[must_use]
     pub fn ip_of(&self, host: &str) -> Option<IpAddr> {

@@ -73,7 +73,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
         // openraft's limit is that of a heartbeat. Entries are on the other's disk before it answers.
-        let limit = if request.entries.is_empty() { option.soft_ttl() } else { self.net.times.append };
+        let limit = if request.entries.is_empty() { option.soft_ttl() } else { self.net.times.durable };
         match self.call(RaftRequest::Append(request), limit, RPCTypes::AppendEntries).await? {
             RaftResponse::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
@@ -91,17 +91,6 @@ impl RaftNetworkV2<Types> for RaftClient {
         }
     }
 
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<Types>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RpcError> {
-        match self.call(RaftRequest::PreVote(request), option.soft_ttl(), RPCTypes::Vote).await? {
-            RaftResponse::Vote(response) => Ok(response),
-            other => Err(unexpected(&other)),
-        }
-    }
-
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -111,7 +100,7 @@ impl RaftNetworkV2<Types> for RaftClient {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let request =
             RaftRequest::Snapshot { vote, meta: snapshot.meta, facts: snapshot.snapshot.as_ref().clone() };
-        let limit = self.net.times.snapshot;
+        let limit = self.net.times.durable;
         let response = tokio::select! {
             response = self.call(request, limit, RPCTypes::InstallSnapshot) => response,
             closed = cancel => return Err(StreamingError::Closed(closed)),

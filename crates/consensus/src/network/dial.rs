@@ -2,17 +2,31 @@
 
 use super::addresses::is_name;
 use super::handshake::HandshakeError;
-use super::lookup::NameLookup;
 use super::trust::TrustedPeer;
 use super::wire::{AddressReport, ReadTimeouts, WireError};
 use super::{RaftTransport, Stream};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Time for which a connection through a load balancer stays open: both ends tell their addresses meanwhile.
 const BALANCED: Duration = Duration::from_millis(200);
+
+/// Time for each attempt but the first at an address, in multiples of the time between two attempts. It bounds their number.
+const REPEAT_LIMIT: u32 = 8;
+
+/// The destination of a link: a node id or an address.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum LinkTarget {
+    /// This node, wherever it is now; nobody else.
+    Node(u64),
+    /// Any node that listens at this address.
+    Address(String),
+}
 
 /// An outgoing connection that has passed the handshake.
 pub(super) struct DialledPeer {
@@ -22,53 +36,105 @@ pub(super) struct DialledPeer {
     pub(super) at: AddressReport,
 }
 
+/// Returns the host of `host:port`.
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
 impl RaftTransport {
-    /// Connects to `host:port`, and to no other node than `node` if that is given.
-    pub(super) async fn dial(
-        &self,
-        address: &str,
-        node: Option<u64>,
-        lookup: &mut NameLookup,
-    ) -> Result<DialledPeer, HandshakeError> {
-        let mut failure = None;
-        for candidate in self.candidates(address, lookup).await {
-            match tokio::time::timeout(self.times.connect, self.greet(candidate, node)).await {
-                Ok(Ok((stream, other))) => {
-                    let (address, incarnation) = (address.to_owned(), other.peer.incarnation);
-                    let at = AddressReport { address, incarnation, ip: candidate.ip() };
-                    self.ips.reached(at.clone());
-                    lookup.reset();
-                    return Ok(DialledPeer { stream, other, at });
-                }
-                // A refusal says more than the silence of an outdated address.
-                _ if failure.as_ref().is_some_and(HandshakeError::is_refusal) => {}
-                Ok(Err(error)) => failure = Some(error),
-                Err(_) => failure = Some(WireError::Silent(self.times.connect).into()),
+    /// Connects to the target. While an attempt has no answer, further ones start beside it, so that a far node has the time
+    /// that it needs and one that comes back is reached at once.
+    pub(super) async fn dial(&self, target: &LinkTarget) -> Result<DialledPeer, HandshakeError> {
+        let (mut attempts, mut tried) = (FuturesUnordered::new(), Vec::new());
+        let (mut failure, began) = (None::<HandshakeError>, Instant::now());
+        let address = loop {
+            let (address, node) = self.place_of(target)?;
+            let answered = self.ips.lookups().answered.notified();
+            let candidates = self.candidates(&address);
+            let is_late = began.elapsed() >= self.times.stagger;
+            if is_name(&address) && (is_late || candidates.is_empty()) {
+                self.ips.lookups().refresh(host_of(&address));
             }
+            let next = candidates.into_iter().min_by_key(|one| tried.iter().filter(|at| *at == one).count());
+            let is_repeat = next.is_some_and(|next| tried.contains(&next));
+            let has_failed = attempts.is_empty() && (is_repeat || (next.is_none() && is_late));
+            if has_failed || began.elapsed() >= self.times.handshake {
+                break address;
+            }
+            let limit = if is_repeat { self.times.stagger * REPEAT_LIMIT } else { self.times.handshake };
+            tried.extend(next);
+            attempts.extend(next.map(|at| self.attempt(address, (at, node), limit)));
+            let mut pause = std::pin::pin!(sleep(self.times.stagger));
+            tokio::select! {
+                () = answered, if next.is_none() => {}
+                () = &mut pause => {}
+                Some(outcome) = attempts.next() => match outcome {
+                    Ok(dialled) => return Ok(dialled),
+                    Err(error) => {
+                        // A refusal says more than the silence of an outdated address.
+                        failure = failure.filter(HandshakeError::is_refusal).or(Some(error));
+                        if !attempts.is_empty() {
+                            tokio::select! {
+                                () = pause => {}
+                                Some(Ok(dialled)) = attempts.next() => return Ok(dialled),
+                            }
+                        }
+                    }
+                },
+            }
+        };
+        Err(self.give_up(&address, failure, tried.is_empty()))
+    }
+
+    /// Returns the present address of a target, and the only node that may answer there.
+    fn place_of(&self, target: &LinkTarget) -> Result<(String, Option<u64>), WireError> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
+        match target {
+            LinkTarget::Node(node) => Ok((self.address(*node).ok_or_else(unknown)?, Some(*node))),
+            LinkTarget::Address(address) => Ok((address.clone(), None)),
         }
+    }
+
+    fn candidates(&self, address: &str) -> Vec<SocketAddr> {
+        if let Ok(address) = address.parse() {
+            return vec![address];
+        }
+        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let found = self.ips.lookups().answer(host_of(address)).ips.into_iter();
+        let mut known = self.ips.candidates(address);
+        known.extend(found.filter_map(|ip| Some(SocketAddr::new(ip, port?))));
+        known
+    }
+
+    async fn attempt(
+        &self,
+        address: String,
+        (at, node): (SocketAddr, Option<u64>),
+        limit: Duration,
+    ) -> Result<DialledPeer, HandshakeError> {
+        let (stream, other) =
+            timeout(limit, self.greet(at, node)).await.map_err(|_| WireError::Silent(limit))??;
+        self.ips.lookups().reset(host_of(&address));
+        let at = AddressReport { address, incarnation: other.peer.incarnation, ip: at.ip() };
+        self.ips.reached(at.clone());
+        Ok(DialledPeer { stream, other, at })
+    }
+
+    /// Records that no address has led to the node, and returns the reason.
+    fn give_up(&self, address: &str, failure: Option<HandshakeError>, has_no_ip: bool) -> HandshakeError {
         if is_name(address) {
             // The link to a node that has lost its disk is refused by its successor, whose address is right.
             if !failure.as_ref().is_some_and(HandshakeError::is_refusal) {
                 self.ips.failed(address);
             }
-            lookup.start_if_due(address);
+            self.ips.lookups().refresh(host_of(address));
         }
-        Err(failure.unwrap_or_else(|| WireError::from(lookup.error()).into()))
-    }
-
-    async fn candidates(&self, address: &str, lookup: &mut NameLookup) -> Vec<SocketAddr> {
-        if let Ok(address) = address.parse() {
-            return vec![address];
+        if has_no_ip {
+            let why = self.ips.lookups().answer(host_of(address)).error;
+            let why = why.unwrap_or_else(|| "its name has no address yet".into());
+            return WireError::from(io::Error::new(io::ErrorKind::NotFound, why)).into();
         }
-        let mut known = self.ips.candidates(address);
-        if known.is_empty() {
-            lookup.start_if_due(address);
-        }
-        let limit = if known.is_empty() { self.times.connect } else { Duration::ZERO };
-        known.extend(lookup.found(limit).await);
-        let mut seen = std::collections::HashSet::new();
-        known.retain(|candidate| seen.insert(*candidate));
-        known
+        failure.unwrap_or_else(|| WireError::Silent(self.times.handshake).into())
     }
 
     async fn greet(
@@ -77,7 +143,7 @@ impl RaftTransport {
         node: Option<u64>,
     ) -> Result<(Box<dyn Stream>, TrustedPeer), HandshakeError> {
         let broken = |error: io::Error| HandshakeError::from(WireError::from(error));
-        let timeouts = ReadTimeouts { silence: self.times.connect, frame: self.times.connect };
+        let timeouts = ReadTimeouts { silence: self.times.handshake, frame: self.times.handshake };
         let mut party = self.party(timeouts).map_err(broken)?;
         loop {
             let stream = TcpStream::connect(address).await.map_err(broken)?;
@@ -97,7 +163,7 @@ impl RaftTransport {
         if is_name(&at.address) {
             return self.ips.moved(at).await;
         }
-        tokio::time::sleep(BALANCED).await;
+        sleep(BALANCED).await;
         if other.ip.get().is_none_or(|ip| *ip == at.ip.to_canonical()) {
             std::future::pending::<()>().await;
         }

@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 /// Version of the protocol between nodes.
 pub(super) const PROTOCOL: u16 = 1;
 
-/// The end of the nonce of a program that reads `Frame::Addresses`. Released nodes refuse an introduction with another field.
+/// The end of the nonce of a program that reads all kinds of `Frame`. Released nodes refuse an introduction with another field.
 const READS_ADDRESSES: &[u8] = b"address1";
 
 /// A node's identity and nonce, sent in the handshake.

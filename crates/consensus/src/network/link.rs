@@ -2,16 +2,16 @@
 
 use super::super::codec::{self, RecordKind};
 use super::connections::{FrameQueue, Outbox};
-use super::dial::DialledPeer;
+use super::dial::{DialledPeer, LinkTarget};
+use super::file_age::WriteCount;
 use super::handshake::HandshakeError;
-use super::lookup::NameLookup;
 use super::trust::{GRACE, TrustedPeer};
 use super::wire::{self, AddressReport, Frame, RaftRequest, RaftResponse, ReadTimeouts, WireError};
 use super::{RaftTransport, Stream};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
@@ -21,14 +21,8 @@ use tokio::time::timeout;
 /// Frames waiting to be written; more are refused.
 const QUEUE: usize = 128;
 
-/// The destination of a link: a node id or an address.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum LinkTarget {
-    /// This node, wherever it is now; nobody else.
-    Node(u64),
-    /// Any node that listens at this address.
-    Address(String),
-}
+/// A connection is made anew after so many unanswered pings. Nothing else notices a dead one that only carries messages.
+const MISSED_PINGS_MAX: u32 = 3;
 
 /// Selects one of the two links to a peer: the main one, or the bulk one that keeps snapshots from delaying heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -93,6 +87,10 @@ struct OpenLink {
     waiting: Arc<Mutex<Option<PendingRpcs>>>,
     heard: Arc<Mutex<Instant>>,
     close: Arc<Notify>,
+    /// Asks for a ping before it is due.
+    ping: Arc<Notify>,
+    /// True if a request or message was sent since the last ping.
+    is_used: Arc<AtomicBool>,
 }
 
 /// The state of an outgoing link: up with its connection, or down with the number of attempts and the last error.
@@ -127,7 +125,7 @@ impl Drop for RpcGuard<'_> {
 
 impl RaftLink {
     pub(super) fn start(net: &Arc<RaftTransport>, target: LinkTarget, class: TrafficClass) -> Arc<RaftLink> {
-        let (tell, state) = watch::channel(RaftLinkState::Down(0, "not tried yet".into()));
+        let (tell, state) = watch::channel(RaftLinkState::Down(0, "no answer yet".into()));
         let demand = Arc::new(Notify::new());
         let silence = net.times.silence;
         let answer = Arc::new(Mutex::new(PeerAnswer::Unknown));
@@ -159,6 +157,14 @@ impl RaftLink {
 
     pub(super) fn answer(&self) -> PeerAnswer {
         *self.answer.lock()
+    }
+
+    /// Returns the reason why there is no connection, unless there is one.
+    pub(super) fn failure(&self) -> Option<String> {
+        match &*self.state.borrow() {
+            RaftLinkState::Up(_) => None,
+            RaftLinkState::Down(_, why) => Some(why.clone()),
+        }
     }
 
     pub(super) fn unused_for(&self) -> Duration {
@@ -196,10 +202,9 @@ impl RaftLink {
         match timeout(limit, self.call_unlimited(request)).await {
             Ok(result) => result,
             Err(_) => {
-                if let RaftLinkState::Up(live) = &*self.state.borrow()
-                    && live.heard.lock().elapsed() > self.silence
-                {
-                    live.close.notify_one();
+                if let RaftLinkState::Up(live) = &*self.state.borrow() {
+                    let is_silent = live.heard.lock().elapsed() > self.silence;
+                    if is_silent { &live.close } else { &live.ping }.notify_one();
                 }
                 Err(RaftCallError::Timeout(limit))
             }
@@ -211,6 +216,7 @@ impl RaftLink {
         let bytes = codec::encode(RecordKind::Frame, &Frame::Request { id, request })
             .map_err(|error| RaftCallError::Encoding(error.to_string()))?;
         let live = self.live().await?;
+        live.is_used.store(true, Relaxed);
         let (tell, answer) = oneshot::channel();
         live.waiting.lock().as_mut().ok_or(RaftCallError::Broken)?.insert(id, tell);
         let _waiter = RpcGuard(&live, id);
@@ -223,7 +229,10 @@ impl RaftLink {
         *self.used.lock() = Instant::now();
         match &*self.state.borrow() {
             RaftLinkState::Up(live) => match codec::encode(RecordKind::Frame, &Frame::Control(bytes)) {
-                Ok(bytes) => live.out.try_send(bytes),
+                Ok(bytes) => {
+                    live.is_used.store(true, Relaxed);
+                    live.out.try_send(bytes);
+                }
                 Err(error) => tracing::warn!("A message to another node could not be sent: {error}"),
             },
             RaftLinkState::Down(..) => self.demand.notify_one(),
@@ -239,7 +248,7 @@ async fn keep(
     answer: Arc<Mutex<PeerAnswer>>,
     state: watch::Sender<RaftLinkState>,
 ) {
-    let (mut tries, mut lookup) = (0, NameLookup::default());
+    let mut tries = 0;
     loop {
         tokio::select! {
             () = demand.notified() => {}
@@ -247,7 +256,7 @@ async fn keep(
         }
         let Some(net) = net.upgrade() else { return };
         tries += 1;
-        let outcome = connect(&net, &target, &mut lookup).await;
+        let outcome = net.dial(&target).await;
         *answer.lock() = PeerAnswer::of(&outcome);
         match outcome {
             Ok(DialledPeer { stream, other, at }) => {
@@ -276,25 +285,12 @@ async fn keep(
 }
 
 impl RaftTransport {
-    fn describe(&self, target: &LinkTarget) -> String {
+    pub(super) fn describe(&self, target: &LinkTarget) -> String {
         match target {
             LinkTarget::Node(node) => self.address(*node).unwrap_or_else(|| format!("node {node:016x}")),
             LinkTarget::Address(address) => address.clone(),
         }
     }
-}
-
-async fn connect(
-    net: &RaftTransport,
-    target: &LinkTarget,
-    lookup: &mut NameLookup,
-) -> Result<DialledPeer, HandshakeError> {
-    let (address, node) = match target {
-        LinkTarget::Node(node) => (net.address(*node), Some(*node)),
-        LinkTarget::Address(address) => (Some(address.clone()), None),
-    };
-    let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
-    net.dial(&address.ok_or_else(|| WireError::from(unknown()))?, node, lookup).await
 }
 
 /// Runs an established connection until it ends, and returns the reason.
@@ -312,7 +308,9 @@ async fn run(
         out,
         waiting: Arc::new(Mutex::new(Some(PendingRpcs::new()))),
         heard: Arc::new(Mutex::new(Instant::now())),
-        close: Arc::new(Notify::new()),
+        close: Arc::default(),
+        ping: Arc::default(),
+        is_used: Arc::new(AtomicBool::new(true)),
     };
     tracing::debug!("Connected to Raft peer {:016x} at {} ({class:?})", peer.node, peer.address);
     state.send_replace(RaftLinkState::Up(live.clone()));
@@ -330,13 +328,31 @@ async fn run(
         () = revoked => WireError::Revoked,
         never = net.tell_addresses(other, &live.out) => never,
         () = net.outdated(at, other) => WireError::Closed,
-        why = write(net, writer, queue) => why,
+        why = write(net, other, writer, queue) => why,
+        why = ping(net, &live), if other.reads_all_frames() => why,
         () = live.close.notified() => WireError::Silent(net.times.silence),
     };
     // Dropping the questions tells those who wait.
     live.waiting.lock().take();
     tracing::debug!("The connection to Raft peer {:016x} at {} is over: {why}", peer.node, peer.address);
     why
+}
+
+/// Pings the peer while the link is in use. Returns once it has left some pings in a row unanswered.
+async fn ping(net: &RaftTransport, live: &OpenLink) -> WireError {
+    let (mut missed, mut sent_at) = (0, None);
+    while missed < MISSED_PINGS_MAX {
+        if live.is_used.swap(false, Relaxed)
+            && let Ok(bytes) = codec::encode(RecordKind::Frame, &Frame::Ping(net.began.elapsed()))
+        {
+            missed = if sent_at.replace(Instant::now()) > Some(*live.heard.lock()) { missed + 1 } else { 0 };
+            live.out.try_send(bytes);
+        }
+        if timeout(net.times.ping, live.ping.notified()).await.is_ok() {
+            live.is_used.store(true, Relaxed);
+        }
+    }
+    WireError::Silent(live.heard.lock().elapsed())
 }
 
 async fn receive(
@@ -359,7 +375,12 @@ async fn receive(
             }
             Ok(Frame::Keys { members, password }) => net.take_keys(other, members, password),
             Ok(Frame::Addresses { own, others }) => net.take_addresses(other, own, others),
-            Ok(Frame::Request { .. } | Frame::Control(_)) => {
+            Ok(Frame::Writes { own, yours }) => net.file_age.take_counts(other.peer.node, own, yours),
+            Ok(Frame::Pong { sent, sync }) => {
+                *live.heard.lock() = Instant::now();
+                net.take_pong(other.peer.node, sent, sync);
+            }
+            Ok(Frame::Request { .. } | Frame::Control(_) | Frame::Ping(_)) => {
                 let error = io::Error::new(io::ErrorKind::InvalidData, "a question where answers go");
                 return error.into();
             }
@@ -368,18 +389,32 @@ async fn receive(
     }
 }
 
-/// Writes what is queued until the queue's other end is gone or the connection is.
+/// Writes what is queued until the queue's other end is gone or the connection is. A changed write count goes ahead of each
+/// frame, because the frame may tell of that write.
 pub(super) async fn write(
     net: &RaftTransport,
+    other: &TrustedPeer,
     mut writer: WriteHalf<Box<dyn Stream>>,
     mut queue: FrameQueue,
 ) -> WireError {
-    while let Some(bytes) = queue.next().await {
-        match timeout(net.times.frame, writer.write_all(&bytes)).await {
-            Ok(Ok(())) => queue.written(bytes.len()),
+    let (mut told, mut yours) = (None, net.file_age.count_of(other.peer.node));
+    let mut frame = Vec::new();
+    loop {
+        let own = WriteCount { writes: net.disk.writes(), ..net.file_age.opened };
+        let length = frame.len();
+        if other.reads_all_frames() && told.replace(own) != Some(own) {
+            match codec::encode(RecordKind::Frame, &Frame::Writes { own, yours: yours.take() }) {
+                Ok(count) => frame = [count, frame].concat(),
+                Err(error) => return error.into(),
+            }
+        }
+        match timeout(net.times.frame, writer.write_all(&frame)).await {
+            Ok(Ok(())) if length == 0 => {}
+            Ok(Ok(())) => queue.written(length),
             Ok(Err(error)) => return error.into(),
             Err(_) => return WireError::Slow(net.times.frame),
         }
+        let Some(next) = queue.next().await else { return WireError::Closed };
+        frame = next;
     }
-    WireError::Closed
 }

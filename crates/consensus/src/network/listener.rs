@@ -136,7 +136,7 @@ impl RaftTransport {
         };
         tokio::select! {
             why = self.answer_all(BufReader::new(reader), from, service, &out) => why,
-            why = write(self, writer, queue) => why,
+            why = write(self, from, writer, queue) => why,
             () = revoked => WireError::Revoked,
             never = self.tell_addresses(from, &out) => never,
         }
@@ -175,7 +175,13 @@ impl RaftTransport {
                 Ok(Frame::Control(bytes)) => service.control(from, bytes),
                 Ok(Frame::Keys { members, password }) => self.take_keys(caller, members, password),
                 Ok(Frame::Addresses { own, others }) => self.take_addresses(caller, own, others),
-                Ok(Frame::Response { .. }) => {
+                Ok(Frame::Writes { own, yours }) => self.file_age.take_counts(from.node, own, yours),
+                Ok(Frame::Ping(sent)) => {
+                    let pong =
+                        codec::encode(RecordKind::Frame, &Frame::Pong { sent, sync: self.disk.sync_time() });
+                    pong.into_iter().for_each(|bytes| out.try_send(bytes));
+                }
+                Ok(Frame::Response { .. } | Frame::Pong { .. }) => {
                     let text = "an answer where questions go";
                     return std::io::Error::new(std::io::ErrorKind::InvalidData, text).into();
                 }

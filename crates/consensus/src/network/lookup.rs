@@ -1,66 +1,130 @@
-//! Name lookups of a link. They run beside its attempts to connect, and less and less often while these fail.
+//! Name lookups. They run in the background, so no timeout limits them, and less and less often while the answer stays the same.
 
-use futures_util::FutureExt;
-use std::io;
-use std::net::SocketAddr;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::task::JoinHandle;
+use tokio::sync::Notify;
 
 /// The first and the longest time between two lookups. One lookup is up to eight queries in a pod of Kubernetes.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// Number of names from which on those that were not looked up lately are dropped.
+const NAMES_MAX: usize = 4096;
 
-/// The last answer for a name, and the lookup that is under way.
-#[derive(Debug, Default)]
-pub(super) struct NameLookup {
-    found: Vec<SocketAddr>,
-    error: Option<String>,
-    running: Option<JoinHandle<io::Result<Vec<SocketAddr>>>>,
-    /// The start of the last lookup, and the pause after it.
-    last: Option<(Instant, Duration)>,
+/// The outcome of the lookups of one name.
+#[derive(Debug, Clone, Default)]
+pub struct NameAnswer {
+    /// The addresses of the last lookup that succeeded.
+    pub ips: Vec<IpAddr>,
+    /// The error of the last lookup.
+    pub error: Option<String>,
+    /// The duration of the last lookup; `None` until the first has ended.
+    took: Option<Duration>,
+    began: Option<Instant>,
+    is_running: bool,
+    /// The time from the start of the last lookup until the next may start.
+    pause: Duration,
 }
 
-impl NameLookup {
+impl NameAnswer {
+    /// True once a lookup has ended.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.took.is_some()
+    }
+
+    /// Returns the duration of the last lookup, or of the running one if that is longer.
+    #[must_use]
+    pub fn duration(&self) -> Duration {
+        let running = self.began.filter(|_| self.is_running).map(|began| began.elapsed());
+        running.max(self.took).unwrap_or_default()
+    }
+
+    /// Returns true, and notes the start, if a lookup is due.
+    fn start(&mut self, now: Instant) -> bool {
+        if self.is_running || self.began.is_some_and(|began| now < began + self.pause) {
+            return false;
+        }
+        (self.began, self.is_running) = (Some(now), true);
+        self.pause = (self.pause * 2).clamp(PAUSE_FIRST, PAUSE_MAX);
+        true
+    }
+
+    fn end(&mut self, outcome: Result<Vec<IpAddr>, String>) {
+        (self.took, self.is_running) = (self.began.map(|began| began.elapsed()), false);
+        self.error = outcome.as_ref().err().cloned();
+        if let Ok(ips) = outcome
+            && (ips.len() != self.ips.len() || ips.iter().any(|ip| !self.ips.contains(ip)))
+        {
+            (self.ips, self.pause) = (ips, PAUSE_FIRST);
+        }
+    }
+}
+
+/// The answers for the host names of other nodes.
+#[derive(Debug, Default)]
+pub struct NameCache {
+    names: Mutex<HashMap<String, NameAnswer>>,
+    /// Notified at the end of each lookup.
+    pub(super) answered: Notify,
+}
+
+impl NameCache {
+    /// Returns what is known of a host. An IP address is its own answer.
+    #[must_use]
+    pub fn answer(&self, host: &str) -> NameAnswer {
+        match host.parse() {
+            Ok(ip) => NameAnswer { ips: vec![ip], took: Some(Duration::ZERO), ..NameAnswer::default() },
+            Err(_) => self.names.lock().get(host).cloned().unwrap_or_default(),
+        }
+    }
+
     /// Starts a lookup, unless one runs or the last was too recent.
-    pub(super) fn start_if_due(&mut self, address: &str) {
-        if self.running.is_some() || self.last.is_some_and(|(began, pause)| began.elapsed() < pause) {
+    pub fn refresh(self: &Arc<NameCache>, host: &str) {
+        let (mut names, now) = (self.names.lock(), Instant::now());
+        if names.len() >= NAMES_MAX {
+            names.retain(|_, name| name.began.is_some_and(|began| now < began + PAUSE_MAX));
+        }
+        if host.parse::<IpAddr>().is_ok() || !names.entry(host.to_owned()).or_default().start(now) {
             return;
         }
-        let pause = self.last.map_or(PAUSE_FIRST, |(_, pause)| (pause * 2).min(PAUSE_MAX));
-        self.last = Some((Instant::now(), pause));
-        let address = address.to_owned();
-        self.running =
-            Some(tokio::spawn(async move { Ok(tokio::net::lookup_host(address).await?.collect()) }));
-    }
-
-    /// Lets the next failure be followed by a lookup at once.
-    pub(super) fn reset(&mut self) {
-        self.last = None;
-    }
-
-    /// Returns the newest answer, after waiting up to `limit` for a lookup that runs. A lookup that fails leaves the one before.
-    pub(super) async fn found(&mut self, limit: Duration) -> &[SocketAddr] {
-        let ended = match &mut self.running {
-            Some(running) if limit.is_zero() => running.now_or_never(),
-            Some(running) => tokio::time::timeout(limit, running).await.ok(),
-            None => None,
-        };
-        if let Some(ended) = ended {
-            self.running = None;
-            match ended.map_err(io::Error::other).flatten() {
-                Ok(found) => (self.found, self.error) = (found, None),
-                Err(error) => self.error = Some(error.to_string()),
-            }
+        drop(names);
+        let (cache, name) = (Arc::clone(self), host.to_owned());
+        // Not in the runtime's pool, whose end would wait for the lookup.
+        let started = std::thread::Builder::new().name("lookup".into()).spawn(move || {
+            let found = (name.as_str(), 0).to_socket_addrs();
+            cache.end(&name, found.map(|all| all.map(|address| address.ip()).collect()));
+        });
+        if let Err(error) = started {
+            self.end(host, Err(error));
         }
-        &self.found
     }
 
-    /// Returns the reason why there is no address.
-    pub(super) fn error(&self) -> io::Error {
-        io::Error::new(
-            io::ErrorKind::NotFound,
-            self.error.as_deref().unwrap_or("its name has no address yet"),
-        )
+    fn end(&self, host: &str, outcome: std::io::Result<Vec<IpAddr>>) {
+        if let Some(name) = self.names.lock().get_mut(host) {
+            name.end(outcome.map_err(|error| error.to_string()));
+        }
+        self.answered.notify_waiters();
+    }
+
+    /// Lets the next `refresh` of this host start a lookup at once.
+    pub(super) fn reset(&self, host: &str) {
+        if let Some(name) = self.names.lock().get_mut(host) {
+            name.pause = Duration::ZERO;
+        }
+    }
+
+    /// Returns the name whose lookup took longest, among those of the last minute.
+    #[must_use]
+    pub fn slowest(&self) -> Option<(String, Duration)> {
+        let is_recent =
+            |name: &NameAnswer| name.is_running || name.began.is_some_and(|at| at.elapsed().as_secs() < 60);
+        let names = self.names.lock();
+        let slowest =
+            names.iter().filter(|(_, name)| is_recent(name)).max_by_key(|(_, name)| name.duration());
+        slowest.map(|(host, name)| (host.clone(), name.duration()))
     }
 }
 
@@ -68,19 +132,17 @@ impl NameLookup {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn lookups_get_rare_while_connections_fail() {
-        let (mut lookup, mut pauses) = (NameLookup::default(), Vec::new());
-        for _ in 0..8 {
-            lookup.start_if_due("127.0.0.1:1");
-            assert_eq!(lookup.found(Duration::from_secs(60)).await.len(), 1);
-            let (began, pause) = lookup.last.unwrap();
-            pauses.push(pause.as_millis());
-            lookup.last = Some((Instant::now() + PAUSE_MAX, pause));
-            lookup.start_if_due("127.0.0.1:1");
-            assert!(lookup.running.is_none(), "the pause is not over");
-            lookup.last = Some((began - pause, pause));
+    #[test]
+    fn lookups_get_rare_until_the_answer_changes() {
+        let (mut name, mut now, mut pauses) = (NameAnswer::default(), Instant::now(), Vec::new());
+        for round in 0..10 {
+            assert!(name.start(now) && !name.start(now + PAUSE_MAX), "one runs at a time");
+            name.end(if round == 8 { Ok(vec![[10, 0, 0, 1].into()]) } else { Err("no such name".into()) });
+            assert!(!name.start(now + name.pause / 2), "the pause is not over");
+            pauses.push(name.pause.as_millis());
+            now += name.pause;
         }
-        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 4000, 4000]);
+        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 4000, 4000, 100, 200]);
+        assert_eq!(name.ips.len(), 1, "a lookup that fails leaves the answer before");
     }
 }

@@ -6,11 +6,13 @@ mod client;
 mod connections;
 mod dial;
 mod encryption;
+mod file_age;
 mod handshake;
 mod keyring;
 mod link;
 mod listener;
 mod lookup;
+mod pings;
 mod secret;
 #[cfg(test)]
 mod tests;
@@ -21,17 +23,22 @@ pub use addresses::PeerAddresses;
 pub(super) use client::RaftClientFactory;
 pub use connections::{Connection, Connections, Traffic};
 pub use encryption::{Encryption, Plain, Stream};
+pub(super) use file_age::{FileAge, FileState, WriteCount};
 pub(super) use keyring::{KeyPair, Keyring};
 pub use keyring::{MemberKeys, PublicKey};
 pub use link::PeerAnswer;
 pub(super) use link::RaftCallError;
+pub use lookup::{NameAnswer, NameCache};
 pub use secret::Secret;
 pub(super) use wire::{RaftRequest, RaftResponse};
 
+use super::storage::DiskMeter;
+use dial::LinkTarget;
 use handshake::{Authenticator, Introduction, PROTOCOL};
-use link::{LinkTarget, RaftLink, TrafficClass};
+use link::{RaftLink, TrafficClass};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use pings::PeerTimes;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::future::Future;
 use std::io;
@@ -72,24 +79,24 @@ impl From<Introduction> for Peer {
 /// Timeouts of the connections between nodes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NetworkTimeouts {
-    /// Connecting and the handshake, for the caller.
-    pub(super) connect: Duration,
-    /// The handshake, for who is called.
+    /// Between two attempts to connect that run side by side.
+    pub(super) stagger: Duration,
+    /// Connecting and the handshake.
     pub(super) handshake: Duration,
-    /// Between two tries to connect.
+    /// After an attempt to connect has failed.
     pub(super) pause: Duration,
-    /// An append that carries entries: they go to the other's disk before it answers.
-    pub(super) append: Duration,
-    /// An answer from a leader that proposes for another node.
+    /// A request that is answered once it is on the other's disk. Heartbeats notice a dead node long before.
+    pub(super) durable: Duration,
+    /// A commit, on fast disks and links.
     pub(super) propose: Duration,
+    /// Between two pings.
+    pub(super) ping: Duration,
     /// A connection is given up when a call has failed and nothing came for this long.
     pub(super) silence: Duration,
     /// A connection nobody uses is closed.
     pub(super) idle: Duration,
     /// From the first to the last byte of a frame.
     pub(super) frame: Duration,
-    /// A snapshot, until it is on the other's disk.
-    pub(super) snapshot: Duration,
 }
 
 /// Handles requests and control messages from peers.
@@ -114,7 +121,12 @@ pub(super) struct RaftTransport {
     me: Mutex<Peer>,
     pub(super) keyring: watch::Sender<Keyring>,
     encryption: Arc<dyn Encryption>,
-    times: NetworkTimeouts,
+    pub(super) times: NetworkTimeouts,
+    pub(super) disk: Arc<DiskMeter>,
+    pub(super) file_age: FileAge,
+    /// The origin of the times in pings.
+    began: Instant,
+    peer_times: Mutex<HashMap<u64, PeerTimes>>,
     addresses: Mutex<HashMap<u64, PeerAddress>>,
     pub(super) ips: Arc<PeerAddresses>,
     /// The IP addresses of this node's listening sockets.
@@ -133,8 +145,8 @@ impl fmt::Debug for RaftTransport {
 
 impl RaftTransport {
     pub(super) fn new(
-        me: Peer,
-        keyring: Keyring,
+        (me, keyring): (Peer, Keyring),
+        (disk, file_age): (Arc<DiskMeter>, FileAge),
         times: NetworkTimeouts,
         encryption: Arc<dyn Encryption>,
     ) -> Arc<RaftTransport> {
@@ -143,6 +155,10 @@ impl RaftTransport {
             keyring: watch::Sender::new(keyring),
             encryption,
             times,
+            disk,
+            file_age,
+            began: Instant::now(),
+            peer_times: Mutex::default(),
             addresses: Mutex::default(),
             ips: Arc::default(),
             listening: Mutex::default(),
@@ -163,6 +179,11 @@ impl RaftTransport {
 
     pub(super) fn set_incarnation(&self, incarnation: u64) {
         self.me.lock().incarnation = incarnation;
+    }
+
+    /// Returns the time that a commit may take.
+    pub(super) fn commit_limit(&self) -> Duration {
+        self.times.propose + Duration::from(self.latency().slack())
     }
 
     /// Ends all connections.
@@ -234,6 +255,13 @@ impl RaftTransport {
     pub(super) fn answer_at(&self, address: &str) -> PeerAnswer {
         let key = (LinkTarget::Address(address.to_owned()), TrafficClass::Main);
         self.links.lock().get(&key).map_or(PeerAnswer::Unknown, |link| link.answer())
+    }
+
+    /// Returns the addresses of the links that are in use and have no connection, each with the reason.
+    pub(super) fn failed_links(&self) -> BTreeMap<String, String> {
+        let links = self.links.lock();
+        let used = links.iter().filter(|(_, link)| link.unused_for() < self.times.ping * 2);
+        used.filter_map(|((target, _), link)| Some((self.describe(target), link.failure()?))).collect()
     }
 
     /// Logs what is wrong with a peer, unless that was said a moment ago.

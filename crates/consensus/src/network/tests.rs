@@ -15,15 +15,15 @@ const PATIENCE: ReadTimeouts = ReadTimeouts { silence: LONG, frame: LONG };
 
 fn times() -> NetworkTimeouts {
     NetworkTimeouts {
-        connect: LONG,
-        handshake: SHORT,
+        stagger: LONG,
+        handshake: LONG,
         pause: Duration::from_millis(5),
-        append: LONG,
+        durable: LONG,
+        ping: LONG,
         propose: LONG,
         silence: LONG,
         idle: LONG,
         frame: SHORT,
-        snapshot: LONG,
     }
 }
 
@@ -40,7 +40,16 @@ fn keyring(node: u64, password: &str) -> Keyring {
 }
 
 fn net(node: u64, cluster: Option<u128>, password: &str) -> Arc<RaftTransport> {
-    RaftTransport::new(peer(node, cluster), keyring(node, password), times(), Arc::new(Plain))
+    transport((peer(node, cluster), keyring(node, password)), times())
+}
+
+fn transport(me: (Peer, Keyring), times: NetworkTimeouts) -> Arc<RaftTransport> {
+    RaftTransport::new(
+        me,
+        (Arc::default(), FileAge::new(WriteCount::default(), false)),
+        times,
+        Arc::new(Plain),
+    )
 }
 
 /// Returns a node of deployment 7 that knows the keys of these members.
@@ -127,7 +136,8 @@ async fn a_name_keeps_its_address_when_another_node_answers_there() {
     let at: std::net::SocketAddr = called.address.parse().unwrap();
     let address = format!("localhost:{}", at.port());
     caller.ips.report(wire::AddressReport { address: address.clone(), incarnation: 1, ip: at.ip() }, true);
-    assert!(caller.dial(&address, Some(3), &mut lookup::NameLookup::default()).await.is_err());
+    caller.learn(3, &address, 1);
+    assert!(caller.dial(&LinkTarget::Node(3)).await.is_err());
     assert_eq!(caller.ips.ip_of("localhost"), Some(at.ip()));
 }
 
@@ -284,9 +294,7 @@ async fn who_says_nothing_or_too_little_is_closed() {
 /// However many connect and say nothing, a node gets in at once.
 #[tokio::test]
 async fn the_silent_keep_nobody_out() {
-    let times = NetworkTimeouts { handshake: LONG, ..times() };
-    let called =
-        called(RaftTransport::new(peer(2, Some(7)), keyring(2, "secret"), times, Arc::new(Plain))).await;
+    let called = called(net(2, Some(7), "secret")).await;
     let mut crowd = Vec::new();
     for _ in 0..100 {
         crowd.push(TcpStream::connect(&called.address).await.unwrap());
@@ -313,8 +321,7 @@ async fn a_key_admits_its_own_member_until_that_is_removed() {
     let returned = member(2, "old", &[1, 3]);
     assert_answers(&called, &returned).await;
     // The disk of node 2 has the public key of node 3, which is of no use.
-    let impostor =
-        RaftTransport::new(peer(3, Some(7)), returned.keyring.borrow().clone(), times(), Arc::new(Plain));
+    let impostor = transport((peer(3, Some(7)), returned.keyring.borrow().clone()), times());
     assert!(is_refused(&called, &impostor).await);
     called.net.keyring.send_modify(|ring| ring.members.retain(|node, _| *node != 2));
     until(async || is_refused(&called, &returned).await).await;
@@ -332,7 +339,7 @@ async fn a_node_that_was_away_learns_the_key_of_a_new_member_from_another() {
 #[tokio::test]
 async fn keys_from_a_node_that_has_proved_only_a_password_are_ignored() {
     let called = called(member(1, "secret", &[2])).await;
-    let caller = RaftTransport::new(peer(2, Some(7)), keyring(9, "secret"), times(), Arc::new(Plain));
+    let caller = transport((peer(2, Some(7)), keyring(9, "secret")), times());
     let mut stream = TcpStream::connect(&called.address).await.unwrap();
     caller.party(PATIENCE).unwrap().call(&mut stream, Some(1)).await.unwrap();
     for frame in

@@ -35,6 +35,11 @@ pub(super) struct TrustedPeer {
 }
 
 impl TrustedPeer {
+    /// True if the peer reads `Frame::Addresses` and the frames after it.
+    pub(super) fn reads_all_frames(&self) -> bool {
+        self.tells_own_ip.is_some()
+    }
+
     /// Returns a value that is equal on both ends of a connection if they have the same password, and tells others nothing.
     fn password_check(&self, keyring: &Keyring) -> Option<[u8; 32]> {
         Some(keyring.secret_of(&self.credential)?.sign(&keyring.passwords.first()?.0))

@@ -2,6 +2,7 @@
 
 use super::super::codec::{self, CodecError, HEADER, RecordKind};
 use super::super::types::{EncodedOutcome, Proposal, SnapshotMeta, Types, Vote};
+use super::file_age::WriteCount;
 use super::keyring::MemberKeys;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
@@ -58,7 +59,7 @@ pub(super) struct AddressReport {
     pub(super) ip: IpAddr,
 }
 
-/// A message after the handshake: a request, a response, a control message, keys or addresses.
+/// A message after the handshake: a request, a response, a control message, or what keeps the connection informed.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Frame {
     Request {
@@ -78,10 +79,23 @@ pub(super) enum Frame {
         /// Lets the receiver see whether both nodes have the same password.
         password: Option<[u8; 32]>,
     },
-    /// The sender's IP address, and those at which it has reached other nodes. Sent only to a node that reads it.
+    /// The sender's IP address, and those at which it has reached other nodes. This frame and those below are sent
+    /// only to a node that reads them.
     Addresses {
         own: Option<IpAddr>,
         others: Vec<AddressReport>,
+    },
+    /// The writes that the sender's file has taken. The first frame of a connection also has the receiver's, as last heard.
+    Writes {
+        own: WriteCount,
+        yours: Option<WriteCount>,
+    },
+    /// Carries the time of its sending.
+    Ping(Duration),
+    /// The answer to a ping, with the time of a sync on the sender's disk.
+    Pong {
+        sent: Duration,
+        sync: Duration,
     },
 }
 

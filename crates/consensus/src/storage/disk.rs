@@ -4,6 +4,7 @@
 
 use super::super::types::Types;
 use super::file::{DiskSpace, io_error};
+use super::meter::DiskMeter;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use redb::{Database, Durability, TableDefinition, WriteTransaction};
@@ -25,12 +26,15 @@ pub(super) const PURGED: &str = "purged";
 pub(super) const SNAPSHOT_META: &str = "snapshot-meta";
 pub(super) const SNAPSHOT: &str = "snapshot";
 pub(super) const IDENTITY: &str = "identity";
+/// The count of `DiskMeter`, in little-endian order.
+pub(super) const WRITES: &str = "writes";
 
 /// Maximum number of writes in one transaction.
 const BATCH_MAX: usize = 256;
 
-/// Maximum time for which a lazy write stays in memory.
+/// Time for which a lazy write stays in memory, or that of so many syncs: a write that comes meanwhile would wait for it.
 const LAZY: Duration = Duration::from_millis(50);
+const LAZY_SYNCS: u32 = 4;
 
 /// One write to the Raft storage, queued for the disk thread.
 #[derive(Debug)]
@@ -49,7 +53,7 @@ pub(super) enum Write {
 
 /// The callback to notify when a write is on the disk or has failed.
 pub(super) enum WriteCallback {
-    /// For lazy writes.
+    /// For writes that only later ones depend on.
     Nobody,
     Caller(oneshot::Sender<io::Result<()>>),
     Flushed(IOFlushed<Types>),
@@ -80,11 +84,16 @@ pub(super) struct DiskWriter {
 }
 
 impl DiskWriter {
-    pub(super) fn start(database: Database, space: Arc<DiskSpace>) -> io::Result<(DiskWriter, DiskThread)> {
+    pub(super) fn start(
+        database: Database,
+        space: Arc<DiskSpace>,
+        meter: Arc<DiskMeter>,
+    ) -> io::Result<(DiskWriter, DiskThread)> {
         let (jobs, queue) = channel();
         space.wait(true);
-        let thread =
-            std::thread::Builder::new().name("raft-disk".into()).spawn(move || run(&database, &queue))?;
+        let thread = std::thread::Builder::new()
+            .name("raft-disk".into())
+            .spawn(move || run(&database, &queue, &meter))?;
         let end = DiskThread { jobs: jobs.clone(), thread: Mutex::new(Some(thread)), space };
         Ok((DiskWriter { jobs }, end))
     }
@@ -140,7 +149,7 @@ impl DiskThread {
     }
 }
 
-fn run(database: &Database, queue: &Receiver<DiskJob>) {
+fn run(database: &Database, queue: &Receiver<DiskJob>, meter: &DiskMeter) {
     let mut writes: Vec<Write> = Vec::new();
     // After an error nothing is written any more: what the disk holds is not known.
     let mut failure: Option<(io::ErrorKind, String)> = None;
@@ -148,7 +157,7 @@ fn run(database: &Database, queue: &Receiver<DiskJob>) {
         // What is left over here is lazy.
         let first = match writes.is_empty() {
             true => queue.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            false => queue.recv_timeout(LAZY),
+            false => queue.recv_timeout(LAZY.max(meter.sync_time() * LAZY_SYNCS)),
         };
         let mut ended = matches!(first, Err(RecvTimeoutError::Disconnected));
         let is_time = first.is_err();
@@ -168,7 +177,10 @@ fn run(database: &Database, queue: &Receiver<DiskJob>) {
             continue;
         }
         if failure.is_none() && !writes.is_empty() {
-            failure = commit(database, &writes).err().map(|error| (error.kind(), error.to_string()));
+            failure = meter
+                .measure(|count| commit(database, &writes, count))
+                .err()
+                .map(|error| (error.kind(), error.to_string()));
             if let Some((_, text)) = &failure {
                 tracing::error!("What the nodes agree on could not be written to raft.redb: {text}");
             }
@@ -186,11 +198,11 @@ fn run(database: &Database, queue: &Receiver<DiskJob>) {
     }
 }
 
-fn commit(database: &Database, writes: &[Write]) -> io::Result<()> {
+/// Commits with one sync. After a crash redb finds a torn commit by its checksums, and returns to the one before.
+fn commit(database: &Database, writes: &[Write], count: u64) -> io::Result<()> {
     let mut transaction = database.begin_write().map_err(io_error)?;
     transaction.set_durability(Durability::Immediate).map_err(io_error)?;
-    transaction.set_two_phase_commit(true);
-    for write in writes {
+    for write in writes.iter().chain([&Write::PutLazily(WRITES, count.to_le_bytes().into())]) {
         perform(&transaction, write).map_err(io_error)?;
     }
     transaction.commit().map_err(io_error)

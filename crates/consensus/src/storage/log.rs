@@ -12,6 +12,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The in-memory copy of the Raft log and vote, which serves all reads.
 #[derive(Debug, Default)]
@@ -26,12 +27,29 @@ pub(super) struct LogCache {
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     state: Arc<Mutex<LogCache>>,
+    /// See `votes_given`.
+    votes: Arc<Mutex<(u64, Option<Instant>)>>,
     disk: DiskWriter,
 }
 
 impl LogStore {
     pub(super) fn new(state: LogCache, disk: DiskWriter) -> LogStore {
-        LogStore { state: Arc::new(Mutex::new(state)), disk }
+        LogStore {
+            state: Arc::new(Mutex::new(state)),
+            votes: Arc::new(Mutex::new((0, Some(Instant::now())))),
+            disk,
+        }
+    }
+
+    /// Returns the number of votes of this process, and when the last was saved; no time while it is being saved.
+    pub(crate) fn votes_given(&self) -> (u64, Option<Instant>) {
+        *self.votes.lock()
+    }
+
+    /// Returns the id of the last entry, whether it is on the disk yet or not.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        let state = self.state.lock();
+        state.entries.last_key_value().map(|(_, entry)| entry.log_id()).or(state.purged)
     }
 
     /// True if this node was ever part of a Raft group.
@@ -76,9 +94,8 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = LogStore;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let state = self.state.lock();
-        let last = state.entries.last_key_value().map(|(_, entry)| entry.log_id());
-        Ok(LogState { last_purged_log_id: state.purged, last_log_id: last.or(state.purged) })
+        let last_log_id = self.last_id();
+        Ok(LogState { last_purged_log_id: self.state.lock().purged, last_log_id })
     }
 
     async fn get_log_reader(&mut self) -> LogStore {
@@ -87,7 +104,15 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = codec::encode(RecordKind::Vote, vote)?;
-        self.disk.write(Write::Put(vec![(disk::VOTE, bytes)])).await?;
+        if self.state.lock().vote.is_some_and(|known| known.leader_id() == vote.leader_id()) {
+            // The candidate has won. That is no promise of this node.
+            self.disk.queue(Write::PutLazily(disk::VOTE, bytes), WriteCallback::Nobody);
+        } else {
+            let count = self.votes_given().0 + 1;
+            *self.votes.lock() = (count, None);
+            self.disk.write(Write::Put(vec![(disk::VOTE, bytes)])).await?;
+            *self.votes.lock() = (count, Some(Instant::now()));
+        }
         self.state.lock().vote = Some(*vote);
         Ok(())
     }
@@ -133,6 +158,8 @@ impl RaftLogStorage<Types> for LogStore {
             state.entries = state.entries.split_off(&(upto.index + 1));
             state.purged = Some(upto);
         }
-        self.disk.write(Write::PurgeTo(upto.index, bytes)).await
+        // A leader sends no heartbeats while it waits here.
+        self.disk.queue(Write::PurgeTo(upto.index, bytes), WriteCallback::Nobody);
+        Ok(())
     }
 }

@@ -7,13 +7,18 @@ mod disk;
 mod file;
 mod log;
 mod machine;
+mod meter;
 mod open;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub(super) use disk::DiskThread;
+pub(super) use log::LogStore;
 pub(super) use machine::StateMachine;
-pub(super) use open::{IdentityStore, NodeIdentity, PRIVATE_KEY, RaftStore, StorageParts};
+pub(super) use meter::DiskMeter;
+pub(super) use open::{
+    IdentityStore, NodeIdentity, OUTDATED, PRIVATE_KEY, RESERVED_LIVES, RaftStore, StorageParts,
+};
 pub use open::{discard, has_record, leave, leave_for, refound};
 pub use state::Applied;

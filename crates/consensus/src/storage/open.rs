@@ -6,6 +6,7 @@ use super::disk::{self, DiskThread, DiskWriter, LOG, META, Write};
 use super::file::{DiskSpace, RetryingBackend, io_error};
 use super::log::{self, LogStore};
 use super::machine::StateMachine;
+use super::meter::DiskMeter;
 use super::state::{Applied, ErasedState, PublishedState};
 use openraft::StoredMembership;
 use openraft::entry::{EntryPayload, RaftEntry};
@@ -16,6 +17,7 @@ use std::collections::btree_map::Entry;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The file in the data directory.
@@ -25,6 +27,12 @@ const FORGOTTEN: &str = "raft.redb.forgotten";
 /// The note of the identity that has the private half of the node's key.
 pub(crate) const PRIVATE_KEY: &str = "private key";
 
+/// The note of a node that runs from an older copy of its file, until it has caught up.
+pub(crate) const OUTDATED: &str = "outdated";
+
+/// Number of incarnations beyond the present one that the file covers, so that a new one rarely waits for the disk.
+pub(crate) const RESERVED_LIVES: u64 = 16;
+
 /// Size of redb's cache; the log is in memory anyway.
 const CACHE_BYTES: usize = 4 << 20;
 
@@ -33,7 +41,7 @@ const CACHE_BYTES: usize = 4 << 20;
 pub(crate) struct NodeIdentity {
     /// The node's id, for as long as it has this file.
     pub(crate) node: u64,
-    /// Grows with every process start and every other new incarnation of the data.
+    /// No process of this node has used a later incarnation.
     pub(crate) incarnation: u64,
     /// The deployment it belongs to, once it does.
     pub(crate) cluster: Option<u128>,
@@ -59,6 +67,9 @@ impl IdentityStore {
         let mut identity = self.identity.lock().await;
         let mut new = identity.clone();
         change(&mut new);
+        if new == *identity {
+            return Ok(new);
+        }
         let bytes = codec::encode(RecordKind::Identity, &new)?;
         self.disk.write(Write::Put(vec![(disk::IDENTITY, bytes)])).await?;
         *identity = new.clone();
@@ -82,6 +93,7 @@ pub(crate) struct StorageParts {
     /// As it is from this start on.
     pub(crate) identity: NodeIdentity,
     pub(crate) identities: Arc<IdentityStore>,
+    pub(crate) meter: Arc<DiskMeter>,
     /// Closes the file.
     pub(crate) disk: DiskThread,
 }
@@ -161,8 +173,9 @@ pub fn leave_for(
 /// When the directory cannot be read or written, or the node was never in a group.
 pub fn refound<F: Facts>(directory: &Path, cluster: u128, change: impl FnOnce(&mut F)) -> io::Result<()> {
     let database = Database::open(directory.join(FILE)).map_err(io_error)?;
-    let (log, snapshot, identity) = load(&database)?;
+    let (log, snapshot, mut identity) = load(&database)?;
     drop(database);
+    identity.notes.remove(OUTDATED);
     let (mut facts, mut last): (F, Option<LogId>) = match snapshot {
         Some(snapshot) => (codec::decode(RecordKind::Facts, &snapshot.snapshot)?, snapshot.meta.last_log_id),
         None => (F::default(), None),
@@ -201,7 +214,9 @@ fn create(directory: &Path, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]
         _ => {}
     }
     let database = Database::builder().create(&new).map_err(io_error)?;
-    put(&database, identity, records)?;
+    // The node may have had another file, whose count the other nodes remember.
+    let writes = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0) * 1000;
+    put(&database, identity, &[records, &[(disk::WRITES, writes.to_le_bytes().into())]].concat())?;
     drop(database);
     std::fs::File::open(&new)?.sync_all()?;
     std::fs::rename(&new, &path)?;
@@ -217,7 +232,6 @@ fn put(database: &Database, identity: &NodeIdentity, records: &[(&str, Vec<u8>)]
     let bytes = codec::encode(RecordKind::Identity, identity)?;
     let mut transaction = database.begin_write().map_err(io_error)?;
     transaction.set_durability(Durability::Immediate).map_err(io_error)?;
-    transaction.set_two_phase_commit(true);
     transaction.open_table(LOG).map_err(io_error)?;
     let mut meta = transaction.open_table(META).map_err(io_error)?;
     meta.insert(disk::IDENTITY, bytes.as_slice()).map_err(io_error)?;
@@ -244,19 +258,26 @@ fn open_with(
     if let Entry::Vacant(note) = identity.notes.entry(PRIVATE_KEY.into()) {
         getrandom::fill(note.insert(vec![0; 32])).map_err(io::Error::other)?;
     }
-    put_identity(&database, &identity)?;
-    let (disk, end) = DiskWriter::start(database, space)?;
+    let stored = NodeIdentity { incarnation: identity.incarnation + RESERVED_LIVES, ..identity.clone() };
+    let writes = value(&database.begin_read().map_err(io_error)?, disk::WRITES)?;
+    let writes = writes.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes);
+    let began = Instant::now();
+    put_identity(&database, &stored)?;
+    let meter = Arc::new(DiskMeter::new(writes, began.elapsed()));
+    let (disk, end) = DiskWriter::start(database, space, Arc::clone(&meter))?;
     let machine = StateMachine::new(facts, snapshot, disk.clone())?;
     let log = LogStore::new(state, disk.clone());
-    let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(identity.clone()), disk });
-    Ok(StorageParts { log, machine, identity, identities, disk: end })
+    let identities = Arc::new(IdentityStore { identity: tokio::sync::Mutex::new(stored), disk });
+    Ok(StorageParts { log, machine, identity, identities, meter, disk: end })
 }
 
 /// Returns the incarnation for a starting process. It also exceeds those that copies of this file have used, so a node
 /// restored from a backup is not mistaken for a later process that others rely on.
 fn next_life(last: u64) -> u64 {
-    let now = u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0);
-    now.max(last + 1)
+    let now = || u64::try_from(redoubt_clock::unix_ms()).unwrap_or(0);
+    // After a quick restart the reserved incarnations are still ahead of the clock.
+    std::thread::sleep(Duration::from_millis((last + 1).saturating_sub(now()).min(RESERVED_LIVES + 1)));
+    now().max(last + 1)
 }
 
 fn load(database: &Database) -> io::Result<(log::LogCache, Option<RaftSnapshot>, NodeIdentity)> {

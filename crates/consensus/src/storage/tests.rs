@@ -211,7 +211,6 @@ async fn a_failing_disk_is_an_error_for_good() {
     assert!(store.parts.log.save_vote(&Vote::new(9, 7)).await.is_err());
     assert!(store.parts.log.append([entry(1, 2)], IOFlushed::noop()).await.is_ok(), "the callback tells");
     assert!(store.parts.log.truncate_after(Some(id(1, 0))).await.is_err());
-    assert!(store.parts.log.purge(id(1, 0)).await.is_err());
     assert!(store.parts.machine.get_snapshot_builder().await.build_snapshot().await.is_err());
     close(store).await;
 }

@@ -114,9 +114,9 @@ async fn deliver(
 ) {
     while let Some(first) = messages.recv().await {
         unsent.set(unsent.get() - first.len());
-        let connected = tokio::time::timeout(TIMEOUT, connect(&shared, node, &address)).await;
+        let connected = tokio::time::timeout(TIMEOUT, connect_for_messages(&shared, node, &address)).await;
         let outcome = match connected {
-            Ok(Ok(stream)) => pass_on(stream, first, &mut messages, &unsent).await,
+            Ok(Ok((stream, _))) => pass_on(stream, first, &mut messages, &unsent).await,
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -157,8 +157,12 @@ async fn pass_on(
     }
 }
 
-/// Connects, and logs in with the first credentials that the node accepts.
-async fn connect(shared: &Shared, node: NodeId, address: &str) -> io::Result<Socket> {
+/// Connects, and logs in with the first credentials that the node accepts. Also returns the bytes that came after its replies.
+pub(crate) async fn connect_for_messages(
+    shared: &Shared,
+    node: NodeId,
+    address: &str,
+) -> io::Result<(Socket, Vec<u8>)> {
     let mut logins = shared.replication.nodes().all(node, &shared.values().replication).into_iter();
     let mut outcome = connect_as(shared, address, logins.next()).await;
     for login in logins {
@@ -169,7 +173,11 @@ async fn connect(shared: &Shared, node: NodeId, address: &str) -> io::Result<Soc
     outcome
 }
 
-async fn connect_as(shared: &Shared, address: &str, login: Option<NodeCredentials>) -> io::Result<Socket> {
+async fn connect_as(
+    shared: &Shared,
+    address: &str,
+    login: Option<NodeCredentials>,
+) -> io::Result<(Socket, Vec<u8>)> {
     let (host, port) = host_and_port(address).ok_or(io::ErrorKind::InvalidInput)?;
     let mut stream = shared.dial_node(&host, port).await?;
     let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default();
@@ -187,7 +195,7 @@ async fn connect_as(shared: &Shared, address: &str, login: Option<NodeCredential
             None => {}
         }
     }
-    Ok(stream)
+    Ok((stream, buf.split_off(from)))
 }
 
 /// Returns the handshake commands of a connection and the number of replies to expect.

@@ -17,6 +17,7 @@ mod shard_calls;
 mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
+pub(crate) use broadcast::connect_for_messages;
 pub use describe::{ClusterDescription, shard_id};
 pub use moving::{MigrationPlan, VOID, clean, empty, new_name, rebalance, use_spares};
 pub(crate) use moving::{Migrations, ReplicaMigration};

@@ -147,6 +147,11 @@ impl Forwarder {
         &self.shared.forward
     }
 
+    /// Adds the cause of a long time without a primary to a CLUSTERDOWN error.
+    pub fn explain(&self, error: redoubt_commands::CommandError) -> redoubt_commands::CommandError {
+        self.shared.ha.iter().fold(error, |error, ha| ha.explain(error))
+    }
+
     /// Memory of its buffers, bytes.
     #[inline]
     pub fn memory(&self) -> usize {
@@ -648,7 +653,7 @@ fn limits(view: &View) -> RelayTimeouts {
     RelayTimeouts {
         max_wait: 2 * time(view.timing.handover),
         grace: time(view.timing.reachable),
-        connect: time(view.timing.node_timeout),
+        connect: time(view.timing.with_slack(view.timing.node_timeout)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! This node's address, derived from the settings.
 
-use redoubt_config::Values;
+use redoubt_config::{Values, host_and_port};
 use redoubt_system::listen::look_up;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 
@@ -8,6 +8,9 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 pub(super) fn is_own(values: &Values, peer: &(String, u16)) -> bool {
     if peer.1 != values.client_port() {
         return false;
+    }
+    if host_and_port(&values.ha.announce_peers).is_some_and(|(host, _)| host == peer.0) {
+        return true;
     }
     // Another server on this machine may have the same port at another address.
     let bound: Vec<IpAddr> = look_up(values, 0).into_iter().flatten().map(|address| address.ip()).collect();

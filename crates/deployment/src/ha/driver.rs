@@ -4,6 +4,7 @@
 use super::address::is_own;
 use super::data::{DataPlaneEvents, OrderQueue, OrderTask};
 use super::logins::NodeLogins;
+use super::outage::LoggedOutage;
 use super::own_address::OwnAddress;
 use super::peers::{HaRaftGroup, Invitation};
 use super::published::LastPublished;
@@ -43,6 +44,7 @@ pub(crate) struct HaDriver {
     watchdog: Watchdog,
     promise: peers::StoredPromise,
     pub(super) search: PeerSearch,
+    pub(super) outage: LoggedOutage,
     /// A step of a change of the group.
     regrouping: Option<JoinHandle<()>>,
     /// Another led the shard when this node was last part of one.
@@ -156,7 +158,8 @@ impl HaDriver {
             data_events,
             watchdog: Watchdog::default(),
             promise,
-            search: PeerSearch::start(&values.ha),
+            search: PeerSearch::new(&values.ha, Arc::clone(group.addresses().lookups())),
+            outage: None,
             regrouping: None,
             was_replica: false,
             departure: None,
@@ -241,10 +244,9 @@ impl HaDriver {
 
     /// Transfers Raft leadership to another voter before this node stops, so that nobody has to wait for its lease to end.
     async fn give_up_leadership(&mut self, inbox: &mut Inbox<Topology>) {
-        let standing = inbox.standing.borrow_and_update().clone();
-        let Some(to) = standing.heir(self.node.me().node) else { return };
+        let Some(to) = self.node.heir(redoubt_consensus::now()) else { return };
         if self.group.transfer_leader(to).await.is_ok() {
-            let limit = std::time::Duration::from_micros(self.timing.election_max.0);
+            let limit = self.timing.with_slack(self.timing.election_max).into();
             // Whoever does not take it in time is elected the slow way.
             let _ = tokio::time::timeout(limit, inbox.standing.wait_for(|standing| !standing.leads)).await;
         }
@@ -304,6 +306,9 @@ impl HaDriver {
     /// Does periodic housekeeping.
     async fn housekeeping(&mut self) {
         self.shown.may_differ();
+        self.follow_measures();
+        let is_seeking = self.node.is_alone() || self.node.is_lonely();
+        self.search.follow(&self.shared, is_seeking.then_some(|address: &str| self.group.answer_at(address)));
         let met = self.invitation.peers.iter().chain(&self.named_addresses).cloned();
         if let Some(addresses) = self.search.changed_addresses(met.chain(self.group.addresses().names())) {
             self.tell(NodeInput::Addresses(addresses)).await;
@@ -358,6 +363,12 @@ impl HaDriver {
         for (&node, member) in &applied.facts.members {
             let process = Process { node, incarnation: member.incarnation };
             self.group.learn(process, &member.announcement.peers);
+            // Its address is to be known by the time that it is needed.
+            if self.node.topology().members.get(&node) != Some(member)
+                && let Some((host, _)) = host_and_port(&member.announcement.clients)
+            {
+                self.group.addresses().lookups().refresh(&host);
+            }
         }
         let me = self.node.me().node;
         if let Some((id, shard)) = applied.facts.shard_of(me) {
@@ -411,7 +422,7 @@ impl HaDriver {
     }
 
     /// Returns a node's name for log messages: its usual name, or its Raft address while it is not a member yet.
-    fn name(&self, node: NodeId) -> String {
+    pub(super) fn name(&self, node: NodeId) -> String {
         let topology = self.node.topology();
         let other = self.group.address_of(node).filter(|_| !topology.members.contains_key(&node));
         other.unwrap_or_else(|| super::events::name(topology, node))

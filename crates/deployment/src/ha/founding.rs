@@ -17,7 +17,8 @@ impl HaDriver {
             Founders::Unknown => None,
             // The count covers the silent ones. Members beyond it get the time to answer.
             Founders::Counted(count) => {
-                let has_listened = redoubt_consensus::now().since(self.began) > self.timing.node_timeout;
+                let has_listened =
+                    self.search.has_listened_for(self.timing.with_slack(self.timing.node_timeout).into());
                 (has_begun || (has_listened && !self.search.has_met_member(answer))).then_some(count)
             }
         }

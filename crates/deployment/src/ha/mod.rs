@@ -9,6 +9,7 @@
 //! - `data`: a thread that becomes primary or replica when the driver says so, because that may block.
 //! - `logins` tells the ports which nodes to admit, as `key` and `password` decide.
 //! - `seeking` finds the other nodes, `settings` brings CONFIG SET to all of them.
+//! - `measures` follows the times of disks and links, and `outage` names the cause of a time without a primary.
 //! - `orchestration`: a node whose orchestrator says how many nodes there are to be.
 
 mod address;
@@ -20,8 +21,11 @@ mod founding;
 mod key;
 mod logins;
 mod manual_cluster;
+mod measures;
 mod message;
+mod node_ports;
 mod orchestration;
+mod outage;
 mod own_address;
 mod password;
 mod peers;
@@ -35,6 +39,9 @@ mod view;
 mod watchdog;
 
 pub(crate) use key::{hex, is_key};
+pub(crate) use measures::NodeMeasures;
+#[doc(hidden)]
+pub use node_ports::PORT_QUESTION;
 pub use orchestration::{Founders, NodeWorkload, Orchestrator, WorkloadFollower};
 pub use peers::Invitation;
 #[doc(hidden)]
@@ -173,6 +180,7 @@ pub struct Ha {
     /// This node knew its deployment when it started.
     had_record: AtomicBool,
     founders: Mutex<Founders>,
+    pub(crate) measures: Mutex<NodeMeasures>,
     /// The id of this node, once it has been able to serve writes under it.
     has_served: AtomicU64,
     /// True while this node has itself removed before it stops: it must not join again as a new one.
@@ -197,6 +205,7 @@ impl Ha {
             claims: Default::default(),
             had_record: AtomicBool::new(true),
             founders: Mutex::default(),
+            measures: Mutex::default(),
             has_served: AtomicU64::new(0),
             leaves_for_good: AtomicBool::new(false),
             connections: Mutex::default(),
@@ -370,7 +379,7 @@ impl Ha {
         if !may_live {
             self.await_silence(node)?;
         }
-        let end = Instant::now() + Duration::from_secs(5);
+        let end = Instant::now() + self.view().timing.with_slack(TAKE_OVER.into()).into();
         loop {
             // The request may get lost on its way to the leader.
             let asked = self.request_blocking(|done| Request::Forget { node, done });
@@ -439,13 +448,21 @@ impl Ha {
         let _ = self.request_blocking(|done| Request::Leave { stops: false, done });
     }
 
-    /// Checks keys that a cluster node has loaded without its Raft record. In a manually managed cluster the node claims the
+    /// Checks that a witness has loaded no keys, and keys that a cluster node has loaded without its Raft record.
+    /// In a manually managed cluster the node claims the
     /// slots of these keys, as in Redis; in other clusters this fails.
     ///
     /// # Errors
     /// Why it must not start with them: elsewhere nobody knows whose they are, and whatever does not belong to the shard that it would
     /// come to is deleted.
     pub fn accept_data(&self, shared: &Shared) -> Result<(), String> {
+        let keys = if shared.values().ha.is_witness { shared.count_keys() } else { 0 };
+        if keys > 0 {
+            let folder = shared.values().dir.display().to_string();
+            return Err(format!(
+                "a witness holds no data, and the files in {folder} have {keys} keys. Give it an empty folder"
+            ));
+        }
         if shared.slots.is_none() || self.had_record.load(Relaxed) {
             return Ok(());
         }

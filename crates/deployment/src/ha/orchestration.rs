@@ -155,7 +155,7 @@ impl WorkloadFollower {
         if view.cluster.is_none() {
             state.orchestrator.awaits_founders();
         }
-        if let (Some(own), false) = (&view.own, view.is_cut_off) {
+        if let (Some(own), false) = (&view.own, view.is_cut_off || view.is_witness()) {
             let is_surplus =
                 |address: &str| workload.as_ref().is_some_and(|all| all.is_surplus(address, &own.peers));
             view.topology.marks_for(is_surplus).into_iter().for_each(|entry| _ = self.propose(entry));
@@ -230,7 +230,9 @@ impl WorkloadFollower {
         let is_surplus =
             |address: &str| view.own.as_ref().is_some_and(|own| workload.is_surplus(address, &own.peers));
         let is_removed = is_surplus(&topology.members[&me].announcement.peers);
-        if !is_removed && (workload.keeps_disks || !self.can_be_replaced(&view, workload)) {
+        // A witness stops together with a server at each rollout, so it gives its vote up first.
+        let comes_back = workload.keeps_disks && !view.is_witness();
+        if !is_removed && (comes_back || !self.can_be_replaced(&view, workload)) {
             self.take_steps(&view, false);
             let mut others = topology.members.iter().filter(|(node, _)| !view.is_down(**node, now));
             let leaves = others.any(|(_, member)| is_surplus(&member.announcement.peers));

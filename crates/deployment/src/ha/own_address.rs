@@ -54,20 +54,19 @@ impl OwnAddress {
 
 /// Builds the announcement of a node with these settings and ports.
 pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Announcement {
-    let host = own_host(values);
+    let host = std::cell::LazyCell::new(|| own_host(values));
     let (replication, cluster) = (&values.replication, &values.ha.cluster);
     let reached = |ip: &str, announced: u16, port: u16| {
         let port = if announced == 0 { port } else { announced };
-        join_host_port(if ip.is_empty() { &host } else { ip }, port)
+        join_host_port(if ip.is_empty() { host.as_str() } else { ip }, port)
     };
     let (ip, announced, bus) = match cluster.enabled {
         true => (&cluster.announce_ip, cluster.announce_port, cluster.announce_bus_port),
         false => (&replication.replica_announce_ip, replication.replica_announce_port, 0),
     };
-    let clients = reached(ip, announced, client_port);
     Announcement {
         clients: if values.ha.announce_clients.is_empty() {
-            clients
+            reached(ip, announced, client_port)
         } else {
             values.ha.announce_clients.clone()
         },
@@ -77,7 +76,7 @@ pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Anno
             text => text.to_owned(),
         },
         zone: values.ha.zone.clone(),
-        priority: replication.replica_priority,
+        priority: if values.ha.is_witness { Announcement::WITNESS } else { replication.replica_priority },
     }
 }
 
@@ -86,13 +85,21 @@ pub(super) fn announcement(values: &Values, client_port: u16, port: u16) -> Anno
 fn own_host(values: &Values) -> String {
     let bound = values.bind.iter().map(|bind| bind.trim_start_matches('-'));
     let mut bound = bound.filter_map(|bind| bind.parse::<IpAddr>().ok());
-    let loopback_is_enough =
-        values.ha.peers.iter().all(|peer| addresses(peer).all(|at| at.ip().is_loopback()));
-    if let Some(ip) = bound.find(|ip| !ip.is_unspecified() && (loopback_is_enough || !ip.is_loopback())) {
-        return ip.to_string();
-    }
-    let mut peers = values.ha.peers.iter().flat_map(addresses);
-    peers.find_map(source).map_or_else(|| "127.0.0.1".into(), |ip| ip.to_string())
+    let peers = std::cell::LazyCell::new(|| look_up_peers(values));
+    let is_enough = |ip: &IpAddr| !ip.is_loopback() || peers.iter().all(|at| at.ip().is_loopback());
+    let ip = bound
+        .find(|ip| !ip.is_unspecified() && is_enough(ip))
+        .or_else(|| peers.iter().copied().find_map(source));
+    ip.map_or_else(|| "127.0.0.1".into(), |ip| ip.to_string())
+}
+
+/// Returns the addresses of `ha-peers`, which are looked up side by side.
+fn look_up_peers(values: &Values) -> Vec<SocketAddr> {
+    std::thread::scope(|scope| {
+        let start = |peer| scope.spawn(move || addresses(peer).collect::<Vec<_>>());
+        let lookups: Vec<_> = values.ha.peers.iter().map(start).collect();
+        lookups.into_iter().flat_map(|lookup| lookup.join().unwrap_or_default()).collect()
+    })
 }
 
 /// Returns the local IP address that this machine would send from to reach `to`. Nothing is sent.

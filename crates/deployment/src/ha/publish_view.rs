@@ -72,7 +72,7 @@ impl HaDriver {
             failovers,
             unplanned,
             name: old.name.clone(),
-            timing: old.timing.clone(),
+            timing: self.timing.clone(),
         };
         self.ha().note_service(&view, &self.shared.values().ha.cluster);
         self.ha().show(view);

@@ -124,7 +124,13 @@ async fn begin_anew(
 /// # Errors
 /// A text for the operator.
 pub async fn start(shared: &Arc<Shared>) -> Result<Option<ReadyNode>, String> {
-    let Some(ha) = &shared.ha else { return Ok(None) };
+    let Some(ha) = &shared.ha else {
+        return if shared.values().ha.is_witness {
+            Err("ha-witness needs 'ha-enabled yes'".into())
+        } else {
+            Ok(None)
+        };
+    };
     check(&shared.values())?;
     let followed = shared.config.read().get(&["replicaof"]).into_iter().next().map(|(_, value)| value);
     if let Some(primary) = followed.filter(|primary| !primary.is_empty()) {
@@ -174,6 +180,9 @@ async fn open(shared: &Arc<Shared>) -> Result<(NodeResources, Inbox<Topology>), 
     let encryption = Arc::new(NodeEncryption(Arc::clone(&shared.tls)));
     let started = redoubt_consensus::Driver::start_encrypted(settings, encryption).await;
     let (group, inbox) = started.map_err(|error| error.to_string())?;
+    if values.ha.is_witness {
+        group.stand_last();
+    }
     let me = group.me();
     tracing::info!(
         "Clients reach this node at {}, other nodes at {}. Its id is {:016x}",
@@ -191,6 +200,9 @@ fn check(values: &Values) -> Result<(), String> {
     if values.port == 0 && !values.tls.nodes {
         return Err("with 'port 0' nodes reach each other at 'tls-port': set 'tls-cluster yes'".into());
     }
+    if values.ha.is_witness && (values.ha.cluster.enabled || values.ha.peers.is_empty()) {
+        return Err("ha-witness needs ha-peers, and is not for a cluster".into());
+    }
     let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
     if peers.is_empty() && expect > 1 {
         return Err(format!("ha-peers is empty, and ha-bootstrap-expect is {expect}: name the other nodes"));
@@ -202,8 +214,10 @@ fn check(values: &Values) -> Result<(), String> {
 fn check_founders(values: &Values) -> Result<(), String> {
     let (peers, expect) = (&values.ha.peers, values.ha.bootstrap_expect);
     let founders: Vec<_> = peers.iter().filter(|peer| !values.ha.joining.contains(peer)).collect();
-    // One name may stand for all nodes.
-    let is_listed = founders.len() < 2 || founders.iter().any(|peer| is_own(values, peer));
+    // One name may stand for all nodes. A lookup is spared where its answer would change nothing.
+    let is_listed = founders.len() < 2
+        || expect * 2 > founders.len() + 1
+        || founders.iter().any(|peer| is_own(values, peer));
     let count = founders.len() + usize::from(!is_listed);
     if expect * 2 <= count {
         return Err(format!(

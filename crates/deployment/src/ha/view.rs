@@ -161,6 +161,12 @@ impl View {
         own.or_else(|| self.topology.shards.values().next().filter(|_| self.topology.shards.len() == 1))
     }
 
+    /// True if this node votes and holds no data.
+    #[must_use]
+    pub fn is_witness(&self) -> bool {
+        self.own.as_ref().is_some_and(Announcement::is_witness)
+    }
+
     /// Returns the client address of a member.
     #[must_use]
     pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
@@ -364,14 +370,14 @@ impl View {
     /// Returns the destination of data commands.
     #[must_use]
     pub fn route(&self) -> Route {
-        match self.role {
-            Role::Primary { serving: true, .. } => Route::Local,
-            _ if self.is_cut_off => Route::Down(CUT_OFF),
-            Role::Replica { primary, .. } => match self.endpoint(primary.node) {
-                Some(endpoint) if self.topology.is_current(primary) => Route::To(endpoint),
-                _ => Route::Wait,
-            },
-            Role::Primary { .. } | Role::Nobody => Route::Wait,
-        }
+        let primary = match self.role {
+            Role::Primary { serving: true, .. } => return Route::Local,
+            _ if self.is_cut_off => return Route::Down(CUT_OFF),
+            Role::Replica { primary, .. } => Some(primary),
+            Role::Nobody if self.is_witness() => self.shard().map(|shard| shard.primary),
+            Role::Primary { .. } | Role::Nobody => None,
+        };
+        let primary = primary.filter(|primary| self.topology.is_current(*primary));
+        primary.and_then(|primary| self.endpoint(primary.node)).map_or(Route::Wait, Route::To)
     }
 }

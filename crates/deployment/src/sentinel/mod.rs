@@ -97,7 +97,7 @@ fn tell(shared: &Shared, events: &[SentinelEvent]) {
     let mut delivery = Delivery::default();
     for hub in shared.sentinel.iter().map(|sentinel| &*sentinel.hub).chain([&shared.hub]) {
         for event in events.iter().filter(|_| hub.client_count() > 0) {
-            hub.publish(
+            hub.publish_here(
                 &mut delivery,
                 event.kind.channel().as_bytes(),
                 event.text.as_bytes(),

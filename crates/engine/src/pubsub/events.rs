@@ -28,7 +28,7 @@ pub(super) fn classes(setting: &str) -> u32 {
 impl Hub {
     /// Delivers the events of one commit. `hold`: what must be released before anybody may see them.
     pub fn notify(&self, delivery: &mut Delivery, events: &[Event], hold: ReplyWait) {
-        if self.client_count() == 0 {
+        if self.client_count() == 0 && !self.is_tapped.load(Relaxed) {
             return;
         }
         let (keyspace, keyevent) = (self.keyspace.load(Relaxed), self.keyevent.load(Relaxed));

@@ -7,6 +7,7 @@
 mod events;
 mod monitor;
 mod subscriptions;
+mod taps;
 mod tracking;
 
 pub use crate::inbox;
@@ -134,6 +135,9 @@ pub struct Hub {
     monitors: CacheAligned<RwLock<Vec<Arc<Client>>>>,
     /// True if `monitors` is not empty.
     monitored: AtomicBool,
+    taps: CacheAligned<RwLock<Subscribers>>,
+    /// True if `taps` is not empty.
+    is_tapped: AtomicBool,
 }
 
 impl Hub {
@@ -187,6 +191,18 @@ impl Hub {
     /// Sends a message to the subscribers of a channel and of the patterns it fits; returns how many times it was
     /// delivered. `hold`: what must be released before anybody may see it.
     pub fn publish(&self, delivery: &mut Delivery, channel: &[u8], message: &[u8], hold: ReplyWait) -> usize {
+        self.tell_taps(delivery, [b"message", channel, message], hold);
+        self.publish_here(delivery, channel, message, hold)
+    }
+
+    /// As `publish`, for a message that each node makes by itself: taps do not get it.
+    pub fn publish_here(
+        &self,
+        delivery: &mut Delivery,
+        channel: &[u8],
+        message: &[u8],
+        hold: ReplyWait,
+    ) -> usize {
         let limit = self.subscriber_bytes_max.load(Relaxed);
         let mut count = send(&self.channels, delivery, [b"message", channel, message], limit, hold);
         if self.pattern_count.load(Relaxed) != 0 {
@@ -212,6 +228,7 @@ impl Hub {
         hold: ReplyWait,
     ) -> usize {
         let limit = self.subscriber_bytes_max.load(Relaxed);
+        self.tell_taps(delivery, [b"smessage", channel, message], hold);
         send(&self.shards, delivery, [b"smessage", channel, message], limit, hold)
     }
 

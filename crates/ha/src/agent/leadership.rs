@@ -196,7 +196,7 @@ impl Leadership {
         match self.handover {
             Some(_) if rules.hold(SafetyRule::HoldOnHandover) => WriteAdmission::Held,
             _ if !self.has_too_few(topology, rules) && !self.stands_in => WriteAdmission::Allowed,
-            _ if now.since(self.began) <= timing.replica_timeout => WriteAdmission::Held,
+            _ if now.since(self.began) <= timing.with_slack(timing.replica_timeout) => WriteAdmission::Held,
             _ => WriteAdmission::Refused,
         }
     }
@@ -208,9 +208,10 @@ impl Leadership {
         now: Time,
         topology: &Topology,
         position: Option<ShardPosition>,
-        timing: &Timing,
+        (timing, round_trip): (&Timing, TimeSpan),
     ) {
         let shard = &topology.shards[&self.shard];
+        let moment = TimeSpan(timing.heartbeat.0 + round_trip.min(timing.lease).0 * 2);
         if shard.epoch != self.epoch || shard.version != self.version {
             return;
         }
@@ -227,18 +228,18 @@ impl Leadership {
             }
             if acked >= needed {
                 self.offers.insert(process);
-            } else if lag.and_then(|lag| lag.took).is_some_and(|took| took <= timing.heartbeat) {
+            } else if lag.and_then(|lag| lag.took).is_some_and(|took| took <= moment) {
                 self.awaited.entry(process).or_insert(now);
             }
         }
-        self.end_waiting(now, timing);
+        self.end_waiting(now, moment.times(2));
     }
 
     /// Ends the wait for a replica that has not joined in time. It has to show again that it keeps up.
-    fn end_waiting(&mut self, now: Time, timing: &Timing) {
+    fn end_waiting(&mut self, now: Time, limit: TimeSpan) {
         let (offers, lag) = (&self.offers, &mut self.lag);
         self.awaited.retain(|process, since| {
-            let is_late = now.since(*since) > timing.heartbeat.times(2);
+            let is_late = now.since(*since) > limit;
             if let Some(lag) = lag.get_mut(process).filter(|_| is_late) {
                 lag.took = None;
             }

@@ -150,6 +150,7 @@ pub struct Agent {
     me: Process,
     announcement: Announcement,
     timing: Timing,
+    round_trip: TimeSpan,
     rules: SafetyRules,
     topology: Arc<Topology>,
     role: AgentRole,
@@ -171,6 +172,7 @@ impl Agent {
             me,
             announcement,
             timing,
+            round_trip: TimeSpan(0),
             rules,
             topology: Arc::default(),
             role: AgentRole::Nobody,
@@ -198,7 +200,9 @@ impl Agent {
 
     /// Sets the priority (`replica-priority`) and the client address announced from the next heartbeat on.
     pub fn announce(&mut self, priority: u32, clients: &str) {
-        self.announcement.priority = priority;
+        if !self.announcement.is_witness() {
+            self.announcement.priority = priority;
+        }
         if !clients.is_empty() && clients != self.announcement.clients {
             clients.clone_into(&mut self.announcement.clients);
         }
@@ -273,6 +277,10 @@ impl Agent {
         }
     }
 
+    pub(crate) fn set_timing(&mut self, timing: &Timing, round_trip: TimeSpan) {
+        (self.timing, self.round_trip) = (timing.clone(), round_trip);
+    }
+
     /// Holds periodic heartbeats back, or lets them go again.
     pub(crate) fn defer_heartbeats(&mut self, on: bool) {
         self.defers_heartbeats = on;
@@ -321,7 +329,7 @@ impl Agent {
             (leadership.serving, leadership.lapsed) = (false, true);
             effects.push(AgentEffect::Lapse);
         }
-        if leadership.lapsed && now.since(leadership.lease_until) > self.timing.node_timeout.times(2) {
+        if leadership.lapsed && now.since(leadership.lease_until) > self.timing.retry {
             leadership.lapsed = false;
             effects.extend([AgentEffect::Fence, AgentEffect::Event(HaEvent::Fenced(FenceReason::LeaseLost))]);
         }
@@ -352,7 +360,7 @@ impl Agent {
         self.last_heartbeat = Some(now);
         let leading = match &mut self.role {
             AgentRole::Primary(leadership) => {
-                leadership.offer(now, &self.topology, self.position, &self.timing);
+                leadership.offer(now, &self.topology, self.position, (&self.timing, self.round_trip));
                 Some(leadership.report(now, &self.timing))
             }
             _ => None,
@@ -362,7 +370,7 @@ impl Agent {
             seq: self.seq,
             sent: now,
             announcement: self.announcement.clone(),
-            position: self.position.filter(|_| !self.will_discard()),
+            position: self.position.filter(|_| !self.will_discard() && !self.announcement.is_witness()),
             stalled_for: self.stalled_for,
             writable: self.writable,
             leading,
@@ -374,7 +382,8 @@ impl Agent {
         assert_eq!(topology.regression(&self.topology), None, "entries are applied in order");
         self.topology = topology;
         let topology = self.topology.clone();
-        let Some((id, shard)) = topology.shard_of(self.me.node) else {
+        let Some((id, shard)) = topology.shard_of(self.me.node).filter(|_| !self.announcement.is_witness())
+        else {
             return self.become_nobody(effects);
         };
         self.resettle(effects);

@@ -180,6 +180,10 @@ impl Controller {
         }
     }
 
+    pub(crate) fn set_timing(&mut self, timing: &Timing) {
+        self.timing.clone_from(timing);
+    }
+
     /// Sets the number of nodes that must be there before the first shards are created.
     pub(crate) fn expect_founders(&mut self, count: usize, copies: usize) {
         (self.expect, self.shards_max) = (count, (count / copies.max(1)).max(1) as u64);
@@ -453,12 +457,16 @@ impl Controller {
         for &node in topology.members.keys().filter(|node| **node != me) {
             let silent_for = self.silent_for(now, node);
             // The replacement holds a copy first: what counts as copies must not drop in between.
-            let has_copies = |other: NodeId| topology.shards.is_empty() || topology.shard_of(other).is_some();
+            let has_copies = |other: NodeId| {
+                topology.shards.is_empty() || topology.shard_of(other).is_some() || topology.is_witness(other)
+            };
             let replaced = silent_for > self.timing.replica_timeout
                 && self.replacement(now, node).is_some_and(has_copies);
             let timed_out = self.timing.forget_timeout.is_some_and(|timeout| silent_for > timeout)
                 && !topology.counts_as_copy(node)
                 && !self.is_being_forgotten();
+            // A server that was started as a witness joins again as a new node.
+            let replaced = replaced || (topology.is_witness(node) && topology.shard_of(node).is_some());
             if replaced || timed_out {
                 self.forget(now, node, !replaced, effects);
             }

@@ -526,7 +526,10 @@ impl Controller {
             incarnation: member.incarnation,
         };
         let members: Vec<Process> = self.topology.members.iter().map(process).collect();
-        let ready = |member: &&Process| self.is_heard(now, **member) && self.has_position(**member);
+        let is_witness = |member: &Process| self.topology.is_witness(member.node);
+        let ready = |member: &&Process| {
+            self.is_heard(now, **member) && (self.has_position(**member) || is_witness(member))
+        };
         let there: Vec<Process> = members.iter().filter(ready).copied().collect();
         let fit = there.iter().filter(|process| self.is_fit(now, **process));
         let candidate = best(fit.filter_map(|process| self.candidate(*process)), false);
@@ -534,7 +537,8 @@ impl Controller {
             let event = HaEvent::NoCandidate { shard: ONLY_SHARD, why: FailoverBlocker::ForFounders };
             return self.note(now, event, effects);
         };
-        let replicas: BTreeSet<_> = members.iter().map(|process| process.node).collect();
+        let replicas: BTreeSet<_> =
+            members.iter().filter(|member| !is_witness(member)).map(|process| process.node).collect();
         let entry = TopologyEntry::CreateShard {
             mandate: self.topology.mandate,
             shard: ONLY_SHARD,

@@ -6,7 +6,7 @@ use crate::ids::{NodeId, Process};
 use crate::time::Time;
 use crate::topology::Shard;
 
-/// A node outside of the in-sync set that lacks more than this many bytes is not waited for: it copies everything.
+/// A node that is silent or outside of the in-sync set, and lacks more than this many bytes, is not waited for: it copies everything.
 const NEAR_BYTES: u64 = 32 << 20;
 
 /// The offset that the shard's other nodes need, and the in-sync set, as last reported to replication.
@@ -44,6 +44,9 @@ impl HaNode {
             let offset = heard.position?.offset;
             let is_there = now.since(heard.at) < self.timing.reachable;
             let is_near = is_there && end.saturating_sub(offset) <= NEAR_BYTES;
+            // The offset of a silent node is out of date, while it may go on following the primary.
+            let is_silent = now.since(heard.at) > self.timing.lease;
+            let offset = if is_silent { offset.max(end.saturating_sub(NEAR_BYTES)) } else { offset };
             (is_near || shard.is_in_sync(heard.process)).then_some(offset)
         };
         shard.replicas.iter().filter(|node| **node != self.me().node).filter_map(offset_of).min()

@@ -1,10 +1,9 @@
 //! Peer discovery through the addresses in `ha-peers`, before and after a deployment exists (rule 8).
 
-use super::{HaNode, MessageSender, NodeEffect};
+use super::{HaNode, MessageSender, NodeEffect, NodeSetup};
 use crate::bootstrap::{Bootstrap, BootstrapAttempt, BootstrapDecision, Hello};
 use crate::ids::{NodeId, Process};
 use crate::message::ControlMessage;
-use crate::rules::SafetyRules;
 use crate::time::{Time, TimeSpan};
 use std::collections::BTreeMap;
 
@@ -37,18 +36,14 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn new(
-        me: NodeId,
-        own: String,
-        expect: usize,
-        (tries, promised): (u64, Option<BootstrapAttempt>),
-        initialised: bool,
-        rules: SafetyRules,
-    ) -> Discovery {
+    pub(super) fn new(setup: &NodeSetup) -> Discovery {
+        let (expect, (tries, promised)) =
+            (if setup.joins { usize::MAX } else { setup.expect }, setup.promised);
         Discovery {
-            bootstrap: (!initialised).then(|| Bootstrap::new(me, expect, tries, promised, rules)),
-            only_joins: expect == usize::MAX,
-            own,
+            bootstrap: (!setup.initialised)
+                .then(|| Bootstrap::new(setup.me.node, expect, tries, promised, setup.rules)),
+            only_joins: setup.joins,
+            own: setup.announcement.peers.clone(),
             hellos: BTreeMap::new(),
             addresses: Vec::new(),
             ticks: 0,
@@ -147,7 +142,7 @@ impl HaNode {
     }
 
     fn bootstrap(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
-        self.discovery.silence(now, self.timing.node_timeout.times(2));
+        self.discovery.silence(now, self.timing.retry);
         let Some(bootstrap) = &mut self.discovery.bootstrap else { return };
         let decision = bootstrap.decide();
         if self.discovery.told.as_ref() != Some(&decision) {
@@ -169,6 +164,11 @@ impl HaNode {
         let me = self.me();
         let seq = self.discovery.next_seq(me);
         effects.push(match &self.discovery.bootstrap {
+            Some(bootstrap) if self.discovery.only_joins => NodeEffect::Hello(
+                to,
+                Hello { promised: Some(BootstrapAttempt::NEVER), ..bootstrap.hello(seq) },
+                None,
+            ),
             Some(bootstrap) => NodeEffect::Hello(to, bootstrap.hello(seq), Some(bootstrap.to_keep())),
             None => {
                 let hello = Hello { node: me.node, seq, initialised: true, attempt: None, promised: None };

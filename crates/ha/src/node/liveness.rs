@@ -26,7 +26,9 @@ impl HaNode {
         let is_settled = self.status.leader_heard.is_some_and(|heard| heard <= limit)
             && self.status.writable
             && self.status.stalled_for == TimeSpan(0)
-            && (self.is_serving() || self.agent.follows().is_some())
+            && (self.is_serving() || self.agent.follows().is_some() || self.agent.announcement().is_witness())
+            // Over far links a lease leaves no time for fewer heartbeats.
+            && self.round_trip < self.timing.heartbeat
             && self.topology.members.keys().all(is_healthy)
             && shards.all(|shard| self.topology.current_in_sync(shard).count() == shard.replicas.len());
         !is_settled

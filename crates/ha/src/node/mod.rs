@@ -23,7 +23,7 @@ use crate::ids::{Epoch, Incarnation, NodeId, Process, ShardId, ShardPosition};
 use crate::message::ControlMessage;
 use crate::quorum_loss::Survivors;
 use crate::rules::SafetyRules;
-use crate::time::{Time, TimeSpan, Timing};
+use crate::time::{Latency, Time, TimeSpan, Timing};
 use crate::topology::{Announcement, Topology};
 use backlog::BacklogNeeds;
 use discovery::Discovery;
@@ -250,6 +250,7 @@ pub struct HaNode {
     work: VecDeque<QueuedInput>,
     rules: SafetyRules,
     timing: Timing,
+    round_trip: TimeSpan,
     topology: Arc<Topology>,
     standing: Standing,
     status: LocalStatus,
@@ -297,33 +298,16 @@ impl HaNode {
     /// A node that has just started.
     #[must_use]
     pub fn new(now: Time, setup: NodeSetup) -> HaNode {
-        let NodeSetup {
-            me,
-            announcement,
-            timing,
-            expect,
-            shards,
-            joins,
-            promised,
-            initialised,
-            asked,
-            rules,
-        } = setup;
-        let founders = if joins { usize::MAX } else { expect };
+        let discovery = Discovery::new(&setup);
+        let NodeSetup { me, announcement, timing, expect, shards, asked, rules, .. } = setup;
         HaNode {
-            discovery: Discovery::new(
-                me.node,
-                announcement.peers.clone(),
-                founders,
-                promised,
-                initialised,
-                rules,
-            ),
+            discovery,
             agent: Agent::new(me, announcement, timing.clone(), rules),
             controller: Controller::new(me, (expect, shards), timing.clone(), rules, now),
             work: VecDeque::new(),
             rules,
             timing,
+            round_trip: TimeSpan(0),
             topology: Arc::default(),
             standing: Standing::default(),
             status: LocalStatus::default(),
@@ -358,6 +342,19 @@ impl HaNode {
     #[must_use]
     pub fn me(&self) -> Process {
         self.agent.me()
+    }
+
+    /// Lets the waits for decisions follow the measured times of disks and links.
+    pub fn set_latency(&mut self, latency: Latency) {
+        (self.timing, self.round_trip) = (self.timing.allowing_for(latency), latency.round_trip);
+        self.agent.set_timing(&self.timing, latency.round_trip);
+        self.controller.set_timing(&self.timing);
+    }
+
+    /// Returns the durations, as `set_latency` has left them.
+    #[must_use]
+    pub fn timing(&self) -> &Timing {
+        &self.timing
     }
 
     /// Returns the agent, which decides this node's role.
@@ -412,7 +409,7 @@ impl HaNode {
     /// nobody looks for it.
     #[must_use]
     pub fn is_lonely(&self) -> bool {
-        let limit = self.timing.lease.times(2);
+        let limit = self.timing.with_slack(self.timing.lease.times(2));
         let listened = self.ticked.since(self.awake_since);
         self.status.leader_heard.is_none_or(|heard| heard.min(listened) > limit)
             || self.leader_lacks_majority(limit)

@@ -286,6 +286,15 @@ fn a_node_keeps_what_others_may_lack_whoever_leads_next() {
 }
 
 #[test]
+fn little_is_kept_for_a_node_in_sync_that_is_not_heard() {
+    let mut fixture = NodeFixture::serving();
+    fixture.news(0, 0, 900 << 20, &[]);
+    says(&mut fixture, 2, 1, 7);
+    assert_eq!(kept(&fixture.tick(12)), Some(Some(7)));
+    assert_eq!(kept(&fixture.tick(500)), Some(Some(868 << 20)));
+}
+
+#[test]
 fn who_may_not_lead_takes_no_writes_and_hands_over() {
     let mut fixture = NodeFixture::leading();
     fixture.status.priority = 0;

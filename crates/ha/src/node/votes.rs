@@ -5,12 +5,43 @@ use crate::ids::NodeId;
 use crate::time::Time;
 
 impl HaNode {
-    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall.
+    /// On the leader, returns the voter to transfer leadership to: a server that stays before any other, and the one with the
+    /// longest log among those that answer.
+    #[must_use]
+    pub fn heir(&self, now: Time) -> Option<NodeId> {
+        let (standing, since) = (&self.standing, self.answered_since(now));
+        let others = standing.voters.iter().filter(|node| **node != self.me().node && standing.leads);
+        let answering = others.filter_map(|node| {
+            let sent = standing.answered.get(node).filter(|sent| **sent > since)?;
+            Some((self.is_fit_to_lead(*node), standing.matched.get(node), sent, *node))
+        });
+        answering.max().map(|(.., node)| node)
+    }
+
+    fn is_fit_to_lead(&self, node: NodeId) -> bool {
+        !self.topology.is_witness(node) && self.topology.departure_of(node).is_none()
+    }
+
+    /// Returns the send time from which on an answer shows that a node is there.
+    fn answered_since(&self, now: Time) -> Time {
+        Time(now.0.saturating_sub(self.timing.reachable.0 + 3 * self.round_trip.min(self.timing.lease).0))
+    }
+
+    /// Transfers Raft leadership if this node cannot write its log, since the group would eventually stall. A witness leads
+    /// only until a server has its log.
     pub(super) fn transfer_leadership_if_unfit(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
+        let is_witness = self.agent.announcement().is_witness();
         let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.retry);
-        if self.status.lacks_space && is_due {
+        if !is_due || !(self.status.lacks_space || is_witness) {
+            return;
+        }
+        let takes_over = |heir: &NodeId| {
+            let has_log = self.standing.matched.get(heir) >= Some(&self.standing.last);
+            self.status.lacks_space || (has_log && self.is_fit_to_lead(*heir) && self.standing.settled)
+        };
+        if let Some(heir) = self.heir(now).filter(takes_over) {
             self.transferred_at = Some(now);
-            effects.extend(self.standing.heir(self.me().node).map(NodeEffect::Transfer));
+            effects.push(NodeEffect::Transfer(heir));
         }
     }
 
@@ -20,7 +51,7 @@ impl HaNode {
         if !may || self.status.regrouping {
             return;
         }
-        let since = Time(now.0.saturating_sub(self.timing.reachable.0));
+        let since = self.answered_since(now);
         let (voters, without_vote) = (&self.standing.voters, self.topology.without_vote());
         // A leader that leaves removes the other leaving voters before it transfers its leadership.
         let leaves = without_vote.intersection(voters).eq([&self.me().node]) && self.standing.settled;
@@ -47,13 +78,10 @@ impl HaNode {
             self.changes.want_voters(now, [me, *successor].into());
             return self.changes.next_voters(standing, me, since).map(NodeEffect::Regroup);
         }
-        let is_due = self.transferred_at.is_none_or(|at| now.since(at) > self.timing.election_max);
-        let answering = standing.voters.iter().filter(|node| **node != me).filter_map(|node| {
-            let sent =
-                standing.answered.get(node).filter(|sent| now.since(**sent) < self.timing.reachable)?;
-            Some((standing.matched.get(node), sent, *node))
-        });
-        let (_, _, successor) = answering.max().filter(|_| is_due)?;
+        let is_due = self
+            .transferred_at
+            .is_none_or(|at| now.since(at) > self.timing.with_slack(self.timing.election_max));
+        let successor = self.heir(now).filter(|_| is_due)?;
         self.transferred_at = Some(now);
         Some(NodeEffect::Transfer(successor))
     }

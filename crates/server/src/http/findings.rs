@@ -25,6 +25,7 @@ pub(super) struct NodeStatus {
     /// Empty: it holds no copy of any shard.
     pub(super) shard: String,
     pub(super) leads: bool,
+    pub(super) is_witness: bool,
     pub(super) in_sync: bool,
     pub(super) down: bool,
     /// Milliseconds since it was heard.
@@ -55,6 +56,7 @@ fn member(fields: &BTreeMap<&str, &str>) -> NodeStatus {
         address: text("address"),
         shard: text("shard"),
         leads: text("shard_role") == "primary",
+        is_witness: text("role") == "witness",
         in_sync: text("shard_in_sync") == "1",
         down: text("down") == "1",
         silent_ms: number("silent_ms"),
@@ -82,6 +84,9 @@ pub(super) fn findings(status: &StatusData) -> Vec<HealthFinding> {
 fn of_this_node(status: &StatusData) -> Vec<HealthFinding> {
     let is = |name: &str, value: &str| status.get(name) == value;
     let mut found = Vec::new();
+    if !status.get("ha_outage_cause").is_empty() {
+        found.push((HealthLevel::Bad, format!("No primary: {}.", status.get("ha_outage_cause"))));
+    }
     if is("loading", "1") {
         found.push((HealthLevel::Warning, "This node is loading its data.".to_owned()));
     }
@@ -154,6 +159,13 @@ fn of_shards(members: &[NodeStatus], status: &StatusData) -> Vec<HealthFinding> 
 }
 
 fn all_is_well(members: &[NodeStatus]) -> String {
+    let servers = members.iter().filter(|member| !member.is_witness).count();
+    if servers < members.len() {
+        return format!(
+            "All is well: {} nodes answer, and the {servers} that are no witness have all data.",
+            members.len()
+        );
+    }
     let mut shards: Vec<&str> = members.iter().map(|member| &*member.shard).collect();
     shards.sort_unstable();
     shards.dedup();

@@ -253,7 +253,12 @@ fn nodes(status: &StatusData, metrics: &mut Metrics) {
         let port = port.to_string();
         let labels = [("host", &*host), ("port", &*port), ("zone", text("zone"))];
         let value = |field: &str| number(text(field)).unwrap_or_default();
-        metrics.add(MetricType::Gauge, "redoubt_ha_node_in_sync", &labels, value("shard_in_sync"));
+        if text("role") != "witness" {
+            metrics.add(MetricType::Gauge, "redoubt_ha_node_in_sync", &labels, value("shard_in_sync"));
+        }
+        if let Some(millis) = number(text("round_trip_ms")).filter(|millis| *millis >= 0.0) {
+            metrics.add(MetricType::Gauge, "redoubt_ha_node_round_trip_seconds", &labels, millis / 1000.0);
+        }
         metrics.add(
             MetricType::Gauge,
             "redoubt_ha_node_silent_seconds",

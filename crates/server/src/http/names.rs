@@ -178,6 +178,8 @@ pub(super) const OWN_GAUGES: &[(&str, &str, f64)] = &[
     ("ha_majority", "redoubt_ha_majority", 1.0),
     ("ha_epoch", "redoubt_ha_epoch", 1.0),
     ("ha_lease_left_ms", "redoubt_ha_lease_left_seconds", 0.001),
+    ("ha_sync_ms", "redoubt_ha_sync_seconds", 0.001),
+    ("ha_lookup_ms", "redoubt_ha_lookup_seconds", 0.001),
     ("ha_members", "redoubt_ha_nodes", 1.0),
     ("ha_in_sync", "redoubt_ha_in_sync_nodes", 1.0),
     ("ha_copies", "redoubt_ha_shard_nodes", 1.0),
@@ -229,6 +231,9 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "redoubt_ha_node_in_sync",
         "For each node (host, port, zone): 1 if it has every acknowledged write of its shard",
     ),
+    ("redoubt_ha_node_round_trip_seconds", "For each other node that answers: the round trip to it"),
+    ("redoubt_ha_sync_seconds", "Duration of the last write to raft.redb, with its sync"),
+    ("redoubt_ha_lookup_seconds", "Duration of the slowest recent DNS lookup of another node"),
     ("redoubt_ha_node_silent_seconds", "For each node: seconds since this one has heard it"),
     ("redoubt_tls_certificate_expires_seconds", "Seconds for which the server's certificate is valid"),
     (

@@ -233,13 +233,14 @@ fn nodes(status: &StatusData, html: &mut Html) {
 /// Returns the role of a node and whether it works.
 fn state(member: &NodeStatus) -> Cell {
     let role = match member {
+        NodeStatus { is_witness: true, .. } => "witness",
         NodeStatus { shard, .. } if shard.is_empty() => "spare",
         NodeStatus { leads: true, .. } => "primary",
         _ => "replica",
     };
     match member {
         NodeStatus { down: true, .. } => Cell(format!("{role}, does not answer"), "bad"),
-        NodeStatus { in_sync: false, .. } if role != "spare" => {
+        NodeStatus { in_sync: false, .. } if !member.shard.is_empty() => {
             Cell(format!("{role}, not in sync"), "warning")
         }
         _ => Cell(role.into(), "good"),

@@ -112,7 +112,11 @@ fn check_prefixes(known: &[Vec<u8>], new: &[Vec<u8>]) -> Result<(), CommandError
 
 pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let options = TrackingOptions::parse(call)?;
-    if call.args.is(2, "ON") {
+    if call.args.is(2, "ON") && call.batch.values.ha.is_witness {
+        return Err(CommandError::text(
+            "ERR a witness does not learn of changed keys: track them on a server",
+        ));
+    } else if call.args.is(2, "ON") {
         let state = options.join(call.session.tracking())?;
         call.session.track(Some(state));
     } else if call.args.is(2, "OFF") {

@@ -5,6 +5,7 @@ use crate::info::mode;
 use redoubt_acl::DenialContext;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ConnectionOp;
+use redoubt_deployment::ha::PORT_QUESTION;
 use redoubt_deployment::reported_role;
 use redoubt_engine::client::flag;
 use redoubt_engine::errors::TOO_MANY;
@@ -138,6 +139,10 @@ fn hello(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
             credentials = Some((cursor.word()?, cursor.word()?));
         } else if cursor.remaining() >= 2 && cursor.token("SETNAME") {
             name = Some(cursor.word()?);
+        } else if let Some(ha) = call.shared.ha.as_ref().filter(|_| cursor.token(PORT_QUESTION)) {
+            let port = ha.view().own.as_ref().and_then(|own| redoubt_config::host_and_port(&own.peers));
+            call.reply().int(port.ok_or(CommandError::text("LOADING this node is starting"))?.1.into());
+            return Ok(());
         } else {
             let word = String::from_utf8_lossy(word);
             return Err(CommandError::owned(format!("ERR Syntax error in HELLO option '{word}'")));

@@ -124,8 +124,11 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         (NodeCommand::User, [name]) => speak_for(call, name).map(done),
         // The call it was about was answered meanwhile.
         (NodeCommand::Unblock, [_]) if call.forwarding.relays => Ok(RunStatus::Done),
-        (NodeCommand::Messages, [deployment]) if in_cluster => check_deployment(call, deployment).map(|()| {
-            call.forwarding.tells_messages = true;
+        (NodeCommand::Messages, [deployment]) => check_deployment(call, deployment).map(|()| {
+            match in_cluster {
+                true => call.forwarding.tells_messages = true,
+                false => call.shared.hub.add_tap(call.session.client()),
+            }
             call.reply().ok();
             RunStatus::Done
         }),

@@ -17,6 +17,7 @@ const UNFINISHED: &[&str] = &["todo", "unimplemented", "dbg"];
 /// allocator, the system calls of a daemon, products of vectors for the processor at hand, and where Lua calls in.
 const UNSAFE_ALLOWED: &[&str] = &[
     "crates/engine/src/memory.rs",
+    "tests/e2e/src/delay.rs",
     "crates/redoubt/src/allocator.rs",
     "crates/script/src/readonly.rs",
     "crates/script/src/host.rs",

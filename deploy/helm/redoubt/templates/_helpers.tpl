@@ -21,11 +21,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
-{{- /* Nodes: as many as are asked for, or as a mode needs. */}}
+{{- /* The mode, in which a witness makes no difference. */}}
+{{- define "redoubt.kind" -}}{{ eq .Values.mode "witness" | ternary "ha" .Values.mode }}{{- end }}
+
+{{- /* Nodes with data: as many as are asked for, or as a mode needs. */}}
 {{- define "redoubt.replicas" -}}
 {{- if eq .Values.mode "standalone" -}}1
 {{- else if .Values.replicas -}}{{ .Values.replicas }}
 {{- else if eq .Values.mode "cluster" -}}{{ mul .Values.shards (add 1 .Values.replicasPerShard) }}
+{{- else if eq .Values.mode "witness" -}}2
 {{- else -}}3{{- end -}}
 {{- end }}
 

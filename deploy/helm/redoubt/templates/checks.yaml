@@ -3,8 +3,8 @@
 {{- with dig "data" "redis.conf" "" (lookup "v1" "ConfigMap" .Release.Namespace $name | default dict) }}
 {{- $was := "standalone" }}
 {{- if contains (printf "ha-peers %s-nodes." $name) . }}{{ $was = contains "cluster-enabled yes" . | ternary "cluster" "ha" }}{{ end }}
-{{- $keepsData := and (eq $was "standalone") (eq $.Values.mode "ha") $.Values.persistence.enabled }}
-{{- if and (ne $was $.Values.mode) (not $keepsData) }}
+{{- $keepsData := and (eq $was "standalone") (eq (include "redoubt.kind" $) "ha") $.Values.persistence.enabled }}
+{{- if and (ne $was (include "redoubt.kind" $)) (not $keepsData) }}
 {{- fail (printf "changing mode from %s to %s would lose data: only standalone with persistence can become ha. Install a second release, and move the data with 'redoubt-server migrate' or a backup" $was $.Values.mode) }}
 {{- end }}
 {{- if and $keepsData (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-1" $name)) }}

@@ -22,7 +22,7 @@ metadata:
 rules:
   # The number of pods tells a node whether it restarts or leaves for good.
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
-  {{- if eq .Values.mode "ha" }}
+  {{- if eq (include "redoubt.kind" .) "ha" }}
   # After a change from mode standalone, the new pods have the first one come back as a node.
   - {apiGroups: [""], resources: [pods], resourceNames: [{{ $name }}-{{ dig "ordinals" "start" 0 (.Values.statefulSet | default dict) }}], verbs: [get, delete]}
   {{- end }}

@@ -5,7 +5,7 @@ type: {{ .Values.service.type }}
 selector: {{- include "redoubt.selector" . | nindent 2 }}
 ports:
   {{- $ports := dict "redis" 6379 }}
-  {{- if eq .Values.mode "ha" }}{{ $_ := set $ports "sentinel" 26379 }}{{ end }}
+  {{- if eq (include "redoubt.kind" .) "ha" }}{{ $_ := set $ports "sentinel" 26379 }}{{ end }}
   {{- $_ := set $ports "http" 9121 }}
   {{- range $port := list "redis" "sentinel" "http" }}
   {{- with get $ports $port }}

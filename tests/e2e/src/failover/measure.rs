@@ -55,24 +55,31 @@ impl FaultCosts {
     pub(super) const HEAD: &'static str = "\
 | fault | rounds | writes resume after, median | worst | acknowledged writes lost | two primaries acknowledging | \
 errors at clients of nodes that stayed |\n|---|---|---|---|---|---|---|";
+
+    /// Returns the median and the longest time without writes, as two cells of a table.
+    pub(super) fn gaps(&self) -> String {
+        let mut gaps: Vec<u64> = self.costs.iter().map(|cost| cost.gap).collect();
+        gaps.sort_unstable();
+        format!("{:.0} ms | {:.0} ms", clock::ms(gaps[gaps.len() / 2]), clock::ms(gaps[gaps.len() - 1]))
+    }
+
+    pub(super) fn lost(&self) -> usize {
+        self.costs.iter().map(|cost| cost.lost).sum()
+    }
 }
 
 impl fmt::Display for FaultCosts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut gaps: Vec<u64> = self.costs.iter().map(|cost| cost.gap).collect();
-        gaps.sort_unstable();
-        let sum = |of: fn(&FaultCost) -> usize| self.costs.iter().map(of).sum::<usize>();
         let overlap = self.costs.iter().map(|cost| cost.overlap).max().unwrap_or(0);
         write!(
             f,
-            "| {} | {} | {:.0} ms | {:.0} ms | {} | {:.0} ms | {} |",
+            "| {} | {} | {} | {} | {:.0} ms | {} |",
             self.name,
-            gaps.len(),
-            clock::ms(gaps[gaps.len() / 2]),
-            clock::ms(gaps[gaps.len() - 1]),
-            sum(|cost| cost.lost),
+            self.costs.len(),
+            self.gaps(),
+            self.lost(),
             clock::ms(overlap),
-            sum(|cost| cost.errors)
+            self.costs.iter().map(|cost| cost.errors).sum::<usize>()
         )
     }
 }

@@ -1,6 +1,7 @@
 //! Prints a table of client wait times and lost writes when a primary fails or hands over.
 
 mod acks;
+pub mod machines;
 mod measure;
 
 use crate::deployment::E2eOptions;

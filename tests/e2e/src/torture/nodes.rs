@@ -3,7 +3,7 @@
 use super::TortureOptions;
 use crate::checker::{self, FinalData};
 use crate::clock;
-use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE};
+use crate::deployment::{DISK_MEGABYTES, E2eDeployment, E2eOptions, PATIENCE, Slowness};
 use crate::disk::SmallDisk;
 use crate::heavy::HeavyLoad;
 use crate::load::{ClientLoad, ClientTarget, LoadOptions};
@@ -109,20 +109,21 @@ impl NodeFault {
 /// When something was violated: what, and where logs and history are.
 pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
     let mut rng = Rng::with_seed(seed);
-    let count = if rng.u8(0..4) == 0 { 5 } else { 3 };
+    let (count, has_witness) = [(3, false), (3, false), (3, true), (5, false)][rng.usize(0..4)];
     let is_root = redoubt_tests::needs::is_root();
     // Large values would fill the small disks by themselves.
     let heavy = (rng.u8(0..3) == 0).then(|| 1 << rng.u32(16..26));
-    let readers = if rng.u8(0..4) == 0 { rng.usize(1..count) } else { 0 };
+    let readers = if rng.u8(0..4) == 0 && !has_witness { rng.usize(1..count) } else { 0 };
     let options = E2eOptions {
         program: settings.program.clone(),
         nodes: count,
         founders: count,
-        shards: 0,
         durable: rng.bool() && heavy.is_none(),
         cuttable: is_root,
         disk: (is_root && heavy.is_none()).then_some(DISK_MEGABYTES),
-        settings: Vec::new(),
+        slowness: (rng.bool() && heavy.is_none()).then(Slowness::default),
+        has_witness,
+        ..E2eOptions::default()
     };
     // Shorter than the default, so that there is time for it.
     let mut options = options.with("enable-debug-command", "yes").with("ha-stall-timeout", "2500");
@@ -131,8 +132,8 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
         options = options.with("appendonly", "yes").with("appendfsync", "everysec");
     }
     println!(
-        "seed {seed}: {} nodes, {readers} of them only for reads, values of {} bytes, {}",
-        options.nodes,
+        "seed {seed}: {count} nodes{}, {readers} of them only for reads, values of {} bytes, {}",
+        if has_witness { " with a witness" } else { "" },
         heavy.unwrap_or(4),
         match options.durable {
             true => "on disk",
@@ -144,7 +145,7 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
         Some(deployment) => Some(deployment),
         None => E2eDeployment::start(&E2eOptions { cuttable: false, disk: None, ..options.clone() })?,
     };
-    let mut round = Round { deployment: deployment.context("a deployment")?, rng, durable: options.durable };
+    let mut round = Round { deployment: deployment.context("a deployment")?, rng, options };
     round.set_readers(readers);
     let slow_clients = vec![ClientTarget::Primary, ClientTarget::Any];
     let load = ClientLoad::start(
@@ -176,7 +177,7 @@ pub(super) fn round(settings: &TortureOptions, seed: u64) -> Result<String> {
 struct Round {
     deployment: E2eDeployment,
     rng: Rng,
-    durable: bool,
+    options: E2eOptions,
 }
 
 impl Round {
@@ -190,10 +191,13 @@ impl Round {
 
     fn strike(&mut self, count: usize) -> Result<()> {
         for _ in 0..count {
+            if self.options.slowness.is_some() {
+                self.slow_down();
+            }
             self.pause(100, 1500);
             let primary = self.deployment.primary().unwrap_or(0);
-            let fault = NodeFault::choose(&mut self.rng, primary, &self.deployment, self.durable);
-            if fault.costs_a_copy(self.durable) {
+            let fault = NodeFault::choose(&mut self.rng, primary, &self.deployment, self.options.durable);
+            if fault.costs_a_copy(self.options.durable) {
                 // With one copy fewer nothing may be lost, if all have everything.
                 self.heal()?;
             }
@@ -201,11 +205,21 @@ impl Round {
             self.begin(fault)?;
             self.pause(50, 4000);
             // Some faults go on while the next begins.
-            if fault.costs_a_copy(self.durable) || self.rng.u8(0..3) > 0 {
+            if fault.costs_a_copy(self.options.durable) || self.rng.u8(0..3) > 0 {
                 self.end()?;
             }
         }
         Ok(())
+    }
+
+    fn slow_down(&mut self) {
+        let mut slowness = Slowness::choose(&mut self.rng);
+        if self.options.durable {
+            // Each write waits for syncs, and a replica may not lag for longer than `ha-replica-timeout`.
+            slowness.sync_ms = slowness.sync_ms.min(100);
+        }
+        println!("  {slowness:?}");
+        self.deployment.slow_down(slowness);
     }
 
     fn pause(&mut self, min_ms: u64, max_ms: u64) {

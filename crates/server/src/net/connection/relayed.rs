@@ -122,7 +122,7 @@ impl ClientConnection {
     /// Answers all that waits with an error.
     fn fail(&mut self, why: &str) {
         let Some(relay) = &mut self.relay else { return };
-        let text = down(why).to_string();
+        let text = relay.explain(down(why)).to_string();
         relay.figures().failed.fetch_add(1, Relaxed);
         let (machine, output) = relay.answering(&mut self.replies.output);
         machine.fail(&text, output);

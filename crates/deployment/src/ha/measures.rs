@@ -1,0 +1,104 @@
+//! Follows the measured times of disks, links and lookups: gives decisions the time that they need, and explains a long
+//! time without a primary.
+
+use super::driver::HaDriver;
+use super::outage::OutageFacts;
+use super::{Founders, Ha, Route, View};
+use redoubt_commands::CommandError;
+use redoubt_ha::{NodeId, Time, TimeSpan};
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+use std::time::Duration;
+
+/// Time without a primary after which the node names the cause.
+const EXPLAIN_AFTER: TimeSpan = TimeSpan::millis(5000);
+
+/// The times that this node has measured, for INFO.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeMeasures {
+    pub(crate) sync: Duration,
+    pub(crate) lookup: Duration,
+    pub(crate) round_trips: BTreeMap<NodeId, Duration>,
+    /// The cause of a long time without a primary.
+    pub(crate) outage: Option<String>,
+}
+
+fn has_primary(view: &View, now: Time) -> bool {
+    match view.route() {
+        _ if view.shard().is_none() => !view.is_cut_off && !view.topology.shards.is_empty(),
+        Route::Local => true,
+        Route::To(primary) => !view.is_down(primary.node, now),
+        Route::Wait | Route::Down(_) => false,
+    }
+}
+
+impl Ha {
+    /// Adds the cause of a long time without a primary to a CLUSTERDOWN error.
+    #[must_use]
+    pub fn explain(&self, error: CommandError) -> CommandError {
+        match &self.measures.lock().outage {
+            Some(cause) if error.to_string().starts_with("CLUSTERDOWN") => {
+                CommandError::owned(format!("{error}: {cause}"))
+            }
+            _ => error,
+        }
+    }
+}
+
+impl HaDriver {
+    pub(super) fn follow_measures(&mut self) {
+        self.node.set_latency(self.group.latency());
+        self.timing.clone_from(self.node.timing());
+        let lookup = self.group.addresses().lookups().slowest();
+        let mut measures = NodeMeasures {
+            sync: self.group.sync_time(),
+            lookup: lookup.as_ref().map(|(_, took)| *took).unwrap_or_default(),
+            round_trips: self.group.round_trips(),
+            outage: None,
+        };
+        let (view, now) = (self.ha().view(), redoubt_consensus::now());
+        let outage = self.outage.take().unwrap_or((now, Vec::new()));
+        if !has_primary(&view, now) {
+            let (since, mut logged) = outage;
+            if now.since(since) >= EXPLAIN_AFTER {
+                let cause = OutageFacts { lookup, ..self.outage_facts(&view, &measures, now) }.cause();
+                let text = cause.to_string().replace(char::is_control, " ");
+                if !logged.contains(&discriminant(&cause)) {
+                    logged.push(discriminant(&cause));
+                    tracing::warn!("No primary for {} s: {text}", now.since(since).0 / 1_000_000);
+                }
+                measures.outage = Some(text);
+            }
+            self.outage = Some((since, logged));
+        }
+        *self.ha().measures.lock() = measures;
+    }
+
+    fn outage_facts(&self, view: &View, measures: &NodeMeasures, now: Time) -> OutageFacts {
+        let voters = &view.standing.voters;
+        let founders = match *self.ha().founders.lock() {
+            Founders::Counted(count) => count,
+            Founders::Configured | Founders::Unknown => self.shared.values().ha.bootstrap_expect,
+        };
+        let hears_enough = match voters.len() {
+            0 => measures.round_trips.len() + 1 >= founders && self.group.failed_links().is_empty(),
+            count => voters.iter().filter(|node| !view.is_down(**node, now)).count() > count / 2,
+        };
+        let farthest = measures.round_trips.iter().max_by_key(|(_, trip)| **trip);
+        let in_sync = view.shard().into_iter().flat_map(|shard| shard.in_sync.keys().copied());
+        let (silent, heard): (Vec<NodeId>, Vec<NodeId>) = in_sync.partition(|node| view.is_down(*node, now));
+        let can_lead = heard.into_iter().any(|node| view.is_in_sync(node));
+        OutageFacts {
+            node_timeout: self.timing.node_timeout.into(),
+            is_outdated: self.group.is_outdated(),
+            lacks_space: self.group.lacks_space(),
+            hears_enough,
+            is_new: view.topology.shards.is_empty(),
+            round_trip: farthest.map(|(node, trip)| (self.name(*node), *trip)),
+            sync: self.group.latency().sync.into(),
+            lookup: None,
+            failures: self.group.failed_links().into_iter().chain(self.search.failed_lookups()).collect(),
+            awaited: silent.into_iter().filter(|_| !can_lead).map(|node| self.name(node)).collect(),
+        }
+    }
+}

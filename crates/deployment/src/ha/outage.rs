@@ -1,0 +1,137 @@
+//! Names the cause of a time without a primary, from what this node has measured, and the setting that helps: a pure function.
+
+use redoubt_ha::Time;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::mem::Discriminant;
+use std::time::Duration;
+
+/// A lookup that takes longer is a cause by itself.
+const SLOW_LOOKUP: Duration = Duration::from_secs(1);
+
+/// This node's measurements and observations while it has no primary.
+#[derive(Debug, Clone, Default)]
+pub(super) struct OutageFacts {
+    pub(super) node_timeout: Duration,
+    pub(super) is_outdated: bool,
+    pub(super) lacks_space: bool,
+    /// True if this node hears a majority of the voters, or as many nodes as begin a deployment.
+    pub(super) hears_enough: bool,
+    /// True until the deployment has had a primary.
+    pub(super) is_new: bool,
+    /// The farthest node, and the round trip to it.
+    pub(super) round_trip: Option<(String, Duration)>,
+    /// The time of a sync on the slowest disk that a majority needs.
+    pub(super) sync: Duration,
+    /// The name that takes longest to look up, and that time.
+    pub(super) lookup: Option<(String, Duration)>,
+    /// The addresses and names that lead to no node, each with the reason.
+    pub(super) failures: BTreeMap<String, String>,
+    /// The silent nodes of the in-sync set, if no other is left.
+    pub(super) awaited: Vec<String>,
+}
+
+/// The cause of a time without a primary.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum OutageCause {
+    OutdatedFolder,
+    FullDisk,
+    SlowLookup(String, Duration),
+    Unreachable(BTreeMap<String, String>),
+    Far(String, Duration),
+    Awaited(Vec<String>),
+    SlowDisk(Duration),
+    Founders,
+    NoCandidate,
+}
+
+/// The start of the present time without a primary, and the kinds of causes that were logged for it.
+pub(super) type LoggedOutage = Option<(Time, Vec<Discriminant<OutageCause>>)>;
+
+impl OutageFacts {
+    pub(super) fn cause(self) -> OutageCause {
+        // A lease has to outlast three round trips and two heartbeats.
+        let far = self.round_trip.filter(|(_, trip)| *trip * 4 > self.node_timeout);
+        let lookup = self.lookup.filter(|(_, took)| !self.hears_enough && *took > SLOW_LOOKUP);
+        match (far, lookup) {
+            _ if self.is_outdated => OutageCause::OutdatedFolder,
+            _ if self.lacks_space => OutageCause::FullDisk,
+            (Some((node, trip)), _) => OutageCause::Far(node, trip),
+            (_, Some((name, took))) => OutageCause::SlowLookup(name, took),
+            _ if !self.hears_enough && !self.failures.is_empty() => OutageCause::Unreachable(self.failures),
+            _ if self.sync > self.node_timeout / 2 && self.hears_enough => OutageCause::SlowDisk(self.sync),
+            _ if !self.awaited.is_empty() => OutageCause::Awaited(self.awaited),
+            _ if self.is_new => OutageCause::Founders,
+            _ => OutageCause::NoCandidate,
+        }
+    }
+}
+
+impl fmt::Display for OutageCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            OutageCause::OutdatedFolder => f.write_str(
+                "this node runs from an older copy of its folder, and needs a majority of the others. Start them, or send \
+                 CLUSTER FAILOVER TAKEOVER to the node with the newest data",
+            ),
+            OutageCause::FullDisk => f.write_str("the disk of this node is full. Make room in 'dir'"),
+            OutageCause::SlowLookup(name, took) => write!(
+                f,
+                "the DNS lookup of {name} takes {} ms. Mend the resolver, or put IP addresses into ha-peers and ha-announce-peers",
+                took.as_millis()
+            ),
+            OutageCause::Unreachable(failures) => {
+                let all: Vec<String> = failures.iter().take(3).map(|(at, why)| format!("{at} ({why})")).collect();
+                write!(f, "no connection to {}. Start these nodes, or check ha-peers and ha-port", all.join(", "))
+            }
+            OutageCause::Far(node, trip) => write!(
+                f,
+                "the round trip to {node} takes {} ms. Set ha-node-timeout {} on all nodes",
+                trip.as_millis(),
+                (trip.as_millis() * 5).next_multiple_of(100)
+            ),
+            OutageCause::Awaited(nodes) => write!(
+                f,
+                "only {} has all acknowledged writes, and does not answer. Start it, or give its data up with CLUSTER FORGET",
+                nodes.join(" or ")
+            ),
+            OutageCause::SlowDisk(sync) => write!(
+                f,
+                "a sync to the disk takes {} ms, and choosing a primary takes several. Put 'dir' on faster disks",
+                sync.as_millis()
+            ),
+            OutageCause::Founders => {
+                f.write_str("too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect")
+            }
+            OutageCause::NoCandidate => {
+                f.write_str("the nodes in sync load their data, hang, or have replica-priority 0. See INFO ha")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_that_keeps_the_nodes_apart_comes_before_slow_disks() {
+        let ms = Duration::from_millis;
+        let mut facts = OutageFacts {
+            node_timeout: ms(500),
+            round_trip: Some(("a:1".into(), ms(310))),
+            sync: ms(2000),
+            lookup: Some(("b".into(), ms(9000))),
+            failures: [("b:1".into(), "refused".into())].into(),
+            ..OutageFacts::default()
+        };
+        let text = |facts: &OutageFacts| facts.clone().cause().to_string();
+        assert_eq!(text(&facts), "the round trip to a:1 takes 310 ms. Set ha-node-timeout 1600 on all nodes");
+        facts.round_trip = Some(("a:1".into(), ms(100)));
+        assert!(text(&facts).starts_with("the DNS lookup of b takes 9000 ms"));
+        facts.lookup = None;
+        assert!(text(&facts).starts_with("no connection to b:1 (refused)"));
+        facts.hears_enough = true;
+        assert!(text(&facts).starts_with("a sync to the disk takes 2000 ms"));
+    }
+}

@@ -1,0 +1,77 @@
+//! Messages for the subscribers of a witness. It gets no replication stream, so it taps the primary's channels.
+
+use crate::Shared;
+use crate::cluster::connect_for_messages;
+use crate::ha::{Endpoint, View};
+use redoubt_engine::pubsub::Delivery;
+use redoubt_ha::release::ReplyWait;
+use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+
+/// Time for connecting, and the pause after a connection has failed.
+const CONNECT: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(50);
+/// A buffer that a large message has grown beyond this is not kept.
+const KEPT_BYTES: usize = 64 * 1024;
+
+/// Passes the messages of whichever node is the primary to this node's subscribers. Returns at once on any other node.
+pub async fn relay_messages(shared: Arc<Shared>) {
+    let Some(ha) = shared.ha.as_ref().filter(|_| shared.values().ha.is_witness) else { return };
+    let mut views = ha.watch();
+    loop {
+        let primary = views.borrow_and_update().primary();
+        let has_changed = views.wait_for(|view: &Arc<View>| view.primary() != primary);
+        tokio::select! {
+            _ = has_changed => {}
+            () = tap_repeatedly(&shared, primary.as_ref()), if primary.is_some() => {}
+        }
+    }
+}
+
+async fn tap_repeatedly(shared: &Shared, primary: Option<&Endpoint>) {
+    let Some(primary) = primary else { return };
+    loop {
+        if let Err(error) = tap(shared, primary).await {
+            tracing::debug!("No messages from {}:{}: {error}", primary.host, primary.port);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn tap(shared: &Shared, primary: &Endpoint) -> io::Result<()> {
+    let address = redoubt_config::join_host_port(&primary.host, primary.port);
+    let connecting = tokio::time::timeout(CONNECT, connect_for_messages(shared, primary.node, &address));
+    let (mut socket, mut input) = connecting.await??;
+    let (mut parser, mut words, mut delivery) = (RequestParser::new(), Vec::new(), Delivery::default());
+    let limits = RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() };
+    loop {
+        while let ParseStatus::Complete { .. } =
+            parser.parse(&mut input, &mut words, &limits).map_err(io::Error::other)?
+        {
+            if let [kind, channel, message] = words[..] {
+                let [kind, channel, message] = [kind, channel, message].map(|word| word.of(&input));
+                match kind {
+                    b"smessage" => {
+                        shared.hub.publish_shard(&mut delivery, channel, message, ReplyWait::default())
+                    }
+                    _ => shared.hub.publish(&mut delivery, channel, message, ReplyWait::default()),
+                };
+            }
+            words.clear();
+        }
+        delivery.wake_all();
+        let consumed = parser.consumed();
+        input.drain(..consumed);
+        parser.rebase(consumed);
+        if input.is_empty() {
+            input.shrink_to(KEPT_BYTES);
+        }
+        input.reserve(KEPT_BYTES / 4);
+        if socket.read_buf(&mut input).await? == 0 {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Taps: clients that get every published message, and count as no subscribers. A witness passes the messages on to its own.
+
+use super::{Delivery, Hub, write_frame};
+use crate::client::Client;
+use redoubt_ha::release::ReplyWait;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+impl Hub {
+    /// Sends this client all messages from now on, as `message` or `smessage` with channel and text.
+    pub fn add_tap(&self, client: &Arc<Client>) {
+        let mut taps = self.taps.0.write();
+        taps.add(client);
+        self.is_tapped.store(true, Relaxed);
+    }
+
+    /// Ends the tap of the client with this id, if it has one.
+    pub fn remove_tap(&self, id: u64) {
+        if self.is_tapped.load(Relaxed) {
+            let mut taps = self.taps.0.write();
+            let is_empty = taps.remove(id);
+            self.is_tapped.store(!is_empty, Relaxed);
+        }
+    }
+
+    #[inline]
+    pub(super) fn tell_taps(&self, delivery: &mut Delivery, words: [&[u8]; 3], hold: ReplyWait) {
+        if self.is_tapped.load(Relaxed) {
+            let limit = self.subscriber_bytes_max.load(Relaxed);
+            delivery.message.encode(|frame| write_frame(frame, &words));
+            self.taps.0.read().list.iter().for_each(|(_, client)| delivery.give(client, limit, hold));
+        }
+    }
+}
