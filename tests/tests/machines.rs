@@ -189,3 +189,17 @@ fn a_node_with_an_older_folder_elects_no_node_that_lacks_what_it_had() {
     deployment.wait_ready();
     until("all have the entry", || deployment.nodes.iter().all(has_later_user));
 }
+
+#[test]
+fn a_majority_with_older_folders_waits_for_the_operator() {
+    let (mut deployment, restored, leader) = with_older_folder(|_, _| {});
+    deployment.nodes[3 - restored - leader].kill();
+    deployment.nodes[restored].start();
+    let named = format!("older copy of their folder ({})", deployment.nodes[restored].address());
+    until("the leader names the node", || {
+        deployment.nodes[leader].field("ha", "ha_outage_cause").contains(&named)
+    });
+    deployment.nodes[leader].client().run("CLUSTER FAILOVER TAKEOVER");
+    deployment.wait_ready();
+    until("it has the entry again", || has_later_user(&deployment.nodes[restored]));
+}

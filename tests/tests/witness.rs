@@ -2,6 +2,7 @@
 
 use redoubt_tests::TestClient;
 use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::needs::{self, TestNeed};
 use redoubt_tests::node::TestNode;
 use redoubt_tests::wait::{field, until};
 use std::time::Duration;
@@ -34,8 +35,37 @@ fn a_witness_forwards_all_clients_and_keeps_nothing() {
     assert!(client.line("CLIENT TRACKING ON").text().contains("witness"));
     assert_eq!(field(witness, "ha", "ha_role"), "witness");
     assert!(!client.line("INFO keyspace").text().contains("db0"));
-    assert!(client.line("CLUSTER FAILOVER").is_error());
+    assert!(client.line("CLUSTER FAILOVER").is_error() && client.line("BGSAVE").is_error());
     assert_eq!(field(&deployment.nodes[deployment.primary()], "replication", "connected_slaves"), "1");
+}
+
+#[test]
+fn a_witness_passes_a_failover_on_and_never_goes_on_alone() {
+    let mut deployment = start(&[]);
+    let before = deployment.primary();
+    deployment.nodes[WITNESS].sentinel().run("SENTINEL FAILOVER mymaster");
+    until("the other server leads", || deployment.primary() != before);
+    deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::kill);
+    let witness = &deployment.nodes[WITNESS];
+    until("the witness is cut off", || witness.field("ha", "ha_majority") == "0");
+    assert!(witness.client().line("CLUSTER FAILOVER TAKEOVER").text().contains("only a witness"));
+}
+
+#[test]
+fn a_witness_waits_until_the_servers_are_upgraded() {
+    let released = std::env::var_os("REDOUBT_RELEASED").map(std::path::PathBuf::from);
+    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
+    let Some(released) = needs::require(released, need) else { return };
+    let mut deployment = TestDeployment::new(3, &[("ha-bootstrap-expect", "2")]);
+    deployment.nodes[..WITNESS].iter_mut().for_each(|node| node.start_program(&released));
+    deployment.wait_ready();
+    deployment.nodes[WITNESS].set("ha-witness", "yes");
+    deployment.nodes[WITNESS].start();
+    until("it says why it waits", || deployment.nodes[WITNESS].log().contains("Upgrade it first"));
+    assert_eq!(field(&deployment.nodes[0], "ha", "ha_members"), "2");
+    deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::kill);
+    deployment.nodes[..WITNESS].iter_mut().for_each(TestNode::start);
+    settle(&deployment);
 }
 
 /// Publishes until the subscriber has got a message, and reads all of these.

@@ -14,7 +14,7 @@ use openraft::type_config::async_runtime::WatchReceiver;
 use redoubt_ha::Timing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::sleep;
@@ -27,7 +27,7 @@ const DOUBLINGS_MAX: u64 = 5;
 pub(super) struct Elections {
     raft: Raft<Types, StateMachine>,
     net: Arc<RaftTransport>,
-    promise: Arc<VotePromise>,
+    pub(super) promise: Arc<VotePromise>,
     log: LogStore,
     timing: Timing,
     /// Locked for writing from the check of the promise until openraft has a vote, and for reading from the arrival of a
@@ -37,8 +37,6 @@ pub(super) struct Elections {
     votes_when_led: AtomicU64,
     /// The highest term that a refusal has named. Released nodes refuse pre-votes for lower ones.
     highest_term: AtomicU64,
-    /// True if the other nodes are to stand first.
-    pub(super) stands_last: AtomicBool,
 }
 
 /// Returns the time that an election may take, if `votes` were given since a leader was last heard.
@@ -65,13 +63,23 @@ impl Elections {
             voting: RwLock::default(),
             votes_when_led: AtomicU64::new(0),
             highest_term: AtomicU64::new(0),
-            stands_last: AtomicBool::new(false),
         }
     }
 
     /// Keeps this node from voting while it handles a request of a leader.
     pub(super) async fn hold_votes(&self) -> RwLockReadGuard<'_, ()> {
         self.voting.read().await
+    }
+
+    /// On the leader with this vote, promises to vote for nobody for one lease from `at`. Returns false, and promises nothing, if
+    /// this node is about to vote for another or has done so.
+    pub(super) fn promise_as_leader(&self, vote: &Vote, at: Instant) -> bool {
+        let Ok(_no_votes) = self.voting.try_read() else { return false };
+        let leads = self.log.vote().is_some_and(|saved| saved.leader_id() == vote.leader_id());
+        if leads {
+            self.promise.give(at);
+        }
+        leads
     }
 
     /// Returns the time for which no election is to begin: a lease may be live, or this node has voted in one that may still succeed.
@@ -103,7 +111,8 @@ impl Elections {
         loop {
             let left = self.wait_left();
             if !left.is_zero() {
-                let last = if self.stands_last.load(Relaxed) { lease.into() } else { Duration::ZERO };
+                // A witness lets the servers stand first.
+                let last = if self.net.is_witness.load(Relaxed) { lease.into() } else { Duration::ZERO };
                 sleep(left + last + jitter()).await;
             } else if self.may_stand() {
                 let next = sleep(Duration::from(election_min) + jitter());

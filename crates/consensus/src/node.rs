@@ -52,7 +52,6 @@ pub struct Node {
     identities: Arc<IdentityStore>,
     promise: Arc<VotePromise>,
     is_idle: Arc<AtomicBool>,
-    elections: Arc<Elections>,
     tasks: Mutex<JoinSet<()>>,
     disk: DiskThread,
 }
@@ -153,15 +152,8 @@ impl Node {
             let (tell, standing) = watch::channel(Standing::default());
             let is_idle = Arc::new(AtomicBool::new(false));
             let ticker = RaftTicker::new(raft.clone(), &timing, Arc::clone(&is_idle));
-            tasks.spawn(standing::watch(
-                raft.metrics(),
-                Arc::clone(&net),
-                Arc::clone(&promise),
-                ticker,
-                tell,
-            ));
-            let node =
-                Node { raft, net, identities, promise, is_idle, elections, tasks: Mutex::new(tasks), disk };
+            tasks.spawn(standing::watch(raft.metrics(), Arc::clone(&net), elections, ticker, tell));
+            let node = Node { raft, net, identities, promise, is_idle, tasks: Mutex::new(tasks), disk };
             Ok((node, messages, standing))
         })
     }
@@ -196,9 +188,9 @@ impl Node {
         self.is_idle.store(on, Relaxed);
     }
 
-    /// Lets the other voters stand for election before this one does.
-    pub fn stand_last(&self) {
-        self.elections.stands_last.store(true, Relaxed);
+    /// Lets the other voters stand for election before this one does, and refuses released nodes, which would count it as a copy.
+    pub fn be_witness(&self) {
+        self.net.is_witness.store(true, Relaxed);
     }
 
     /// Returns the measured times that a commit waits for.
@@ -223,6 +215,12 @@ impl Node {
     #[must_use]
     pub fn failed_links(&self) -> BTreeMap<String, String> {
         self.net.failed_links()
+    }
+
+    /// Returns the other nodes that run from an older copy of their files.
+    #[must_use]
+    pub fn outdated_peers(&self) -> Vec<NodeId> {
+        self.net.file_age.outdated_peers().into_iter().map(NodeId).collect()
     }
 
     /// True while this node has no vote, because it runs from an older copy of its file.

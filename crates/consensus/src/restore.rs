@@ -9,7 +9,7 @@ use openraft::type_config::async_runtime::WatchReceiver;
 use std::io;
 use std::sync::Arc;
 
-/// Waits until the file turns out to be outdated, and then until the node has caught up. `nothing` is an entry without effect.
+/// Waits until the file turns out to be outdated, and then has the node catch up. `nothing` is an entry without effect.
 pub(super) async fn run(
     raft: Raft<Types, StateMachine>,
     net: Arc<RaftTransport>,
@@ -47,5 +47,10 @@ pub(super) async fn run(
     identities.change(|identity| drop(identity.notes.remove(OUTDATED))).await?;
     age.state.send_replace(FileState::Recovered);
     tracing::info!("This node is up to date, and votes again");
+    // A node that connects later may remember a higher count.
+    let mut told = age.state.subscribe();
+    while told.changed().await.is_ok() {
+        net.disk.count_from(*age.highest.lock());
+    }
     Ok(())
 }

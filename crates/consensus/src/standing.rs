@@ -1,8 +1,8 @@
 //! Derives a node's Raft status from openraft's metrics: the leader, and the last quorum confirmation in lease time.
 
 use super::clock::ClockConverter;
+use super::elections::Elections;
 use super::network::RaftTransport;
-use super::promise::VotePromise;
 use super::ticker::RaftTicker;
 use super::types::Types;
 use openraft::RaftMetrics;
@@ -20,7 +20,7 @@ use tokio::sync::watch::Sender;
 pub(super) async fn watch(
     mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
     net: Arc<RaftTransport>,
-    promise: Arc<VotePromise>,
+    elections: Arc<Elections>,
     mut ticker: RaftTicker,
     tell: Sender<Standing>,
 ) {
@@ -31,7 +31,7 @@ pub(super) async fn watch(
         let new = {
             let metrics = metrics.borrow_watched();
             let before = tell.borrow();
-            read(&metrics, leads(&metrics, &net), &before, &promise, &clock)
+            read(&metrics, leads(&metrics, &net), &before, &elections, &clock)
         };
         if let Some(why) = &new.failed
             && tell.borrow().failed.is_none()
@@ -129,19 +129,17 @@ fn read(
     metrics: &RaftMetrics<Types>,
     leads: bool,
     before: &Standing,
-    promise: &VotePromise,
+    elections: &Elections,
     clock: &ClockConverter,
 ) -> Standing {
     let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
     let leader = metrics.current_leader.map(NodeId).filter(|_| failed.is_none());
     let is_elected = leads && !(before.leads && before.term == metrics.current_term);
     let is_another = leader.is_some() && leader != before.leader && leader != Some(NodeId(metrics.id));
-    let was_transfer = (is_elected || is_another) && promise.elected();
+    let was_transfer = (is_elected || is_another) && elections.promise.elected();
     let membership = &metrics.membership_config;
-    let quorum = quorum_acked(metrics).filter(|_| leads).map(|at| {
-        promise.give(at);
-        clock.time_of(at)
-    });
+    let quorum = quorum_acked(metrics).filter(|at| leads && elections.promise_as_leader(&metrics.vote, *at));
+    let quorum = quorum.map(|at| clock.time_of(at));
     let voters: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
     let is_committed = metrics.membership_config == metrics.committed_membership_config;
     let is_joint = membership.get_joint_config().len() > 1;

@@ -201,6 +201,13 @@ impl Topology {
         self.shards.get(&shard).is_some_and(|shard| shard.epoch == epoch && shard.primary == process)
     }
 
+    /// Returns the shard of a node. For a node without one, returns the deployment's only shard if there is exactly one.
+    #[must_use]
+    pub fn shard_for(&self, node: NodeId) -> Option<&Shard> {
+        let own = self.shard_of(node).map(|(_, shard)| shard);
+        own.or_else(|| self.shards.values().next().filter(|_| self.shards.len() == 1))
+    }
+
     /// The shard this node holds a copy of.
     #[must_use]
     pub fn shard_of(&self, node: NodeId) -> Option<(ShardId, &Shard)> {

@@ -1,4 +1,5 @@
 //! Slow disks, slow DNS and long links with default settings, and two servers with a witness.
+#![allow(clippy::unwrap_used, reason = "a test may")]
 
 use redoubt_e2e::deployment::{PATIENCE, Slowness};
 use redoubt_e2e::network::NetworkSite;

@@ -39,7 +39,8 @@ pub(crate) struct FileAge {
     pub(crate) highest: Mutex<u64>,
     /// The last leader whose request was refused.
     pub(crate) caller: Mutex<Option<u64>>,
-    others: Mutex<HashMap<u64, WriteCount>>,
+    /// The highest count of each other node, and true if it says that its file is outdated.
+    others: Mutex<HashMap<u64, (WriteCount, bool)>>,
 }
 
 impl FileAge {
@@ -67,18 +68,33 @@ impl FileAge {
 
     /// Returns the highest count that another node has told.
     pub(super) fn count_of(&self, node: u64) -> Option<WriteCount> {
-        self.others.lock().get(&node).copied()
+        self.others.lock().get(&node).map(|(highest, _)| *highest)
+    }
+
+    /// Returns the nodes that say that their files are outdated.
+    pub(crate) fn outdated_peers(&self) -> Vec<u64> {
+        self.others
+            .lock()
+            .iter()
+            .filter(|(_, (_, is_outdated))| *is_outdated)
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// Records another node's count, and compares this node's with the one that it remembers.
-    pub(super) fn take_counts(&self, node: u64, its_own: WriteCount, ours: Option<WriteCount>) {
+    pub(super) fn take_counts(
+        &self,
+        node: u64,
+        (its_own, is_outdated): (WriteCount, bool),
+        ours: Option<WriteCount>,
+    ) {
         let mut others = self.others.lock();
         if others.len() >= NODES_MAX {
             others.clear();
         }
-        if others.get(&node).is_none_or(|known| known.writes < its_own.writes) {
-            others.insert(node, its_own);
-        }
+        let highest =
+            others.get(&node).map(|(known, _)| *known).filter(|known| known.writes >= its_own.writes);
+        others.insert(node, (highest.unwrap_or(its_own), is_outdated));
         let is_later =
             |ours: &WriteCount| ours.process != self.opened.process && ours.writes > self.opened.writes;
         let Some(ours) = ours.filter(is_later) else { return };
@@ -101,11 +117,12 @@ mod tests {
         let count = |process, writes| WriteCount { process, writes };
         for (ours, is_outdated) in [(count(4, 10), false), (count(5, 99), false), (count(4, 11), true)] {
             let age = FileAge::new(count(5, 10), false);
-            age.take_counts(2, count(1, 1), Some(ours));
+            age.take_counts(2, (count(1, 1), false), Some(ours));
             assert_eq!((age.is_outdated(), age.may_follow(2)), (is_outdated, !is_outdated), "{ours:?}");
         }
         let age = FileAge::new(count(5, 10), false);
-        [count(1, 7), count(2, 3)].into_iter().for_each(|its_own| age.take_counts(2, its_own, None));
+        [count(1, 7), count(2, 3)].into_iter().for_each(|its_own| age.take_counts(2, (its_own, true), None));
         assert_eq!(age.count_of(2), Some(count(1, 7)), "the restored node is told again if it missed it");
+        assert_eq!(age.outdated_peers(), [2]);
     }
 }

@@ -400,7 +400,8 @@ pub(super) async fn write(
     let (mut told, mut yours) = (None, net.file_age.count_of(other.peer.node));
     let mut frame = Vec::new();
     loop {
-        let own = WriteCount { writes: net.disk.writes(), ..net.file_age.opened };
+        let own =
+            (WriteCount { writes: net.disk.writes(), ..net.file_age.opened }, net.file_age.is_outdated());
         let length = frame.len();
         if other.reads_all_frames() && told.replace(own) != Some(own) {
             match codec::encode(RecordKind::Frame, &Frame::Writes { own, yours: yours.take() }) {

@@ -45,6 +45,7 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wire::ReadTimeouts;
@@ -124,6 +125,7 @@ pub(super) struct RaftTransport {
     pub(super) times: NetworkTimeouts,
     pub(super) disk: Arc<DiskMeter>,
     pub(super) file_age: FileAge,
+    pub(super) is_witness: AtomicBool,
     /// The origin of the times in pings.
     began: Instant,
     peer_times: Mutex<HashMap<u64, PeerTimes>>,
@@ -157,6 +159,7 @@ impl RaftTransport {
             times,
             disk,
             file_age,
+            is_witness: AtomicBool::new(false),
             began: Instant::now(),
             peer_times: Mutex::default(),
             addresses: Mutex::default(),

@@ -5,12 +5,13 @@ use super::super::codec::{self, RecordKind};
 use super::connections::Outbox;
 use super::handshake::Introduction;
 use super::keyring::{Credential, Keyring, MemberKeys};
-use super::wire::Frame;
+use super::wire::{Frame, WireError};
 use super::{Peer, RaftTransport};
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Time in which the caller finishes its requests on a connection whose credential has ended.
@@ -53,18 +54,23 @@ impl RaftTransport {
         (other, credential): (Introduction, Credential),
         is_local: bool,
         own_ip: IpAddr,
-    ) -> TrustedPeer {
+    ) -> Result<TrustedPeer, WireError> {
+        if self.is_witness.load(Relaxed) && !other.reads_addresses() {
+            let why = "its version knows no witnesses. Upgrade it first";
+            self.complain(&other.address, &why);
+            return Err(std::io::Error::other(why).into());
+        }
         let tells_own_ip = other.reads_addresses().then_some(own_ip);
         let peer = Peer::from(other);
         self.learn(peer.node, &peer.address, peer.incarnation);
-        TrustedPeer {
+        Ok(TrustedPeer {
             peer,
             credential,
             is_local,
             password: Mutex::default(),
             tells_own_ip,
             ip: OnceLock::new(),
-        }
+        })
     }
 
     /// Returns when the peer's credential is no longer accepted. Until then it sends a member the keys whenever they

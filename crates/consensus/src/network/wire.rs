@@ -87,7 +87,8 @@ pub(super) enum Frame {
     },
     /// The writes that the sender's file has taken. The first frame of a connection also has the receiver's, as last heard.
     Writes {
-        own: WriteCount,
+        /// With true if the file is outdated.
+        own: (WriteCount, bool),
         yours: Option<WriteCount>,
     },
     /// Carries the time of its sending.

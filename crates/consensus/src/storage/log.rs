@@ -46,6 +46,11 @@ impl LogStore {
         *self.votes.lock()
     }
 
+    /// Returns the last vote that was saved.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.state.lock().vote
+    }
+
     /// Returns the id of the last entry, whether it is on the disk yet or not.
     pub(crate) fn last_id(&self) -> Option<LogId> {
         let state = self.state.lock();
@@ -72,7 +77,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.state.lock().vote)
+        Ok(self.vote())
     }
 }
 
@@ -104,7 +109,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = codec::encode(RecordKind::Vote, vote)?;
-        if self.state.lock().vote.is_some_and(|known| known.leader_id() == vote.leader_id()) {
+        if self.vote().is_some_and(|known| known.leader_id() == vote.leader_id()) {
             // The candidate has won. That is no promise of this node.
             self.disk.queue(Write::PutLazily(disk::VOTE, bytes), WriteCallback::Nobody);
         } else {

@@ -88,9 +88,11 @@ impl HaDriver {
         let in_sync = view.shard().into_iter().flat_map(|shard| shard.in_sync.keys().copied());
         let (silent, heard): (Vec<NodeId>, Vec<NodeId>) = in_sync.partition(|node| view.is_down(*node, now));
         let can_lead = heard.into_iter().any(|node| view.is_in_sync(node));
+        let outdated =
+            self.group.outdated_peers().into_iter().chain(self.group.is_outdated().then_some(view.me.node));
         OutageFacts {
             node_timeout: self.timing.node_timeout.into(),
-            is_outdated: self.group.is_outdated(),
+            outdated: outdated.filter(|_| view.is_cut_off).map(|node| self.name(node)).collect(),
             lacks_space: self.group.lacks_space(),
             hears_enough,
             is_new: view.topology.shards.is_empty(),

@@ -13,7 +13,8 @@ const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default)]
 pub(super) struct OutageFacts {
     pub(super) node_timeout: Duration,
-    pub(super) is_outdated: bool,
+    /// The nodes that run from older copies of their folders, while no majority is left without them.
+    pub(super) outdated: Vec<String>,
     pub(super) lacks_space: bool,
     /// True if this node hears a majority of the voters, or as many nodes as begin a deployment.
     pub(super) hears_enough: bool,
@@ -34,7 +35,7 @@ pub(super) struct OutageFacts {
 /// The cause of a time without a primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OutageCause {
-    OutdatedFolder,
+    OutdatedFolders(Vec<String>),
     FullDisk,
     SlowLookup(String, Duration),
     Unreachable(BTreeMap<String, String>),
@@ -54,7 +55,7 @@ impl OutageFacts {
         let far = self.round_trip.filter(|(_, trip)| *trip * 4 > self.node_timeout);
         let lookup = self.lookup.filter(|(_, took)| !self.hears_enough && *took > SLOW_LOOKUP);
         match (far, lookup) {
-            _ if self.is_outdated => OutageCause::OutdatedFolder,
+            _ if !self.outdated.is_empty() => OutageCause::OutdatedFolders(self.outdated),
             _ if self.lacks_space => OutageCause::FullDisk,
             (Some((node, trip)), _) => OutageCause::Far(node, trip),
             (_, Some((name, took))) => OutageCause::SlowLookup(name, took),
@@ -70,9 +71,11 @@ impl OutageFacts {
 impl fmt::Display for OutageCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            OutageCause::OutdatedFolder => f.write_str(
-                "this node runs from an older copy of its folder, and needs a majority of the others. Start them, or send \
-                 CLUSTER FAILOVER TAKEOVER to the node with the newest data",
+            OutageCause::OutdatedFolders(nodes) => write!(
+                f,
+                "there is no majority without the nodes that run from an older copy of their folder ({}). Start any node that is \
+                 missing, or send CLUSTER FAILOVER TAKEOVER to the one with the newest data",
+                nodes.join(", ")
             ),
             OutageCause::FullDisk => f.write_str("the disk of this node is full. Make room in 'dir'"),
             OutageCause::SlowLookup(name, took) => write!(
@@ -81,8 +84,13 @@ impl fmt::Display for OutageCause {
                 took.as_millis()
             ),
             OutageCause::Unreachable(failures) => {
-                let all: Vec<String> = failures.iter().take(3).map(|(at, why)| format!("{at} ({why})")).collect();
-                write!(f, "no connection to {}. Start these nodes, or check ha-peers and ha-port", all.join(", "))
+                let all: Vec<String> =
+                    failures.iter().take(3).map(|(at, why)| format!("{at} ({why})")).collect();
+                write!(
+                    f,
+                    "no connection to {}. Start these nodes, or check ha-peers and ha-port",
+                    all.join(", ")
+                )
             }
             OutageCause::Far(node, trip) => write!(
                 f,
@@ -100,12 +108,12 @@ impl fmt::Display for OutageCause {
                 "a sync to the disk takes {} ms, and choosing a primary takes several. Put 'dir' on faster disks",
                 sync.as_millis()
             ),
-            OutageCause::Founders => {
-                f.write_str("too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect")
-            }
-            OutageCause::NoCandidate => {
-                f.write_str("the nodes in sync load their data, hang, or have replica-priority 0. See INFO ha")
-            }
+            OutageCause::Founders => f.write_str(
+                "too few nodes are ready to begin the deployment. Check ha-peers and ha-bootstrap-expect",
+            ),
+            OutageCause::NoCandidate => f.write_str(
+                "the nodes in sync load their data, hang, or have replica-priority 0. See INFO ha",
+            ),
         }
     }
 }

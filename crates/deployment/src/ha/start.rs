@@ -181,7 +181,7 @@ async fn open(shared: &Arc<Shared>) -> Result<(NodeResources, Inbox<Topology>), 
     let started = redoubt_consensus::Driver::start_encrypted(settings, encryption).await;
     let (group, inbox) = started.map_err(|error| error.to_string())?;
     if values.ha.is_witness {
-        group.stand_last();
+        group.be_witness();
     }
     let me = group.me();
     tracing::info!(

@@ -157,8 +157,7 @@ impl View {
     /// Returns this node's shard. For a node without one, returns the deployment's only shard if there is exactly one.
     #[must_use]
     pub fn shard(&self) -> Option<&Shard> {
-        let own = self.topology.shard_of(self.me.node).map(|(_, shard)| shard);
-        own.or_else(|| self.topology.shards.values().next().filter(|_| self.topology.shards.len() == 1))
+        self.topology.shard_for(self.me.node)
     }
 
     /// True if this node votes and holds no data.

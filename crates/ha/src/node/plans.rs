@@ -68,15 +68,7 @@ impl FailoverCheck<'_> {
     /// Returns why it cannot.
     pub fn may_fail_over(&self, to: Option<NodeId>) -> Result<(), &'static str> {
         let topology = self.topology;
-        // Who holds no copy yet speaks of the only shard, if there is one.
-        let first = || {
-            topology
-                .shards
-                .first_key_value()
-                .filter(|_| topology.shards.len() == 1)
-                .map(|(id, shard)| (*id, shard))
-        };
-        let Some((_, shard)) = topology.shard_of(self.me).or_else(first) else {
+        let Some(shard) = topology.shard_for(self.me) else {
             return Err("there is no primary yet");
         };
         if to == Some(shard.primary.node) {
@@ -152,7 +144,7 @@ impl HaNode {
             cannot_follow: &self.controller.cannot_follow(now),
         };
         check.may_fail_over(to)?;
-        let Some((_, shard)) = self.topology.shard_of(self.me().node) else { return Ok(()) };
+        let Some(shard) = self.topology.shard_for(self.me().node) else { return Ok(()) };
         if shard.primary == self.me() {
             self.begin_handover(now, to, leaving, effects);
         } else {
@@ -166,8 +158,7 @@ impl HaNode {
     /// Repeats the handover request until the epoch changes, because messages may be lost.
     pub(super) fn repeat_handover_request(&mut self, now: Time, effects: &mut Vec<NodeEffect>) {
         let Some(PlannedFailover { epoch, to, until }) = self.plan else { return };
-        let shard = self.topology.shard_of(self.me().node).map(|(_, shard)| shard);
-        match shard.filter(|shard| shard.epoch == epoch && now < until) {
+        match self.topology.shard_for(self.me().node).filter(|shard| shard.epoch == epoch && now < until) {
             Some(shard) => {
                 let order = HandoverRequest { primary: shard.primary, epoch, to };
                 effects.push(HaNode::tell(shard.primary.node, ControlMessage::HandOver(order)));

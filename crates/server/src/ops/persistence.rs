@@ -25,6 +25,9 @@ const NOT_REWRITTEN: CommandError = CommandError::text(
 pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PersistenceOp) -> OpResult {
     let shared = call.shared;
     match op {
+        PersistenceOp::Bgsave | PersistenceOp::Save if call.batch.values.ha.is_witness => {
+            return Err(CommandError::text("ERR a witness has no data to save: ask a server"));
+        }
         PersistenceOp::Bgrewriteaof => bgrewriteaof(call)?,
         PersistenceOp::Bgsave => bgsave(call)?,
         PersistenceOp::Lastsave => {

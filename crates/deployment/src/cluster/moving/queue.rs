@@ -235,7 +235,10 @@ impl SlotBatch {
     /// Returns the slots that the source shard still owns. Others count as moved, wherever to, since a later request
     /// may have redirected them.
     fn left(&self, view: &View) -> BTreeSet<u16> {
-        let stays = |slot: &&u16| view.topology.owner_of(**slot) == self.from;
+        // A slot may have arrived just before it was queued.
+        let has_arrived =
+            self.from.is_some() && self.from == view.topology.shard_of(self.to).map(|(id, _)| id);
+        let stays = |slot: &&u16| !has_arrived && view.topology.owner_of(**slot) == self.from;
         self.slots.iter().filter(stays).copied().collect()
     }
 }
@@ -300,5 +303,21 @@ fn ask(shared: &Arc<Shared>, ha: &Ha, batch: &SlotBatch) -> Result<(), String> {
     match asked.err().filter(|error| error.kind() != io::ErrorKind::TimedOut) {
         Some(error) => Err(format!("{}:{}: {error}", endpoint.host, endpoint.port)),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redoubt_ha::topology::SlotAssignment;
+
+    #[test]
+    fn a_slot_that_its_target_had_when_it_was_queued_is_not_waited_for() {
+        let mut view = crate::sentinel::sample(2);
+        Arc::make_mut(&mut view.topology).slots =
+            vec![SlotAssignment { first: 0, last: 9, shard: ShardId(0) }];
+        let left =
+            |to| SlotBatch { from: Some(ShardId(0)), to: NodeId(to), slots: [5].into() }.left(&view).len();
+        assert_eq!((left(1), left(9)), (0, 1));
     }
 }

@@ -98,6 +98,12 @@ fn go_on_without_majority(ha: &Ha) -> Result<(), String> {
     let there = view.topology.members.keys().filter(|node| !view.is_down(**node, now));
     let left: Survivors =
         there.filter_map(|node| Some((*node, view.process_of(*node)?.incarnation))).collect();
+    if left.keys().all(|node| view.topology.is_witness(*node)) {
+        return Err(
+            "only a witness is left. Start a server; if all have lost their disks, empty this folder too"
+                .into(),
+        );
+    }
     let losses = view.topology.losses(&left);
     let cluster = new_name().map_err(|error| error.to_string())?;
     ha.request_blocking(|done| Request::Refound { cluster, done })?;
