@@ -303,6 +303,10 @@ impl Round {
         self.kill(&[node])?;
         self.deployment.until("a dead node is forgotten", PATIENCE, |all| {
             let asked = (0..all.nodes.len()).find(|other| all.nodes[*other].is_up())?;
+            // A slow deployment carries out a request after its time limit, and refuses the next one.
+            if all.facts(asked)?.members().iter().all(|member| member["id"] != facts.node()) {
+                return Some(());
+            }
             let limit = Duration::from_secs(1);
             let mut link = TestClient::connect_within(all.nodes[asked].address(), limit).ok()?;
             let reply = link.call_within(&["CLUSTER", "FORGET", facts.node()], limit).ok()?;
