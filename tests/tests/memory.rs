@@ -416,18 +416,21 @@ fn a_flushed_server_takes_writes_at_once() {
 
 #[test]
 fn a_worker_reuses_the_memory_of_keys_that_another_has_written() {
-    let options = [("maxmemory", "32mb"), ("maxmemory-policy", "allkeys-random"), ("io-threads", "2")];
-    let server = TestServer::ours(&options);
-    let (mut clients, value) = ([server.client(), server.client()], "v".repeat(1000));
-    for (client, prefix) in clients.iter_mut().zip(["a", "b"]) {
-        for batch in 0..250 {
-            let call = |key| encode(&["SET", &format!("{prefix}:{batch}:{key}"), &value]);
-            client.send_raw(&(0..100).flat_map(call).collect::<Vec<u8>>()).unwrap();
-            (0..100).for_each(|_| assert_eq!(client.read().unwrap().text(), "OK"));
+    let server = TestServer::ours(&[("io-threads", "2")]);
+    let (mut first, mut second, value) = (server.client(), server.client(), "v".repeat(200));
+    let repeat = |client: &mut TestClient, step: usize, call: &dyn Fn(&str) -> Vec<u8>| {
+        for batch in 0..500 {
+            let keys = (0..200).step_by(step).map(|key| format!("{batch:03}:{key:03}"));
+            client.send_raw(&keys.flat_map(|key| call(&key)).collect::<Vec<u8>>()).unwrap();
+            (0..200 / step).for_each(|_| assert!(!client.read().unwrap().is_error()));
         }
-    }
-    let active = number(&mut clients[0], "memory", "allocator_active");
-    assert!(active < 36 << 20, "the allocator's pages in use take {active} bytes");
+        number(client, "memory", "allocator_active")
+    };
+    let full = repeat(&mut first, 1, &|key| encode(&["SET", key, &value]));
+    // Every second key goes, so that the allocator can give no page back.
+    repeat(&mut first, 2, &|key| encode(&["DEL", key]));
+    let refilled = repeat(&mut second, 2, &|key| encode(&["SET", key, &value]));
+    assert!(refilled < full + full / 5, "the allocator's pages in use grew from {full} to {refilled} bytes");
 }
 
 /// The memory of clients on other threads counts as free as soon as they disconnect.
