@@ -254,7 +254,8 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        // What is not there need not be removed. A veth pair goes with its namespace, and a TAP device does not.
+        // Errors are ignored, because a failed set-up may not have created every device. Deleting a namespace
+        // deletes its veth pair, but not the TAP device on the bridge.
         for node in 0..self.nodes {
             if self.round_trip.is_some() {
                 let _ = ip(&["link", "del", &format!("{}p{node}", self.name)]);
