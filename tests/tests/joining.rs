@@ -44,6 +44,9 @@ fn one_known_address_is_enough_after_all_addresses_have_changed() {
 #[test]
 fn empty_nodes_wait_unready_for_a_peer_that_does_not_answer() {
     let mut deployment = TestDeployment::start(3, &[("ha-bootstrap-expect", "2"), ("http-port", "9121")]);
+    // The node that is left still leads the Raft group when it goes on.
+    let leader = deployment.leader().unwrap();
+    deployment.nodes.swap(leader, 2);
     let name = field(&deployment.nodes[2], "ha", "ha_cluster_id");
     deployment.nodes[2].signal("STOP");
     for node in &mut deployment.nodes[..2] {
@@ -62,7 +65,13 @@ fn empty_nodes_wait_unready_for_a_peer_that_does_not_answer() {
         assert!(field(node, "ha", "ha_cluster_id").is_empty() && !is_ready(node));
     }
     last.signal("CONT");
-    until("it misses the majority", || last.field("ha", "ha_majority") == "0");
+    until("they ask to join", || {
+        [first, second].iter().all(|node| node.log().contains("Joining the deployment that"))
+    });
+    until("it says that it misses the majority", || last.log().contains("No majority"));
+    for node in [first, second] {
+        assert_eq!(field(node, "ha", "ha_cluster_id"), "");
+    }
     assert!(last.client().line("CLUSTER FAILOVER TAKEOVER").text().starts_with("OK"));
     deployment.wait_ready();
     assert_ne!(field(first, "ha", "ha_cluster_id"), name);

@@ -140,7 +140,10 @@ impl GroupChanges {
         if let Some(gone) = standing.learners.iter().find(|node| topology.forgotten.contains(node)) {
             return Some(GroupStep::Remove(*gone));
         }
-        if let Some((_, (process, address))) = self.joining.pop_first() {
+        // Without a majority the learner would get the deployment's id and never become a member.
+        if standing.has_majority_of(&standing.voters, me, since)
+            && let Some((_, (process, address))) = self.joining.pop_first()
+        {
             return Some(GroupStep::Learn(process, address));
         }
         self.next_voters(standing, me, since)
@@ -226,6 +229,21 @@ mod tests {
             Some(GroupStep::Learn(process(5), "h:5".into()))
         );
         assert_eq!(changes.next(&standing, &topology, ME, Time(0)), None);
+    }
+
+    #[test]
+    fn a_leader_adds_no_learner_until_a_majority_answers() {
+        let mut standing = Standing { voters: ids(&[1, 2, 3]), ..Standing::default() };
+        let (mut changes, topology) = (GroupChanges::default(), Topology::default());
+        let process = Process { node: NodeId(5), incarnation: Incarnation(1) };
+        changes.let_in(process, "h:5".into());
+        standing.answered.insert(NodeId(2), Time(49));
+        assert_eq!(changes.next(&standing, &topology, ME, Time(50)), None);
+        standing.answered.insert(NodeId(2), Time(50));
+        assert_eq!(
+            changes.next(&standing, &topology, ME, Time(50)),
+            Some(GroupStep::Learn(process, "h:5".into()))
+        );
     }
 
     #[test]

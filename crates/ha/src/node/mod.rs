@@ -606,7 +606,7 @@ impl HaNode {
                     effects.push(NodeEffect::StartOver);
                 }
             }
-            ControlMessage::Refounded(cluster, address) if self.is_lonely() => {
+            ControlMessage::Refounded(cluster, address) if self.may_rejoin() => {
                 effects.push(NodeEffect::Rejoin(cluster, address));
             }
             ControlMessage::Refounded(..) => {}

@@ -351,26 +351,32 @@ fn who_is_left_goes_on_under_another_name() {
     let mut fixture = NodeFixture::serving();
     assert_eq!(fixture.request(OperatorRequest::Refound(5)).0, Err("a majority of the nodes can be reached"));
     fixture.status.leader_heard = None;
-    let heard = |fixture: &mut NodeFixture, seq| {
+    let heard = |fixture: &mut NodeFixture, node| {
         let heartbeat = Heartbeat {
-            from: process(3, 1),
-            seq,
+            from: process(node, 1),
+            seq: 1,
             sent: fixture.now,
-            announcement: announcement(3),
+            announcement: announcement(node),
             position: None,
             stalled_for: TimeSpan(0),
             writable: true,
             leading: None,
         };
-        fixture.tell(NodeInput::Message(sender(3, Some(9)), ControlMessage::Heartbeat(Box::new(heartbeat))));
+        let message = ControlMessage::Heartbeat(Box::new(heartbeat));
+        fixture.tell(NodeInput::Message(sender(node, Some(9)), message));
     };
     fixture.tick(1000);
-    heard(&mut fixture, 1);
+    heard(&mut fixture, 3);
+    // A learner that was added just before the majority was lost.
+    heard(&mut fixture, 7);
     let (outcome, _) = fixture.request(OperatorRequest::Refound(5));
     assert_eq!(outcome, Ok(()));
     let refounded = ControlMessage::Refounded(5, announcement(1).peers);
     let effects = fixture.tick(20);
-    assert!(effects.contains(&NodeEffect::Tell(vec![NodeId(3)], refounded.clone())), "{effects:?}");
+    assert!(
+        effects.contains(&NodeEffect::Tell(vec![NodeId(3), NodeId(7)], refounded.clone())),
+        "{effects:?}"
+    );
     // It has gone ahead.
     let effects = fixture.tick(600);
     let left = [(NodeId(1), Incarnation(1)), (NodeId(3), Incarnation(1))].into();
@@ -378,6 +384,17 @@ fn who_is_left_goes_on_under_another_name() {
     // What the other one does with it.
     let effects = fixture.tell(NodeInput::Message(sender(3, Some(9)), refounded));
     assert_eq!(effects, [NodeEffect::Rejoin(5, announcement(1).peers)]);
+}
+
+#[test]
+fn a_node_that_hears_its_leader_follows_a_refounding_only_if_it_is_no_member() {
+    let mut fixture = NodeFixture::serving();
+    let refounded = || NodeInput::Message(sender(3, Some(9)), ControlMessage::Refounded(5, "p3:1".into()));
+    let rejoin = NodeEffect::Rejoin(5, "p3:1".into());
+    assert!(!fixture.tell(refounded()).contains(&rejoin));
+    let mut learner = NodeFixture::new(true);
+    learner.tick(0);
+    assert!(!learner.node.is_lonely() && learner.tell(refounded()).contains(&rejoin));
 }
 
 #[test]
