@@ -1,8 +1,10 @@
 //! Slots that move to other shards: by one command, and key by key as tools do it, while clients write and nodes die.
 
+use redoubt_tests::client::encode;
 use redoubt_tests::cluster::{CountingClients, cluster_cli, redis_cli};
 use redoubt_tests::deployment::TestDeployment;
 use redoubt_tests::filling::SpreadKeys;
+use redoubt_tests::needs::{self, TestNeed};
 use redoubt_tests::node::TestNode;
 use redoubt_tests::random::{state, template::CallWords};
 use redoubt_tests::replication::random_calls;
@@ -373,15 +375,103 @@ fn changes_follow_a_slot_that_moves() {
 
     keys_that_persist(&cluster, slot);
     long_list(&cluster, slot);
-    while_moving(&cluster, slot, || {
-        for round in 0..20 {
-            ours.line(&format!("SET {{b}} {round}"));
-            let mut owner = cluster.nodes[cluster.primary_of(slot)].client();
-            owner.line("FLUSHALL");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+    // The copy begins anew after a flush of its source.
+    let from = cluster.primary_of(slot);
+    let moved = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| migrate(&cluster, (slot, slot), 1 - from));
+        let mut owner = cluster.nodes[from].client();
+        until("the move has begun", || {
+            moving.is_finished() || owner.line("CLUSTER GETSLOTMIGRATIONS").to_string().contains("moving")
+        });
+        owner.run("FLUSHALL");
+        ours.run("SET {b} later");
+        moving.join().unwrap()
     });
-    assert_eq!(ours.line("LLEN {b}long").int(), 0);
+    assert_eq!((moved.as_deref(), ours.line("GET {b}").text().as_str()), (Some("success"), "later"));
+}
+
+/// Each reply shows that its request has run once and in order, although the slot of the request before has moved.
+#[test]
+fn forwarded_pipelines_run_once_while_one_of_their_slots_moves() {
+    let cluster =
+        TestDeployment::start_cluster(3, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+    // The slots of `b` and `f` are in the first third.
+    let (slot, home) = (3300, cluster.primary_of(3300));
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for (number, node) in cluster.nodes.iter().cycle().take(6).enumerate() {
+            let (mut client, is_over) = (node.client(), &is_over);
+            scope.spawn(move || {
+                let (keys, mut counts) = (["b", "f"].map(|tag| format!("{{{tag}}}{number}")), [0, 0]);
+                let order: &[usize] = if number < 3 { &[1, 0, 1, 1, 0, 1] } else { &[0, 1, 0, 0, 1] };
+                while !is_over.load(Relaxed) {
+                    let mut requests: Vec<u8> =
+                        order.iter().flat_map(|at| encode(&["INCR", &keys[*at]])).collect();
+                    requests.extend(encode(&["MGET", &keys[0], &keys[1]]));
+                    client.send_raw(&requests).unwrap();
+                    for at in order {
+                        counts[*at] += 1;
+                        assert_eq!(client.read().unwrap(), TestReply::Int(counts[*at]), "{}", keys[*at]);
+                    }
+                    let values: Vec<String> =
+                        client.read().unwrap().list().iter().map(TestReply::text).collect();
+                    assert_eq!(values, counts.map(|count| count.to_string()));
+                }
+            });
+        }
+        let ends: Vec<_> = [1, 0, 2, 0, 1, 2, 0]
+            .repeat(3)
+            .iter()
+            .map(|step| migrate(&cluster, (slot, slot), (home + step) % 3))
+            .collect();
+        is_over.store(true, Relaxed);
+        assert!(ends.iter().all(|end| end.as_deref() == Some("success")), "{ends:?}");
+    });
+}
+
+#[test]
+fn blocked_consumers_get_each_job_once_while_their_slot_moves() {
+    let cluster =
+        TestDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+    let push = "local began = os.clock() while os.clock() - began < 0.007 do end redis.call('RPUSH', KEYS[1], ARGV[1])";
+    let mut jobs: Vec<i64> = std::thread::scope(|scope| {
+        let consumers = [0, 1, 0, 1].map(|node| {
+            let mut client = cluster.nodes[node].client();
+            let jobs = std::iter::repeat_with(move || client.run("BLPOP {b}jobs 0").list()[1].text());
+            scope.spawn(move || jobs.map_while(|job| job.parse().ok()).collect::<Vec<i64>>())
+        });
+        let mut producer = cluster.nodes[0].client();
+        let moves = while_moving(&cluster, 3300, || {
+            (0..300).for_each(|job| {
+                assert!(producer.call(&["EVAL", push, "1", "{b}jobs", &job.to_string()]).is_nil())
+            });
+        });
+        producer.run("RPUSH {b}jobs end end end end");
+        assert!(moves >= 4, "{moves} moves");
+        consumers.into_iter().flat_map(|consumer| consumer.join().unwrap()).collect()
+    });
+    jobs.sort_unstable();
+    assert!(jobs.iter().copied().eq(0..300), "{jobs:?}");
+}
+
+/// `REDOUBT_RELEASED` names the server of an earlier version, which compares no digests.
+#[test]
+fn slots_move_to_and_from_a_released_node() {
+    let released = std::env::var_os("REDOUBT_RELEASED").map(std::path::PathBuf::from);
+    let need = TestNeed::Other("the server of an earlier version in REDOUBT_RELEASED");
+    let Some(released) = needs::require(released, need) else { return };
+    let options = [("cluster-enabled", "yes"), ("cluster-shards", "2"), ("cluster-replicas-per-shard", "0")];
+    let mut cluster = TestDeployment::new(2, &[&options[..], &[("cluster-auto-rebalance", "no")]].concat());
+    cluster.nodes[0].start_program(&released);
+    cluster.nodes[1].start();
+    cluster.wait_cluster();
+    let first = cluster.primary_of(3300);
+    let fill = "for i = 1, 50000 do redis.call('RPUSH', KEYS[1], i) end";
+    assert!(cluster.nodes[first].client().call(&["EVAL", fill, "1", "b"]).is_nil());
+    for to in [1 - first, first] {
+        assert_eq!(migrate(&cluster, (3300, 3300), to).as_deref(), Some("success"));
+        assert_eq!(cluster.nodes[to].client().line("LLEN b"), TestReply::Int(50_000));
+    }
 }
 
 /// Checks that a key made persistent survives, however close its expiry was.

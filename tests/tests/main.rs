@@ -29,6 +29,7 @@ mod coverage;
 mod current_redis;
 mod deployment;
 mod differential;
+mod every_type;
 mod forward;
 mod golden;
 mod hash_expiry;

@@ -31,6 +31,8 @@ bitflags! {
         const REPLY = 1 << 8;
         /// All calls.
         const ANY = 1 << 9;
+        /// Calls that remove keys without naming them (FLUSHALL). They wait while imported slots change their owner.
+        const FLUSH = 1 << 10;
     }
 }
 
@@ -58,6 +60,10 @@ impl Needs {
             (Needs::WRITE, flags.has(Flags::WRITE)),
             (Needs::READ, only_reads),
             (Needs::LOG, may_log),
+            (
+                Needs::FLUSH,
+                flags.has(Flags::WRITE) && spec.keys.is_empty() && spec.categories.has(Categories::KEYSPACE),
+            ),
             (Needs::MEMORY, flags.has(Flags::DENYOOM)),
             (Needs::FRESH, !flags.has(Flags::STALE) && !is_for_sentinels),
             (Needs::LOADED, !runs_while_loading && !is_for_sentinels),

@@ -39,6 +39,10 @@ fn admit_in_view(
     (command, slot): (&'static Command, Option<u16>),
     values: &Values,
 ) -> Result<Option<Admission>, CommandError> {
+    // The forwarding node sends everything behind a refused request again.
+    if state.relays && session.is_cut_off() {
+        return Err(CommandError::text(NOT_PRIMARY));
+    }
     let patience_ms = (view.timing.handover.0 / 1000) as i64;
     let is_exec = matches!(command.spec.run, Run::Engine(EngineOp::Exec));
     let is_doomed = session.multi().is_some_and(Multi::is_doomed);
@@ -95,8 +99,7 @@ fn admit_relayed(
     patience_ms: i64,
 ) -> Result<Option<Admission>, CommandError> {
     let refusal = CommandError::text(NOT_PRIMARY);
-    let waits = may_serve && !session.is_cut_off();
-    let admitted = if waits { await_route(session, patience_ms, refusal) } else { Err(refusal) };
+    let admitted = if may_serve { await_route(session, patience_ms, refusal) } else { Err(refusal) };
     if admitted.is_err() {
         session.cut_off();
     }

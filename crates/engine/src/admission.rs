@@ -22,13 +22,15 @@ pub enum AdmissionVerdict {
     AwaitHandover,
     /// Delay the call until CLIENT PAUSE has ended.
     AwaitPause,
+    /// Delay the call until the owner of imported slots is known, for a limited time.
+    AwaitImport,
 }
 
 /// Rule of admission: while any of these conditions holds, calls with any of these preconditions get this verdict.
 struct AdmissionRule(Situation, Needs, AdmissionVerdict);
 
 /// All rules, in Redis's order. The first that applies decides.
-static RULES: [AdmissionRule; 12] = [
+static RULES: [AdmissionRule; 13] = [
     AdmissionRule(Situation::FULL, Needs::MEMORY, AdmissionVerdict::Refuse(OOM)),
     AdmissionRule(
         Situation::DISK_REFUSES,
@@ -49,6 +51,7 @@ static RULES: [AdmissionRule; 12] = [
     AdmissionRule(Situation::HANDOVER, Needs::LOG, AdmissionVerdict::AwaitHandover),
     AdmissionRule(Situation::PAUSED, Needs::ANY, AdmissionVerdict::AwaitPause),
     AdmissionRule(Situation::WRITES_PAUSED, Needs::LOG, AdmissionVerdict::AwaitPause),
+    AdmissionRule(Situation::FLUSHES_PAUSED, Needs::FLUSH, AdmissionVerdict::AwaitImport),
 ];
 
 /// Returns the verdict of the first admission rule that matches the call's needs and the situation, or `Run` if none does.
@@ -99,7 +102,8 @@ mod tests {
     #[test]
     fn a_refusal_comes_before_any_wait() {
         let waits = |verdict: &AdmissionVerdict| {
-            matches!(verdict, AdmissionVerdict::AwaitHandover | AdmissionVerdict::AwaitPause)
+            use AdmissionVerdict::{AwaitHandover, AwaitImport, AwaitPause};
+            matches!(verdict, AwaitHandover | AwaitPause | AwaitImport)
         };
         for situation in situations() {
             for needs in all_needs().filter(|needs| waits(decide(*needs, situation))) {

@@ -95,6 +95,8 @@ pub struct Core {
     pub pause: Pause,
     /// Number of `WriteHold`s.
     pub(crate) write_holds: Mutex<isize>,
+    /// Number of `FlushHold`s.
+    pub(crate) flush_holds: Mutex<isize>,
     /// The calls that have left their workers.
     pub pool: Arc<CallPool>,
     /// Memory figures.
@@ -183,6 +185,7 @@ impl Core {
             acl,
             pause: Pause::default(),
             write_holds: Mutex::new(0),
+            flush_holds: Mutex::new(0),
             pool: CallPool::new(workers),
             memory: Memory::default(),
             scripts: Scripts::default(),

@@ -3,6 +3,7 @@
 use crate::core::Core;
 use crate::errors::{BUSY, STILL_RUNS};
 use crate::situation::Situation;
+use parking_lot::Mutex;
 use redoubt_commands::CommandError;
 use redoubt_store::{CallKind, CallQueue, PartitionSet, Txn};
 use std::sync::Arc;
@@ -18,22 +19,39 @@ pub struct WriteHold(Arc<Core>);
 impl WriteHold {
     /// Stops new permits to write.
     pub fn new(core: &Arc<Core>) -> WriteHold {
-        count_holds(core, 1);
+        count_holds(core, Situation::WRITES_PAUSED, &core.write_holds, 1);
         WriteHold(Arc::clone(core))
     }
 }
 
 impl Drop for WriteHold {
     fn drop(&mut self) {
-        count_holds(&self.0, -1);
+        count_holds(&self.0, Situation::WRITES_PAUSED, &self.0.write_holds, -1);
         self.0.wake_clients();
     }
 }
 
-fn count_holds(core: &Core, more: isize) {
-    let mut holds = core.write_holds.lock();
+/// Guard that makes FLUSHALL and FLUSHDB wait, and reloads fail.
+pub struct FlushHold(Arc<Core>);
+
+impl FlushHold {
+    /// Stops new permits to flush.
+    pub fn new(core: &Arc<Core>) -> FlushHold {
+        count_holds(core, Situation::FLUSHES_PAUSED, &core.flush_holds, 1);
+        FlushHold(Arc::clone(core))
+    }
+}
+
+impl Drop for FlushHold {
+    fn drop(&mut self) {
+        count_holds(&self.0, Situation::FLUSHES_PAUSED, &self.0.flush_holds, -1);
+    }
+}
+
+fn count_holds(core: &Core, condition: Situation, holds: &Mutex<isize>, more: isize) {
+    let mut holds = holds.lock();
     *holds += more;
-    core.situation.set(Situation::WRITES_PAUSED, *holds > 0);
+    core.situation.set(condition, *holds > 0);
 }
 
 impl Core {

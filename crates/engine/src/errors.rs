@@ -60,3 +60,6 @@ pub const STILL_RUNS: CommandError = CommandError::text("ERR a command or script
 /// The answer of a long read whose client has closed its side of the connection.
 pub const CANCELLED: CommandError =
     CommandError::text("ERR cancelled, because the client has closed its connection");
+/// The answer to a flush or a reload while the owner of imported slots is not known.
+pub const IMPORT_OPEN: CommandError =
+    CommandError::text("TRYAGAIN Slots are moving to this node, and this command would remove their keys");

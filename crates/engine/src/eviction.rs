@@ -102,7 +102,7 @@ pub fn evict_clients(core: &Core, limit: u64) -> u64 {
     let mut clients = Vec::new();
     for client in &core.clients {
         // What links take has limits of its own.
-        if client.has(flag::PRIMARY) || client.has(flag::REPLICA) {
+        if client.has(flag::PRIMARY) || client.has(flag::REPLICA) || client.has(flag::FILLS_SLOTS) {
             continue;
         }
         let bytes = client.memory_bytes() as u64;

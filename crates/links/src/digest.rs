@@ -36,76 +36,9 @@ impl Digest {
 
     /// Digest of a value.
     pub fn of_value(value: ValueRef<'_>) -> Digest {
-        let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
         let mut sum = Digest::default();
-        match value {
-            ValueRef::Str(text) => sum = Digest::of(&[b"string", text.as_bytes(&mut a)]),
-            ValueRef::List(list) => {
-                for (index, element) in list.iter().enumerate() {
-                    let index = (index as u64).to_le_bytes();
-                    sum.add(Digest::of(&[b"list", &index, element.as_bytes(&mut a)]));
-                }
-            }
-            ValueRef::Set(set) => {
-                set.iter().for_each(|member| sum.add(Digest::of(&[b"set", member.as_bytes(&mut a)])));
-            }
-            ValueRef::Hash(hash) => {
-                // As with keys: whether a field expires counts, not when.
-                for (field, value, at) in hash.timed_fields() {
-                    let kind: &[u8] = if at.is_some() { b"hash, expires" } else { b"hash" };
-                    sum.add(Digest::of(&[kind, field.as_bytes(&mut a), value.as_bytes(&mut b)]));
-                }
-            }
-            ValueRef::SortedSet(set) => {
-                for (member, score) in set.iter() {
-                    sum.add(Digest::of(&[b"zset", member.as_bytes(&mut a), &score.to_le_bytes()]));
-                }
-            }
-            ValueRef::Stream(stream) => sum = Digest::of_stream(stream),
-            ValueRef::Array(array) => {
-                let last = array.last_insertion().map_or([0; 9], |last| {
-                    let [a, b, c, d, e, f, g, h] = last.to_le_bytes();
-                    [1, a, b, c, d, e, f, g, h]
-                });
-                sum = Digest::of(&[b"array", &last]);
-                for (index, element) in array.iter() {
-                    sum.add(Digest::of(&[b"array", &index.to_le_bytes(), element.as_bytes(&mut a)]));
-                }
-            }
-            ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => {
-                sum = Digest::of(&[&rdb::dump(value).unwrap_or_default()])
-            }
-        }
+        visit_terms(value, &mut |term| sum.add(Digest::of(term)));
         sum
-    }
-
-    fn of_stream(stream: &Stream) -> Digest {
-        let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let ids = [stream.last_id(), stream.max_deleted_id()].map(id_bytes);
-        let mut sum = Digest::of(&[b"stream", &ids[0], &ids[1], &stream.entries_added().to_le_bytes()]);
-        for entry in stream.iter() {
-            let id = id_bytes(entry.id);
-            for (index, (name, value)) in entry.fields.enumerate() {
-                let index = (index as u64).to_le_bytes();
-                sum.add(Digest::of(&[b"entry", &id, &index, name.as_bytes(&mut a), value.as_bytes(&mut b)]));
-            }
-        }
-        stream.groups().for_each(|group| sum.add_group(group));
-        sum
-    }
-
-    /// Adds a consumer group; when its consumers were last seen does not count.
-    fn add_group(&mut self, group: &Group) {
-        let read = group.entries_read().map_or(-1, |read| read as i64).to_le_bytes();
-        self.add(Digest::of(&[b"group", group.name(), &id_bytes(group.last_id()), &read]));
-        for consumer in group.consumers() {
-            self.add(Digest::of(&[b"consumer", group.name(), consumer.name()]));
-        }
-        for (id, pending) in group.pending_from(StreamId::MIN) {
-            let consumer = group.consumer(pending.consumer()).name();
-            let (time, count) = (pending.delivered_ms.to_le_bytes(), pending.deliveries.to_le_bytes());
-            self.add(Digest::of(&[b"pending", group.name(), consumer, &id_bytes(id), &time, &count]));
-        }
     }
 
     fn bytes(self) -> [u8; 24] {
@@ -120,6 +53,76 @@ impl Digest {
     /// 40 hex digits, as Redis's digests have.
     pub fn hex(self) -> String {
         self.bytes()[..20].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// Calls `visit` with each term of a value's digest. Equal values have equal terms, in any order. Slot migrations compare them
+/// between versions, so a change of the terms needs a new version of `NodeCommand::SlotsDigest`.
+pub fn visit_terms(value: ValueRef<'_>, visit: &mut dyn FnMut(&[&[u8]])) {
+    let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
+    match value {
+        ValueRef::Str(text) => visit(&[b"string", text.as_bytes(&mut a)]),
+        ValueRef::List(list) => {
+            for (index, element) in list.iter().enumerate() {
+                visit(&[b"list", &(index as u64).to_le_bytes(), element.as_bytes(&mut a)]);
+            }
+        }
+        ValueRef::Set(set) => set.iter().for_each(|member| visit(&[b"set", member.as_bytes(&mut a)])),
+        ValueRef::Hash(hash) => {
+            // As with keys: whether a field expires counts, not when.
+            for (field, value, at) in hash.timed_fields() {
+                let kind: &[u8] = if at.is_some() { b"hash, expires" } else { b"hash" };
+                visit(&[kind, field.as_bytes(&mut a), value.as_bytes(&mut b)]);
+            }
+        }
+        ValueRef::SortedSet(set) => {
+            for (member, score) in set.iter() {
+                // The compact encoding has no negative zero.
+                visit(&[b"zset", member.as_bytes(&mut a), &(score + 0.0).to_le_bytes()]);
+            }
+        }
+        ValueRef::Stream(stream) => visit_stream(stream, visit),
+        ValueRef::Array(array) => {
+            let last = array.last_insertion().map_or([0; 9], |last| {
+                let [a, b, c, d, e, f, g, h] = last.to_le_bytes();
+                [1, a, b, c, d, e, f, g, h]
+            });
+            visit(&[b"array", &last]);
+            for (index, element) in array.iter() {
+                visit(&[b"array", &index.to_le_bytes(), element.as_bytes(&mut a)]);
+            }
+        }
+        ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => {
+            visit(&[&rdb::dump(value).unwrap_or_default()]);
+        }
+    }
+}
+
+fn visit_stream(stream: &Stream, visit: &mut dyn FnMut(&[&[u8]])) {
+    let (mut a, mut b) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let ids = [stream.last_id(), stream.max_deleted_id()].map(id_bytes);
+    visit(&[b"stream", &ids[0], &ids[1], &stream.entries_added().to_le_bytes()]);
+    for entry in stream.iter() {
+        let id = id_bytes(entry.id);
+        for (index, (name, value)) in entry.fields.enumerate() {
+            let index = (index as u64).to_le_bytes();
+            visit(&[b"entry", &id, &index, name.as_bytes(&mut a), value.as_bytes(&mut b)]);
+        }
+    }
+    stream.groups().for_each(|group| visit_group(group, visit));
+}
+
+/// Visits a consumer group; when its consumers were last seen does not count.
+fn visit_group(group: &Group, visit: &mut dyn FnMut(&[&[u8]])) {
+    let read = group.entries_read().map_or(-1, |read| read as i64).to_le_bytes();
+    visit(&[b"group", group.name(), &id_bytes(group.last_id()), &read]);
+    for consumer in group.consumers() {
+        visit(&[b"consumer", group.name(), consumer.name()]);
+    }
+    for (id, pending) in group.pending_from(StreamId::MIN) {
+        let consumer = group.consumer(pending.consumer()).name();
+        let (time, count) = (pending.delivered_ms.to_le_bytes(), pending.deliveries.to_le_bytes());
+        visit(&[b"pending", group.name(), consumer, &id_bytes(id), &time, &count]);
     }
 }
 

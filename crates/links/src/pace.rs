@@ -5,6 +5,7 @@ use super::{Feed, Replication};
 use crate::Replicated;
 use redoubt_config::Values;
 use redoubt_replication::{CatchUpStage, PacedReplica, WritePacer};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Two flags from the last check of the replicas: whether all in-sync replicas are making progress, and whether another
@@ -49,6 +50,16 @@ impl Replication {
     /// may be long for a large value.
     pub fn is_confirming(&self) -> bool {
         self.progress.confirms.load(Relaxed)
+    }
+
+    /// True if all replicas of the in-sync set have acknowledged this offset.
+    pub fn has_reached_in_sync(&self, offset: u64) -> bool {
+        let has_reached = |feed: &&Arc<Feed>| {
+            let member = feed.peer().member.map(|member| process(&member));
+            member.is_some_and(|member| self.deployment.is_in_sync(member))
+                && feed.standing().offset >= offset
+        };
+        self.feeds().iter().filter(has_reached).count() + 1 >= self.deployment.in_sync_count()
     }
 
     /// True while another node is copying the data from this one.

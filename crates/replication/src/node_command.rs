@@ -31,10 +31,19 @@ pub enum NodeCommand {
     SlotStream,
     /// The migration of these slots is over.
     SlotsEnd,
+    /// `<database> <digest> <count> <key>...`: fails unless these migrating keys have this digest. Of the first `count`
+    /// the content is compared, and of the others the length.
+    SlotsDigest,
+    /// `<keys>`: fails unless the migrating slots have this many keys. The receiver then keeps them until it knows their
+    /// owner.
+    SlotsSeal,
+    /// `<shard> <epoch> <slot>`: fails unless the receiver is the primary of that epoch, has the slot and is not handing it
+    /// over.
+    SlotsKept,
 }
 
 /// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 8] = [
+const VERBS: [(NodeCommand, &str); 11] = [
     (NodeCommand::Member, "redoubt-member"),
     (NodeCommand::Relay, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
@@ -42,6 +51,9 @@ const VERBS: [(NodeCommand, &str); 8] = [
     (NodeCommand::Messages, "redoubt-messages"),
     (NodeCommand::SlotStream, "redoubt-slot-stream"),
     (NodeCommand::SlotsEnd, "redoubt-slots-end"),
+    (NodeCommand::SlotsDigest, "redoubt-slots-digest"),
+    (NodeCommand::SlotsSeal, "redoubt-slots-seal"),
+    (NodeCommand::SlotsKept, "redoubt-slots-kept"),
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 

@@ -80,9 +80,15 @@ impl<'a> ValueMut<'a> {
 }
 
 impl ValueRef<'_> {
+    /// Returns every name that TYPE can answer for a key.
+    pub fn type_names() -> impl Iterator<Item = &'static str> {
+        let own = ["string", "list", "hash", "set", "zset", "stream", "ReJSON-RL", "vectorset", "array"];
+        own.into_iter().chain(redoubt_sketches::TYPE_NAMES)
+    }
+
     /// Name that TYPE answers.
     pub fn type_name(&self) -> &'static str {
-        match self {
+        let name = match self {
             ValueRef::Str(_) => "string",
             ValueRef::List(_) => "list",
             ValueRef::Hash(_) => "hash",
@@ -93,7 +99,9 @@ impl ValueRef<'_> {
             ValueRef::Json(_) => "ReJSON-RL",
             ValueRef::Vectors(_) => "vectorset",
             ValueRef::Array(_) => "array",
-        }
+        };
+        debug_assert!(ValueRef::type_names().any(|known| known == name), "{name} is not in the list");
+        name
     }
 }
 

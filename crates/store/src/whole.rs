@@ -36,6 +36,7 @@ impl Txn<'_> {
     /// Removes every key of a database; the tables go to `garbage`. All partitions must be held. Returns how many.
     pub fn flush(&mut self, db: usize) -> usize {
         self.assert_all_held();
+        self.space.note_flush();
         self.mark_watched(db, None);
         self.note_emptied(db);
         self.signal_lost_streams(db);

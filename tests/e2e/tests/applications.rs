@@ -2,7 +2,7 @@
 //! tests of their own.
 
 use redoubt_e2e::E2eOptions;
-use redoubt_e2e::applications::ALL;
+use redoubt_e2e::applications::{ALL, find};
 use redoubt_e2e::torture::{RoundPlan, Trouble, run_applications};
 
 /// All applications of this program go through these kinds of trouble, and their users complain of nothing.
@@ -23,4 +23,16 @@ fn applications_on_a_deployment() {
 #[test]
 fn applications_on_a_cluster() {
     go_through(E2eOptions::cluster(3), &[Trouble::SlotsMove, Trouble::MemoryFills, Trouble::ReplicaDies]);
+}
+
+#[test]
+fn forwarded_pipelines_and_blocked_workers_while_slots_move() {
+    use Trouble::{HandOver, PrimaryDies, TargetIsFlushed};
+    let plan = RoundPlan {
+        options: E2eOptions::cluster(3).with("ha-route", "forward"),
+        applications: ["tallies", "pops"].map(|name| find(name).unwrap()).into(),
+        troubles: vec![TargetIsFlushed, PrimaryDies, HandOver, TargetIsFlushed],
+        seed: 7,
+    };
+    println!("{}", run_applications(&plan).unwrap_or_else(|error| panic!("{error:#}")));
 }

@@ -10,6 +10,7 @@ mod cutover;
 mod event;
 mod handover;
 mod hook;
+mod imports;
 mod site;
 mod verdict;
 

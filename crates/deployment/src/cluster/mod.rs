@@ -19,7 +19,10 @@ mod slot_route;
 pub(crate) use broadcast::Broadcast;
 pub(crate) use broadcast::connect_for_messages;
 pub use describe::{ClusterDescription, shard_id};
-pub use moving::{MigrationPlan, VOID, clean, empty, new_name, rebalance, use_spares};
+pub use moving::{
+    ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,
+    use_spares,
+};
 pub(crate) use moving::{Migrations, ReplicaMigration};
 pub use names::announce_name;
 pub use shard_calls::AllShards;

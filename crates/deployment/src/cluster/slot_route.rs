@@ -1,6 +1,7 @@
 //! Choice of the node that gets commands on keys of a hash slot.
 
 use super::describe::told_host;
+use super::moving::{REPLACED, check_unflushed};
 use super::names::name_of;
 use crate::Shared;
 use crate::forward::{ForwardingState, await_route};
@@ -47,9 +48,10 @@ pub(crate) fn admit_filling(
 ) -> Result<Option<Option<Admission>>, CommandError> {
     let Some(ha) = &shared.ha else { return Ok(None) };
     if state.filled.is_some() && session.is_cut_off() {
-        return Err(CommandError::text("ERR another connection fills these slots now"));
+        return Err(REPLACED);
     }
     if state.filled.is_some_and(|(first, last)| (first..=last).contains(&slot)) {
+        check_unflushed(shared, state.flushes_before)?;
         return if ha.gate.is_serving() { Ok(Some(None)) } else { Err(READ_ONLY) };
     }
     if shared.slots.as_ref().is_some_and(|slots| slots.is_held(slot)) {

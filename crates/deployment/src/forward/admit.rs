@@ -64,6 +64,8 @@ pub struct ForwardingState {
     pub watched: Option<u16>,
     /// Another node of the cluster fills these slots, which are about to be this one's.
     pub filled: Option<SlotBounds>,
+    /// `Keyspace::flushes` at the time when the filling began.
+    pub flushes_before: usize,
 }
 
 impl ForwardingState {

@@ -8,6 +8,9 @@
 //! No request is sent twice that could have been executed and changes anything: when the primary is lost, such requests
 //! are answered with an error. What was not sent to its end was not executed; reads are repeated; and a node that
 //! answers [`NOT_PRIMARY`] has executed neither that request nor any after it.
+//!
+//! In a cluster, slots may have moved by the time that requests are sent again. Then only those at the front that are for
+//! one shard are sent, and the next when these are answered.
 
 #[cfg(test)]
 mod tests;
@@ -53,6 +56,8 @@ pub struct RequestTraits {
     pub reads: bool,
     /// True if the request may block on a key.
     pub blocks: bool,
+    /// In a cluster: the hash slot of its keys. A request without one goes where those around it go.
+    pub slot: Option<u16>,
 }
 
 /// One unanswered request in a `RelayQueue`: its length in bytes, its traits, and the error that is to answer it, if any.
@@ -101,6 +106,8 @@ pub struct RelayQueue {
     front: usize,
     /// Offset in `queue` up to which bytes were written to the connection.
     sent: usize,
+    /// Offset in `queue` from which requests are for another shard than those before.
+    withheld_from: Option<usize>,
     entries: VecDeque<RelayedRequest>,
     phase: UpstreamPhase,
     /// Handshake or state-changing commands, sent before the queue.
@@ -128,6 +135,7 @@ impl Default for RelayQueue {
             queue: Vec::new(),
             front: 0,
             sent: 0,
+            withheld_from: None,
             entries: VecDeque::new(),
             phase: UpstreamPhase::Away,
             setup: Vec::new(),
@@ -248,6 +256,33 @@ impl RelayQueue {
         }
     }
 
+    /// Returns the slot of the oldest unanswered request that has one.
+    pub(crate) fn first_slot(&self) -> Option<u16> {
+        self.entries.iter().find_map(|entry| entry.traits.slot.filter(|_| entry.error.is_none()))
+    }
+
+    /// Withholds the first request whose slot is `elsewhere`, and all behind it. No request may be in flight.
+    pub(crate) fn withhold(&mut self, elsewhere: impl Fn(u16) -> bool) {
+        debug_assert!(!self.is_in_flight());
+        let mut end = self.front;
+        self.withheld_from = self.entries.iter().find_map(|entry| {
+            end += entry.len;
+            (entry.error.is_none() && entry.traits.slot.is_some_and(&elsewhere)).then_some(end - entry.len)
+        });
+    }
+
+    /// True if requests wait because they are for another shard.
+    #[inline]
+    pub(crate) fn withholds(&self) -> bool {
+        self.withheld_from.is_some()
+    }
+
+    /// Returns the offset in `queue` up to which requests may be sent.
+    #[inline]
+    fn sendable_end(&self) -> usize {
+        self.withheld_from.unwrap_or(self.queue.len())
+    }
+
     /// Returns the bytes to write next. Requests are included only if `may_send`.
     #[inline]
     pub(crate) fn unsent(&self, may_send: bool) -> &[u8] {
@@ -256,7 +291,7 @@ impl RelayQueue {
         } else if !self.interruption.is_empty() && self.may_interrupt() {
             &self.interruption[self.interruption_sent..]
         } else if self.phase == UpstreamPhase::Ready && may_send {
-            &self.queue[self.sent..]
+            &self.queue[self.sent..self.sendable_end()]
         } else {
             &[]
         }
@@ -264,7 +299,7 @@ impl RelayQueue {
 
     /// True if `interruption` may be written now without splitting a request.
     fn may_interrupt(&self) -> bool {
-        self.phase == UpstreamPhase::Ready && (self.interruption_sent > 0 || self.sent == self.queue.len())
+        self.phase == UpstreamPhase::Ready && (self.interruption_sent > 0 || self.sent == self.sendable_end())
     }
 
     /// Marks the first `n` unsent bytes as written.
@@ -289,10 +324,10 @@ impl RelayQueue {
 
     /// Returns the number of replies expected for the unsent bytes, which are whole requests.
     pub(crate) fn unsent_replies(&self) -> usize {
-        let mut left = self.queue.len() - self.sent;
+        let (mut start, end) = (self.queue.len(), self.sendable_end());
         let unsent = self.entries.iter().rev().filter(|entry| entry.error.is_none()).map_while(|entry| {
-            left = left.checked_sub(entry.len)?;
-            Some(1 + entry.traits.skips)
+            start -= entry.len;
+            (start >= self.sent).then_some(if start < end { 1 + entry.traits.skips } else { 0 })
         });
         unsent.sum()
     }
@@ -409,6 +444,7 @@ impl RelayQueue {
             return;
         }
         self.sent -= self.front;
+        self.withheld_from.iter_mut().for_each(|from| *from -= self.front);
         self.front = 0;
     }
 
@@ -478,6 +514,7 @@ impl RelayQueue {
         self.clear_interruption();
         self.front = front;
         self.sent = front;
+        self.withheld_from = None;
         self.skipped = 0;
     }
 

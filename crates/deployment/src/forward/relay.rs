@@ -167,6 +167,7 @@ impl Forwarder {
             && self.waits_since.is_none()
             && self.misrouted_since.is_none()
             && self.machine.is_ready()
+            && !self.machine.withholds()
             && !self.views.has_changed().unwrap_or(false)
     }
 
@@ -205,6 +206,18 @@ impl Forwarder {
         }
     }
 
+    /// Routes by the slot of the oldest request, and withholds those that are for another shard by now.
+    fn follow_first_request(&mut self, view: &View) {
+        let Some(slot) = self.slot.and_then(|_| self.machine.first_slot()) else { return };
+        if self.machine.is_in_flight() {
+            (self.slot, self.is_home) = (Some(slot), view.has_slot(slot));
+            return;
+        }
+        self.aim(Some(slot));
+        let owner = view.topology.owner_of(slot);
+        self.machine.withhold(|other| view.topology.owner_of(other) != owner);
+    }
+
     /// Records that keys are watched on the current forwarding connection.
     #[inline]
     pub fn note_watch(&mut self) {
@@ -232,7 +245,7 @@ impl Forwarder {
         is_there.then_some(other)
     }
 
-    /// Chooses the next action from the current view of the deployment.
+    /// Chooses the next action from the current view of the deployment. `serving`: this node is its shard's primary.
     pub fn next_action(&mut self, serving: bool, now: Instant) -> RelayAction {
         self.decided_at = now;
         let has_changed = self.views.has_changed().unwrap_or(false);
@@ -249,6 +262,7 @@ impl Forwarder {
             self.is_home = self.slot.is_none_or(|slot| view.has_slot(slot));
             self.others.retain(|other| view.leads(other.endpoint.node));
         }
+        self.follow_first_request(&view);
         self.route = match view.route_of(self.slot) {
             _ if serving && self.is_home() => Route::Local,
             // The gate opens in a moment, or this is part of a call.

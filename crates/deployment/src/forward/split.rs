@@ -125,7 +125,7 @@ impl SplitCall {
             Reply::new(&mut request, false).array(1 + part.count);
             Reply::new(&mut request, false).bulk(&self.name);
             request.append(&mut part.words);
-            requests.push((request, self.traits));
+            requests.push((request, RequestTraits { slot: Some(part.slot), ..self.traits }));
         }
         requests
     }

@@ -4,7 +4,7 @@
 use super::{Batch, RunStatus, Session};
 use crate::admission::AdmissionVerdict;
 use crate::client::flag;
-use crate::errors::{NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
+use crate::errors::{IMPORT_OPEN, NO_MULTI, NOAUTH, TOO_MANY, subscribers_only};
 use crate::eviction::{self, evict_clients_first, make_room};
 use crate::interpreter::with_functions;
 use crate::local::PlannedRequest;
@@ -18,6 +18,9 @@ use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_script::{ScriptFlags, read_flags};
 use std::sync::atomic::Ordering::Relaxed;
+
+/// Longest time for which a flush waits until the owner of imported slots is known.
+const IMPORT_PATIENCE_MS: i64 = 4000;
 
 /// The next step for a command that admission has not refused: run it, queue it in MULTI, retry later, or leave it to
 /// another node.
@@ -194,6 +197,8 @@ impl Session {
             AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
             AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
             AdmissionVerdict::AwaitHandover => self.waits.handover = true,
+            AdmissionVerdict::AwaitImport if self.postpone(IMPORT_PATIENCE_MS, 1) => {}
+            AdmissionVerdict::AwaitImport => return Err(IMPORT_OPEN),
             AdmissionVerdict::AwaitPause => {
                 self.pause(self.pause_end());
                 self.client.last_command.store(command.id + 1, Relaxed);

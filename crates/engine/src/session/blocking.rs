@@ -81,6 +81,10 @@ impl Session {
             let signal = ctx.txn.signalled.remove(0);
             ctx.txn.set_db(signal.db);
             let key = ctx.txn.key(&signal.key);
+            // Another shard still serves a key that is being imported.
+            if self.core.keyspace.hidden().has(key.slot) {
+                continue;
+            }
             let mut needed = PartitionSet::EMPTY;
             needed.insert(self.core.keyspace.partition_of(key.slot));
             self.hold(&mut ctx.txn, &needed);

@@ -4,7 +4,7 @@
 use super::placement::slot_of_call;
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::admission::{AdmissionVerdict, decide};
-use crate::errors::{FOREIGN_KEY, MASTERDOWN, READ_ONLY};
+use crate::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY};
 use crate::interpreter::log_line;
 use crate::permit::Permit;
 use crate::pubsub::Caller;
@@ -132,11 +132,15 @@ impl Session {
         }
     }
 
-    /// Checks a command of a script against the conditions at its admission. After its first write none is refused.
+    /// Checks a command of a script against the conditions at its admission. After its first write only a flush
+    /// can be refused, because it would remove the keys of another shard.
     fn check_permit(&self, permit: &Permit, needs: Needs) -> Result<(), CommandError> {
         // Admission has checked the kind of client.
-        let situation = permit.situation() - Situation::SUBSCRIBED - Situation::OBSERVER;
-        if permit.has_written() || situation.is_empty() {
+        let mut situation = permit.situation() - Situation::SUBSCRIBED - Situation::OBSERVER;
+        if permit.has_written() {
+            situation &= Situation::FLUSHES_PAUSED;
+        }
+        if situation.is_empty() {
             return Ok(());
         }
         // In scripts, Redis looks at memory last.
@@ -146,6 +150,7 @@ impl Session {
                 AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
                 // The function did not write at its admission, and has been replaced since.
                 AdmissionVerdict::AwaitPause | AdmissionVerdict::AwaitHandover => return Err(READ_ONLY),
+                AdmissionVerdict::AwaitImport => return Err(IMPORT_OPEN),
                 AdmissionVerdict::Run | AdmissionVerdict::RefuseSubscriber => {}
             }
         }

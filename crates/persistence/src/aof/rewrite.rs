@@ -1,11 +1,11 @@
 //! Keys as the commands that make them: the base of an append-only file that is no snapshot.
 
 use crate::part_cursor::{BYTES, ELEMENTS, JsonCursor, PartPlace, StreamCursor};
-use crate::rdb::{dump, score_text};
+use crate::rdb::{dump, dump_without_entries, score_text};
 use redoubt_store::json::{Format, Node, Printer};
 use redoubt_store::packed::PackedValue;
 use redoubt_store::types::array::INDEX_MAX;
-use redoubt_store::types::stream::{Group, Pending};
+use redoubt_store::types::stream::ACTIVE_RECORD;
 use redoubt_store::{Array, Hash, List, Set, SortedSet, Stream, StreamId, ValueRef};
 
 /// Elements that one command adds: none must keep its server busy for long.
@@ -295,43 +295,40 @@ fn write_stream(
     progress: &mut PartPlace,
     end: usize,
 ) -> bool {
-    let nth = |at: usize| stream.group_at(at).expect("the stream does not change meanwhile");
-    while out.len() < end {
-        progress.stream = match progress.stream {
-            StreamCursor::Entries(from) => write_entries(out, key, stream, from),
-            StreamCursor::Summary => {
-                write_summary(out, key, stream);
-                StreamCursor::Group(0)
-            }
-            StreamCursor::Group(at) if at == stream.groups().len() => StreamCursor::End,
-            StreamCursor::Group(at) => {
-                write_group(out, key, nth(at));
-                StreamCursor::Consumer(at, 0)
-            }
-            StreamCursor::Consumer(at, number) => {
-                let mut consumers = (number..).map_while(|number| nth(at).consumer_at(number));
-                for consumer in consumers.by_ref().take(ELEMENTS) {
-                    let mut call = CommandWriter::new(out, 5);
-                    call.word(b"XGROUP").word(b"CREATECONSUMER").word(key);
-                    call.word(nth(at).name()).word(consumer.name());
-                }
-                match consumers.next() {
-                    Some(_) => StreamCursor::Consumer(at, number + ELEMENTS),
-                    None => StreamCursor::Pending(at, StreamId::MIN),
-                }
-            }
-            StreamCursor::Pending(at, from) => {
-                let mut pending = nth(at).pending_from(from);
-                pending.by_ref().take(ELEMENTS_MAX).for_each(|one| write_pending(out, key, nth(at), one));
-                match pending.next() {
-                    Some((next, _)) => StreamCursor::Pending(at, next),
-                    None => StreamCursor::Group(at + 1),
-                }
-            }
-            StreamCursor::Owned(..) | StreamCursor::End => return false,
-        };
+    if !std::mem::replace(&mut progress.begun, true) {
+        write_groups_and_producers(out, key, stream);
     }
-    true
+    while let StreamCursor::Entries(from) = progress.stream {
+        if out.len() >= end {
+            return true;
+        }
+        progress.stream = write_entries(out, key, stream, from);
+    }
+    write_summary(out, key, stream);
+    false
+}
+
+/// Writes them as a dump, because no command can make a pending entry or an idempotence record of a removed entry.
+fn write_groups_and_producers(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
+    if stream.groups().len() == 0 && stream.producers().is_none() {
+        return;
+    }
+    let payload = dump_without_entries(stream).expect("memory takes every group");
+    CommandWriter::new(out, 4).word(b"RESTORE").word(key).number(0).word(&payload);
+    if let Some(known) = stream.producers() {
+        // A server that cannot read the dump goes on after the error, but stops at a command that it does not know.
+        CommandWriter::new(out, 4).word(b"XCFGSET").word(key).word(b"IDMP-DURATION").count(known.duration_s);
+        return;
+    }
+    // The version that Redis 7.0 reads has no time of a consumer's last success.
+    for group in stream.groups() {
+        for consumer in group.consumers().filter(|consumer| consumer.active_ms != Some(consumer.seen_ms)) {
+            let length = format!("{}:", group.name().len());
+            let record = [ACTIVE_RECORD, length.as_bytes(), group.name(), consumer.name()].concat();
+            let at = StreamId::new(consumer.active_ms.unwrap_or(0) as u64, 0);
+            CommandWriter::new(out, 4).word(b"XACK").word(key).word(&record).id(at);
+        }
+    }
 }
 
 fn write_entries(out: &mut Vec<u8>, key: &[u8], stream: &Stream, from: StreamId) -> StreamCursor {
@@ -360,32 +357,4 @@ fn write_summary(out: &mut Vec<u8>, key: &[u8], stream: &Stream) {
         .count(stream.entries_added())
         .word(b"MAXDELETEDID")
         .id(stream.max_deleted_id());
-    let Some(known) = stream.producers() else { return };
-    let mut call = CommandWriter::new(out, 6);
-    call.word(b"XCFGSET").word(key).word(b"IDMP-DURATION").count(known.duration_s);
-    call.word(b"IDMP-MAXSIZE").count(known.max as u64);
-    for (producer, messages) in known.iter() {
-        // Entries that were deleted since cannot be named.
-        for (message, id) in messages.filter(|(_, id)| stream.contains(*id)) {
-            CommandWriter::new(out, 5).word(b"XIDMPRECORD").word(key).word(producer).word(message).id(id);
-        }
-    }
-}
-
-fn write_pending(out: &mut Vec<u8>, key: &[u8], group: &Group, (id, pending): (StreamId, &Pending)) {
-    let consumer = group.consumer(pending.consumer()).name();
-    let mut call = CommandWriter::new(out, 12);
-    call.word(b"XCLAIM").word(key).word(group.name()).word(consumer).number(0).id(id);
-    call.word(b"TIME").number(pending.delivered_ms).word(b"RETRYCOUNT").count(pending.deliveries);
-    call.word(b"JUSTID").word(b"FORCE");
-}
-
-fn write_group(out: &mut Vec<u8>, key: &[u8], group: &Group) {
-    let mut call = CommandWriter::new(out, 7);
-    call.word(b"XGROUP").word(b"CREATE").word(key).word(group.name()).id(group.last_id());
-    call.word(b"ENTRIESREAD");
-    match group.entries_read() {
-        Some(count) => call.count(count),
-        None => call.number(-1),
-    };
 }

@@ -5,11 +5,12 @@ use super::output::RdbOutput;
 use super::read_value::ValueReader;
 use super::templates::named_hash;
 use super::value_aux::ValueAuxField;
+use super::write_stream::write_without_entries;
 use super::write_value::{kind_of, write_value};
 use super::{RdbDialect, VERSION_DEFAULT, VERSION_MAX, VERSION_MIN_WRITTEN, VERSION_PRODUCERS, kind, mark};
 use crate::error::{Error, ErrorKind};
 use crc_fast::{CrcAlgorithm, checksum};
-use redoubt_store::{EncodingLimits, Sketch, Value, ValueRef};
+use redoubt_store::{EncodingLimits, Sketch, Stream, Value, ValueRef};
 
 const VERSION_LEN: usize = 2;
 const CHECKSUM_LEN: usize = 8;
@@ -57,6 +58,16 @@ fn written(value: ValueRef<'_>, version: u32) -> Result<Vec<u8>, Error> {
     let kind = kind_of(value, version);
     output.byte(kind);
     write_value(&mut output, kind, value)?;
+    Ok(framed(output.into_inner()?, version))
+}
+
+/// Serializes the groups and producers of a stream as a stream without entries, in the oldest version that has them.
+pub(crate) fn dump_without_entries(stream: &Stream) -> Result<Vec<u8>, Error> {
+    let version = if stream.producers().is_some() { VERSION_PRODUCERS } else { VERSION_MIN_WRITTEN };
+    let (mut output, kind) =
+        (RdbOutput::new(Vec::new(), false, true), kind_of(ValueRef::Stream(stream), version));
+    output.byte(kind);
+    write_without_entries(&mut output, kind, stream)?;
     Ok(framed(output.into_inner()?, version))
 }
 

@@ -12,7 +12,30 @@ use std::io::Write;
 const SAME_FIELDS: i64 = 2;
 
 pub(super) fn write_stream<W: Write>(out: &mut RdbOutput<W>, kind: u8, stream: &Stream) -> Result<(), Error> {
-    let mut progress = PartPlace { begun: true, ..PartPlace::default() };
+    write_from(out, kind, stream, StreamCursor::default())
+}
+
+/// Writes a stream as if it had never had an entry, with its groups and its producers.
+pub(super) fn write_without_entries<W: Write>(
+    out: &mut RdbOutput<W>,
+    kind: u8,
+    stream: &Stream,
+) -> Result<(), Error> {
+    // Blocks and entries; then the last, the first and the greatest deleted id.
+    (0..2).for_each(|_| out.length(0));
+    (0..3).for_each(|_| out.id(StreamId::MIN));
+    out.length(0);
+    out.length(stream.groups().len() as u64);
+    write_from(out, kind, stream, StreamCursor::Group(0))
+}
+
+fn write_from<W: Write>(
+    out: &mut RdbOutput<W>,
+    kind: u8,
+    stream: &Stream,
+    from: StreamCursor,
+) -> Result<(), Error> {
+    let mut progress = PartPlace { begun: true, stream: from, ..PartPlace::default() };
     while write_stream_part(out, kind, stream, &mut progress)? {}
     match stream.producers() {
         Some(known) if kind == kind::STREAM_4 => write_producers(out, known),

@@ -122,7 +122,8 @@ impl RestoreTarget {
                     shard.address.shown()
                 ));
             }
-            target.shards.push(KeySender::new(client, existing));
+            let is_redoubt = info(&mut client, "server")?.contains_key("redoubt_version");
+            target.shards.push(KeySender::new(client, existing, is_redoubt));
             target.slots.extend(slots.into_iter().map(|slots| (slots, number)));
         }
         Ok(target)

@@ -3,7 +3,7 @@
 use redoubt_server::log::frame;
 use redoubt_server::persistence::PartPlace;
 use redoubt_server::persistence::aof::write_key_part;
-use redoubt_server::persistence::rdb::{KeyRecord, VERSION_MIN_WRITTEN, dump_as};
+use redoubt_server::persistence::rdb::{KeyRecord, VERSION_MIN_WRITTEN, dump, dump_as};
 use redoubt_server::remote::{Client, Frame, slot_of, text};
 use redoubt_server::store::ValueRef;
 use redoubt_server::store::search::OwnedCall;
@@ -16,6 +16,8 @@ const AHEAD_BYTES: usize = 8 << 20;
 const SEND_BYTES: usize = 64 << 10;
 /// Bytes of a value that is sent in one call. A longer one would hold up other clients, and replicas.
 const VALUE_BYTES: usize = 4 << 20;
+/// The same for a stream that goes to Redoubt. In parts, its consumers lose the time of their last success.
+const STREAM_BYTES: usize = 256 << 20;
 
 /// Treatment of a restored key that already exists on the target server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,6 +51,8 @@ pub(super) enum RestoreOutcome {
 pub(super) struct KeySender {
     client: Client,
     existing: ExistingKeyPolicy,
+    /// True if the server is Redoubt, which reads exact dumps. Others get the oldest version.
+    is_redoubt: bool,
     db: u64,
     out: Vec<u8>,
     awaited: std::collections::VecDeque<ExpectedReply>,
@@ -59,9 +63,9 @@ pub(super) struct KeySender {
 }
 
 impl KeySender {
-    pub(super) fn new(client: Client, existing: ExistingKeyPolicy) -> KeySender {
+    pub(super) fn new(client: Client, existing: ExistingKeyPolicy, is_redoubt: bool) -> KeySender {
         let (out, awaited) = (Vec::new(), std::collections::VecDeque::new());
-        KeySender { client, existing, db: 0, out, awaited, bytes: 0, kept: 0 }
+        KeySender { client, existing, is_redoubt, db: 0, out, awaited, bytes: 0, kept: 0 }
     }
 
     /// Sends the commands that restore one key, unless it has expired. The result says which of the two happened.
@@ -99,11 +103,18 @@ impl KeySender {
             self.set(record, text.as_bytes(&mut itoa::Buffer::new()));
             return self.sent(ExpectedReply::Key);
         }
-        let value = dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN).map_err(|error| error.to_string())?;
-        // No commands make a sketch or the graph of a vector set as they are.
-        let is_whole =
-            matches!(record.value.as_ref(), ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_));
-        if value.len() > VALUE_BYTES && !is_whole {
+        let value = match self.is_redoubt {
+            true => dump(record.value.as_ref()),
+            false => dump_as(record.value.as_ref(), VERSION_MIN_WRITTEN),
+        };
+        let value = value.map_err(|error| error.to_string())?;
+        let whole_bytes = match record.value.as_ref() {
+            // No commands make a sketch or the graph of a vector set as they are.
+            ValueRef::Sketch(_) | ValueRef::Json(_) | ValueRef::Vectors(_) => usize::MAX,
+            ValueRef::Stream(_) if self.is_redoubt => STREAM_BYTES,
+            _ => VALUE_BYTES,
+        };
+        if value.len() > whole_bytes {
             drop(value);
             return self.restore_in_parts(record);
         }

@@ -1,12 +1,12 @@
 //! Turns the inspection of a server into findings about migrating it. No I/O.
 
 use super::MigrateOptions;
-use super::profile::{CARRIED, ServerProfile, TYPES};
+use super::profile::{CARRIED, ServerProfile};
 use super::server::{can_follow, databases, keys, major};
 use redoubt_server::commands::specs::module::BUILT_IN;
 use redoubt_server::commands::table;
 use redoubt_server::config::Source;
-use redoubt_server::store::sketches::TYPE_NAMES;
+use redoubt_server::store::ValueRef;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Formatter};
 
@@ -57,7 +57,7 @@ pub(super) fn findings(
     let mut findings = Vec::new();
     let mut add = |blocks, text: String| findings.push(MigrationFinding { blocks, text });
     about_following(profile, from, copies, &mut add);
-    let is_foreign = |kind: &str| !TYPES.contains(&kind) && !TYPE_NAMES.contains(&kind);
+    let is_foreign = |kind: &str| !ValueRef::type_names().any(|known| known == kind);
     let foreign = profile.types.iter().filter(|(kind, _)| is_foreign(kind));
     let foreign = foreign.map(|(kind, found)| (format!("type {kind}"), found));
     let unreadable = profile.unreadable.iter().map(|(kind, found)| (format!("a kind of {kind}"), found));

@@ -4,6 +4,8 @@
 use super::{LoadError, Options, append, snapshot};
 use redoubt_clock::unix_ms;
 use redoubt_commands::CommandError;
+use redoubt_engine::errors::IMPORT_OPEN;
+use redoubt_engine::situation::Situation;
 use redoubt_files::snapshot::Busy;
 use redoubt_links::Replicated;
 use redoubt_persistence::aof::Directory;
@@ -35,12 +37,14 @@ pub(crate) struct ReloadOptions {
 struct ReloadGuard<'s>(&'s Replicated);
 
 impl<'s> ReloadGuard<'s> {
-    fn begin(shared: &'s Replicated) -> ReloadGuard<'s> {
+    fn begin(shared: &'s Replicated) -> Result<ReloadGuard<'s>, CommandError> {
+        // First: an import that is not sealed yet fails.
+        shared.keyspace.note_flush();
         shared.loading.begin(0);
         let alone = ReloadGuard(shared);
         // What was admitted before is done now.
         shared.quiesce_blocking();
-        alone
+        if shared.situation.any(Situation::FLUSHES_PAUSED) { Err(IMPORT_OPEN) } else { Ok(alone) }
     }
 }
 
@@ -60,7 +64,7 @@ fn said(error: &LoadError) {
 /// # Errors
 /// When the data could not be saved, and nothing has changed then, or not be loaded: part of it may be there.
 pub(crate) fn reload(shared: &Arc<Replicated>, how: ReloadOptions) -> Result<(), CommandError> {
-    let _alone = ReloadGuard::begin(shared);
+    let _alone = ReloadGuard::begin(shared)?;
     shared.replication.while_still(|| {
         if how.save {
             save(shared)?;
@@ -92,7 +96,7 @@ pub(crate) fn reload(shared: &Arc<Replicated>, how: ReloadOptions) -> Result<(),
 /// # Errors
 /// When there is none, and nothing has changed then, or when not all of it can be loaded.
 pub(crate) fn load_append_only(shared: &Arc<Replicated>) -> Result<(), CommandError> {
-    let _alone = ReloadGuard::begin(shared);
+    let _alone = ReloadGuard::begin(shared)?;
     shared.replication.while_still(|| {
         while shared.aof.waiting_bytes() > 0 && !shared.refusal.append_fails() {
             std::thread::sleep(LOOK_EVERY);

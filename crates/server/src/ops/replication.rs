@@ -139,6 +139,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         (NodeCommand::SlotsEnd, [_, _, _]) if is_filling && args.is(first + 2, cluster::VOID) => {
             super::cluster::end_taking(call, first, true)
         }
+        (NodeCommand::SlotsDigest, [_, _, _, ..]) if is_filling => super::cluster::compare_taken(call, first),
+        (NodeCommand::SlotsSeal, [_]) if is_filling => super::cluster::seal_taken(call, first),
+        (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
         _ => return None,
     })
 }

@@ -227,6 +227,8 @@ pub struct Keyspace {
     hidden: SlotSet,
     /// Slots that tools have moved, as far as they were told: no tool is shown their keys.
     leaving: SlotSet,
+    /// Number of times that a database was emptied or loaded anew.
+    flushes: AtomicUsize,
     indexes: Indexes,
 }
 
@@ -254,6 +256,7 @@ impl Keyspace {
             cuts: CutState::default(),
             hidden: SlotSet::default(),
             leaving: SlotSet::default(),
+            flushes: AtomicUsize::new(0),
             indexes: Indexes::default(),
         };
         // Nearly every server uses the first database: its tables are part of what an empty one takes.
@@ -275,6 +278,16 @@ impl Keyspace {
     /// Returns the set of slots that are about to be another server's, whose keys are no longer counted.
     pub fn leaving(&self) -> &SlotSet {
         &self.leaving
+    }
+
+    /// Returns a count that changes whenever keys may have gone that nobody named, hidden ones included.
+    pub fn flushes(&self) -> usize {
+        self.flushes.load(std::sync::atomic::Ordering::SeqCst)
+    }
+
+    /// Changes the count of `flushes`.
+    pub fn note_flush(&self) {
+        self.flushes.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
     }
 
     /// Number of databases.

@@ -30,7 +30,7 @@ pub struct AppCallError {
 }
 
 impl AppCallError {
-    fn new(error: &RedisError) -> AppCallError {
+    pub(super) fn new(error: &RedisError) -> AppCallError {
         let code = error.code().unwrap_or_default();
         let is_refusal = outcome::is_refusal(code) || code == "EXECABORT";
         AppCallError { is_refusal, text: error.to_string() }

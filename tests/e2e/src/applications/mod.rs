@@ -8,7 +8,9 @@ mod jobs;
 mod library;
 mod limits;
 mod locks;
+mod pops;
 mod streams;
+mod tallies;
 mod tasks;
 mod world;
 
@@ -47,7 +49,7 @@ pub struct AppKind {
 }
 
 /// All applications.
-pub static ALL: [AppKind; 9] = [
+pub static ALL: [AppKind; 11] = [
     AppKind { name: "counters", is_foreign: false, start: counters::start },
     AppKind { name: "jobs", is_foreign: false, start: jobs::start },
     AppKind { name: "fetch", is_foreign: false, start: fetch::start },
@@ -55,6 +57,8 @@ pub static ALL: [AppKind; 9] = [
     AppKind { name: "streams", is_foreign: false, start: streams::start },
     AppKind { name: "locks", is_foreign: false, start: locks::start },
     AppKind { name: "limits", is_foreign: false, start: limits::start },
+    AppKind { name: "tallies", is_foreign: false, start: tallies::start },
+    AppKind { name: "pops", is_foreign: false, start: pops::start },
     AppKind { name: "bullmq", is_foreign: true, start: library::bullmq },
     AppKind { name: "celery", is_foreign: true, start: library::celery },
 ];

@@ -23,6 +23,8 @@ pub enum Trouble {
     HandOver,
     /// The applications' slots move to other shards, again and again.
     SlotsMove,
+    /// A shard without keys of its own is flushed while slots move to it, again and again.
+    TargetIsFlushed,
     /// Clients get another password, and later the former one ends.
     PasswordChanges,
     /// Snapshots, rewrites and changed settings.
@@ -33,9 +35,10 @@ pub enum Trouble {
     ClientsDisconnect,
 }
 
-/// All kinds; the first only in clusters.
-const ALL: [Trouble; 10] = [
+/// All kinds; the first two only in clusters.
+const ALL: [Trouble; 11] = [
     Trouble::SlotsMove,
+    Trouble::TargetIsFlushed,
     Trouble::MemoryFills,
     Trouble::SavesFail,
     Trouble::ReplicaDies,
@@ -76,7 +79,7 @@ impl Trouble {
 
     /// Any kind that these servers can have. In a cluster every third time slots move.
     pub(super) fn choose(rng: &mut Rng, is_cluster: bool) -> Trouble {
-        let kinds = &ALL[usize::from(!is_cluster)..];
+        let kinds = &ALL[2 * usize::from(!is_cluster)..];
         if is_cluster && rng.u8(0..3) == 0 { Trouble::SlotsMove } else { kinds[rng.usize(0..kinds.len())] }
     }
 }
@@ -127,6 +130,7 @@ impl FaultInjector<'_> {
             Trouble::PrimaryDies => self.kill(true),
             Trouble::HandOver => self.hand_over(),
             Trouble::SlotsMove => self.move_slots(),
+            Trouble::TargetIsFlushed => self.flush_target(),
             Trouble::PasswordChanges => self.change_password(),
             Trouble::SettingsChange => {
                 let words: Vec<String> = WORK[self.rng.usize(0..WORK.len())]
@@ -256,6 +260,32 @@ impl FaultInjector<'_> {
                 self.deployment.move_slot(slot.int(), *to);
             }
         }
+        Ok(())
+    }
+
+    /// Moves all keys away from a shard, and flushes it while one of the applications' slots comes back.
+    fn flush_target(&mut self) -> Result<()> {
+        // DBSIZE leaves out keys that are being imported, so no application may lose anything by this.
+        const FLUSH: &str = "if redis.call('DBSIZE') == 0 then return redis.call('FLUSHALL') end";
+        let mut primaries: Vec<usize> =
+            self.deployment.primaries().into_iter().map(|(node, _)| node).collect();
+        self.rng.shuffle(&mut primaries);
+        let [target, other, ..] = primaries[..] else { return Ok(()) };
+        let (end, mut flushes) = (Instant::now() + Duration::from_secs(4), 0);
+        while Instant::now() < end {
+            let ask = |words: &[&str]| self.deployment.ask(target, words).filter(|reply| !reply.is_error());
+            let own = ask(&["RANDOMKEY"]).filter(|key| !key.is_nil()).map(|key| key.text());
+            let key = own.as_deref().unwrap_or(TAGS[self.rng.usize(0..TAGS.len())]);
+            let Some(slot) = ask(&["CLUSTER", "KEYSLOT", key]).map(|slot| slot.int()) else { continue };
+            if own.is_some() {
+                self.deployment.move_slot(slot, other);
+                continue;
+            }
+            ask(&["CLUSTER", "MIGRATION", "IMPORT", &slot.to_string(), &slot.to_string()]);
+            flushes +=
+                (0..5).filter_map(|_| ask(&["EVAL", FLUSH, "0"])).filter(|reply| !reply.is_nil()).count();
+        }
+        println!("    {flushes} flushes");
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use crate::args::{Args, Cursor};
 use crate::context::Context;
 use crate::error::CommandError;
 use redoubt_resp::Reply;
-use redoubt_store::types::stream::Producers;
+use redoubt_store::types::stream::{ACTIVE_RECORD, Producers};
 use redoubt_store::{Key, Stream, StreamId};
 use std::borrow::Cow;
 use xxhash_rust::xxh3::Xxh3;
@@ -106,7 +106,7 @@ impl<'a> IdempotencyKey<'a> {
     }
 }
 
-/// Applies an idempotence record, which the log carries in place of XACK's group name. Returns false if `record` is not one.
+/// Applies a record that the log or a file carries in place of XACK's group name. Returns false if `record` is not one.
 pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
     let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<usize>().ok();
     let split = |text: &[u8]| {
@@ -125,6 +125,14 @@ pub(super) fn apply(stream: &mut Stream, record: &[u8], id: &[u8]) -> bool {
         && let Some(max) = number(&rest)
     {
         limit(stream, Some(duration_s as u64), Some(max));
+        return true;
+    }
+    if let Some((len, rest)) = record.strip_prefix(ACTIVE_RECORD).and_then(split)
+        && let (Some((group, consumer)), Ok(at)) = (rest.split_at_checked(len), id::parse(id, 0))
+        && let Some(group) = stream.group_mut(group)
+        && let Some(consumer) = group.find_consumer(consumer)
+    {
+        group.consumer_mut(consumer).active_ms = Some(at.ms as i64).filter(|at| *at != 0);
         return true;
     }
     false

@@ -2,18 +2,22 @@
 //! what was copied.
 
 use super::changes::SlotChanges;
+use super::comparison::SlotComparison;
 use super::coverage::{CopyCoverage, MigratingKey};
 use super::link::MigrationLink;
 use super::task::MigrationTask;
 use crate::Shared;
 use redoubt_clock::unix_ms;
 use redoubt_engine::slots::SlotBounds;
-use redoubt_persistence::{PartPlace, aof, rdb};
+use redoubt_persistence::{aof, rdb};
 use redoubt_store::{Lasting, Txn, Value};
+use std::time::{Duration, Instant};
 
 /// Bytes of values that are made while their partition is locked.
 const SLICE_BYTES: usize = 32 * 1024;
-/// Elements from which on a value is copied as a whole, and put into commands when the lock is let go.
+/// Most slices that are made at once. Where the lock is hard to get, each millisecond of waiting for it earns one.
+const SLICES_MAX: usize = 32;
+/// Elements from which on a value is cloned under the lock, and serialized without it.
 const LONG_FROM: usize = 2048;
 /// Bytes of the log that are read at once.
 const PIECE_BYTES: u64 = 256 * 1024;
@@ -30,6 +34,9 @@ pub(super) struct SlotCopy<'m> {
     slots: SlotBounds,
     coverage: CopyCoverage,
     changes: SlotChanges<'m>,
+    /// `None` if the target is of a version that compares nothing.
+    comparison: Option<SlotComparison>,
+    is_complete: bool,
 }
 
 impl<'m> SlotCopy<'m> {
@@ -41,14 +48,22 @@ impl<'m> SlotCopy<'m> {
         shared: &'m Shared,
         task: &'m MigrationTask,
         slots: SlotBounds,
+        compares: bool,
     ) -> Result<SlotCopy<'m>, String> {
-        let coverage = CopyCoverage::new(slots, shared.keyspace.databases());
-        Ok(SlotCopy { shared, task, slots, coverage, changes: SlotChanges::new(shared)? })
+        let databases = shared.keyspace.databases();
+        let (coverage, changes) = (CopyCoverage::new(slots, databases), SlotChanges::new(shared)?);
+        let comparison = compares.then(|| SlotComparison::new(slots, databases));
+        Ok(SlotCopy { shared, task, slots, coverage, changes, comparison, is_complete: false })
     }
 
-    /// True if the target has all keys, as of the last read of the changes.
+    /// True if all keys and their digests were sent, as of the last read of the changes.
     pub(super) fn is_complete(&self) -> bool {
-        self.coverage.is_complete()
+        self.is_complete
+    }
+
+    /// Ends a complete copy of slots that nobody changes any more.
+    pub(super) fn seal(&self, link: &mut MigrationLink) {
+        self.comparison.iter().for_each(|comparison| comparison.seal(link));
     }
 
     /// True if the data was flushed meanwhile, so that the copy must start over.
@@ -56,11 +71,12 @@ impl<'m> SlotCopy<'m> {
         self.changes.is_emptied()
     }
 
-    /// Sends what has changed, and the next keys. Afterwards everything that was sent is as it was at one moment in between.
+    /// Sends what has changed, and the next keys or digests. Afterwards everything that was sent is as it was at one moment in
+    /// between. Returns how long it has waited for the partition.
     ///
     /// # Errors
     /// Returns why it cannot go on.
-    pub(super) fn step(&mut self, link: &mut MigrationLink) -> Result<(), String> {
+    pub(super) fn step(&mut self, link: &mut MigrationLink) -> Result<Duration, String> {
         while self.changes.lag() > TAIL_BYTES {
             self.check()?;
             self.changes.read(PIECE_BYTES, &mut self.coverage, link)?;
@@ -69,31 +85,42 @@ impl<'m> SlotCopy<'m> {
         let space = &self.shared.keyspace;
         let (partition, mut txn) =
             (space.partition_of(self.slots.0), Txn::new(space, unix_ms(), fastrand::Rng::new()));
+        let asked = Instant::now();
         self.shared.lock_in_turn(&mut txn, partition).map_err(|error| error.to_string())?;
+        let waited = asked.elapsed();
+        let slice = SLICE_BYTES * (waited.as_millis() as usize).clamp(1, SLICES_MAX);
         // Nobody changes these slots meanwhile: what is read here is all, and comes before what is copied here.
         txn.judge_nothing();
         txn.keep_expired = true;
         self.changes.read(self.changes.lag(), &mut self.coverage, link)?;
-        self.walk(&mut txn, link)?;
+        if self.is_emptied() {
+            return Ok(waited);
+        }
+        self.walk(&mut txn, slice, link)?;
         let lacking = self.coverage.take_lacking().into_iter();
         let copied: Vec<CopiedKey> = lacking.map(|name| copy(&mut txn, name)).collect();
+        self.is_complete = self.coverage.is_complete() && copied.is_empty();
+        if let Some(comparison) = self.comparison.as_mut().filter(|_| self.is_complete) {
+            comparison.step(&mut txn, self.coverage.take_changed(), slice, link);
+            self.is_complete = comparison.is_complete();
+        }
         drop(txn);
         link.flow().map_err(|error| error.to_string())?;
-        copied.into_iter().try_for_each(|copied| self.send(copied, link))
+        copied.into_iter().try_for_each(|copied| self.send(copied, link))?;
+        Ok(waited)
     }
 
     /// Adds the next keys to what is sent, those of many slots if there are few.
-    fn walk(&mut self, txn: &mut Txn<'_>, link: &mut MigrationLink) -> Result<(), String> {
+    fn walk(&mut self, txn: &mut Txn<'_>, slice: usize, link: &mut MigrationLink) -> Result<(), String> {
         let (mut bytes, mut failed) = (0, None);
-        while let Some((db, slot, cursor)) = self.coverage.next().filter(|_| bytes < SLICE_BYTES) {
+        while let Some((db, slot, cursor)) = self.coverage.next().filter(|_| bytes < slice) {
             txn.set_db(db);
             let coverage = &mut self.coverage;
             let next = txn.walk_slot(slot, cursor, LONG_FROM, |key, value, lasting| {
                 let Some(value) = value else { return coverage.put_off(db, key.bytes) };
                 match rdb::dump(value) {
                     Ok(value) => {
-                        let at = lasting.expire_ms.unwrap_or(0).to_string();
-                        link.add(db, &[b"RESTORE", key.bytes, at.as_bytes(), &value, b"REPLACE", b"ABSTTL"]);
+                        link.add(db, &restore(key.bytes, &expiry_word(lasting), &value));
                         if lasting.is_blessed {
                             aof::write_blessing(link.select(db), key.bytes);
                         }
@@ -111,26 +138,19 @@ impl<'m> SlotCopy<'m> {
         Ok(())
     }
 
-    /// Sends a key as the commands that make it, a part at a time.
+    /// Sends a key that was cloned, a part of its dump at a time.
     fn send(&self, ((db, name), value): CopiedKey, link: &mut MigrationLink) -> Result<(), String> {
+        // RESTORE would keep the protection from eviction of the key that it replaces.
         link.add(db, &[b"UNLINK", &name]);
         let Some((value, lasting)) = value else { return Ok(()) };
-        let (mut cursor, mut bytes, mut more) = (PartPlace::default(), 0, true);
-        while more {
-            self.check()?;
-            let out = link.select(db);
-            let before = out.len();
-            more = aof::write_key_part(out, &name, value.as_ref(), lasting.expire_ms, &mut cursor);
-            if lasting.is_blessed && !more {
-                aof::write_blessing(out, &name);
-            }
-            bytes += out.len() - before;
-            let is_text = matches!(value, Value::Int(_) | Value::Bytes(_) | Value::Raw(_));
-            let sent = if more && is_text { link.send() } else { link.flow() };
-            sent.map_err(|error| error.to_string())?;
+        let dump = rdb::dump(value.as_ref()).map_err(|error| error.to_string())?;
+        drop(value);
+        link.send_in_parts(db, &restore(&name, &expiry_word(lasting), &dump), || self.check())?;
+        if lasting.is_blessed {
+            aof::write_blessing(link.select(db), &name);
         }
-        self.task.count(bytes);
-        Ok(())
+        self.task.count(name.len() + dump.len());
+        link.flow().map_err(|error| error.to_string())
     }
 
     /// Fails if the migration was cancelled or the target lags too far behind.
@@ -147,6 +167,15 @@ impl<'m> SlotCopy<'m> {
         }
         Ok(())
     }
+}
+
+fn expiry_word(lasting: Lasting) -> String {
+    lasting.expire_ms.unwrap_or(0).to_string()
+}
+
+/// Returns the command that gives the target a value. Values of all types and sizes move this way.
+fn restore<'a>(name: &'a [u8], expiry: &'a str, dump: &'a [u8]) -> [&'a [u8]; 6] {
+    [b"RESTORE", name, expiry.as_bytes(), dump, b"REPLACE", b"ABSTTL"]
 }
 
 fn copy(txn: &mut Txn<'_>, name: MigratingKey) -> CopiedKey {

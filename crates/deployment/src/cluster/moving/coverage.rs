@@ -19,13 +19,45 @@ pub(super) struct AffectedKey<'a> {
     pub(super) is_written: bool,
 }
 
-/// Tracks which keys of migrating slots the target has as they are here, apart from changes not yet read from the log:
-/// the position of the scan, and the keys that still have to be copied.
-pub(super) struct CopyCoverage {
+/// The position of a walk over some slots in all databases.
+pub(super) struct SlotWalk {
     slots: SlotBounds,
     databases: usize,
     /// The walk goes on there: database, slot, and place in the slot.
     next: (usize, u16, u64),
+}
+
+impl SlotWalk {
+    pub(super) fn new(slots: SlotBounds, databases: usize) -> SlotWalk {
+        SlotWalk { slots, databases, next: (0, slots.0, 0) }
+    }
+
+    /// Returns the database, slot and cursor at which the walk continues; `None` once it has ended.
+    pub(super) fn next(&self) -> Option<(usize, u16, u64)> {
+        (self.next.0 < self.databases).then_some(self.next)
+    }
+
+    /// Records the scan cursor that the walk has reached in its slot; 0 at the slot's end.
+    pub(super) fn advance(&mut self, cursor: u64) {
+        let (db, slot, _) = self.next;
+        self.next = match cursor {
+            0 if slot == self.slots.1 => (db + 1, self.slots.0, 0),
+            0 => (db, slot + 1, 0),
+            _ => (db, slot, cursor),
+        };
+    }
+
+    fn covers(&self, slot: u16) -> bool {
+        (self.slots.0..=self.slots.1).contains(&slot)
+    }
+}
+
+/// Tracks which keys of migrating slots the target has as they are here, apart from changes not yet read from the log:
+/// the position of the scan, and the keys that still have to be copied.
+pub(super) struct CopyCoverage {
+    walk: SlotWalk,
+    /// Keys that were changed since `take_changed`; none are collected before its first call.
+    changed: Option<HashSet<MigratingKey>>,
     /// Keys before that which the other side lacks, or has in an earlier state.
     lacking: HashSet<MigratingKey>,
     /// Keys whose values are long. They are copied one by one, after all others: then few changes are of them and of what is not copied.
@@ -36,30 +68,28 @@ pub(super) struct CopyCoverage {
 
 impl CopyCoverage {
     pub(super) fn new(slots: SlotBounds, databases: usize) -> CopyCoverage {
-        let next = (0, slots.0, 0);
         CopyCoverage {
-            slots,
-            databases,
-            next,
+            walk: SlotWalk::new(slots, databases),
+            changed: None,
             lacking: HashSet::new(),
             long: HashSet::new(),
             is_interdependent: false,
         }
     }
 
-    /// Returns the database, slot and cursor at which the scan continues; `None` once it has ended.
+    /// As `SlotWalk::next`.
     pub(super) fn next(&self) -> Option<(usize, u16, u64)> {
-        (self.next.0 < self.databases).then_some(self.next)
+        self.walk.next()
     }
 
-    /// Records the scan cursor that the copy has reached in its slot; 0 at the slot's end.
+    /// As `SlotWalk::advance`.
     pub(super) fn advance(&mut self, cursor: u64) {
-        let (db, slot, _) = self.next;
-        self.next = match cursor {
-            0 if slot == self.slots.1 => (db + 1, self.slots.0, 0),
-            0 => (db, slot + 1, 0),
-            _ => (db, slot, cursor),
-        };
+        self.walk.advance(cursor);
+    }
+
+    /// Returns the keys that were changed since the last call.
+    pub(super) fn take_changed(&mut self) -> impl Iterator<Item = MigratingKey> + use<> {
+        self.changed.replace(HashSet::new()).into_iter().flatten()
     }
 
     /// Marks a long key that the scan has met, so that its value is copied later.
@@ -95,6 +125,11 @@ impl CopyCoverage {
     /// True if the target has these keys as they were before a change, and so can replay it. If not, the written keys
     /// that it had are marked for copying again.
     pub(super) fn repeats(&mut self, keys: &[AffectedKey<'_>]) -> bool {
+        if let Some(changed) = &mut self.changed {
+            let written =
+                keys.iter().filter(|touched| touched.is_written && self.walk.covers(touched.key.slot));
+            changed.extend(written.map(|touched| (touched.db, touched.key.bytes.into())));
+        }
         let slot = keys.first().map(|touched| touched.key.slot);
         if keys.iter().all(|touched| self.has(touched) && Some(touched.key.slot) == slot) {
             return true;
@@ -111,8 +146,8 @@ impl CopyCoverage {
 
     fn has(&self, touched: &AffectedKey<'_>) -> bool {
         let AffectedKey { db, key, .. } = touched;
-        (self.slots.0..=self.slots.1).contains(&key.slot)
-            && (*db, key.slot, key.place()) < self.next
+        self.walk.covers(key.slot)
+            && (*db, key.slot, key.place()) < self.walk.next
             && (self.lacking.is_empty() || !self.lacking.contains(&(*db, key.bytes.into())))
     }
 }

@@ -1,8 +1,9 @@
 //! One group of slots on its way to another shard.
 
+use super::catch_up::{CatchUp, CatchUpStep};
 use super::copy::SlotCopy;
 use super::imports::VOID;
-use super::link::MigrationLink;
+use super::link::{MigrationLink, UNKNOWN};
 use super::task::MigrationTask;
 use crate::Shared;
 use crate::ha::{Ha, Request};
@@ -17,16 +18,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Once a round of sending changes takes no longer than this, the next is the final one, during which clients wait.
-const LAST_ROUND: Duration = Duration::from_millis(10);
-/// Rounds after which the last comes although they take longer, unless clients would not wait so long.
-const ROUNDS_MAX: usize = 50;
 /// Between two tries to have the nodes agree.
 const AGAIN: Duration = Duration::from_millis(100);
 /// Between two looks at what they have agreed on.
 const LOOK: Duration = Duration::from_micros(100);
-/// Part of the answer of a node that knows no `slot-stream`.
-const UNKNOWN: &str = "Unrecognized REPLCONF option";
 
 /// Source and target shard of a slot migration, with their epochs at the time of the decision.
 #[derive(Clone, Copy, Debug)]
@@ -65,13 +60,14 @@ impl GroupMigration<'_> {
     /// Copies the group and hands it over. False if all data were removed meanwhile.
     fn attempt(&self, link: &mut MigrationLink) -> Result<bool, String> {
         self.begin(link)?;
-        let mut copy = SlotCopy::new(self.shared, self.task, self.slots)?;
+        let compares = link.compares().map_err(|error| error.to_string())?;
+        let mut copy = SlotCopy::new(self.shared, self.task, self.slots, compares)?;
         self.add_indexes(link);
-        let mut rounds = 0;
+        let mut catch_up = CatchUp::default();
         loop {
             self.check()?;
             let began = Instant::now();
-            copy.step(link)?;
+            let waited = copy.step(link)?;
             if copy.is_emptied() {
                 return Ok(false);
             }
@@ -79,19 +75,20 @@ impl GroupMigration<'_> {
                 continue;
             }
             link.settle().map_err(|error| error.to_string())?;
-            rounds += 1;
-            if began.elapsed() < LAST_ROUND {
-                break;
-            }
-            if rounds == ROUNDS_MAX {
-                let timeout = Duration::from_micros(self.ha.view().timing.handover.0 / 2);
-                if began.elapsed() > timeout {
+            // During the handover no new call competes for the partition.
+            match catch_up.after(began.elapsed() - waited, self.pause_limit()) {
+                CatchUpStep::Again => {}
+                CatchUpStep::HandOver => return self.hand_over(&mut copy, link),
+                CatchUpStep::GiveUp => {
                     return Err("clients change the slots faster than the other node takes it".into());
                 }
-                break;
             }
         }
-        self.hand_over(&mut copy, link)
+    }
+
+    /// Returns the longest time for which a step of the handover may make clients wait.
+    fn pause_limit(&self) -> Duration {
+        Duration::from_micros(self.ha.view().timing.handover.0 / 2)
     }
 
     /// Gives the search indexes to a shard without slots, which changes of indexes pass by. A later change begins the copy anew.
@@ -120,8 +117,8 @@ impl GroupMigration<'_> {
         let mut words: Vec<&[u8]> = vec![cluster.as_bytes()];
         words.extend(numbers.iter().map(String::as_bytes));
         words.extend([self.task.name().as_bytes(), ranges.as_bytes()]);
-        self.call(link, NodeCommand::SlotStream, &words).map_err(|error| match error.to_string() {
-            text if text.contains(UNKNOWN) => {
+        link.call_node(NodeCommand::SlotStream, &words).map_err(|error| match error.to_string() {
+            text if text.contains(UNKNOWN[0]) => {
                 "the other node is of an earlier version, which takes no slots from this one: upgrade it first".into()
             }
             text => text,
@@ -145,14 +142,18 @@ impl GroupMigration<'_> {
         let Some(slots) = &self.shared.slots else { return Err("this is no cluster".into()) };
         let partition = PartitionSet::of(self.shared.keyspace.partition_of(self.slots.0));
         let drain = |limit| self.shared.drain(partition, limit).map_err(|error| error.to_string());
+        reach(CallStage::Admitted, "handover");
         // Clients would wait as long as a script that holds the partition now.
         drain(None)?;
         let began = Instant::now();
         slots.hold(vec![self.slots]);
-        let drained = drain(Some(Duration::from_micros(self.ha.view().timing.handover.0 / 2)));
+        let drained = drain(Some(self.pause_limit()));
         reach(CallStage::Locked, "handover");
         let outcome = drained.and_then(|()| self.finish(copy, link)).and_then(|is_whole| match is_whole {
-            true => self.agree().map(|()| true),
+            true => {
+                reach(CallStage::Written, "handover");
+                self.agree().map(|()| true)
+            }
             false => Ok(false),
         });
         if outcome == Ok(true) {
@@ -173,7 +174,7 @@ impl GroupMigration<'_> {
         outcome
     }
 
-    /// Sends the last changes: nobody makes more. False if all data were removed meanwhile.
+    /// Sends the last changes and digests: nobody makes more. False if all data were removed meanwhile.
     fn finish(&self, copy: &mut SlotCopy<'_>, link: &mut MigrationLink) -> Result<bool, String> {
         loop {
             self.check()?;
@@ -182,6 +183,7 @@ impl GroupMigration<'_> {
                 return Ok(false);
             }
             if copy.is_complete() {
+                copy.seal(link);
                 return link.settle().map(|()| true).map_err(|error| error.to_string());
             }
         }
@@ -191,11 +193,7 @@ impl GroupMigration<'_> {
     /// holds `VOID` if the migration was given up.
     fn end(&self, link: &mut MigrationLink, more: &[&[u8]]) -> io::Result<()> {
         let (first, last) = (self.slots.0.to_string(), self.slots.1.to_string());
-        self.call(link, NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
-    }
-
-    fn call(&self, link: &mut MigrationLink, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
-        link.call(&command.request(self.shared.replication.node_protocol(), arguments))
+        link.call_node(NodeCommand::SlotsEnd, &[&[first.as_bytes(), last.as_bytes()], more].concat())
     }
 
     /// Proposes the change of owner until its outcome is certain. A lost proposal may still arrive, but retries are

@@ -1,14 +1,17 @@
 //! The target side of slot migrations, and cleanup of keys left in slots of other shards.
 
+use super::link::MigrationLink;
 use super::task::{MigrationState, MigrationTask};
 use crate::Shared;
 use parking_lot::Mutex;
 use redoubt_engine::client::{Client, flag};
+use redoubt_engine::drain::FlushHold;
 use redoubt_engine::foreign::{filled_slots, remove_slice};
 use redoubt_engine::slots::SlotBounds;
 use redoubt_ha::entry::TopologyEntry;
 use redoubt_ha::slot_move::{MoveOutcome, SlotMove};
 use redoubt_ha::topology::Topology;
+use redoubt_replication::NodeCommand;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::AcqRel, Ordering::Release};
 use std::time::{Duration, Instant};
@@ -39,10 +42,12 @@ struct SlotImport {
     plan: SlotMove,
     /// The move that the import belongs to.
     task: Arc<MigrationTask>,
-    /// Time at which the source left without ending the import.
+    /// Time at which the source left without ending the import, or was last asked for its outcome.
     left: Option<Instant>,
     /// True if this node has since caught up with all earlier Raft decisions.
     is_settled: bool,
+    /// Set once the source may propose the change of owner.
+    seal: Option<FlushHold>,
 }
 
 impl SlotImport {
@@ -55,7 +60,7 @@ impl SlotImport {
     }
 
     fn is_due(&self) -> bool {
-        !self.is_settled && self.left.is_some_and(|left| left.elapsed() > GRACE)
+        self.left.is_some_and(|left| left.elapsed() > GRACE)
     }
 
     /// True if the outcome of the migration is final. Until then the imported keys are kept: a partitioned source may
@@ -83,8 +88,17 @@ impl SlotImports {
             import.left = Some(Instant::now());
             replaces = true;
         }
-        imports.push(SlotImport { client: Arc::clone(client), plan, task, left: None, is_settled: false });
+        let client = Arc::clone(client);
+        imports.push(SlotImport { client, plan, task, left: None, is_settled: false, seal: None });
         replaces
+    }
+
+    /// Keeps the hold until the outcome of this client's import is known. False if the client has none any more.
+    pub(super) fn seal(&self, client: u64, hold: FlushHold) -> bool {
+        let mut imports = self.all.lock();
+        let import =
+            imports.iter_mut().find(|import| import.is_from(client) && !import.client.has(flag::CUT_OFF));
+        import.map(|import| import.seal = Some(hold)).is_some()
     }
 
     /// Ends an import. `have_come`: its slots belong to this node's shard now.
@@ -134,18 +148,32 @@ impl SlotImports {
     }
 
     /// Removes the imports whose source has disconnected, once their outcome is certain.
-    fn settle(&self, shared: &Shared) {
+    fn settle(&self, shared: &Arc<Shared>) {
         let Some(ha) = &shared.ha else { return };
-        let due: Vec<u64> =
-            self.all.lock().iter().filter(|import| import.is_due()).map(|import| import.client.id).collect();
-        let is_known = due.is_empty() || knows_all(shared);
-        let topology = &ha.view().topology;
-        let mut imports = self.all.lock();
-        let settled =
-            |import: &&mut SlotImport| is_known && import.left.is_some() && due.contains(&import.client.id);
-        imports.iter_mut().filter(settled).for_each(|import| import.is_settled = true);
-        imports.retain(|import| !import.is_over(topology));
+        let name = |import: &SlotImport| (import.client.id, import.plan, import.left);
+        let due: Vec<_> = self.all.lock().iter().filter(|import| import.is_due()).map(name).collect();
+        let is_new = self.all.lock().iter().any(|import| !import.is_settled && due.contains(&name(import)));
+        let is_known = !is_new || knows_all(shared);
+        let given_up: Vec<_> = due.iter().filter(|(_, plan, _)| source_keeps(shared, plan)).collect();
+        let (view, mut imports) = (ha.view(), self.all.lock());
+        imports.retain(|import| !given_up.contains(&&name(import)));
+        for import in imports.iter_mut().filter(|import| is_known && due.contains(&name(import))) {
+            (import.is_settled, import.left) = (true, Some(Instant::now()));
+        }
+        imports.retain(|import| !import.is_over(&view.topology));
     }
+}
+
+/// True if the source confirms that it serves the slots of an open move. It has given the move up then, because it holds
+/// them from the seal until the outcome is known.
+fn source_keeps(shared: &Arc<Shared>, plan: &SlotMove) -> bool {
+    let view = shared.ha.as_ref().map(|ha| ha.view());
+    let view = view.filter(|view| plan.verdict(&view.topology) == MoveOutcome::Open);
+    let source = view.and_then(|view| view.endpoint(view.topology.shards.get(&plan.from.0)?.primary.node));
+    let numbers = [plan.from.0.0, plan.from.1.0, plan.slots.0.into()].map(|number| number.to_string());
+    let link = source.and_then(|source| MigrationLink::connect(shared, &source).ok());
+    let words = numbers.each_ref().map(String::as_bytes);
+    link.is_some_and(|mut link| link.call_node(NodeCommand::SlotsKept, &words).is_ok())
 }
 
 /// Commits a no-op entry and waits until it is applied here, so that this node knows all earlier decisions.

@@ -4,11 +4,12 @@ use crate::Shared;
 use crate::ha::Endpoint;
 use redoubt_engine::log::frame;
 use redoubt_links::NodeCredentials;
-use redoubt_resp::ReplyScanner;
+use redoubt_replication::NodeCommand;
+use redoubt_resp::{Reply, ReplyScanner};
 use redoubt_system::tls::PeerSocket;
 use std::collections::VecDeque;
 use std::io;
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,8 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PACE: usize = 10;
 /// Bytes between two PINGs: only their answers are counted.
 const BLOCK: usize = 64 * 1024;
+/// Bytes of a long word that are written at once.
+const PART: usize = 256 * 1024;
 /// Bytes that may wait for their answers.
 const UNANSWERED_MAX: usize = 4 * 1024 * 1024;
+
+/// Parts of the answers of a node that does not know a command between nodes.
+pub(super) const UNKNOWN: [&str; 2] = ["Unrecognized REPLCONF option", "unknown version or verb"];
 
 /// A blocking, pipelined connection to another shard's primary, with its buffers. Carries migrating slots, and also
 /// calls that go to all shards.
@@ -35,6 +41,10 @@ pub(crate) struct MigrationLink {
     pings: VecDeque<usize>,
     /// Bytes since the last PING.
     unpinged: usize,
+    /// Version of the commands between nodes.
+    protocol: u8,
+    /// True if the other node compares digests, once it has been asked.
+    compares: Option<bool>,
 }
 
 impl MigrationLink {
@@ -64,7 +74,18 @@ impl MigrationLink {
         stream.set_write_timeout(Some(TIMEOUT))?;
         let stream = PeerSocket::new(stream, shared.tls.to_nodes())?;
         let (out, input, scanner, pings) = (Vec::new(), Vec::new(), ReplyScanner::default(), VecDeque::new());
-        let mut link = MigrationLink { stream, out, db: 0, input, scanner, pings, unpinged: 0 };
+        let protocol = shared.replication.node_protocol();
+        let mut link = MigrationLink {
+            stream,
+            out,
+            db: 0,
+            input,
+            scanner,
+            pings,
+            unpinged: 0,
+            protocol,
+            compares: None,
+        };
         if let Some(NodeCredentials { user, password }) = login {
             link.call(&[b"AUTH", user.as_bytes(), password.as_bytes()])?;
         }
@@ -75,6 +96,57 @@ impl MigrationLink {
     pub(crate) fn add(&mut self, db: usize, words: &[&[u8]]) {
         self.select(db);
         frame(&mut self.out, words);
+    }
+
+    /// Adds a command between nodes to what is sent next.
+    pub(super) fn add_node_command(&mut self, command: NodeCommand, arguments: &[&[u8]]) {
+        frame(&mut self.out, &command.request(self.protocol, arguments));
+    }
+
+    /// Runs a command between nodes, after everything before.
+    pub(super) fn call_node(&mut self, command: NodeCommand, arguments: &[&[u8]]) -> io::Result<()> {
+        self.call(&command.request(self.protocol, arguments))
+    }
+
+    /// Returns whether the other node, which is being filled, is of a version that compares digests.
+    pub(super) fn compares(&mut self) -> io::Result<bool> {
+        if self.compares.is_none() {
+            let answer = self.call_node(NodeCommand::SlotsDigest, &[b"0", b"0", b"0"]);
+            let is_unknown = |error: &io::Error| UNKNOWN.iter().any(|text| error.to_string().contains(text));
+            self.compares = Some(answer.is_ok());
+            answer.or_else(|error| if is_unknown(&error) { self.settle() } else { Err(error) })?;
+        }
+        Ok(self.compares == Some(true))
+    }
+
+    /// Gives the other node as much more time for its answers as this many bytes would take.
+    pub(super) fn allow_for(&mut self, bytes: usize) {
+        self.unpinged += bytes;
+    }
+
+    /// Sends a command with long words without copying them. If `check` fails between two parts, the connection ends.
+    pub(super) fn send_in_parts(
+        &mut self,
+        db: usize,
+        words: &[&[u8]],
+        check: impl Fn() -> Result<(), String>,
+    ) -> Result<(), String> {
+        Reply::new(self.select(db), false).array(words.len());
+        for word in words {
+            self.out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
+            for part in word.chunks(PART) {
+                self.out.extend_from_slice(part);
+                if self.out.len() >= PART
+                    && let Err(why) = check().and_then(|()| self.send().map_err(|error| error.to_string()))
+                {
+                    // The next command would be taken for the rest of this one. The socket may be closed already.
+                    let _ = self.stream.socket().shutdown(Shutdown::Both);
+                    return Err(why);
+                }
+            }
+            self.out.extend_from_slice(b"\r\n");
+        }
+        Ok(())
     }
 
     /// Adds commands for this database that are RESP arrays already.
@@ -105,7 +177,7 @@ impl MigrationLink {
         if self.unpinged >= BLOCK {
             self.ping()?;
         }
-        while self.pings.len() > 1 && self.pings.iter().sum::<usize>() > UNANSWERED_MAX {
+        while self.pings.iter().sum::<usize>() > UNANSWERED_MAX {
             self.await_pong()?;
         }
         Ok(())
@@ -151,37 +223,37 @@ impl MigrationLink {
         Ok(())
     }
 
-    /// Reads answers up to that of the next PING.
+    /// Reads answers up to that of the next PING, or up to the first error.
     fn await_pong(&mut self) -> io::Result<()> {
         let mut buffer = [0; 16 * 1024];
         let unanswered: usize = self.pings.iter().sum();
         let end = Instant::now() + TIMEOUT + Duration::from_micros((unanswered / PACE) as u64);
         let mut from = 0;
-        loop {
+        let outcome = loop {
             let next = self.scanner.next(&self.input).map_err(|_| io::ErrorKind::InvalidData)?;
             if let Some(end) = next {
                 let answer = &self.input[std::mem::replace(&mut from, end)..end];
                 if let Some(error) = answer.strip_prefix(b"-") {
-                    return Err(io::Error::other(String::from_utf8_lossy(error).trim_end().to_owned()));
+                    break Err(io::Error::other(String::from_utf8_lossy(error).trim_end().to_owned()));
                 }
                 if answer == b"+PONG\r\n" {
-                    break;
+                    self.pings.pop_front();
+                    break Ok(());
                 }
                 continue;
             }
             match self.stream.read(&mut buffer) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(0) => break Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(bytes) => self.input.extend_from_slice(&buffer[..bytes]),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < end => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time"));
+                    break Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time"));
                 }
-                Err(error) => return Err(error),
+                Err(error) => break Err(error),
             }
-        }
-        self.pings.pop_front();
+        };
         self.input.drain(..from);
         self.scanner.rebase(from);
-        Ok(())
+        outcome
     }
 }

@@ -46,6 +46,23 @@ fn write(machine: &mut RelayQueue, piece: usize, most: usize) -> Vec<u8> {
 }
 
 #[test]
+fn requests_for_another_shard_wait_until_those_before_are_answered() {
+    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    for (number, slot) in [Some(1), None, Some(2), Some(1)].into_iter().enumerate() {
+        machine.carry(&request(number), RequestTraits { slot, ..RequestTraits::default() });
+    }
+    for (slot, numbers) in [(1, 0..2), (2, 2..3), (1, 3..4)] {
+        ready(&mut machine);
+        assert_eq!(machine.first_slot(), Some(slot));
+        machine.withhold(|other| other != slot);
+        assert_eq!(machine.unsent_replies(), numbers.len());
+        assert_eq!(write(&mut machine, 7, usize::MAX), numbers.clone().flat_map(request).collect::<Vec<_>>());
+        assert_eq!(machine.received(&mut b":1\r\n".repeat(numbers.len()), &mut output), ReceiveStatus::Fine);
+    }
+    assert!(machine.is_idle() && !machine.withholds());
+}
+
+#[test]
 fn replies_go_through_without_a_copy() {
     let (mut machine, mut output) = (RelayQueue::default(), Output::default());
     ready(&mut machine);

@@ -397,7 +397,11 @@ impl ClientConnection {
     fn limits(&self) -> RequestLimits {
         let local = self.worker.local.borrow();
         RequestLimits {
-            bulk_len_max: local.values.proto_max_bulk_len,
+            // A value that moves here is one word, whatever its size.
+            bulk_len_max: match self.client.has(flag::FILLS_SLOTS) {
+                true => usize::MAX / 2,
+                false => local.values.proto_max_bulk_len,
+            },
             authenticated: self.session.is_authenticated(),
             ..RequestLimits::default()
         }
@@ -476,12 +480,14 @@ impl ClientConnection {
                     self.closing = true;
                 }
                 Mail::Demoted => {}
-                Mail::SlotsMoved => self.follow_slot(),
                 Mail::Shrink => self.shrink(),
                 Mail::Unconfirmed => self.give_up_replies(),
                 Mail::Rights if !self.session.may_go_on_listening() => return false,
                 Mail::Rights => {}
-                Mail::Recheck => {
+                Mail::SlotsMoved if !self.serves() => self.follow_slot(),
+                // The keys of a parked call may have left and come back changed.
+                Mail::SlotsMoved | Mail::Recheck => {
+                    self.follow_slot();
                     let mut local = self.worker.local.borrow_mut();
                     if !self.session.recheck(&mut local, &mut self.replies.output) {
                         return false;
@@ -672,7 +678,7 @@ impl ClientConnection {
             let values = &local.values;
             (redoubt_engine::pubsub::output_limit(values, &self.client), values.client_query_buffer_limit)
         };
-        if self.requests.input.len() > query_limit {
+        if self.requests.input.len() > query_limit && !self.client.has(flag::FILLS_SLOTS) {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }

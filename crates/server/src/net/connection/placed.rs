@@ -43,28 +43,24 @@ impl ClientConnection {
         TargetShard { slot: relay.slot(), shard }
     }
 
-    /// True if a request goes to the same shard as those before it, or is the first and goes to another node.
-    pub(super) fn goes_along(
+    /// Returns the slot of a request if it goes to the same shard as those before it, or is the first and goes to another
+    /// node.
+    pub(super) fn slot_along(
         &self,
         aim: &mut TargetShard,
         command: &Command,
         request: ParsedRequest,
-    ) -> bool {
-        let Some(slots) = &self.state.shared.slots else { return true };
-        let Ok((Some(slot), None)) = self.place_of(command, request) else { return false };
-        let Some(ha) = &self.state.shared.ha else { return false };
+    ) -> Option<u16> {
+        let (slots, ha) = self.state.shared.slots.as_ref().zip(self.state.shared.ha.as_ref())?;
+        let Ok((Some(slot), None)) = self.place_of(command, request) else { return None };
         let view = ha.view();
         let shard = view.topology.owner_of(slot);
-        if aim.shard.is_some() {
-            return aim.shard == shard;
-        }
         // The session knows what becomes of the others.
-        let is_elsewhere = !view.has_slot(slot) || !ha.gate.is_serving();
-        if shard.is_some() && is_elsewhere && !slots.is_held(slot) {
+        let is_elsewhere = || !view.has_slot(slot) || !ha.gate.is_serving();
+        if aim.shard.is_none() && is_elsewhere() && !slots.is_held(slot) {
             *aim = TargetShard { slot: Some(slot), shard };
-            return true;
         }
-        false
+        (shard.is_some() && aim.shard == shard).then_some(slot)
     }
 
     /// Returns the slot of a request's keys and the script that it names by hash; neither outside cluster mode. Each shard

@@ -86,10 +86,10 @@ impl ClientConnection {
     pub(super) fn steer(&mut self) -> bool {
         let is_held_up = self.is_held_up();
         loop {
-            let serving = self.is_home();
+            let (serving, is_home) = (self.serves(), self.is_home());
             let Some(relay) = &mut self.relay else { return true };
             relay.note_held_up(is_held_up);
-            if relay.is_settled(serving) {
+            if relay.is_settled(is_home) {
                 return true;
             }
             let now = Instant::now();
@@ -336,7 +336,11 @@ impl ClientConnection {
             let Some(command) = self.command_of(*request) else { break };
             let goes_between = is_same_everywhere(command) && (is_under_way || !run.is_empty());
             let traits = match plain_nature(command) {
-                Some(traits) if self.goes_along(&mut aim, command, *request) => traits,
+                Some(traits) if self.state.shared.slots.is_none() => traits,
+                Some(traits) => match self.slot_along(&mut aim, command, *request) {
+                    None => break,
+                    slot => RequestTraits { slot, ..traits },
+                },
                 // Otherwise it would wait until everything before it is answered.
                 None if goes_between => RequestTraits { reads: true, ..RequestTraits::default() },
                 _ => break,

@@ -3,7 +3,7 @@
 use super::{ServerCall, slot};
 use redoubt_commands::CommandError;
 use redoubt_deployment::Shared;
-use redoubt_deployment::cluster::{empty, new_name};
+use redoubt_deployment::cluster::{ComparedKeys, compare_import, empty, new_name, seal_import};
 use redoubt_deployment::ha::View;
 use redoubt_engine::client::flag;
 use redoubt_engine::foreign::filled_slots;
@@ -44,6 +44,7 @@ pub(in crate::ops) fn begin(call: &mut ServerCall<'_, '_>, at: usize) -> OpResul
     let task = task.map_err(|why| CommandError::owned(format!("ERR {why}")))?;
     let replaces = shared.jobs.imports().begin(call.client(), SlotMove { slots, from, to }, task);
     call.forwarding.filled = Some(slots);
+    call.forwarding.flushes_before = shared.keyspace.flushes();
     call.client().set(flag::FILLS_SLOTS, true);
     // What an earlier move has left.
     let is_empty = || filled_slots(&shared, |slot| (slots.0..=slots.1).contains(&slot)).is_empty();
@@ -93,6 +94,44 @@ fn task(words: &[&[u8]], group: SlotBounds) -> Result<(String, Vec<SlotBounds>),
     };
     let ranges: Option<Vec<SlotBounds>> = text(all).split(' ').map(range).collect();
     Ok((text(name), ranges.ok_or(CommandError::Syntax)?))
+}
+
+/// `REPLCONF redoubt 1 slots-digest <database> <digest> <count> <key>...`: compares imported keys with those of the source.
+pub(in crate::ops) fn compare(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    if let Some(outcome) = call.job_answered() {
+        return outcome;
+    }
+    let (shared, flushes) = (Arc::clone(call.shared), call.forwarding.flushes_before);
+    let slots = call.forwarding.filled.ok_or(CommandError::Syntax)?;
+    let parsed = ComparedKeys::parse(&shared.keyspace, slots, call.args.rest(at));
+    let (keys, digest) = parsed.ok_or(CommandError::Syntax)?;
+    Ok(call.session.wait_for("slots", move || compare_import(&shared, (slots, flushes), &keys, digest)))
+}
+
+/// `REPLCONF redoubt 1 slots-seal <keys>`: the source has sent everything, and proposes the change of owner if this succeeds.
+pub(in crate::ops) fn seal(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    if let Some(outcome) = call.job_answered() {
+        return outcome;
+    }
+    let (shared, flushes) = (Arc::clone(call.shared), call.forwarding.flushes_before);
+    let slots = call.forwarding.filled.ok_or(CommandError::Syntax)?;
+    let (client, keys) = (call.client().id, call.args.int(at)? as usize);
+    Ok(call.session.wait_for("slots", move || seal_import(&shared, (slots, flushes), client, keys)))
+}
+
+/// `REPLCONF redoubt 1 slots-kept <shard> <epoch> <slot>`: a target that has lost its source asks whether the move was given up.
+pub(in crate::ops) fn confirm_kept(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    let Some(ha) = &call.shared.ha else { return Err(CommandError::NO_CLUSTER) };
+    let own = (ShardId(call.args.int(at)? as u64), Epoch(call.args.int(at + 1)? as u64));
+    let view = ha.view();
+    if !ha.gate.is_serving()
+        || !view.topology.leads(view.me, own)
+        || !call.shared.has_slot(slot(call.args, at + 2)?)
+    {
+        return Err(CommandError::text("ERR this node does not serve the slot"));
+    }
+    call.reply().ok();
+    Ok(RunStatus::Done)
 }
 
 /// `REPLCONF redoubt 1 slots-end <first> <last> [void]`: answered when this node knows that the slots are its own; `void`: they never will

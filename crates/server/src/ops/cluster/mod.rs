@@ -8,7 +8,9 @@ mod setslot;
 mod setup;
 mod slot_stats;
 
-pub(super) use import::{begin as begin_taking, end as end_taking};
+pub(super) use import::{
+    begin as begin_taking, compare as compare_taken, confirm_kept, end as end_taking, seal as seal_taken,
+};
 pub(super) use setslot::hand_over;
 
 use super::ServerCall;

@@ -32,6 +32,9 @@ pub const BLOCK_BYTES_MAX: u64 = 1 << 30;
 /// Blocks that `mem_usage` looks at.
 const SAMPLED_BLOCKS: usize = 128;
 
+/// Prefix of the pseudo group name with which XACK in a file sets the time of a consumer's last success, 0 for never.
+pub const ACTIVE_RECORD: &[u8] = b"redoubt-active:";
+
 /// The Redis stream type: entries ordered by id, and consumer groups. Unlike other collections it may be empty.
 #[derive(Clone, Debug, Default)]
 pub struct Stream {

@@ -1,0 +1,173 @@
+//! A slot move stands still at one of its stages while something happens to the copy at its target.
+
+use super::cell::Stage;
+use super::hook::{Hold, can_hold_calls};
+use redoubt_tests::TestReply;
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
+use redoubt_tests::reply::ok;
+use redoubt_tests::wait::until;
+
+/// The slot of the tag `b`, and one of the other shard.
+const SLOT: i64 = 3300;
+const OTHER_SLOT: i64 = 12000;
+const KEYS: i64 = 500;
+
+/// Two shards, of which the first has keys in `SLOT`.
+struct MoveSite {
+    cluster: TestDeployment,
+    source: usize,
+    target: usize,
+}
+
+impl MoveSite {
+    /// Returns `None` if the servers cannot hold calls.
+    fn start(replicas: u8, options: &[(&str, &str)]) -> Option<MoveSite> {
+        let own =
+            [("enable-debug-command", "yes"), ("cluster-auto-rebalance", "no"), ("ha-node-timeout", "3000")];
+        let cluster = TestDeployment::start_cluster(2, replicas, &[&own, options].concat());
+        let (source, target) = (cluster.primary_of(SLOT), cluster.primary_of(OTHER_SLOT));
+        let fill = "for i = 1, ARGV[1] do redis.call('SET', KEYS[1] .. i, i) end";
+        assert!(cluster.nodes[source].client().call(&["EVAL", fill, "1", "{b}", &KEYS.to_string()]).is_nil());
+        cluster.nodes.iter().all(can_hold_calls).then_some(MoveSite { cluster, source, target })
+    }
+
+    fn source(&self) -> &TestNode {
+        &self.cluster.nodes[self.source]
+    }
+
+    fn target(&self) -> &TestNode {
+        &self.cluster.nodes[self.target]
+    }
+
+    /// Starts a move, and returns when a call of this name has reached the stage on the node.
+    fn hold(&self, node: &TestNode, stage: Stage, name: &str) -> Hold {
+        let id = self.target().client().run("CLUSTER MYID").text();
+        let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {id}");
+        Hold::next(node, stage, name, || drop(self.source().client().run(&line)))
+    }
+
+    /// Waits for the end of the newest move, and returns its state and message.
+    fn outcome(&self) -> String {
+        let field = |name| {
+            let newest = self.source().client().run("CLUSTER GETSLOTMIGRATIONS").list()[0].list();
+            newest.iter().skip_while(|word| word.text() != name).nth(1).unwrap().text()
+        };
+        until("the move has ended", || field("state") != "moving");
+        format!("{} {}", field("state"), field("message"))
+    }
+}
+
+fn keys_at(node: &TestNode) -> i64 {
+    node.client().run(&format!("CLUSTER COUNTKEYSINSLOT {SLOT}")).int()
+}
+
+#[test]
+fn a_flush_or_reload_of_the_target_cancels_the_move() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    site.target().client().run("SAVE");
+    let removals: [&[&str]; 5] = [
+        &["FLUSHALL"],
+        &["FLUSHDB ASYNC"],
+        &["MULTI", "FLUSHALL", "EXEC"],
+        &["EVAL redis.call('FLUSHALL') 0"],
+        &["DEBUG RELOAD NOSAVE"],
+    ];
+    for lines in removals {
+        let hold = site.hold(site.source(), Stage::Locked, "handover");
+        let mut client = site.target().client();
+        for line in lines {
+            assert!(!client.call(&line.split(' ').collect::<Vec<_>>()).is_error(), "{line}");
+        }
+        drop(hold);
+        assert_eq!(
+            site.outcome(),
+            "failed ERR the target was flushed or reloaded during the move",
+            "{lines:?}"
+        );
+        assert_eq!(keys_at(site.source()), KEYS);
+    }
+}
+
+#[test]
+fn nothing_removes_imported_keys_while_the_nodes_agree_on_their_owner() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    let mut client = site.target().client();
+    client.run("SAVE");
+    let hold = site.hold(site.source(), Stage::Written, "handover");
+    let script = "redis.call('SET', KEYS[1], 1) redis.call('FLUSHALL')";
+    for call in [&["FLUSHALL"][..], &["EVAL", script, "1", "a"], &["DEBUG", "RELOAD", "NOSAVE"]] {
+        let reply = client.call(call);
+        assert!(reply.text().starts_with("TRYAGAIN"), "{call:?}: {reply}");
+    }
+    drop(hold);
+    assert_eq!(site.outcome(), "success ");
+    assert_eq!(keys_at(site.target()), KEYS);
+    assert_eq!(client.line("FLUSHALL"), ok());
+}
+
+/// DEBUG POPULATE writes past the log, so the target does not get its keys.
+#[test]
+fn a_copy_that_differs_is_not_handed_over() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    let cases: [(&TestNode, &[&str], &str); 3] = [
+        (site.target(), &["DEBUG POPULATE 1 {b}stray"], "it has 501 keys instead of 500"),
+        (site.source(), &["DEBUG POPULATE 1 {b}missing"], "it has 500 keys instead of 501"),
+        (site.source(), &["DEBUG POPULATE 1 {b}other", "APPEND {b}other:0 x"], "another digest"),
+    ];
+    for (node, lines, why) in cases {
+        let hold = site.hold(site.source(), Stage::Admitted, "handover");
+        node.client().run_all(lines);
+        drop(hold);
+        let outcome = site.outcome();
+        assert!(outcome.starts_with("failed") && outcome.contains(why), "{outcome}");
+        assert!([site.source(), site.target()].iter().all(|node| node.log().contains(why)));
+    }
+    assert_eq!(keys_at(site.source()), KEYS + 2);
+}
+
+#[test]
+fn a_target_that_has_lost_its_connection_after_the_seal_asks_the_source_for_the_outcome() {
+    let Some(site) = MoveSite::start(0, &[]) else { return };
+    let id = site.target().field("ha", "ha_cluster_id");
+    let mut filler = site.target().client();
+    filler.run("DEBUG MARK-INTERNAL-CLIENT");
+    let begin =
+        |shard: u8| format!("REPLCONF redoubt 1 slot-stream {id} {shard} 1 {SLOT} {SLOT} {} 1", 1 - shard);
+    assert!((0..2).any(|shard| filler.line(&begin(shard)) == ok()));
+    filler.run_all(&["SET b copied", "REPLCONF redoubt 1 slots-seal 1"]);
+    drop(filler);
+    let flushes = || !site.target().client().call(&["EVAL", "redis.call('FLUSHALL')", "0"]).is_error();
+    assert!(!flushes());
+    until("the target has given the import up", flushes);
+    assert_eq!(keys_at(site.source()), KEYS);
+}
+
+#[test]
+fn a_replica_that_syncs_during_the_import_has_the_keys_after_a_failover() {
+    let Some(mut site) = MoveSite::start(1, &[("ha-acks", "local")]) else { return };
+    let replica = site.cluster.replica_of(OTHER_SLOT);
+    let hold = site.hold(site.source(), Stage::Admitted, "handover");
+    site.cluster.nodes[replica].kill();
+    site.cluster.nodes[replica].start();
+    site.cluster.wait_cluster();
+    drop(hold);
+    assert_eq!(site.outcome(), "success ");
+    site.cluster.nodes[site.target].kill();
+    let replica = &site.cluster.nodes[replica];
+    until("the replica serves the slot", || replica.ask("DEL {b}none") == Some(TestReply::Int(0)));
+    assert_eq!(keys_at(replica), KEYS);
+}
+
+#[test]
+fn a_failover_of_the_target_after_the_seal_leaves_the_slot_with_the_source() {
+    let Some(mut site) = MoveSite::start(1, &[]) else { return };
+    let replica = site.cluster.replica_of(OTHER_SLOT);
+    let hold = site.hold(site.source(), Stage::Written, "handover");
+    site.cluster.nodes[site.target].kill();
+    until("the replica has taken over", || site.cluster.try_primary_of(OTHER_SLOT) == Some(replica));
+    assert_eq!(site.cluster.nodes[replica].client().line("FLUSHALL"), ok());
+    drop(hold);
+    assert_eq!(site.outcome(), "failed one of the two shards has another primary");
+    assert_eq!(keys_at(site.source()), KEYS);
+}
