@@ -23,6 +23,15 @@ impl ReplicatedPair {
         ReplicatedPair { primary, replica: GuardKeyspace::follower(99, NOW_MS + OFF_MS, settings) }
     }
 
+    /// Lets the time of a key pass without removing the key. A missing key becomes an expired string.
+    fn outdate(&mut self, db: usize, key: &[u8]) {
+        let at = (self.primary.now_ms + 1).to_string();
+        for words in [&[b"SET", key, b"old", b"NX"][..], &[b"PEXPIREAT", key, at.as_bytes()]] {
+            self.call(db, &words.iter().map(|word| word.to_vec()).collect());
+        }
+        self.primary.now_ms += 1;
+    }
+
     fn follow(&mut self, effects: &[(usize, GuardWords)]) {
         effects.iter().for_each(|(db, words)| self.replica.apply(*db, words));
     }
@@ -90,4 +99,29 @@ fn effects_reproduce_state_of_conversations() {
             pair.replica.now_ms += 1;
         }
     }
+}
+
+/// The removal of an expired key is logged when a call comes across it, and must not follow the call's own effect.
+#[test]
+fn effects_reproduce_state_where_a_call_finds_its_keys_expired() {
+    let mut failures = Vec::new();
+    for conversation in scripts::conversations() {
+        // Each key of a call in turn, so that a destination has expired while its sources have not.
+        for position in [0, 1, usize::MAX] {
+            let mut pair = ReplicatedPair::new(&scripts::settings(&conversation));
+            for (db, words) in scripts::calls(&conversation) {
+                let Some(trace) = pair.call(db, &words).filter(|trace| !trace.effects.is_empty()) else {
+                    continue;
+                };
+                let Some(key) = trace.declared.get(position).or(trace.declared.last()) else { continue };
+                pair.outdate(db, &words[key.index]);
+                pair.call(db, &words);
+                if let Err(error) = pair.check() {
+                    failures.push(format!("{}: {error}", scripts::shown(&words)));
+                    break;
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

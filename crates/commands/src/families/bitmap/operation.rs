@@ -43,6 +43,8 @@ pub fn bitop(ctx: &mut Context<'_>, args: &Args<'_>, reply: &mut Reply<'_>) -> R
     ctx.budget_to_replace(&destination).spend(len / BYTES_PER_LOOK_UP, sources.len() as u64 * LOOK_UP_NS)?;
     if len > 0 {
         let result = combine(ctx, combination, sources, len);
+        // The removal of an expired destination must be logged before the result.
+        ctx.txn.contains(&destination);
         match combination {
             BitopKind::Fold(_) => ctx.txn.effect(args.words()),
             // Redis before 8.2 does not know the others.

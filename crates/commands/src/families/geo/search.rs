@@ -120,7 +120,8 @@ fn log(
     destination: &Key<'_>,
     result: &SortedSet,
 ) {
-    if !ctx.txn.effects.is_enabled() || result.is_empty() && !ctx.txn.contains(destination) {
+    // The look-up comes first: the removal of an expired destination must be logged before the result.
+    if !ctx.txn.effects.is_enabled() || !ctx.txn.contains(destination) && result.is_empty() {
         return;
     }
     if !query.shape.as_ref().is_some_and(GeoShape::is_polygon) {
