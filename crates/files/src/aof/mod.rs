@@ -28,7 +28,8 @@ use redoubt_engine::log::{Consumer, ReleaseGate};
 use redoubt_persistence::aof::{Directory, Mark};
 use redoubt_replication::ReplId;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use writer::AofWriter;
@@ -107,6 +108,8 @@ pub struct Aof {
     spare_sync_on_rewrite: AtomicBool,
     /// A rewrite is to begin when it can.
     scheduled: AtomicBool,
+    /// Rewrites that are no longer scheduled, and do not count as running yet.
+    beginning: AtomicU8,
     /// Before that none begins by itself, by `steady_ms`.
     not_before_ms: AtomicI64,
     /// Time at which to restart the append-only file after a full sync stopped it, by `steady_ms`; 0: not needed.
@@ -211,7 +214,7 @@ impl Aof {
 
     /// True if a rewrite is scheduled to begin as soon as it can.
     pub fn is_rewrite_scheduled(&self) -> bool {
-        self.scheduled.load(Relaxed)
+        self.scheduled.load(SeqCst) || self.beginning.load(SeqCst) > 0
     }
 
     /// Schedules a rewrite, which begins as soon as it can.

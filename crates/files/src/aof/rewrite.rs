@@ -15,7 +15,7 @@ use redoubt_engine::log::Consumer;
 use redoubt_persistence::aof::{Directory, annotate_time};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 /// Between two attempts to begin the log again.
 const RESUME_MS: i64 = 1000;
@@ -39,7 +39,15 @@ pub fn begin(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartErro
     if let Some(running) = shared.snapshots.running() {
         return Err(RewriteStartError::Busy(running.purpose));
     }
-    shared.aof.scheduled.store(false, Relaxed);
+    // Scripts wait until INFO shows neither a scheduled nor a running rewrite, so there must be no gap between the two.
+    shared.aof.beginning.fetch_add(1, SeqCst);
+    shared.aof.scheduled.store(false, SeqCst);
+    let begun = start_snapshot(shared);
+    shared.aof.beginning.fetch_sub(1, SeqCst);
+    begun
+}
+
+fn start_snapshot(shared: &Arc<Storage>) -> Result<snapshot::Ticket, RewriteStartError> {
     let values = shared.values();
     let mut state = shared.aof.running.lock();
     let begun = prepare(shared, &mut state).and_then(|(directory, plan)| {

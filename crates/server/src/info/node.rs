@@ -163,10 +163,12 @@ fn snapshots(context: &InfoContext<'_>, page: &mut InfoPage) {
 
 fn append_only(context: &InfoContext<'_>, page: &mut InfoPage) {
     let aof = &context.shared.aof;
+    // Read first: a scheduled rewrite may begin in between.
+    let is_scheduled = aof.is_rewrite_scheduled();
     let state = aof.figures.state();
     page.field("aof_enabled", u8::from(aof.is_on()));
     page.field("aof_rewrite_in_progress", u8::from(state.rewrite_seconds >= 0));
-    page.field("aof_rewrite_scheduled", u8::from(aof.is_rewrite_scheduled()));
+    page.field("aof_rewrite_scheduled", u8::from(is_scheduled));
     page.field("aof_last_rewrite_time_sec", state.last_rewrite_seconds);
     page.field("aof_current_rewrite_time_sec", state.rewrite_seconds);
     page.field("aof_last_bgrewrite_status", if state.last_rewrite_failed { "err" } else { "ok" });
