@@ -94,7 +94,8 @@ fn s3_keeps_the_newest_complete_backups() {
     let (folder, port) = (TestDir::empty(), free_port());
     fs::create_dir(folder.0.join("bucket")).unwrap();
     let mut serve = Command::new(rclone);
-    serve.args(["serve", "s3", "--config=", "--dir-cache-time=0", "--auth-key=tester,secret"]);
+    // The test changes files behind rclone's cache. With a cache time of 0, rclone's timers spin and starve its requests.
+    serve.args(["serve", "s3", "--config=", "--dir-cache-time=10ms", "--auth-key=tester,secret"]);
     serve.args([1, 2].map(|last| format!("--addr=tls://127.0.0.{last}:{port}")));
     serve.args(["--cert", &files.text("server.crt"), "--key", &files.text("server.key")]);
     let _server =
