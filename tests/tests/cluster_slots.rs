@@ -390,6 +390,33 @@ fn changes_follow_a_slot_that_moves() {
     assert_eq!((moved.as_deref(), ours.line("GET {b}").text().as_str()), (Some("success"), "later"));
 }
 
+#[test]
+fn a_slot_moves_beside_cached_estimates_and_stored_sorts() {
+    let cluster =
+        TestDeployment::start_cluster(2, 0, &[("ha-route", "forward"), ("cluster-auto-rebalance", "no")]);
+    let mut client = cluster.nodes[0].client();
+    let fill = "for i = 1, 20000 do redis.call('SET', KEYS[1] .. i, i) end";
+    assert!(client.call(&["EVAL", fill, "1", "{b}"]).is_nil());
+    client.run_all(&["RPUSH {b}list 3 1 2", "RPUSH {f}list 3 1 2"]);
+    let is_over = AtomicBool::new(false);
+    let ends = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in (0..).take_while(|_| !is_over.load(Relaxed)) {
+                client.run(&format!("PFADD {{b}}seen {round}"));
+                client.run_all(&["PFCOUNT {b}seen", "SORT {f}list STORE {f}sorted"]);
+                client.run("SORT {b}list BY {b}* GET {b}* STORE {b}sorted");
+            }
+        });
+        let ends = [0; 3].map(|_| migrate(&cluster, (3300, 3300), 1 - cluster.primary_of(3300)));
+        is_over.store(true, Relaxed);
+        ends
+    });
+    assert!(ends.iter().all(|end| end.as_deref() == Some("success")), "{ends:?}");
+    let sorted: Vec<String> =
+        client.run("LRANGE {b}sorted 0 -1").list().iter().map(TestReply::text).collect();
+    assert_eq!(sorted, ["1", "2", "3"]);
+}
+
 /// Each reply shows that its request has run once and in order, although the slot of the request before has moved.
 #[test]
 fn forwarded_pipelines_run_once_while_one_of_their_slots_moves() {

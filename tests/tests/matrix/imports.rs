@@ -150,6 +150,9 @@ fn a_replica_that_syncs_during_the_import_has_the_keys_after_a_failover() {
     let hold = site.hold(site.source(), Stage::Admitted, "handover");
     site.cluster.nodes[replica].kill();
     site.cluster.nodes[replica].start();
+    // The primary may still count the killed process as in sync.
+    let restarted = &site.cluster.nodes[replica];
+    until("the replica has synced", || restarted.field("ha", "ha_ready") == "1");
     site.cluster.wait_cluster();
     drop(hold);
     assert_eq!(site.outcome(), "success ");

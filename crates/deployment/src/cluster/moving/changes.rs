@@ -104,15 +104,20 @@ impl<'m> SlotChanges<'m> {
         }
         let args = Args::new(&words);
         let command = table().seen_by(Audience::Stream).find(&args)?;
-        let writes = matches!(command.spec.run, Run::Data(_)) && command.spec.flags.has(Flags::WRITE);
+        let flags = command.spec.flags;
+        // PFCOUNT is no write, and is logged when it caches its estimate in the value.
+        let writes =
+            matches!(command.spec.run, Run::Data(_)) && flags.any(Flags::WRITE.with(internal::MAY_REPLICATE));
         if matches!(command.spec.run, Run::Engine(EngineOp::Select)) {
             self.db = usize::try_from(args.int(1)?).unwrap_or_default();
-        } else if writes && command.spec.flags.has(internal::ALL_PARTITIONS) {
-            self.is_emptied = true;
         } else if writes {
             let keys = touched(self.shared, self.db, command, &args)?;
-            if !keys.is_empty() && coverage.repeats(&keys) {
-                link.add_frames(self.db, &self.input[bytes]);
+            match (flags.has(internal::ALL_PARTITIONS), keys.is_empty()) {
+                (true, true) => self.is_emptied = true,
+                // SORT reads keys that it does not name, which the target may lack.
+                (true, false) => coverage.copy_again(&keys),
+                (false, false) if coverage.repeats(&keys) => link.add_frames(self.db, &self.input[bytes]),
+                (false, _) => {}
             }
         }
         Ok(())

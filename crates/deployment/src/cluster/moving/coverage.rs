@@ -125,15 +125,18 @@ impl CopyCoverage {
     /// True if the target has these keys as they were before a change, and so can replay it. If not, the written keys
     /// that it had are marked for copying again.
     pub(super) fn repeats(&mut self, keys: &[AffectedKey<'_>]) -> bool {
-        if let Some(changed) = &mut self.changed {
-            let written =
-                keys.iter().filter(|touched| touched.is_written && self.walk.covers(touched.key.slot));
-            changed.extend(written.map(|touched| (touched.db, touched.key.bytes.into())));
-        }
         let slot = keys.first().map(|touched| touched.key.slot);
-        if keys.iter().all(|touched| self.has(touched) && Some(touched.key.slot) == slot) {
-            return true;
+        let repeats = keys.iter().all(|touched| self.has(touched) && Some(touched.key.slot) == slot);
+        match repeats {
+            true => self.note_changed(keys),
+            false => self.copy_again(keys),
         }
+        repeats
+    }
+
+    /// Marks the written keys that the target has for copying again.
+    pub(super) fn copy_again(&mut self, keys: &[AffectedKey<'_>]) {
+        self.note_changed(keys);
         for touched in keys.iter().filter(|touched| touched.is_written) {
             if self.has(touched) {
                 let name = (touched.db, touched.key.bytes.into());
@@ -141,7 +144,14 @@ impl CopyCoverage {
                 self.lacking.insert(name);
             }
         }
-        false
+    }
+
+    fn note_changed(&mut self, keys: &[AffectedKey<'_>]) {
+        if let Some(changed) = &mut self.changed {
+            let written =
+                keys.iter().filter(|touched| touched.is_written && self.walk.covers(touched.key.slot));
+            changed.extend(written.map(|touched| (touched.db, touched.key.bytes.into())));
+        }
     }
 
     fn has(&self, touched: &AffectedKey<'_>) -> bool {
