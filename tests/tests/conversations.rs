@@ -1,12 +1,13 @@
-//! Runs every conversation file against the server under test and against the reference, one test each.
+//! Runs every conversation file against the server under test and against the reference, one test each. Each folder of files also
+//! has a test in which they run through three nodes.
 //!
 //! `REDOUBT_BLESS=1` writes the reference's replies into the files where they differ from what is expected there.
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use redoubt_tests::conversation::{self, Conversation};
+use redoubt_tests::conversation::{self, Conversation, NodeRunner};
 use redoubt_tests::server::ServerKind;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -16,9 +17,14 @@ fn main() -> ExitCode {
     let files = conversation::find(&root).expect("tests/cases can be read");
     // `cargo xtask test` starts a process for each test, which need not read the other files.
     let only = arguments.filter.as_ref().filter(|_| arguments.exact);
+    let folders = files.chunk_by(|one, other| one.parent() == other.parent()).filter(|_| !bless);
+    let through_nodes = folders.map(|files| {
+        let (folder, files) = (name(&root, files[0].parent().unwrap_or(&root)), files.to_vec());
+        Trial::test(format!("{folder}::through_nodes"), move || check_through_nodes(&files))
+    });
     let files = files.iter().map(|path| (name(&root, path), path));
     let files = files.filter(|(name, _)| only.is_none_or(|test| test.starts_with(name)));
-    let trials = files.flat_map(|(name, path)| trials(name, path, bless)).collect();
+    let trials = files.flat_map(|(name, path)| trials(name, path, bless)).chain(through_nodes).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
@@ -53,6 +59,15 @@ fn check(file: &Conversation, kind: ServerKind) -> Result<(), Failed> {
         let outcome =
             conversation::run(file, kind, resp3).map_err(|error| Failed::from(format!("{error:#}")))?;
         failures.extend(outcome.unwrap_or_default().failures);
+    }
+    if failures.is_empty() { Ok(()) } else { Err(Failed::from(failures.join("\n"))) }
+}
+
+fn check_through_nodes(files: &[PathBuf]) -> Result<(), Failed> {
+    let (mut runner, mut failures) = (NodeRunner::default(), Vec::new());
+    for path in files {
+        let found = conversation::load(path).and_then(|file| runner.run(&file));
+        failures.extend(found.unwrap_or_else(|error| vec![format!("{}: {error:#}", path.display())]));
     }
     if failures.is_empty() { Ok(()) } else { Err(Failed::from(failures.join("\n"))) }
 }

@@ -4,6 +4,8 @@
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, TestCaseError, TestError};
+use redoubt_tests::deployment::TestDeployment;
+use redoubt_tests::node::TestNode;
 use redoubt_tests::random::current::CURRENT;
 use redoubt_tests::random::families::{FAMILIES, NEWER};
 use redoubt_tests::random::modules::MODULES;
@@ -33,19 +35,37 @@ const LIMITS: &[(&str, &str)] = &[
 /// Those that 7.0 does not know.
 const NEWER_LIMITS: &[(&str, &str)] = &[("set-max-listpack-entries", "4"), ("set-max-listpack-value", "16")];
 
-fn start(kind: ServerKind) -> Option<TestServer> {
-    let newer: &[(&str, &str)] = if kind == ServerKind::Redis7 { &[] } else { NEWER_LIMITS };
-    TestServer::start(kind, &[LIMITS, newer].concat())
+fn limits(kind: ServerKind) -> Vec<(&'static str, &'static str)> {
+    [LIMITS, if kind == ServerKind::Redis7 { &[] } else { NEWER_LIMITS }].concat()
 }
 
 fn check(name: &str, templates: &[&[&str]], reference: ServerKind) {
-    let Some(reference_server) = start(reference) else { return };
-    let our_server = start(ServerKind::Ours).expect("ours exists or its absence has failed the test");
+    let Some(reference) = TestServer::start(reference, &limits(reference)) else { return };
+    compare_family(name, templates, (&TestServer::ours(&limits(ServerKind::Ours)), &reference), cases(CASES));
+}
+
+/// Runs each family through each node of three.
+fn check_through_nodes(families: &[(&str, &[&[&str]])], reference: ServerKind) {
+    let Some(reference) = TestServer::start(reference, &limits(reference)) else { return };
+    let all = TestDeployment::start(3, &limits(ServerKind::Ours));
+    for (name, templates) in families {
+        all.nodes
+            .iter()
+            .for_each(|node| compare_family(name, templates, (node, &reference), cases(CASES) / 10));
+    }
+}
+
+fn compare_family(
+    name: &str,
+    templates: &[&[&str]],
+    (our_server, reference_server): (&TestNode, &TestServer),
+    cases: u32,
+) {
     let clients = RefCell::new((our_server.client(), reference_server.client()));
     let sequences = vec(template::calls(&templates.concat()), 1..=CALLS_MAX);
 
     let (mut runner, seed) = seeded_runner(Config {
-        cases: cases(CASES),
+        cases,
         max_shrink_iters: 3000,
         max_shrink_time: SHRINK_MS_MAX,
         ..Config::default()
@@ -76,14 +96,19 @@ fn check(name: &str, templates: &[&[&str]], reference: ServerKind) {
     }
 }
 
-/// Makes a test of each family of a table, and one that no family is left out.
+/// Makes a test of each family of a table, one of all through three nodes, and one that no family is left out.
 macro_rules! families {
-    ($table:ident, $reference:expr, $complete:ident: $($name:ident)*) => {
+    ($table:ident, $reference:expr, $complete:ident, $nodes:ident: $($name:ident)*) => {
         $(#[test]
         fn $name() {
             let (name, templates) = $table.iter().find(|(name, _)| *name == stringify!($name)).expect("it is in the table");
             check(name, templates, $reference);
         })*
+
+        #[test]
+        fn $nodes() {
+            check_through_nodes($table, $reference);
+        }
 
         #[test]
         fn $complete() {
@@ -92,11 +117,11 @@ macro_rules! families {
     };
 }
 
-families! { FAMILIES, ServerKind::Redis7, every_family_has_a_test:
+families! { FAMILIES, ServerKind::Redis7, every_family_has_a_test, families_through_nodes:
     string bitmap hyperloglog generic list hash set sorted_set lex expiry sort mixed multi geo pubsub dump
 }
-families! { NEWER, ServerKind::Redis8, every_newer_family_has_a_test: newer hash_fields stream dump_newer }
-families! { MODULES, ServerKind::Redis8Modules, every_family_of_modules_has_a_test: bloom cuckoo count_min top_k t_digest }
-families! { CURRENT, ServerKind::Redis88, every_current_family_has_a_test:
+families! { NEWER, ServerKind::Redis8, every_newer_family_has_a_test, newer_families_through_nodes: newer hash_fields stream dump_newer }
+families! { MODULES, ServerKind::Redis8Modules, every_family_of_modules_has_a_test, modules_through_nodes: bloom cuckoo count_min top_k t_digest }
+families! { CURRENT, ServerKind::Redis88, every_current_family_has_a_test, current_families_through_nodes:
     arrays rings conditions bounded_counters combinations releases references
 }

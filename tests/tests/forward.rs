@@ -219,8 +219,9 @@ fn blocked_and_subscribed_clients_are_served() {
     one.send(&["BLPOP", "queue", "0"]).unwrap();
     until("it waits", || number(&deployment.nodes[deployment.primary()], "clients", "blocked_clients") == 1);
     let mut killer = others[0].client();
+    let own = format!("node={}", others[0].address());
     until("those that have left are gone", || {
-        killer.line("CLIENT LIST TYPE normal").text().lines().count() == 2
+        killer.line("CLIENT LIST TYPE normal").text().matches(&own).count() == 2
     });
     assert_eq!(killer.line("CLIENT KILL TYPE normal SKIPME yes").int(), 1);
     until("it is gone", || {
@@ -418,15 +419,15 @@ fn the_primary_learns_who_the_client_is() {
         assert_eq!(client.line("SET k v").text(), "OK");
         nodes.push(client);
     }
-    let named = |client: &mut TestClient| client.line("CLIENT LIST").text().matches("name=somebody").count();
-    // What they sent so far went on connections that others may share.
-    let counts: Vec<usize> = nodes.iter_mut().map(named).collect();
-    assert_eq!(counts, [1, 1, 1]);
-    for client in &mut nodes {
-        assert_eq!(client.line("WATCH k").text(), "OK");
-    }
-    let counts: Vec<usize> = nodes.iter_mut().map(named).collect();
-    assert_eq!(counts.iter().max(), Some(&3), "{counts:?}");
+    let primary =
+        nodes.iter_mut().position(|client| client.run("ROLE").list()[0].text() == "master").unwrap();
+    nodes[primary].run("CONFIG SET slowlog-log-slower-than 0");
+    // With WATCH a client gets a connection of its own to the primary, which has its name.
+    nodes.iter_mut().for_each(|client| drop(client.run("WATCH k")));
+    let logged = nodes[primary].run("SLOWLOG GET -1").list();
+    let watches = logged.iter().map(TestReply::list).filter(|entry| entry[3].list()[0].text() == "WATCH");
+    assert_eq!(Vec::from_iter(watches.map(|entry| entry[5].text())), ["somebody"; 3]);
+    assert_eq!(nodes[primary].run("CLIENT LIST").text().matches("name=somebody").count(), 3);
 }
 
 /// As in Redis, whoever is connected stays logged in when a password changes or nobody else may log in as that user, and so also

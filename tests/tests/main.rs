@@ -56,6 +56,7 @@ mod migrate_killed;
 mod node_passwords;
 mod node_rights;
 mod notifications;
+mod one_server;
 mod outside;
 mod packages;
 mod protocol;

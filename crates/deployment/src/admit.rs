@@ -1,8 +1,8 @@
-//! Admission of calls that another node may have to run: collects the facts for `placement` and carries out its decision.
+//! Collects the facts for `placement`, and carries out its decision for a call that the session admits.
 
-use super::forward::{ForwardingState, LATE, NOT_PRIMARY, await_route};
-use super::ha::View;
-use super::placement::{CallTraits, ClientTraits, Placement, place, place_in_cluster};
+use super::forwarding_state::ForwardingState;
+use super::ha::{Route, View};
+use super::placement::{CallTraits, ClientTraits, LATE, Placement, place, place_in_cluster};
 use super::{Shared, cluster};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
@@ -11,9 +11,87 @@ use redoubt_commands::spec::Run;
 use redoubt_commands::table::Command;
 use redoubt_config::{Values, join_host_port};
 use redoubt_engine::client::flag;
-use redoubt_engine::errors::READ_ONLY;
+use redoubt_engine::errors::{NOT_PRIMARY, READ_ONLY};
 use redoubt_engine::session::{Admission, Multi, Session};
 use redoubt_engine::stages::{CallStage, reach};
+use std::cell::OnceCell;
+
+/// Milliseconds after which a waiting command looks again whether there is a primary.
+const LOOK_AGAIN_MS: i64 = 20;
+
+/// Places the calls of one client in one view of the deployment. Admission and the forwarder both ask it.
+pub(crate) struct CallPlacer<'p> {
+    shared: &'p Shared,
+    view: &'p View,
+    state: &'p ForwardingState,
+    values: &'p Values,
+    /// The route of calls without a slot.
+    route: OnceCell<Route>,
+}
+
+impl<'p> CallPlacer<'p> {
+    pub(crate) fn new(
+        shared: &'p Shared,
+        view: &'p View,
+        state: &'p ForwardingState,
+        values: &'p Values,
+    ) -> Self {
+        CallPlacer { shared, view, state, values, route: OnceCell::new() }
+    }
+
+    /// Returns where a call runs. `slot`: that of its keys, in a cluster.
+    ///
+    /// # Errors
+    /// When it can run nowhere.
+    pub(crate) fn place(
+        &self,
+        session: &Session,
+        command: &Command,
+        slot: Option<u16>,
+    ) -> Result<Placement, CommandError> {
+        let CallPlacer { shared, view, state, values, .. } = *self;
+        // The forwarding node sends everything behind a refused request again.
+        if state.is_forwarded && session.is_cut_off() {
+            return Ok(Placement::SendBack { may_serve: false });
+        }
+        let (call, client) = (traits_of_call(session, command, slot), self.traits_of_client(session));
+        let Some(slot) = slot else {
+            // A primary that got a published message from its replica would send it to all nodes again.
+            if session.subscriber().is_restricted() || state.tells_messages {
+                return Ok(Placement::Here);
+            }
+            return Ok(place(call, client, self.route.get_or_init(|| view.route()), values.ha.route));
+        };
+        if let Some(placement) = cluster::place_while_moving(shared, state, session, slot)? {
+            return Ok(placement);
+        }
+        let route = cluster::slot_route(shared, state, session, (command, call), (view, slot), values)?;
+        Ok(place_in_cluster(call, client, route, values.ha.route))
+    }
+
+    fn traits_of_client(&self, session: &Session) -> ClientTraits {
+        ClientTraits {
+            is_forwarded: self.state.is_forwarded,
+            reads_replicas: self.state.reads_here && !self.values.ha.is_witness,
+            tracks: session.client().has(flag::TRACKING),
+            knows_redirect: session.client().has(flag::CAPA_REDIRECT),
+        }
+    }
+}
+
+fn traits_of_call(session: &Session, command: &Command, slot: Option<u16>) -> CallTraits {
+    let (is_exec, transaction) =
+        (matches!(command.spec.run, Run::Engine(EngineOp::Exec)), session.transaction());
+    let is_doomed = session.multi().is_some_and(Multi::is_doomed);
+    let watches_there = is_exec && session.multi().is_some() && transaction.has_remote_watches();
+    CallTraits {
+        needs: session.needs(command) | if watches_there { Needs::PRIMARY } else { Needs::empty() },
+        is_exec,
+        is_watch: matches!(command.spec.run, Run::Engine(EngineOp::Watch)),
+        queues: session.multi().is_some() && !is_exec,
+        is_void: is_exec && (transaction.has_lost_watches() || (slot.is_none() && is_doomed)),
+    }
+}
 
 /// Decides what happens to a command while this node is not the serving primary, or, in a cluster, has not the `slot` of its
 /// keys. None: this node judges it as usual.
@@ -39,49 +117,18 @@ fn admit_in_view(
     (command, slot): (&'static Command, Option<u16>),
     values: &Values,
 ) -> Result<Option<Admission>, CommandError> {
-    // The forwarding node sends everything behind a refused request again.
-    if state.relays && session.is_cut_off() {
-        return Err(CommandError::text(NOT_PRIMARY));
-    }
     let patience_ms = (view.timing.handover.0 / 1000) as i64;
-    let is_exec = matches!(command.spec.run, Run::Engine(EngineOp::Exec));
-    let is_doomed = session.multi().is_some_and(Multi::is_doomed);
-    let watches_there = is_exec && session.multi().is_some() && session.watches_elsewhere();
-    let call = CallTraits {
-        needs: session.needs(command) | if watches_there { Needs::PRIMARY } else { Needs::empty() },
-        is_exec,
-        is_watch: matches!(command.spec.run, Run::Engine(EngineOp::Watch)),
-        queues: session.multi().is_some() && !is_exec,
-        is_void: is_exec && (session.has_lost_watches() || (slot.is_none() && is_doomed)),
-    };
-    let client = ClientTraits {
-        is_relayed: state.relays,
-        reads_replicas: state.reads_here && !values.ha.is_witness,
-        tracks: session.client().has(flag::TRACKING),
-        knows_redirect: session.client().has(flag::CAPA_REDIRECT),
-    };
-    let placement = match slot {
-        None if session.is_restricted() => return Ok(None),
-        // A primary that got such a message from its replica would send it to all nodes again.
-        None if state.tells_messages => Placement::Here,
-        None => place(call, client, view.route(), values.ha.route),
-        Some(slot) => {
-            reach(CallStage::Admitted, "route");
-            if let Some(admitted) = cluster::admit_filling(shared, state, session, slot)? {
-                return Ok(admitted);
-            }
-            let route = cluster::slot_route(shared, state, session, (command, call), (view, slot), values)?;
-            place_in_cluster(call, client, route, values.ha.route)
-        }
-    };
-    match placement {
+    if slot.is_some() {
+        reach(CallStage::Admitted, "route");
+    }
+    match CallPlacer::new(shared, view, state, values).place(session, command, slot)? {
         Placement::Here => Ok(None),
         Placement::Ends => Ok(Some(Admission::Run)),
         Placement::Queue => Ok(Some(Admission::Queue)),
-        Placement::Carry => Ok(Some(Admission::Elsewhere)),
+        Placement::Forward => Ok(Some(Admission::Forward)),
         Placement::Wait if slot.is_some() => await_route(session, patience_ms, cluster::LATE),
-        Placement::Wait => await_route(session, 2 * patience_ms, LATE),
-        Placement::SendBack { may_serve } => admit_relayed(session, may_serve, patience_ms),
+        Placement::Wait => await_route(session, 2 * patience_ms, CommandError::text(LATE)),
+        Placement::SendBack { may_serve } => admit_forwarded(session, may_serve, patience_ms),
         Placement::Tell(to) => Err(CommandError::owned(match slot {
             Some(slot) => cluster::redirection(view, slot, &to, values),
             None => format!("REDIRECT {}", join_host_port(&to.host, to.port)),
@@ -91,9 +138,9 @@ fn admit_in_view(
     }
 }
 
-/// Admits a command that another node has relayed: it runs here or is refused, but is not relayed again. `may_serve`: this
+/// Admits a command that another node has forwarded: it runs here or is refused, but is not forwarded again. `may_serve`: this
 /// node may be the one that runs it, in a moment.
-fn admit_relayed(
+fn admit_forwarded(
     session: &mut Session,
     may_serve: bool,
     patience_ms: i64,
@@ -104,6 +151,15 @@ fn admit_relayed(
         session.cut_off();
     }
     admitted
+}
+
+/// Makes the command wait until it is clear where it belongs, up to a limit.
+fn await_route(
+    session: &mut Session,
+    limit_ms: i64,
+    late: CommandError,
+) -> Result<Option<Admission>, CommandError> {
+    if session.postpone(limit_ms, LOOK_AGAIN_MS) { Ok(Some(Admission::Wait)) } else { Err(late) }
 }
 
 /// The error that a client gets when no node can run its call.

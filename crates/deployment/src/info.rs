@@ -134,7 +134,7 @@ fn print_members(view: &View, measures: &NodeMeasures, page: &mut InfoPage) {
 /// Prints the counts into INFO ha.
 fn print_forwarding(shared: &Shared, page: &mut InfoPage) {
     let figures = &shared.forward;
-    page.field("ha_relayed_clients", figures.relayed.load(Relaxed));
+    page.field("ha_relayed_clients", figures.clients.load(Relaxed));
     page.field("ha_relayed_clients_total", figures.total.load(Relaxed));
     page.field("ha_relayed_commands", figures.commands.load(Relaxed));
     page.field("ha_relayed_unknown_outcomes", figures.unknown.load(Relaxed));

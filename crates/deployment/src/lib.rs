@@ -1,15 +1,18 @@
-//! A server as one of a deployment: failover, the Sentinel API that tells of it, clients carried to the primary.
+//! A server as one of a deployment: failover, the Sentinel API that tells of it, clients forwarded to the primary.
 
 mod admit;
 pub mod cluster;
 pub mod forward;
+mod forwarding_state;
 pub mod ha;
 mod info;
+mod node_link;
 mod placement;
 mod role;
 mod secrets;
 pub mod sentinel;
 pub mod settings;
+pub mod subscribers;
 pub mod users;
 pub mod witness;
 
@@ -22,7 +25,7 @@ pub use secrets::follow as follow_secrets;
 use cluster::{Broadcast, Migrations, ReplicaMigration, ShardLinks};
 use forward::Figures;
 use ha::Ha;
-use redoubt_config::{Config, Values};
+use redoubt_config::{Config, Routing, Values};
 use redoubt_engine::core::Core;
 use redoubt_engine::rates::Totals;
 use redoubt_files::Storage;
@@ -34,6 +37,7 @@ use sentinel::Sentinel;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use subscribers::SubscriberReports;
 use users::AgreedUsers;
 
 /// Everything that the threads of a server share: the state of failover, Sentinel API, forwarding and cluster, and the
@@ -42,7 +46,7 @@ pub struct Shared {
     replicated: Arc<Replicated>,
     /// Asks the control thread to listen on other addresses.
     pub control: RebindSender,
-    /// Clients relayed to the primary.
+    /// Clients forwarded to the primary.
     pub forward: Figures,
     /// Failover, where it is switched on.
     pub ha: Option<Ha>,
@@ -50,16 +54,23 @@ pub struct Shared {
     pub sentinel: Option<Sentinel>,
     /// The way of messages to the other nodes of a cluster.
     pub broadcast: Broadcast,
+    /// Tells the other nodes of the subscribers of this one.
+    pub(crate) reports: SubscriberReports,
     /// Slots of a cluster that move.
     pub jobs: Migrations,
     /// Copies of shards that can be spared.
     pub(crate) spares: ReplicaMigration,
-    /// Idle connections for searches of a cluster.
+    /// Idle connections for calls to other nodes.
     pub(crate) shard_links: ShardLinks,
     /// Users that the deployment has agreed on.
     pub(crate) users: AgreedUsers,
     /// Activity statistics of the workers.
     pub activities: Activities,
+}
+
+/// True if clients see the nodes as one server: any node runs their calls, and answers for the clients of all.
+pub fn is_one_server(values: &Values) -> bool {
+    values.ha.enabled && values.ha.route == Routing::Forward
 }
 
 impl Deref for Shared {
@@ -83,6 +94,14 @@ impl Shared {
             let hub = Arc::clone(&sentinel.hub);
             core.on_settings(move |values| hub.configure(values));
         }
+        if ha.is_some() {
+            let own = Arc::downgrade(&core);
+            let follow = move |values: &Values| {
+                own.upgrade().into_iter().for_each(|core| core.hub.others().switch(is_one_server(values)));
+            };
+            follow(&core.values());
+            core.on_settings(follow);
+        }
         let replication = Arc::new(Replication::new(&core));
         let storage = Storage::new(core, Arc::clone(&replication) as _);
         Shared {
@@ -92,12 +111,19 @@ impl Shared {
             ha,
             sentinel,
             broadcast: Broadcast::default(),
+            reports: SubscriberReports::default(),
             jobs: Migrations::default(),
             spares: ReplicaMigration::default(),
             shard_links: ShardLinks::default(),
             users: AgreedUsers::default(),
             activities: Activities::default(),
         }
+    }
+
+    /// True if this node is the primary of its shard and has a lease.
+    #[inline]
+    pub fn serves(&self) -> bool {
+        self.ha.as_ref().is_some_and(|ha| ha.gate.is_serving())
     }
 
     /// Returns the eviction policy (`maxmemory-policy`).

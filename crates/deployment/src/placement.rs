@@ -4,6 +4,9 @@ use super::ha::{Endpoint, Route};
 use redoubt_commands::needs::Needs;
 use redoubt_config::Routing;
 
+/// The answer to a command that has waited too long for a primary.
+pub(crate) const LATE: &str = "CLUSTERDOWN no primary could be reached in time";
+
 /// The properties of a call that decide which node runs it: its preconditions (`Needs`) and its role in a transaction
 /// (WATCH, queued after MULTI, or EXEC).
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +27,7 @@ pub(crate) struct CallTraits {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClientTraits {
     /// True for a connection on which another node forwards calls of its clients. That node finds the primary by itself.
-    pub(crate) is_relayed: bool,
+    pub(crate) is_forwarded: bool,
     /// True after READONLY: replicas answer the client's reads.
     pub(crate) reads_replicas: bool,
     /// True with CLIENT TRACKING: the client caches values and gets invalidations from the node that it reads from.
@@ -43,7 +46,7 @@ pub(crate) enum Placement {
     /// The call joins the open MULTI, which is forwarded as a whole.
     Queue,
     /// This node forwards the call and its reply.
-    Carry,
+    Forward,
     /// The call waits until a primary is known.
     Wait,
     /// The node that forwarded the call is told to find the primary. With `may_serve`, this node first waits a moment, because it
@@ -58,7 +61,7 @@ pub(crate) enum Placement {
 }
 
 /// Places a call in a deployment whose nodes all have the same data. `route`: where calls on data go now.
-pub(crate) fn place(call: CallTraits, client: ClientTraits, route: Route, routing: Routing) -> Placement {
+pub(crate) fn place(call: CallTraits, client: ClientTraits, route: &Route, routing: Routing) -> Placement {
     let reads = !call.needs.intersects(Needs::PRIMARY);
     if call.is_void {
         return Placement::Ends;
@@ -66,14 +69,14 @@ pub(crate) fn place(call: CallTraits, client: ClientTraits, route: Route, routin
     if !concerns_data(call) || (reads && client.reads_replicas) {
         return Placement::Here;
     }
-    if client.is_relayed {
+    if client.is_forwarded {
         return send_back(call, matches!(route, Route::Local | Route::Wait));
     }
     match (routing, route) {
         (Routing::Forward, _) if call.queues => Placement::Queue,
         (Routing::Forward, Route::Down(why)) => Placement::Down(why),
-        (Routing::Forward, _) => Placement::Carry,
-        (Routing::Redirect, Route::To(primary)) if client.knows_redirect => Placement::Tell(primary),
+        (Routing::Forward, _) => Placement::Forward,
+        (Routing::Redirect, Route::To(primary)) if client.knows_redirect => Placement::Tell(primary.clone()),
         (Routing::Redirect, Route::Down(why)) if client.knows_redirect => Placement::Down(why),
         (Routing::Redirect, _) if client.knows_redirect => Placement::Wait,
         // As a replica of Redis: it answers reads, and no writes.
@@ -94,7 +97,7 @@ pub(crate) fn place_in_cluster(
     match route {
         Route::Local => Placement::Here,
         Route::Down(why) => Placement::Down(why),
-        Route::To(_) | Route::Wait if client.is_relayed => send_back(call, route == Route::Wait),
+        Route::To(_) | Route::Wait if client.is_forwarded => send_back(call, route == Route::Wait),
         Route::Wait => Placement::Wait,
         // What another shard has changes unheard of here: a client that caches values has to ask there.
         Route::To(owner) if client.tracks && reads => Placement::Tell(owner),
@@ -103,7 +106,7 @@ pub(crate) fn place_in_cluster(
             CallTraits { queues: true, is_watch: true, .. } => Placement::Here,
             CallTraits { queues: true, .. } => Placement::Queue,
             CallTraits { is_void: true, .. } => Placement::Ends,
-            _ => Placement::Carry,
+            _ => Placement::Forward,
         },
         Route::To(owner) => Placement::Tell(owner),
     }
@@ -152,7 +155,7 @@ mod tests {
 
     fn clients() -> impl Iterator<Item = ClientTraits> {
         (0..16).map(|bits| ClientTraits {
-            is_relayed: bits & 1 != 0,
+            is_forwarded: bits & 1 != 0,
             reads_replicas: bits & 2 != 0,
             tracks: bits & 4 != 0,
             knows_redirect: bits & 8 != 0,
@@ -165,7 +168,7 @@ mod tests {
             for client in clients() {
                 for route in routes() {
                     for routing in [Routing::Forward, Routing::Redirect, Routing::Off] {
-                        let plain = place(call, client, route.clone(), routing);
+                        let plain = place(call, client, &route, routing);
                         check(call, client, &route, routing, plain, false);
                         let placed = place_in_cluster(call, client, route.clone(), routing);
                         check(call, client, &route, routing, placed, true);
@@ -186,10 +189,10 @@ mod tests {
     }
 
     #[test]
-    fn a_relayed_call_is_never_carried_on() {
+    fn a_forwarded_call_is_never_forwarded_again() {
         each(|call, client, _, _, placement, _| {
-            if client.is_relayed {
-                let is_other = matches!(placement, Placement::Carry | Placement::Tell(_));
+            if client.is_forwarded {
+                let is_other = matches!(placement, Placement::Forward | Placement::Tell(_));
                 assert!(!is_other, "{call:?} goes in a circle: {placement:?}");
             }
         });
@@ -211,7 +214,7 @@ mod tests {
         let info = CallTraits::default();
         for client in clients() {
             for route in routes() {
-                assert_eq!(place(info, client, route, Routing::Forward), Placement::Here);
+                assert_eq!(place(info, client, &route, Routing::Forward), Placement::Here);
             }
         }
     }
@@ -220,19 +223,19 @@ mod tests {
     fn the_usual_ways() {
         let (client, to) = (ClientTraits::default(), Route::To(other()));
         let call = |needs| CallTraits { needs, ..CallTraits::default() };
-        assert_eq!(place(call(WRITE), client, to.clone(), Routing::Forward), Placement::Carry);
-        assert_eq!(place(call(WRITE), client, to.clone(), Routing::Off), Placement::ReadOnly);
-        assert_eq!(place(call(READ), client, to.clone(), Routing::Off), Placement::Here);
-        assert_eq!(place(call(READ), client, Route::Down("why"), Routing::Forward), Placement::Down("why"));
+        assert_eq!(place(call(WRITE), client, &to, Routing::Forward), Placement::Forward);
+        assert_eq!(place(call(WRITE), client, &to, Routing::Off), Placement::ReadOnly);
+        assert_eq!(place(call(READ), client, &to, Routing::Off), Placement::Here);
+        assert_eq!(place(call(READ), client, &Route::Down("why"), Routing::Forward), Placement::Down("why"));
         let reader = ClientTraits { reads_replicas: true, ..client };
-        assert_eq!(place(call(READ), reader, to.clone(), Routing::Forward), Placement::Here);
+        assert_eq!(place(call(READ), reader, &to, Routing::Forward), Placement::Here);
         let redirected = ClientTraits { knows_redirect: true, ..client };
-        assert_eq!(place(call(READ), redirected, to.clone(), Routing::Redirect), Placement::Tell(other()));
+        assert_eq!(place(call(READ), redirected, &to, Routing::Redirect), Placement::Tell(other()));
         assert_eq!(
             place_in_cluster(call(READ), client, to.clone(), Routing::Redirect),
             Placement::Tell(other())
         );
-        assert_eq!(place_in_cluster(call(READ), client, to, Routing::Forward), Placement::Carry);
+        assert_eq!(place_in_cluster(call(READ), client, to, Routing::Forward), Placement::Forward);
         assert_eq!(place_in_cluster(call(WRITE), client, Route::Wait, Routing::Forward), Placement::Wait);
     }
 }

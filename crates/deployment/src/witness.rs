@@ -1,10 +1,11 @@
 //! Messages for the subscribers of a witness. It gets no replication stream, so it taps the primary's channels.
 
 use crate::Shared;
-use crate::cluster::connect_for_messages;
 use crate::ha::{Endpoint, View};
+use crate::node_link;
 use redoubt_engine::pubsub::Delivery;
 use redoubt_ha::release::ReplyWait;
+use redoubt_replication::NodeCommand;
 use redoubt_resp::{ParseStatus, RequestLimits, RequestParser};
 use std::io;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const KEPT_BYTES: usize = 64 * 1024;
 
 /// Passes the messages of whichever node is the primary to this node's subscribers. Returns at once on any other node.
-pub async fn relay_messages(shared: Arc<Shared>) {
+pub async fn tap_primary(shared: Arc<Shared>) {
     let Some(ha) = shared.ha.as_ref().filter(|_| shared.values().ha.is_witness) else { return };
     let mut views = ha.watch();
     loop {
@@ -42,8 +43,8 @@ async fn tap_repeatedly(shared: &Shared, primary: Option<&Endpoint>) {
 }
 
 async fn tap(shared: &Shared, primary: &Endpoint) -> io::Result<()> {
-    let address = redoubt_config::join_host_port(&primary.host, primary.port);
-    let connecting = tokio::time::timeout(CONNECT, connect_for_messages(shared, primary.node, &address));
+    let connecting =
+        tokio::time::timeout(CONNECT, node_link::connect(shared, primary, NodeCommand::Messages));
     let (mut socket, mut input) = connecting.await??;
     let (mut parser, mut words, mut delivery) = (RequestParser::new(), Vec::new(), Delivery::default());
     let limits = RequestLimits { bulk_len_max: isize::MAX as usize / 2, ..RequestLimits::default() };

@@ -165,6 +165,8 @@ pub mod flag {
         NODE,
         /// There are as many clients as may be: it is let in only if it turns out to be another node.
         SURPLUS,
+        /// Another node forwards the calls of its clients on it.
+        FORWARDED,
     }
 }
 

@@ -4,8 +4,9 @@
 use crate::core::Core;
 use crate::parked::post_rechecks;
 use crate::permit::Permit;
-use crate::pubsub::Delivery;
+use crate::pubsub::{Delivery, event_record};
 use crate::situation::Situation;
+use parking_lot::MutexGuard;
 use redoubt_store::Txn;
 
 /// Appends the effects to the log. Returns where the log ends after them, if there are any.
@@ -20,6 +21,28 @@ pub(crate) fn append(core: &Core, _: &Permit, txn: &mut Txn<'_>) -> Option<u64> 
     Some(end)
 }
 
+/// Adds the record of the keyspace events so far to the effects, on the primary of a deployment. Returns a lock that keeps them in
+/// the order of the log until they are published.
+#[inline]
+pub(crate) fn record_events<'c>(core: &'c Core, txn: &mut Txn<'_>) -> Option<MutexGuard<'c, ()>> {
+    if !core.hub.notifies() || !core.gate.as_ref().is_some_and(|gate| gate.leads()) || core.follows() {
+        return None;
+    }
+    let has_events = event_record::published(&txn.events).next().is_some();
+    let is_needed = match txn.effects.is_empty() {
+        // Even an empty record keeps the replicas from making events of their own.
+        false => has_events || !txn.held().is_empty(),
+        // A read that has missed its key must not move the log during a pause or a handover.
+        true => has_events && !core.write_conditions().intersects(Situation::STANDS_STILL),
+    };
+    if is_needed {
+        let record = event_record::encode(&txn.events);
+        txn.effect(&[b"PING", &record]);
+        txn.effects.set_apart(false);
+    }
+    has_events.then(|| core.hub.order_events()).flatten()
+}
+
 /// Publishes the keyspace events. Like replies, they are held until the log releases their writes; if the transaction
 /// is not yet appended, until it releases its next byte. `by`: id of the client that made the changes; 0: the server.
 pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Delivery, by: u64) {
@@ -28,7 +51,7 @@ pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Deliver
     }
     let log = &core.log;
     let hold = log.held(log.end() + u64::from(!txn.effects.is_empty()));
-    core.hub.notify(delivery, &txn.events, hold);
+    core.hub.notify(delivery, event_record::published(&txn.events), hold);
     core.tracking.tell(delivery, &core.clients, &txn.events, by);
     txn.events.clear();
 }
@@ -36,9 +59,10 @@ pub(crate) fn tell_events(core: &Core, txn: &mut Txn<'_>, delivery: &mut Deliver
 /// Commits a change made by the server itself and unlocks the partitions. Blocked clients that need a removed key rerun
 /// their calls in their own sessions.
 pub(crate) fn by_server(core: &Core, permit: Permit, txn: &mut Txn<'_>) {
+    let (order, mut delivery) = (record_events(core, txn), Delivery::default());
     append(core, &permit, txn);
-    let mut delivery = Delivery::default();
     tell_events(core, txn, &mut delivery, 0);
+    drop(order);
     post_rechecks(txn);
     txn.release();
     delivery.wake_all();

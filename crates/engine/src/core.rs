@@ -160,6 +160,8 @@ impl Core {
         if gate.is_some() {
             keyspace.let_grow();
         }
+        // Each node of a deployment counts from another place, so ids are unique among them. They stay exact in a double.
+        let first_client = if gate.is_some() { rng.u64(1 << 32..1 << 52) } else { 1 };
         Core {
             keyspace,
             values: RwLock::new(Arc::new(values)),
@@ -180,7 +182,7 @@ impl Core {
             evictable: Mutex::default(),
             port: AtomicUsize::new(0),
             connected: AtomicUsize::new(0),
-            next_client: AtomicU64::new(1),
+            next_client: AtomicU64::new(first_client),
             next_order: AtomicU64::new(1),
             acl,
             pause: Pause::default(),

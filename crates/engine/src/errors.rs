@@ -63,3 +63,15 @@ pub const CANCELLED: CommandError =
 /// The answer to a flush or a reload while the owner of imported slots is not known.
 pub const IMPORT_OPEN: CommandError =
     CommandError::text("TRYAGAIN Slots are moving to this node, and this command would remove their keys");
+/// The answer to a forwarded call on a node that is not its primary. That node runs no later call of the connection either.
+pub const NOT_PRIMARY: &str = "NOTPRIMARY not executed: this node is not the primary";
+
+/// Returns the number of blanks at the end of an error frame that otherwise reads like the refusal of a forwarded call or EXEC.
+/// A real refusal has none. A node adds one to such an error of a script, and the forwarder takes it off.
+#[cold]
+pub fn refusal_padding(frame: &[u8]) -> Option<usize> {
+    let text = frame.strip_prefix(b"-")?.strip_suffix(b"\r\n")?;
+    let text = text.strip_prefix(b"EXECABORT Transaction discarded because of: ").unwrap_or(text);
+    let padding = text.strip_prefix(NOT_PRIMARY.as_bytes())?;
+    padding.iter().all(|byte| *byte == b' ').then_some(padding.len())
+}

@@ -167,9 +167,17 @@ pub(crate) fn compile_script(core: &Core, sha: &str, body: &[u8], loaded: bool) 
     read_script(body, loaded)
 }
 
-/// Adds a script from another server to the script cache.
-pub fn remember_script(core: &Core, body: &[u8]) {
-    if let Ok(script) = read_script(body, true) {
+/// Adds the script in a field of a snapshot to the script cache. Returns whether SCRIPT LOAD has brought it, or `None` for
+/// another field.
+pub fn remember_field(core: &Core, name: &[u8], body: &[u8]) -> Option<bool> {
+    let is_loaded = crate::scripts::SCRIPT_FIELDS.iter().position(|field| field.as_bytes() == name)? == 0;
+    remember_script(core, body, is_loaded);
+    Some(is_loaded)
+}
+
+/// Adds a script from another server to the script cache. Unless it `is_loaded`, later ones may evict it.
+pub fn remember_script(core: &Core, body: &[u8], is_loaded: bool) {
+    if let Ok(script) = read_script(body, is_loaded) {
         core.scripts.add(&redoubt_script::sha1_hex(body), script);
     }
 }

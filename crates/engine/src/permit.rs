@@ -95,7 +95,7 @@ impl Permit {
         self.needs |= needs;
     }
 
-    /// Makes the reply wait for the whole log, because it shows what no partition covers: scripts, libraries, indexes.
+    /// Makes the reply wait for the whole log, because it shows what no partition covers: scripts, libraries, indexes, messages.
     pub(crate) fn show_log(&mut self) {
         self.shows_log = true;
     }

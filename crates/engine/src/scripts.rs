@@ -13,6 +13,11 @@ use std::sync::{Arc, Weak};
 /// Scripts that are kept although nobody has loaded them: programs that make a new one for each call would fill the memory.
 const PASSING_MAX: usize = 500;
 
+/// Prefix of the PING in a replication stream that has a script which EVAL has brought. SCRIPT LOAD would make it stay for ever.
+pub const EVAL_RECORD: &[u8] = b"redoubt-script:";
+/// Names of the fields of a snapshot with a script that SCRIPT LOAD has brought, and with one that EVAL has.
+pub const SCRIPT_FIELDS: [&str; 2] = ["lua", "redoubt-evaluated-lua"];
+
 /// A Lua script in the script cache: its source and flags.
 #[derive(Debug)]
 pub struct Script {
@@ -101,6 +106,11 @@ pub struct Scripts {
 impl Script {
     pub(crate) fn new(body: &[u8], flags: ScriptFlags, keeps_to_keys: bool, loaded: bool) -> Script {
         Script { body: body.into(), flags, keeps_to_keys, loaded: AtomicBool::new(loaded) }
+    }
+
+    /// Returns the name of the field of a snapshot that has this script.
+    pub fn field(&self) -> &'static str {
+        SCRIPT_FIELDS[usize::from(!self.loaded.load(Relaxed))]
     }
 
     /// Creates the stand-in script through which a function with these flags runs.

@@ -8,7 +8,9 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError};
 use redoubt_config::Values;
 use redoubt_engine::client::Client;
+use redoubt_engine::interpreter::remember_script;
 use redoubt_engine::permit::Permit;
+use redoubt_engine::scripts::EVAL_RECORD;
 use redoubt_engine::session::{Admission, Batch, Host, OpResult, RunStatus, Session};
 use redoubt_files::snapshot::emptied;
 use std::ops::{Deref, DerefMut};
@@ -32,7 +34,7 @@ impl Applier {
     }
 }
 
-/// Host for the server commands in a replication stream: position records and requests for acknowledgement. All other
+/// Host for the server commands in a replication stream: records of positions, events and scripts, and requests for acknowledgement. All other
 /// commands in it are about data.
 struct StreamHost(Arc<Replicated>);
 
@@ -51,6 +53,10 @@ impl Host for StreamHost {
                 if let [_, message] = args.words() {
                     // It may be a record.
                     replication.note_record(message);
+                    session.replay_events(message, &mut batch.ctx);
+                    if let Some(body) = message.strip_prefix(EVAL_RECORD) {
+                        remember_script(&self.0, body, false);
+                    }
                 }
             }
             ServerOp::Replication(ReplicationOp::Replconf) => {

@@ -111,9 +111,9 @@ impl Replication {
         // Whoever leads next must know the scripts that clients call by their hashes. Redis passes over this field.
         if core.gate.is_some() {
             let bodies = core.scripts.bodies().into_iter();
-            aux.extend(
-                bodies.filter_map(|script| Some(("lua".into(), str::from_utf8(&script.body).ok()?.into()))),
-            );
+            aux.extend(bodies.filter_map(|script| {
+                Some((script.field().into(), str::from_utf8(&script.body).ok()?.into()))
+            }));
         }
         aux
     }

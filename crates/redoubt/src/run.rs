@@ -184,8 +184,8 @@ fn fit_open_files(config: Config, clients: u64) -> Result<Config, String> {
     let is_node = config.values().ha.enabled;
     let reserved = process::files_reserved(is_node);
     let wanted = clients + reserved;
-    // A node opens a connection of its own for each client that waits at the primary, which has those of all nodes: there should be
-    // room for that.
+    // A node opens a connection of its own for each client that waits at the primary, which has those of all nodes. Without room
+    // for that they share a socket.
     let open = process::raise_open_files(if is_node { wanted + 4 * clients } else { wanted });
     if open >= wanted {
         return Ok(config);

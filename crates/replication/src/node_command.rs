@@ -19,7 +19,7 @@ pub enum NodeCommand {
     /// A replica introduces itself: see [`MemberIdentity`](crate::Member).
     Member,
     /// `<deployment>`: the connection carries commands that another node forwards.
-    Relay,
+    Forward,
     /// `<name>`: the following commands are those of a user whom the sender has authenticated.
     User,
     /// `timeout|error`: CLIENT UNBLOCK for the forwarded command that is blocked.
@@ -40,12 +40,18 @@ pub enum NodeCommand {
     /// `<shard> <epoch> <slot>`: fails unless the receiver is the primary of that epoch, has the slot and is not handing it
     /// over.
     SlotsKept,
+    /// `<deployment>`: after the reply, the connection carries channels, each of which is a connection of the sender.
+    Channels,
+    /// `<deployment> [<node> [<kind> <name> <count>]...]`: the numbers of the sender's subscribers.
+    Subscribers,
+    /// `<deployment> <subcommand> <argument>...`: CLIENT LIST, KILL or UNBLOCK for the receiver's own clients.
+    Client,
 }
 
 /// Each verb with its option in version 0. The last one is only received.
-const VERBS: [(NodeCommand, &str); 11] = [
+const VERBS: [(NodeCommand, &str); 14] = [
     (NodeCommand::Member, "redoubt-member"),
-    (NodeCommand::Relay, "redoubt-relay"),
+    (NodeCommand::Forward, "redoubt-relay"),
     (NodeCommand::User, "redoubt-user"),
     (NodeCommand::Unblock, "redoubt-unblock"),
     (NodeCommand::Messages, "redoubt-messages"),
@@ -54,6 +60,9 @@ const VERBS: [(NodeCommand, &str); 11] = [
     (NodeCommand::SlotsDigest, "redoubt-slots-digest"),
     (NodeCommand::SlotsSeal, "redoubt-slots-seal"),
     (NodeCommand::SlotsKept, "redoubt-slots-kept"),
+    (NodeCommand::Channels, "redoubt-channels"),
+    (NodeCommand::Subscribers, "redoubt-subscribers"),
+    (NodeCommand::Client, "redoubt-client"),
     (NodeCommand::SlotStream, "redoubt-slots"),
 ];
 

@@ -24,7 +24,7 @@ pub(crate) fn run(ports: [u16; 3]) -> ExampleResult<()> {
     }
     let first = nodes.iter().position(|node| node.role() == NodeRole::Primary).ok_or("nobody leads")?;
     println!("node {first} is the primary");
-    // Any node answers: it carries the command to the primary.
+    // Any node answers: it forwards the command to the primary.
     nodes[(first + 1) % 3].execute(["SET", "greeting", "hello"])?;
     // Its end hands over: another node is the primary before it is gone.
     nodes.remove(first).shutdown();

@@ -85,6 +85,7 @@ fn run(shared: &Arc<Shared>) {
             shared.limit_tracking(values.tracking_table_max);
             shared.snapshots.kept.look(shared, &values);
             clean(shared);
+            redoubt_deployment::subscribers::follow_members(shared);
             rebalance(shared);
             use_spares(shared);
             announce_name(shared);

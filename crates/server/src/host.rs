@@ -20,7 +20,7 @@ pub(crate) struct ClientState {
     pub(crate) shared: Arc<Shared>,
     /// Set if the client is a replica, or waits for replicas.
     pub(crate) replica: ReplicaState,
-    /// Set if the client uses READONLY, or if another node relays its own clients on this connection.
+    /// Set if the client uses READONLY, or if another node forwards its own clients on this connection.
     pub(crate) forwarding: ForwardingState,
 }
 
@@ -34,10 +34,11 @@ impl ClientState {
     pub(crate) fn close(&mut self, session: &mut Session) {
         self.replica.end_wait(&self.shared, session);
         self.replica.leave(&self.shared);
-        self.forwarding.leave(&self.shared.forward);
+        self.forwarding.leave(&self.shared);
         if self.shared.ha.is_some() {
             self.shared.replication.nodes().leave(session.client().id);
             self.shared.hub.remove_tap(session.client().id);
+            self.shared.hub.others().forget(session.client().id);
         }
         if self.forwarding.filled.is_some() {
             self.shared.jobs.imports().leave(session.client().id);
@@ -70,7 +71,7 @@ impl Host for ClientState {
 
     fn spreads(&self, session: &Session, (command, args): (&Command, &Args<'_>), values: &Values) -> bool {
         let is_free = session.multi().is_none() && !session.client().has(flag::TRACKING);
-        cluster::forwards(&self.forwarding, values) && is_free && may_split(command, args)
+        self.forwarding.forwards(values) && is_free && may_split(command, args)
     }
 
     fn published(&mut self, channel: &[u8], message: &[u8]) {

@@ -429,7 +429,7 @@ async fn control(
     let mut addresses = ListenAddresses::of([&listeners.tcp, &listeners.sentinel, &listeners.tls], backlog);
     if ha.is_some() {
         tasks.spawn(redoubt_deployment::forward::watch(Arc::clone(&shared)));
-        tasks.spawn(redoubt_deployment::witness::relay_messages(Arc::clone(&shared)));
+        tasks.spawn(redoubt_deployment::witness::tap_primary(Arc::clone(&shared)));
     }
     let ha = ha.map(|ha| tokio::spawn(ha.run()));
     tasks.spawn(redoubt_deployment::sentinel::watch(Arc::clone(&shared)));

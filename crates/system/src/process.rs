@@ -227,6 +227,15 @@ pub fn is_for_clients(fd: i32) -> bool {
     limit == 0 || u64::try_from(fd).unwrap_or(0) + FILES_FOR_NODES < limit
 }
 
+/// Returns the number of files that a node may open beyond those for this many clients and its reserve.
+#[must_use]
+pub fn spare_files(clients: u64) -> u64 {
+    match OPEN_FILES.load(Relaxed) {
+        0 => u64::MAX,
+        limit => limit.saturating_sub(clients + files_reserved(true)),
+    }
+}
+
 /// Raises the limit of open files to `wanted`, or as far as the process may. Answers with what it is then.
 pub fn raise_open_files(wanted: u64) -> u64 {
     let limit = raise_limit(wanted);

@@ -23,7 +23,7 @@ pub enum Socket {
     Tls(Box<TlsSocket>),
     /// Encrypted or not: the first byte will tell.
     Unknown(Box<MaybeTlsSocket>),
-    /// The other end belongs to the program that the server is part of.
+    /// The other end is in this process: the program that the server is part of, or a channel to another node.
     Memory(DuplexStream),
 }
 
@@ -70,14 +70,18 @@ impl Socket {
     }
 
     /// True if the peer has neither closed the connection nor sent anything.
-    pub fn is_quiet(&self) -> bool {
+    pub fn is_quiet(&mut self) -> bool {
         let read = match self {
             Socket::Tcp(stream) => stream.try_read(&mut [0]),
             Socket::Tls(socket) => match socket.socket() {
                 Some(stream) => SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]),
                 None => return false,
             },
-            Socket::Unix(_) | Socket::Memory(_) | Socket::Unknown(_) => return false,
+            Socket::Memory(_) => {
+                let mut cx = Context::from_waker(std::task::Waker::noop());
+                return self.poll_read(&mut cx, &mut ReadBuf::new(&mut [0])).is_pending();
+            }
+            Socket::Unix(_) | Socket::Unknown(_) => return false,
         };
         read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }

@@ -1,7 +1,9 @@
 //! Conversation files: calls and the replies they must get. CONTRIBUTING.md describes the format for writers.
 
+mod nodes;
 mod run;
 
+pub use nodes::NodeRunner;
 pub use run::{ConversationResult, run};
 
 use crate::server::ServerKind;

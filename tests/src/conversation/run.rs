@@ -3,9 +3,11 @@
 use super::{Conversation, ConversationStep, Expectation, StepAction};
 use crate::client::{ReadResult, TestClient};
 use crate::notation::{self, Expected};
+use crate::reply::TestReply;
 use crate::server::{ServerKind, TestServer};
 use anyhow::Result;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Timeout for an expected reply.
@@ -22,6 +24,15 @@ pub struct ConversationResult {
     pub rewrites: Vec<(usize, usize, String)>,
 }
 
+/// The server of a conversation, or the nodes that act as one.
+pub(super) struct ConversationTarget {
+    pub(super) name: &'static str,
+    /// The addresses that its clients connect to, in turn.
+    pub(super) clients: Vec<SocketAddr>,
+    /// The node on which blocked calls wait.
+    pub(super) primary: SocketAddr,
+}
+
 /// Runs in one protocol version against a fresh server. None if that server is not on this machine.
 ///
 /// # Errors
@@ -30,11 +41,24 @@ pub fn run(conversation: &Conversation, kind: ServerKind, resp3: bool) -> Result
     let mut options = vec![("enable-debug-command", "yes")];
     options.extend(conversation.config.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let Some(server) = TestServer::start(kind, &options) else { return Ok(None) };
+    let target =
+        ConversationTarget { name: kind.name(), clients: vec![server.address()], primary: server.address() };
+    run_on(conversation, &target, resp3).map(Some)
+}
+
+/// Runs in one protocol version on servers that are ready for it.
+pub(super) fn run_on(
+    conversation: &Conversation,
+    target: &ConversationTarget,
+    resp3: bool,
+) -> Result<ConversationResult> {
     let mut session = ConversationRun {
         conversation,
-        server: &server,
+        target,
         folded: conversation.both && resp3,
+        names: Vec::new(),
         clients: BTreeMap::new(),
+        early: Vec::new(),
         current: "main".into(),
         outcome: ConversationResult::default(),
     };
@@ -46,15 +70,23 @@ pub fn run(conversation: &Conversation, kind: ServerKind, resp3: bool) -> Result
             break;
         }
     }
-    Ok(Some(session.outcome))
+    let unexpected = |(name, push)| {
+        format!("{}: {name} got a push that is not in the file:\n{push}", conversation.path.display())
+    };
+    session.outcome.failures.extend(session.early.into_iter().map(unexpected));
+    Ok(session.outcome)
 }
 
 struct ConversationRun<'a> {
     conversation: &'a Conversation,
-    server: &'a TestServer,
+    target: &'a ConversationTarget,
     /// The expectation is for RESP2, the connections speak RESP3.
     folded: bool,
+    /// The names of the clients, in the order of their first steps.
+    names: Vec<String>,
     clients: BTreeMap<String, TestClient>,
+    /// Pushes that a node has sent before the reply that a single server sends first, each with its client.
+    early: Vec<(String, TestReply)>,
     current: String,
     outcome: ConversationResult,
 }
@@ -83,7 +115,11 @@ impl ConversationRun<'_> {
     fn switch(&mut self, name: &str) -> Result<()> {
         self.current = name.into();
         if !self.clients.contains_key(name) {
-            let mut client = TestClient::connect(self.server.address())?;
+            if !self.names.contains(&self.current) {
+                self.names.push(name.into());
+            }
+            let number = self.names.iter().take_while(|known| *known != name).count();
+            let mut client = TestClient::connect(self.target.clients[number % self.target.clients.len()])?;
             if self.folded {
                 client.try_call(&["HELLO", "3"])?;
             }
@@ -109,7 +145,7 @@ impl ConversationRun<'_> {
     /// The server's count, or 0 when it does not tell (it asks for a password, or clients are paused).
     fn blocked_clients(&self) -> u64 {
         let ask = || -> Result<u64> {
-            let mut client = TestClient::connect(self.server.address())?;
+            let mut client = TestClient::connect(self.target.primary)?;
             client.send(&["INFO", "clients"])?;
             let ReadResult::Reply(reply) = client.receive(BLOCK_TIMEOUT)? else { return Ok(0) };
             let text = reply.text();
@@ -119,8 +155,28 @@ impl ConversationRun<'_> {
         ask().unwrap_or(0)
     }
 
+    /// Reads what the file expects next. Through several nodes, pushes keep their order only among themselves.
+    fn receive(&mut self, expected: Option<&Expected>) -> Result<ReadResult> {
+        let folded = self.folded;
+        let fits = |push: &TestReply| expected.is_some_and(|value| notation::matches(value, push, folded));
+        let first = self.early.iter().position(|(name, _)| *name == self.current);
+        if let Some(at) = first.filter(|at| fits(&self.early[*at].1)) {
+            return Ok(ReadResult::Reply(self.early.remove(at).1));
+        }
+        loop {
+            match self.client().receive(REPLY_TIMEOUT)? {
+                ReadResult::Reply(push @ TestReply::Push(_))
+                    if self.target.clients.len() > 1 && !fits(&push) =>
+                {
+                    self.early.push((self.current.clone(), push));
+                }
+                received => return Ok(received),
+            }
+        }
+    }
+
     fn expect(&mut self, step: &ConversationStep, expectation: &Expectation) -> Result<()> {
-        let received = self.client().receive(REPLY_TIMEOUT)?;
+        let received = self.receive(expectation.value.as_ref())?;
         let (fits, got) = match (&received, &expectation.value) {
             (ReadResult::Closed, Some(Expected::Closed)) => (true, String::new()),
             (ReadResult::Reply(reply), Some(value)) => {
@@ -165,12 +221,7 @@ impl ConversationRun<'_> {
 
     fn place(&self, step: &ConversationStep) -> String {
         let version = if self.folded { "RESP3" } else { "RESP2 or as the file says" };
-        format!(
-            "{}:{}: ({}, {version})",
-            self.conversation.path.display(),
-            step.line,
-            self.server.kind.name()
-        )
+        format!("{}:{}: ({}, {version})", self.conversation.path.display(), step.line, self.target.name)
     }
 }
 

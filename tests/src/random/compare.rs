@@ -92,7 +92,9 @@ pub fn difference(
     }
     // Modules count calls, whether they have changed something or not.
     let counts_calls = calls.iter().any(|call| call[0].contains(&b'.'));
-    if left_dirty != right_dirty && !counts_calls {
+    // A node that forwards counts the changes that it replicates.
+    let forwards = ours.try_call(&["ROLE"])?.list()[0].text() != "master";
+    if left_dirty != right_dirty && !counts_calls && !forwards {
         let differs = format!("# ours counts {left_dirty} changes, the reference {right_dirty}\n");
         return Ok(Some(text + &differs));
     }

@@ -4,13 +4,12 @@
 //! sent now is not sent later.
 
 use crate::Shared;
-use crate::forward::is_about_login;
+use crate::ha::Endpoint;
+use crate::node_link;
 use bytes::Bytes;
-use redoubt_config::host_and_port;
 use redoubt_ha::NodeId;
-use redoubt_links::NodeCredentials;
 use redoubt_replication::NodeCommand;
-use redoubt_resp::{ReplyScanner, write_request};
+use redoubt_resp::write_request;
 use redoubt_system::socket::Socket;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -43,38 +42,22 @@ impl Broadcast {
 
 fn begin(shared: &Arc<Shared>) -> UnboundedSender<Bytes> {
     let (queue, messages) = unbounded_channel();
-    let shared = Arc::clone(shared);
-    let work = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        match runtime {
-            Ok(runtime) => tokio::task::LocalSet::new().block_on(&runtime, spread(shared, messages)),
-            Err(error) => tracing::error!("messages of PUBLISH stay on this node: {error}"),
-        }
-    };
-    if let Err(error) = std::thread::Builder::new().name("messages".into()).spawn(work) {
-        tracing::error!("messages of PUBLISH stay on this node: {error}");
-    }
+    node_link::spawn(shared, ("messages", "messages of PUBLISH stay on this node"), |shared| {
+        spread(shared, messages)
+    });
     queue
 }
 
 /// Passes each published message to the link of every other node, until the server stops.
 async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
-    let mut stop = shared.stop.subscribe();
     let mut links: BTreeMap<NodeId, BroadcastLink> = BTreeMap::new();
-    loop {
-        let message = tokio::select! {
-            Some(message) = messages.recv() => message,
-            _ = stop.wait_for(|stop| *stop) => return,
-        };
-        let Some(ha) = &shared.ha else { return };
+    while let Some((message, ha)) = messages.recv().await.zip(shared.ha.as_ref()) {
         let view = ha.view();
-        let members = &view.topology.members;
-        links.retain(|node, _| members.contains_key(node));
-        for (node, member) in members.iter().filter(|(node, _)| **node != view.me.node) {
-            let address = &member.announcement.clients;
-            let link = links.entry(*node).or_insert_with(|| BroadcastLink::new(&shared, *node, address));
-            if link.address != *address {
-                *link = BroadcastLink::new(&shared, *node, address);
+        links.retain(|node, _| view.topology.members.contains_key(node));
+        for to in view.others() {
+            let link = links.entry(to.node).or_insert_with(|| BroadcastLink::new(&shared, &to));
+            if link.to != to {
+                *link = BroadcastLink::new(&shared, &to);
             }
             link.offer(&message);
         }
@@ -83,19 +66,19 @@ async fn spread(shared: Arc<Shared>, mut messages: UnboundedReceiver<Bytes>) {
 
 /// The queue of PUBLISH messages for one other node of the cluster, with that node's address and the number of unsent bytes.
 struct BroadcastLink {
-    address: String,
+    to: Endpoint,
     queue: UnboundedSender<Bytes>,
     /// Bytes in the queue.
     unsent: Rc<Cell<usize>>,
 }
 
 impl BroadcastLink {
-    fn new(shared: &Arc<Shared>, node: NodeId, address: &str) -> BroadcastLink {
+    fn new(shared: &Arc<Shared>, to: &Endpoint) -> BroadcastLink {
         let (queue, messages) = unbounded_channel();
         let unsent = Rc::new(Cell::new(0));
-        let task = deliver(Arc::clone(shared), (node, address.to_owned()), messages, Rc::clone(&unsent));
+        let task = deliver(Arc::clone(shared), to.clone(), messages, Rc::clone(&unsent));
         tokio::task::spawn_local(task);
-        BroadcastLink { address: address.to_owned(), queue, unsent }
+        BroadcastLink { to: to.clone(), queue, unsent }
     }
 
     fn offer(&self, message: &Bytes) {
@@ -105,23 +88,24 @@ impl BroadcastLink {
     }
 }
 
-/// Sends queued messages to the node at `address`, connecting whenever there is one to send.
+/// Sends queued messages to a node, connecting whenever there is one to send.
 async fn deliver(
     shared: Arc<Shared>,
-    (node, address): (NodeId, String),
+    to: Endpoint,
     mut messages: UnboundedReceiver<Bytes>,
     unsent: Rc<Cell<usize>>,
 ) {
     while let Some(first) = messages.recv().await {
         unsent.set(unsent.get() - first.len());
-        let connected = tokio::time::timeout(TIMEOUT, connect_for_messages(&shared, node, &address)).await;
+        let connected =
+            tokio::time::timeout(TIMEOUT, node_link::connect(&shared, &to, NodeCommand::Messages)).await;
         let outcome = match connected {
             Ok(Ok((stream, _))) => pass_on(stream, first, &mut messages, &unsent).await,
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
         if let Err(error) = outcome {
-            tracing::debug!("messages did not get to {address}: {error}");
+            tracing::debug!("messages did not get to {}:{}: {error}", to.host, to.port);
         }
         // What came meanwhile was for those who were there.
         while let Ok(late) = messages.try_recv() {
@@ -137,7 +121,7 @@ async fn pass_on(
     messages: &mut UnboundedReceiver<Bytes>,
     unsent: &Cell<usize>,
 ) -> io::Result<()> {
-    stream.write_all(&first).await?;
+    stream.write_all(&[b"CLIENT REPLY OFF\r\n", &first[..]].concat()).await?;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut unasked = [0; 64];
     loop {
@@ -155,60 +139,4 @@ async fn pass_on(
             }
         }
     }
-}
-
-/// Connects, and logs in with the first credentials that the node accepts. Also returns the bytes that came after its replies.
-pub(crate) async fn connect_for_messages(
-    shared: &Shared,
-    node: NodeId,
-    address: &str,
-) -> io::Result<(Socket, Vec<u8>)> {
-    let mut logins = shared.replication.nodes().all(node, &shared.values().replication).into_iter();
-    let mut outcome = connect_as(shared, address, logins.next()).await;
-    for login in logins {
-        if outcome.as_ref().is_err_and(|error| is_about_login(&error.to_string())) {
-            outcome = connect_as(shared, address, Some(login)).await;
-        }
-    }
-    outcome
-}
-
-async fn connect_as(
-    shared: &Shared,
-    address: &str,
-    login: Option<NodeCredentials>,
-) -> io::Result<(Socket, Vec<u8>)> {
-    let (host, port) = host_and_port(address).ok_or(io::ErrorKind::InvalidInput)?;
-    let mut stream = shared.dial_node(&host, port).await?;
-    let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster).unwrap_or_default();
-    let (greeting, count) = greeting(login, cluster, shared.replication.node_protocol());
-    stream.write_all(&greeting).await?;
-    let (mut scanner, mut buf) = (ReplyScanner::default(), Vec::new());
-    let (mut from, mut left) = (0, count);
-    while left > 0 {
-        match scanner.next(&buf).map_err(|_| io::ErrorKind::InvalidData)? {
-            Some(end) if buf[from] == b'-' => {
-                return Err(io::Error::other(String::from_utf8_lossy(&buf[from + 1..end]).into_owned()));
-            }
-            Some(end) => (from, left) = (end, left - 1),
-            None if stream.read_buf(&mut buf).await? == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            None => {}
-        }
-    }
-    Ok((stream, buf.split_off(from)))
-}
-
-/// Returns the handshake commands of a connection and the number of replies to expect.
-fn greeting(login: Option<NodeCredentials>, cluster: u128, protocol: u8) -> (Vec<u8>, usize) {
-    let (mut bytes, mut count) = (Vec::new(), 1);
-    if let Some(NodeCredentials { user, password }) = login {
-        write_request(&mut bytes, &[b"AUTH", user.as_bytes(), password.as_bytes()]);
-        count += 1;
-    }
-    write_request(
-        &mut bytes,
-        &NodeCommand::Messages.request(protocol, &[format!("{cluster:032x}").as_bytes()]),
-    );
-    write_request(&mut bytes, &[b"CLIENT", b"REPLY", b"OFF"]);
-    (bytes, count)
 }

@@ -17,7 +17,6 @@ mod shard_calls;
 mod slot_route;
 
 pub(crate) use broadcast::Broadcast;
-pub(crate) use broadcast::connect_for_messages;
 pub use describe::{ClusterDescription, shard_id};
 pub use moving::{
     ComparedKeys, MigrationPlan, VOID, clean, compare_import, empty, new_name, rebalance, seal_import,
@@ -25,7 +24,7 @@ pub use moving::{
 };
 pub(crate) use moving::{Migrations, ReplicaMigration};
 pub use names::announce_name;
-pub use shard_calls::AllShards;
 pub(crate) use shard_calls::ShardLinks;
-pub(crate) use slot_route::{LATE, admit_filling, redirection, slot_route};
-pub use slot_route::{forwards, moved};
+pub use shard_calls::{AllShards, ask_other_nodes};
+pub use slot_route::moved;
+pub(crate) use slot_route::{LATE, place_while_moving, redirection, slot_route};

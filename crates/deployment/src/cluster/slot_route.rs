@@ -4,17 +4,17 @@ use super::describe::told_host;
 use super::moving::{REPLACED, check_unflushed};
 use super::names::name_of;
 use crate::Shared;
-use crate::forward::{ForwardingState, await_route};
+use crate::forwarding_state::ForwardingState;
 use crate::ha::{Endpoint, Route, View};
-use crate::placement::CallTraits;
+use crate::placement::{CallTraits, Placement};
 use redoubt_commands::CommandError;
 use redoubt_commands::needs::Needs;
 use redoubt_commands::operation::EngineOp;
 use redoubt_commands::spec::{Flags, Run};
 use redoubt_commands::table::Command;
-use redoubt_config::{ClusterValues, Routing, Values};
+use redoubt_config::{ClusterValues, Values};
 use redoubt_engine::errors::READ_ONLY;
-use redoubt_engine::session::{Admission, Session};
+use redoubt_engine::session::Session;
 
 /// The kind of access that a command needs to a slot.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,35 +30,30 @@ struct SlotAccess {
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
 const ONLY_READS: &str = "CLUSTERDOWN The cluster is down and only accepts read commands";
 pub(super) const UNSERVED: &str = "CLUSTERDOWN Hash slot not served";
-const WATCHED_ELSEWHERE: CommandError =
+const WATCHED_IN_OTHER_SHARD: CommandError =
     CommandError::text("CROSSSLOT Keys in request and watched keys are in different shards");
 /// The answer to a command that has waited too long for a primary of its shard.
 pub(crate) const LATE: CommandError = CommandError::text("CLUSTERDOWN The slot's shard has no primary yet");
 
-/// Admits a command on keys of slots that are being filled: who fills them runs here, and others wait while they change hands.
-/// None: it goes where the slot's commands go. Inner none: this node judges it as usual.
+/// Places a command on a slot that is moving: the source's stream runs here, and clients wait while the slot changes hands. `None`:
+/// it goes where the slot's commands go.
 ///
 /// # Errors
 /// The reason for a refusal.
-pub(crate) fn admit_filling(
+pub(crate) fn place_while_moving(
     shared: &Shared,
     state: &ForwardingState,
-    session: &mut Session,
+    session: &Session,
     slot: u16,
-) -> Result<Option<Option<Admission>>, CommandError> {
-    let Some(ha) = &shared.ha else { return Ok(None) };
+) -> Result<Option<Placement>, CommandError> {
     if state.filled.is_some() && session.is_cut_off() {
         return Err(REPLACED);
     }
     if state.filled.is_some_and(|(first, last)| (first..=last).contains(&slot)) {
         check_unflushed(shared, state.flushes_before)?;
-        return if ha.gate.is_serving() { Ok(Some(None)) } else { Err(READ_ONLY) };
+        return if shared.serves() { Ok(Some(Placement::Here)) } else { Err(READ_ONLY) };
     }
-    if shared.slots.as_ref().is_some_and(|slots| slots.is_held(slot)) {
-        let patience_ms = (ha.view().timing.handover.0 / 1000) as i64;
-        return await_route(session, patience_ms, LATE).map(Some);
-    }
-    Ok(None)
+    Ok(shared.slots.as_ref().filter(|slots| slots.is_held(slot)).map(|_| Placement::Wait))
 }
 
 /// Returns the node for a command on keys of this slot.
@@ -69,7 +64,7 @@ pub(crate) fn slot_route(
     shared: &Shared,
     state: &ForwardingState,
     session: &Session,
-    (command, call): (&'static Command, CallTraits),
+    (command, call): (&Command, CallTraits),
     (view, slot): (&View, u16),
     values: &Values,
 ) -> Result<Route, CommandError> {
@@ -81,16 +76,11 @@ pub(crate) fn slot_route(
         has_channel: command.spec.flags.has(Flags::PUBSUB),
     };
     if !keeps_to_watched(state, session, call, (view, slot)) {
-        return Err(WATCHED_ELSEWHERE);
+        return Err(WATCHED_IN_OTHER_SHARD);
     }
     // The view may be older than a handover of the slot. Only the open slots, which a drain follows, let a write run here.
-    let serves = shared.has_slot(slot) && shared.ha.as_ref().is_some_and(|ha| ha.gate.is_serving());
+    let serves = shared.has_slot(slot) && shared.serves();
     Ok(direct(view, &values.ha.cluster, serves, slot, intent))
-}
-
-/// True if this client's commands are forwarded to the slot's owner instead of redirected.
-pub fn forwards(state: &ForwardingState, values: &Values) -> bool {
-    values.ha.route == Routing::Forward && !state.relays
 }
 
 /// True unless a WATCH or EXEC is for another shard than the keys already watched on another node. Only that shard can
@@ -102,7 +92,7 @@ fn keeps_to_watched(
     (view, slot): (&View, u16),
 ) -> bool {
     let compares = call.is_exec || call.is_watch;
-    let watched = state.watched.filter(|_| compares && session.watches_elsewhere());
+    let watched = state.watched.filter(|_| compares && session.transaction().has_remote_watches());
     watched.is_none_or(|watched| view.topology.owner_of(watched) == view.topology.owner_of(slot))
 }
 

@@ -1,19 +1,20 @@
-//! Pure function that decides where a relayed client's requests go.
+//! Pure function that decides where a forwarded client's requests go.
 
 use crate::ha::{Endpoint, Route};
+use crate::placement::LATE;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Interval of polling for a primary when no change of the view signals one.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Inputs from which the next `RelayAction` for a forwarded client is chosen: the current route, the state of its
+/// Inputs from which the next `ForwardAction` for a forwarded client is chosen: the current route, the state of its
 /// connection to the primary, and how long its requests have waited.
 #[derive(Debug)]
-pub(super) struct RelayInputs<'a> {
+pub(super) struct ForwardInputs<'a> {
     /// Destination of data commands. `Local` only while this node serves as the primary.
     pub(super) route: &'a Route,
-    /// The node that the relay is connected to, or is connecting to.
+    /// The node that the forwarder is connected to, or is connecting to.
     pub(super) upstream: Option<&'a Endpoint>,
     /// True if the connection is ready for requests.
     pub(super) is_ready: bool,
@@ -27,13 +28,13 @@ pub(super) struct RelayInputs<'a> {
     pub(super) strayed: Duration,
     /// A connection has just failed, and the next attempt comes later.
     pub(super) rests: bool,
-    pub(super) limits: RelayTimeouts,
+    pub(super) limits: ForwardTimeouts,
 }
 
 /// The time limits for forwarding a client's requests: for a primary to become available, for a former primary to
 /// answer, and for connecting.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RelayTimeouts {
+pub(super) struct ForwardTimeouts {
     /// Timeout for requests that wait for a primary.
     pub(super) max_wait: Duration,
     /// Time that a former primary may take to answer requests it has received.
@@ -44,7 +45,7 @@ pub(super) struct RelayTimeouts {
 
 /// The start times and the backoff deadline from which a forwarded client's next timeout is computed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RelayTimers {
+pub(super) struct ForwardTimers {
     /// Time of the last decision. Timers that expired later are not handled yet.
     pub(super) decided_at: Instant,
     /// End of the backoff after a failed attempt to connect.
@@ -59,9 +60,9 @@ pub(super) struct RelayTimers {
     pub(super) connects_since: Option<Instant>,
 }
 
-impl RelayTimers {
+impl ForwardTimers {
     /// Returns the earliest deadline, which is in the past if it is overdue.
-    pub(super) fn first(&self, now: Instant, limits: &RelayTimeouts) -> Option<Instant> {
+    pub(super) fn first(&self, now: Instant, limits: &ForwardTimeouts) -> Option<Instant> {
         let ends = |at: Option<Instant>, limit: Duration| at.map(|at| at + limit);
         let is_undecided = |at: &Instant| *at > self.decided_at;
         [
@@ -79,7 +80,7 @@ impl RelayTimers {
 
 /// The next step in forwarding a client's requests: do nothing, connect, disconnect, run them on this node, or fail them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RelayAction {
+pub(crate) enum ForwardAction {
     /// Nothing.
     Keep,
     /// Close the connection.
@@ -92,47 +93,44 @@ pub enum RelayAction {
     Fail(&'static str),
 }
 
-/// The error for requests that have waited too long for a primary.
-pub(super) const LATE: &str = "CLUSTERDOWN no primary could be reached in time";
-
-/// Chooses what the relay does next.
-pub(super) fn next_action(inputs: &RelayInputs<'_>) -> RelayAction {
+/// Chooses what the forwarder does next.
+pub(super) fn next_action(inputs: &ForwardInputs<'_>) -> ForwardAction {
     match inputs.upstream {
         Some(upstream) => with_upstream(inputs, upstream),
         None => without(inputs),
     }
 }
 
-fn with_upstream(inputs: &RelayInputs<'_>, upstream: &Endpoint) -> RelayAction {
+fn with_upstream(inputs: &ForwardInputs<'_>, upstream: &Endpoint) -> ForwardAction {
     let leads = matches!(inputs.route, Route::To(primary) if primary == upstream);
     if leads {
         let late = !inputs.is_ready && inputs.waited >= inputs.limits.connect;
-        return if late { RelayAction::Disconnect } else { RelayAction::Keep };
+        return if late { ForwardAction::Disconnect } else { ForwardAction::Keep };
     }
     let limit = match inputs.route {
         // It may well lead again.
         Route::Wait if inputs.in_flight || !inputs.unanswered => inputs.limits.max_wait,
         Route::Wait => {
             return if inputs.waited >= inputs.limits.max_wait {
-                RelayAction::Disconnect
+                ForwardAction::Disconnect
             } else {
-                RelayAction::Keep
+                ForwardAction::Keep
             };
         }
         _ if inputs.in_flight => inputs.limits.grace,
-        _ => return RelayAction::Disconnect,
+        _ => return ForwardAction::Disconnect,
     };
-    if inputs.in_flight && inputs.strayed >= limit { RelayAction::Disconnect } else { RelayAction::Keep }
+    if inputs.in_flight && inputs.strayed >= limit { ForwardAction::Disconnect } else { ForwardAction::Keep }
 }
 
-fn without(inputs: &RelayInputs<'_>) -> RelayAction {
+fn without(inputs: &ForwardInputs<'_>) -> ForwardAction {
     match inputs.route {
-        Route::Local => RelayAction::ExecuteLocally,
-        _ if !inputs.unanswered => RelayAction::Keep,
-        Route::Down(why) => RelayAction::Fail(why),
-        _ if inputs.waited >= inputs.limits.max_wait => RelayAction::Fail(LATE),
-        Route::To(primary) if !inputs.rests => RelayAction::Connect(primary.clone()),
-        Route::To(_) | Route::Wait => RelayAction::Keep,
+        Route::Local => ForwardAction::ExecuteLocally,
+        _ if !inputs.unanswered => ForwardAction::Keep,
+        Route::Down(why) => ForwardAction::Fail(why),
+        _ if inputs.waited >= inputs.limits.max_wait => ForwardAction::Fail(LATE),
+        Route::To(primary) if !inputs.rests => ForwardAction::Connect(primary.clone()),
+        Route::To(_) | Route::Wait => ForwardAction::Keep,
     }
 }
 
@@ -141,7 +139,7 @@ mod tests {
     use super::*;
     use redoubt_ha::NodeId;
 
-    const LIMITS: RelayTimeouts = RelayTimeouts {
+    const LIMITS: ForwardTimeouts = ForwardTimeouts {
         max_wait: Duration::from_millis(4000),
         grace: Duration::from_millis(250),
         connect: Duration::from_millis(500),
@@ -151,8 +149,8 @@ mod tests {
         Endpoint { node: NodeId(number), host: "127.0.0.1".into(), port: 7000 + number as u16 }
     }
 
-    fn inputs<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> RelayInputs<'a> {
-        RelayInputs {
+    fn inputs<'a>(route: &'a Route, upstream: Option<&'a Endpoint>) -> ForwardInputs<'a> {
+        ForwardInputs {
             route,
             upstream,
             is_ready: true,
@@ -168,49 +166,52 @@ mod tests {
     #[test]
     fn without_a_connection() {
         let to = Route::To(node(1));
-        assert_eq!(next_action(&inputs(&to, None)), RelayAction::Connect(node(1)));
-        assert_eq!(next_action(&RelayInputs { rests: true, ..inputs(&to, None) }), RelayAction::Keep);
-        assert_eq!(next_action(&RelayInputs { unanswered: false, ..inputs(&to, None) }), RelayAction::Keep);
-        assert_eq!(next_action(&inputs(&Route::Local, None)), RelayAction::ExecuteLocally);
-        assert_eq!(next_action(&inputs(&Route::Down("why"), None)), RelayAction::Fail("why"));
-        assert_eq!(next_action(&inputs(&Route::Wait, None)), RelayAction::Keep);
+        assert_eq!(next_action(&inputs(&to, None)), ForwardAction::Connect(node(1)));
+        assert_eq!(next_action(&ForwardInputs { rests: true, ..inputs(&to, None) }), ForwardAction::Keep);
+        assert_eq!(
+            next_action(&ForwardInputs { unanswered: false, ..inputs(&to, None) }),
+            ForwardAction::Keep
+        );
+        assert_eq!(next_action(&inputs(&Route::Local, None)), ForwardAction::ExecuteLocally);
+        assert_eq!(next_action(&inputs(&Route::Down("why"), None)), ForwardAction::Fail("why"));
+        assert_eq!(next_action(&inputs(&Route::Wait, None)), ForwardAction::Keep);
         for route in [&Route::Wait, &to] {
-            let late = RelayInputs { waited: LIMITS.max_wait, ..inputs(route, None) };
-            assert_eq!(next_action(&late), RelayAction::Fail(LATE));
+            let late = ForwardInputs { waited: LIMITS.max_wait, ..inputs(route, None) };
+            assert_eq!(next_action(&late), ForwardAction::Fail(LATE));
         }
     }
 
     #[test]
     fn a_connection_to_the_primary_stays_unless_it_is_not_made() {
         let (to, one) = (Route::To(node(1)), node(1));
-        assert_eq!(next_action(&inputs(&to, Some(&one))), RelayAction::Keep);
-        let slow = RelayInputs { is_ready: false, waited: LIMITS.connect, ..inputs(&to, Some(&one)) };
-        assert_eq!(next_action(&slow), RelayAction::Disconnect);
+        assert_eq!(next_action(&inputs(&to, Some(&one))), ForwardAction::Keep);
+        let slow = ForwardInputs { is_ready: false, waited: LIMITS.connect, ..inputs(&to, Some(&one)) };
+        assert_eq!(next_action(&slow), ForwardAction::Disconnect);
     }
 
     #[test]
     fn a_node_that_leads_no_more_may_answer_for_a_moment() {
         let (to, one) = (Route::To(node(2)), node(1));
         for route in [&to, &Route::Local, &Route::Down("why")] {
-            assert_eq!(next_action(&inputs(route, Some(&one))), RelayAction::Disconnect);
-            let flying = |strayed| RelayInputs { in_flight: true, strayed, ..inputs(route, Some(&one)) };
-            assert_eq!(next_action(&flying(Duration::ZERO)), RelayAction::Keep);
-            assert_eq!(next_action(&flying(LIMITS.grace)), RelayAction::Disconnect);
+            assert_eq!(next_action(&inputs(route, Some(&one))), ForwardAction::Disconnect);
+            let flying = |strayed| ForwardInputs { in_flight: true, strayed, ..inputs(route, Some(&one)) };
+            assert_eq!(next_action(&flying(Duration::ZERO)), ForwardAction::Keep);
+            assert_eq!(next_action(&flying(LIMITS.grace)), ForwardAction::Disconnect);
         }
-        let wait = |strayed| RelayInputs { in_flight: true, strayed, ..inputs(&Route::Wait, Some(&one)) };
-        assert_eq!(next_action(&wait(LIMITS.grace)), RelayAction::Keep);
-        assert_eq!(next_action(&wait(LIMITS.max_wait)), RelayAction::Disconnect);
-        let unsent = RelayInputs { waited: LIMITS.max_wait, ..inputs(&Route::Wait, Some(&one)) };
-        assert_eq!(next_action(&unsent), RelayAction::Disconnect);
-        let idle = RelayInputs { unanswered: false, ..inputs(&Route::Wait, Some(&one)) };
-        assert_eq!(next_action(&idle), RelayAction::Keep);
+        let wait = |strayed| ForwardInputs { in_flight: true, strayed, ..inputs(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&wait(LIMITS.grace)), ForwardAction::Keep);
+        assert_eq!(next_action(&wait(LIMITS.max_wait)), ForwardAction::Disconnect);
+        let unsent = ForwardInputs { waited: LIMITS.max_wait, ..inputs(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&unsent), ForwardAction::Disconnect);
+        let idle = ForwardInputs { unanswered: false, ..inputs(&Route::Wait, Some(&one)) };
+        assert_eq!(next_action(&idle), ForwardAction::Keep);
     }
 
     #[test]
     fn what_ends_between_the_decision_and_the_timer_is_not_missed() {
         let decided_at = Instant::now();
         let [soon, now] = [5, 9].map(|ms| decided_at + Duration::from_millis(ms));
-        let none = RelayTimers {
+        let none = ForwardTimers {
             decided_at,
             backoff_until: None,
             looks_again: false,
@@ -219,11 +220,11 @@ mod tests {
             connects_since: None,
         };
         assert_eq!(none.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
-        assert_eq!(RelayTimers { backoff_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
-        let misrouted = RelayTimers { misrouted_since: Some(soon - LIMITS.grace), ..none };
+        assert_eq!(ForwardTimers { backoff_until: Some(soon), ..none }.first(now, &LIMITS), Some(soon));
+        let misrouted = ForwardTimers { misrouted_since: Some(soon - LIMITS.grace), ..none };
         assert_eq!(misrouted.first(now, &LIMITS), Some(soon));
         // Once it was decided on, it wakes nobody again and again.
-        let decided = RelayTimers { decided_at: now, backoff_until: Some(soon), ..misrouted };
+        let decided = ForwardTimers { decided_at: now, backoff_until: Some(soon), ..misrouted };
         assert_eq!(decided.first(now, &LIMITS), Some(decided_at + LIMITS.max_wait));
     }
 }

@@ -1,24 +1,27 @@
 //! Statistics of forwarding.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 /// Counters of the clients and commands that are forwarded to the primary.
 #[derive(Debug, Default)]
 pub struct Figures {
-    /// Clients of this node that are being relayed.
-    pub relayed: AtomicUsize,
-    /// Times a client began to be relayed.
+    /// Clients of this node that are being forwarded.
+    pub clients: AtomicUsize,
+    /// Times a client began to be forwarded.
     pub total: AtomicU64,
-    /// Requests carried to the primary.
+    /// Requests forwarded to the primary.
     pub commands: AtomicU64,
     /// Requests answered with an error because nobody knows their outcome.
     pub unknown: AtomicU64,
     /// Requests that had to wait for a primary.
     pub waits: AtomicU64,
-    /// Requests that waited in vain, or could not be carried at all.
+    /// Requests that waited in vain, or could not be forwarded at all.
     pub failed: AtomicU64,
     /// Times a node said that it is not the primary, and requests went to another.
     pub rerouted: AtomicU64,
-    /// Connections here on which other nodes relay their clients.
+    /// Connections here on which other nodes forward their clients.
     pub serves: AtomicUsize,
+    /// Has one more reference for each socket that a client has for itself.
+    pub sockets: Arc<()>,
 }

@@ -1,33 +1,36 @@
-//! Any node answers: a client of a node that is not the serving primary is carried to the primary, and stays the client
-//! of this node. What is carried and what is not: docs/forwarding.md.
+//! Any node answers: it forwards the calls that `placement` gives to another node, and their client stays its own
+//! (docs/forwarding.md). A connection knows only `Forwarder`.
 //!
-//! - `admit`: what is known of a client whose commands other nodes may have to run.
-//! - `machine`: requests and replies on their way, and what a lost primary means for them; pure.
+//! - `forwarder`, `sending`: what becomes of one client's requests and replies.
+//! - `upstream`: its connections to other nodes, with the session's `state` on them.
+//! - `queue`: requests and replies on their way, and what a lost primary means for them; pure.
 //! - `action`: where requests go now; pure.
 //! - `split`: a call on keys of several hash slots, in a cluster; pure.
-//! - `relay`: the connection to the primary, the client's own or one that many share (`shared_connection`, `sharing`). Its client's task (`net/connection/relayed.rs`) drives it.
+//! - `shared_connection`, `sharing`: one connection for many clients whose calls do not block.
+//! - `channels`: many connections in one socket, where open files are short.
 
 mod action;
-mod admit;
+mod channels;
 mod figures;
-mod machine;
-mod relay;
+mod forwarder;
+mod queue;
+mod sending;
 mod shared_connection;
 mod sharing;
 mod split;
 mod state;
+mod traits;
+mod upstream;
 mod upstream_event;
 
-pub use action::RelayAction;
-pub use admit::{ForwardingState, bound_in, carries_freely, concerns_data, may_share, only_reads, traits_of};
-pub(crate) use admit::{LATE, await_route};
+pub use crate::forwarding_state::ForwardingState;
+pub use channels::serve_channels;
 pub use figures::Figures;
-pub(crate) use machine::NOT_PRIMARY;
-pub use machine::{ReceiveStatus, RequestTraits};
-pub use relay::{Forwarder, exec_request, unblock_request};
-pub use shared_connection::SharedConnections;
-pub use split::{SplitCall, may_split};
-pub use state::is_about_login;
+pub use forwarder::{ClientSide, Forwarder, Steering};
+pub use split::may_split;
+pub use state::unblock_request;
+pub use traits::traits_of;
+pub use upstream::WorkerLinks;
 pub use upstream_event::UpstreamEvent;
 
 use crate::Shared;
@@ -37,7 +40,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// Before a node that no longer leads stops, waits briefly until no other node relays clients to it, so that they learn that
+/// Before a node that no longer leads stops, waits briefly until no other node forwards clients to it, so that they learn that
 /// their last requests were not executed.
 pub fn linger(shared: &Shared) {
     let Some(ha) = shared.ha.as_ref().filter(|ha| !ha.gate.is_serving()) else { return };

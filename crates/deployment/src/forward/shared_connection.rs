@@ -1,20 +1,22 @@
 //! A connection to the primary that many clients of one worker share, as long as they send nothing that needs a
 //! connection of its own: requests of all that are at hand go in one write, their replies come in one read.
 //!
-//! A client's [`RelayQueue`](super::Machine) does not know the difference: it has a [`SharedConnHandle`] in place of a socket.
+//! A client's `ForwardQueue` does not know the difference: it has a [`SharedConnHandle`] in place of a socket.
 
 use super::sharing::{ClientReplies, SharedQueue};
-use super::state::{SetupCommands, UpstreamState, is_about_login};
+use super::state::{SetupCommands, UpstreamState};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::Endpoint;
-use redoubt_resp::ReplyScanner;
+use crate::node_link::is_about_login;
+use crate::node_link::read_replies;
 use redoubt_system::socket::{Socket, poll_fill};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use tokio::io::AsyncWriteExt;
 
 /// Bytes asked for in one read.
 const READ_BYTES: usize = 64 * 1024;
@@ -23,7 +25,7 @@ const READS_PER_TURN: usize = 8;
 
 /// A worker's connections to primaries, each shared by several forwarded clients.
 #[derive(Default)]
-pub struct SharedConnections(Vec<Weak<SharedConnection>>);
+pub(super) struct SharedConnections(Vec<Weak<SharedConnection>>);
 
 /// Phase of a shared connection to the primary: being set up, ready or lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,28 +132,10 @@ impl SharedConnection {
 
     /// Performs the handshake. Returns the bytes received after its replies.
     async fn greet(&self, stream: &mut Socket) -> io::Result<Vec<u8>> {
-        use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let SetupCommands { bytes, count, .. } = self.state.greeting(&self.shared, self.endpoint.node);
         stream.write_all(&bytes).await?;
-        let mut buf = Vec::with_capacity(READ_BYTES);
-        let mut scanner = ReplyScanner::default();
-        let (mut from, mut left) = (0, count);
-        while left > 0 {
-            match scanner.next(&buf).map_err(|_| io::ErrorKind::InvalidData)? {
-                Some(end) if buf[from] == b'-' => {
-                    let why = String::from_utf8_lossy(&buf[from + 1..end]).trim_end().to_owned();
-                    self.refused.set(is_about_login(&why));
-                    return Err(io::Error::other(why));
-                }
-                Some(end) => (from, left) = (end, left - 1),
-                None if stream.read_buf(&mut buf).await? == 0 => {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-                None => {}
-            }
-        }
-        buf.drain(..from);
-        Ok(buf)
+        let replies = read_replies(stream, count).await;
+        replies.inspect_err(|error| self.refused.set(is_about_login(&error.to_string())))
     }
 
     /// Ready when no client uses the connection any more.

@@ -1,7 +1,7 @@
 //! A call on keys of several hash slots, done slot by slot, and its parts' replies made into one. No sockets.
 
-use super::admit::traits_of;
-use super::machine::RequestTraits;
+use super::queue::RequestTraits;
+use super::traits::traits_of;
 use redoubt_commands::Args;
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::spec::Flags;
@@ -32,7 +32,7 @@ struct SlotRequest {
 }
 
 /// A call on keys of several slots, split into one request per slot, with the result merged from their replies so far.
-pub struct SplitCall {
+pub(crate) struct SplitCall {
     join: ResponsePolicy,
     traits: RequestTraits,
     name: Vec<u8>,
@@ -69,7 +69,7 @@ fn join_of(command: &Command) -> Option<ResponsePolicy> {
 
 impl SplitCall {
     /// Splits a call by slot; `None` if it cannot be split.
-    pub fn new(command: &Command, words: &[&[u8]]) -> Option<SplitCall> {
+    pub(crate) fn new(command: &Command, words: &[&[u8]]) -> Option<SplitCall> {
         let join = join_of(command)?;
         let mut keys = KeyList::new();
         keys_of(command.spec, &Args::new(words), &mut keys).ok()?;
@@ -131,7 +131,7 @@ impl SplitCall {
     }
 
     /// Takes the replies to what was under way.
-    pub fn take_replies(&mut self) {
+    pub(crate) fn take_replies(&mut self) {
         let replies = std::mem::take(&mut self.replies.buffer);
         self.replies.discard();
         let mut rest = &replies[..];
@@ -167,7 +167,7 @@ impl SplitCall {
 
     /// Writes the combined reply of all parts, or their error.
     #[inline]
-    pub fn answer(&self, reply: &mut Reply<'_>) {
+    pub(crate) fn answer(&self, reply: &mut Reply<'_>) {
         match (&self.error, self.join) {
             (Some(error), _) => reply.error(error),
             (None, ResponsePolicy::Sum) => reply.int(self.sum),

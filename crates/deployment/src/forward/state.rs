@@ -4,7 +4,6 @@
 use crate::Shared;
 use redoubt_commands::fieldsets::Fieldsets;
 use redoubt_engine::client::flag;
-use redoubt_engine::errors::TOO_MANY;
 use redoubt_engine::renames::Renames;
 use redoubt_engine::session::Session;
 use redoubt_ha::NodeId;
@@ -49,12 +48,6 @@ impl Default for UpstreamState {
     }
 }
 
-/// True if this error rejects the login of this node, so that another one may be tried.
-pub fn is_about_login(error: &str) -> bool {
-    ["NOAUTH", "WRONGPASS", "NOPERM"].iter().any(|code| error.starts_with(code))
-        || error == TOO_MANY.to_string()
-}
-
 /// The encoded commands that set a client's session state on a forwarding connection, and their count. The target node
 /// is assumed to have the same `rename-command` settings.
 pub(super) struct SetupCommands<'n> {
@@ -76,6 +69,23 @@ impl<'n> SetupCommands<'n> {
     }
 }
 
+/// Builds the request with which a forwarding node unblocks its client's blocked command. It gets no reply.
+pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8) -> Vec<u8> {
+    let mut request = SetupCommands::new(renames);
+    request.add(
+        b"REPLCONF",
+        &NodeCommand::Unblock.words(protocol, &[if with_error { b"error" } else { b"timeout" }]),
+    );
+    request.bytes
+}
+
+/// The request EXEC.
+pub(super) fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
+    let mut request = SetupCommands::new(renames);
+    request.add(b"EXEC", &[]);
+    request.bytes
+}
+
 impl UpstreamState {
     /// Returns the state of a client's connection, after this many refused logins.
     pub(super) fn of(session: &Session, refused: usize) -> UpstreamState {
@@ -89,7 +99,7 @@ impl UpstreamState {
             library: [client.lib_name.lock().clone(), client.lib_version.lock().clone()],
             flags: [client.has(flag::NO_EVICT), client.has(flag::NO_TOUCH)],
             fieldsets: session.fieldsets().cloned().unwrap_or_default(),
-            watches: session.watches_elsewhere(),
+            watches: session.transaction().has_remote_watches(),
         }
     }
 
@@ -101,13 +111,13 @@ impl UpstreamState {
         (!own).then_some(self)
     }
 
-    /// Returns the handshake that gives a new connection to the node `to` this state, and marks it as a relay.
+    /// Returns the handshake that gives a new connection to the node `to` this state, and marks it as a forwarder.
     pub(super) fn greeting<'s>(&self, shared: &'s Shared, to: NodeId) -> SetupCommands<'s> {
         let cluster = shared.ha.as_ref().and_then(|ha| ha.view().cluster);
         let cluster = cluster.map(|id| format!("{id:032x}")).unwrap_or_default();
         self.as_node(shared, to, |commands, protocol| {
             UpstreamState::default().add_changes(self, commands);
-            commands.add(b"REPLCONF", &NodeCommand::Relay.words(protocol, &[cluster.as_bytes()]));
+            commands.add(b"REPLCONF", &NodeCommand::Forward.words(protocol, &[cluster.as_bytes()]));
         })
     }
 

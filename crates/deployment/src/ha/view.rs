@@ -220,6 +220,15 @@ impl View {
             && self.heard.get(&node).is_none_or(|heard| now.since(heard.at) > self.timing.lease)
     }
 
+    /// Returns the client addresses of all other members.
+    pub(crate) fn others(&self) -> impl Iterator<Item = Endpoint> {
+        self.topology
+            .members
+            .keys()
+            .filter(|node| **node != self.me.node)
+            .filter_map(|node| self.endpoint(*node))
+    }
+
     fn silence(&self, node: NodeId, now: Time) -> TimeSpan {
         now.since(self.heard.get(&node).map_or(self.began, |heard| heard.at))
     }

@@ -1,8 +1,10 @@
 //! Keyspace notifications. <https://redis.io/docs/latest/develop/use/keyspace-notifications/>
 
+use super::event_record::RecordedEvent;
 use super::{Delivery, Hub};
 use crate::log::ReplyWait;
-use redoubt_store::{Class, Event};
+use parking_lot::MutexGuard;
+use redoubt_store::Class;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Classes that `A` stands for.
@@ -26,23 +28,39 @@ pub(super) fn classes(setting: &str) -> u32 {
 }
 
 impl Hub {
+    /// True if `notify-keyspace-events` sends events anywhere.
+    #[inline]
+    pub(crate) fn notifies(&self) -> bool {
+        self.keyspace.load(Relaxed) || self.keyevent.load(Relaxed)
+    }
+
+    /// Returns a lock under which one commit at a time is logged and delivered, if anybody here would notice the order.
+    pub(crate) fn order_events(&self) -> Option<MutexGuard<'_, ()>> {
+        (self.client_count() != 0 || self.is_tapped.load(Relaxed)).then(|| self.event_order.0.lock())
+    }
+
     /// Delivers the events of one commit. `hold`: what must be released before anybody may see them.
-    pub fn notify(&self, delivery: &mut Delivery, events: &[Event], hold: ReplyWait) {
+    pub(crate) fn notify<'e>(
+        &self,
+        delivery: &mut Delivery,
+        events: impl Iterator<Item = RecordedEvent<'e>>,
+        hold: ReplyWait,
+    ) {
         if self.client_count() == 0 && !self.is_tapped.load(Relaxed) {
             return;
         }
         let (keyspace, keyevent) = (self.keyspace.load(Relaxed), self.keyevent.load(Relaxed));
         let mut channel = std::mem::take(&mut delivery.name);
-        for event in events.iter().filter(|event| event.class != Class::Changed) {
-            let mut db = itoa::Buffer::new();
-            let db = db.format(event.db).as_bytes();
+        for (db, event, key) in events {
+            let mut digits = itoa::Buffer::new();
+            let db = digits.format(db).as_bytes();
             if keyspace {
-                name(&mut channel, b"__keyspace@", db, &event.key);
-                self.publish(delivery, &channel, event.name.as_bytes(), hold);
+                name(&mut channel, b"__keyspace@", db, key);
+                self.publish(delivery, &channel, event, hold);
             }
             if keyevent {
-                name(&mut channel, b"__keyevent@", db, event.name.as_bytes());
-                self.publish(delivery, &channel, &event.key, hold);
+                name(&mut channel, b"__keyevent@", db, event);
+                self.publish(delivery, &channel, key, hold);
             }
         }
         delivery.name = channel;

@@ -4,14 +4,17 @@
 //! wakes them when its batch is over. So the messages of one publisher arrive in order, whatever worker a subscriber
 //! belongs to, and each subscriber writes once for all that came in the meantime.
 
+pub(crate) mod event_record;
 mod events;
 mod monitor;
+mod other_nodes;
 mod subscriptions;
 mod taps;
 mod tracking;
 
 pub use crate::inbox;
 pub use monitor::Caller;
+pub use other_nodes::{ChangedName, OtherSubscribers};
 pub use subscriptions::Subscriptions;
 pub use tracking::{Tracker, Tracking};
 
@@ -19,7 +22,7 @@ use crate::client::{Client, flag};
 use crate::inbox::Message;
 use bytes::Bytes;
 use dashmap::DashMap;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use redoubt_config::Values;
 use redoubt_ha::release::ReplyWait;
 use redoubt_resp::Reply;
@@ -47,7 +50,7 @@ type Channels = DashMap<Bytes, Subscribers, foldhash::fast::RandomState>;
 pub type Kind = ChannelKind;
 
 /// Kind of subscription. Each kind has its own namespace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ChannelKind {
     /// SUBSCRIBE
     Channel,
@@ -138,6 +141,9 @@ pub struct Hub {
     taps: CacheAligned<RwLock<Subscribers>>,
     /// True if `taps` is not empty.
     is_tapped: AtomicBool,
+    /// See `order_events`.
+    event_order: CacheAligned<Mutex<()>>,
+    others: OtherSubscribers,
 }
 
 impl Hub {
@@ -167,6 +173,7 @@ impl Hub {
                 self.pattern_count.store(patterns.len(), Relaxed);
             }
         }
+        self.others.note_change(kind, name);
     }
 
     /// Takes a subscription out. From here on nothing of it is delivered.
@@ -186,6 +193,7 @@ impl Hub {
                 self.pattern_count.store(patterns.len(), Relaxed);
             }
         }
+        self.others.note_change(kind, name);
     }
 
     /// Sends a message to the subscribers of a channel and of the patterns it fits; returns how many times it was
@@ -235,14 +243,20 @@ impl Hub {
     /// Returns the sorted names of the channels that have subscribers and match the pattern, if one is given.
     pub fn channels(&self, kind: ChannelKind, pattern: Option<&[u8]>) -> Vec<Bytes> {
         let fits = |name: &Bytes| pattern.is_none_or(|pattern| glob::matches(pattern, name));
+        if kind == ChannelKind::Pattern {
+            return self.patterns.0.read().keys().filter(|name| fits(name)).cloned().collect();
+        }
         let all = self.of(kind).iter().map(|entry| entry.key().clone());
         let mut names: Vec<Bytes> = all.filter(fits).collect();
         names.sort_unstable();
         names
     }
 
-    /// Returns the number of subscribers of a channel, not counting pattern subscriptions.
+    /// Returns the number of subscribers of a channel, not counting pattern subscriptions, or of a pattern.
     pub fn subscribers(&self, kind: ChannelKind, channel: &[u8]) -> usize {
+        if kind == ChannelKind::Pattern {
+            return self.patterns.0.read().get(channel).map_or(0, |subscribers| subscribers.list.len());
+        }
         self.of(kind).get(channel).map_or(0, |subscribers| subscribers.list.len())
     }
 

@@ -30,19 +30,11 @@ pub struct Tracker {
     pub told: Arc<AtomicUsize>,
 }
 
-/// A tracking client that has read a key.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct KeyReader {
-    client: u64,
-    /// Another node has answered it, whose newest changes may come here one by one: it is told of all that follow.
-    stays: bool,
-}
-
 /// The invalidation table of client-side caching: which clients have read which keys.
 #[derive(Default)]
 pub struct Tracking {
     trackers: DashMap<u64, Tracker>,
-    readers: DashMap<Box<[u8]>, Vec<KeyReader>, foldhash::fast::RandomState>,
+    readers: DashMap<Box<[u8]>, Vec<u64>, foldhash::fast::RandomState>,
     /// `tracking_total_items`.
     items: AtomicUsize,
     /// Clients in broadcast mode.
@@ -78,15 +70,11 @@ impl Tracking {
 
     /// Records that a client has read a key, so that it gets an invalidation when the key changes. The key's partition
     /// is held, or another node answers the read.
-    pub fn remember(&self, key: &[u8], client: u64, stays: bool) {
-        let reader = KeyReader { client, stays };
+    pub fn remember(&self, key: &[u8], client: u64) {
         let mut readers = self.readers.entry(key.into()).or_default();
-        match readers.iter_mut().find(|known| known.client == client) {
-            Some(known) => known.stays |= stays,
-            None => {
-                readers.push(reader);
-                self.items.fetch_add(1, Relaxed);
-            }
+        if !readers.contains(&client) {
+            readers.push(client);
+            self.items.fetch_add(1, Relaxed);
         }
     }
 
@@ -125,11 +113,11 @@ impl Tracking {
     fn invalidate_readers(&self, delivery: &mut Delivery, clients: &Clients, key: &[u8], by: u64) {
         let Some((_, readers)) = self.readers.remove(key) else { return };
         self.items.fetch_sub(readers.len(), Relaxed);
-        for reader in readers {
-            self.send_invalidation(delivery, clients, reader.client, Some(&[key]), by);
-            if reader.stays && self.trackers.contains_key(&reader.client) {
-                self.remember(key, reader.client, true);
-            }
+        // A client that has switched to broadcast mode since is told by its prefixes alone.
+        let reads =
+            |id: &u64| self.trackers.get(id).is_some_and(|tracker| !tracker.client.has(flag::BROADCAST));
+        for reader in readers.into_iter().filter(reads) {
+            self.send_invalidation(delivery, clients, reader, Some(&[key]), by);
         }
     }
 
@@ -208,13 +196,7 @@ impl Tracking {
         }
         let some: Vec<Box<[u8]>> =
             self.readers.iter().take(excess).map(|entry| entry.key().clone()).collect();
-        for key in some {
-            let Some((_, readers)) = self.readers.remove(&key) else { continue };
-            self.items.fetch_sub(readers.len(), Relaxed);
-            readers.iter().for_each(|reader| {
-                self.send_invalidation(delivery, clients, reader.client, Some(&[&key]), 0)
-            });
-        }
+        some.iter().for_each(|key| self.invalidate_readers(delivery, clients, key, 0));
     }
 
     /// Returns the numbers of tracking clients, tracked keys, pairs of key and reader, and broadcast prefixes.

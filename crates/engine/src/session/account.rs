@@ -129,7 +129,7 @@ impl Session {
 
     /// True if the commands come from a file being loaded, and so do not count as this server's activity.
     #[inline]
-    fn is_loaded(&self) -> bool {
+    pub(super) fn is_loaded(&self) -> bool {
         self.stream.as_ref().is_some_and(|stream| stream.origin == Origin::Loading)
     }
 
@@ -159,9 +159,9 @@ impl Session {
         if self.core.hub.is_monitored() {
             self.show(command, args, Caller::Client);
         }
-        if self.waits.parked.is_some() {
+        if self.is_parked() {
             // Counted when it ends.
-            self.waits.spent = now.saturating_sub(started);
+            self.blocked.note_spent(now.saturating_sub(started));
             return now;
         }
         let nanos = batch.clock.delta_as_nanos(started, now);
@@ -206,8 +206,8 @@ impl Session {
     pub(super) fn account_parked(&self, call: &ParkedCall, failed: Option<&str>, stats_slot: StatsSlot<'_>) {
         let StatsSlot { worker, values, clock } = stats_slot;
         let (stats, id) = (&self.core.stats, call.command.id);
-        let nanos = clock.delta_as_nanos(0, self.waits.spent);
-        stats.ran(worker, id, self.waits.spent, values.latency_tracking.then_some(nanos));
+        let nanos = clock.delta_as_nanos(0, self.blocked.spent());
+        stats.ran(worker, id, self.blocked.spent(), values.latency_tracking.then_some(nanos));
         if let Some(text) = failed {
             stats.failed(worker, id, text);
         }

@@ -33,7 +33,7 @@ pub enum Admission {
     /// Try it again later.
     Wait,
     /// Another node has to run it.
-    Elsewhere,
+    Forward,
 }
 
 /// The outcome of admission for a call that is not refused: its permit, or what becomes of it instead.
@@ -57,7 +57,7 @@ impl Session {
         match self.judge(command, plan, batch) {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(Admission::Queue)) => Err(self.queue(command, &plan.args, batch)),
-            Ok(Err(Admission::Elsewhere)) => Err(RunStatus::Elsewhere),
+            Ok(Err(Admission::Forward)) => Err(RunStatus::Forward),
             Ok(Err(_)) => Err(RunStatus::NotYet),
             Err(error) => Err(self.refuse(&error, Some(command), &plan.args, batch)),
         }
@@ -79,7 +79,7 @@ impl Session {
             return Ok(Ok(permit));
         }
         // It was admitted before, and its work is done: it comes for the answer.
-        if self.waits.job.is_some() {
+        if self.awaits_job() {
             return Ok(unconditionally(Admission::Run, Needs::empty(), batch));
         }
         let flags = command.spec.flags;
@@ -148,8 +148,8 @@ impl Session {
         now.add_if(core.refusal.is_on(), Situation::DISK_REFUSES);
         now.add_if(core.loading.is_on(), Situation::LOADING);
         now.add_if(core.memory.limit.load(Relaxed) != 0 && self.is_full(values), Situation::FULL);
-        if self.is_restricted() {
-            now.add_if(self.is_subscribed() && !self.resp3, Situation::SUBSCRIBED);
+        if self.subscriber.is_restricted() {
+            now.add_if(self.subscriber.is_subscribed() && !self.resp3, Situation::SUBSCRIBED);
             now.add_if(self.client.has(flag::MONITOR) || self.is_replica(), Situation::OBSERVER);
         }
         now
@@ -196,7 +196,7 @@ impl Session {
             AdmissionVerdict::Refuse(error) => return Err(error.clone()),
             AdmissionVerdict::RefuseForDisk => self.core.refusal.error().map_or(Ok(()), Err)?,
             AdmissionVerdict::RefuseSubscriber => return Err(subscribers_only(command.full_name)),
-            AdmissionVerdict::AwaitHandover => self.waits.handover = true,
+            AdmissionVerdict::AwaitHandover => self.waits.await_handover(),
             AdmissionVerdict::AwaitImport if self.postpone(IMPORT_PATIENCE_MS, 1) => {}
             AdmissionVerdict::AwaitImport => return Err(IMPORT_OPEN),
             AdmissionVerdict::AwaitPause => {
@@ -214,7 +214,8 @@ impl Session {
     /// Admits a command on the Sentinel port, which works whatever state the data are in.
     #[cold]
     fn admit_sentinel(&self, command: &Command) -> Result<Admission, CommandError> {
-        let is_confused = self.is_subscribed() && !self.resp3 && command.needs.intersects(Needs::REPLY);
+        let is_confused =
+            self.subscriber.is_subscribed() && !self.resp3 && command.needs.intersects(Needs::REPLY);
         if is_confused { Err(subscribers_only(command.full_name)) } else { Ok(Admission::Run) }
     }
 

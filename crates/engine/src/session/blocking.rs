@@ -3,10 +3,9 @@
 //! A call is parked under the locks of its keys. Whoever later signals one of them runs it there and then, under the
 //! same locks, before anybody else can touch the key: clients are served in the order in which they were parked.
 
-use super::{Batch, Flow, RunStatus, Session, StatsSlot};
-use crate::client::{Blocked, Mail, flag};
+use super::{Batch, Flow, Session, StatsSlot};
+use crate::client::Mail;
 use crate::errors::{DEMOTED, UNBLOCKED};
-use crate::job::BackgroundJob;
 use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::parked::{CallState, ParkedCall, steady_deadline};
@@ -19,7 +18,7 @@ use redoubt_commands::{Args, CommandError, Context, Park};
 use redoubt_resp::Reply;
 use redoubt_store::{PartitionSet, Txn, ValueRef, Waiter};
 use std::any::Any;
-use std::sync::atomic::{AtomicI64, Ordering::AcqRel, Ordering::Relaxed, Ordering::Release};
+use std::sync::atomic::{AtomicI64, Ordering::AcqRel, Ordering::Release};
 use std::sync::{Arc, OnceLock};
 
 /// Milliseconds until a call is run again that could not run.
@@ -65,12 +64,8 @@ impl Session {
             let key = ctx.txn.key(bytes);
             ctx.txn.park(&key, call.order, Arc::clone(&call) as Arc<dyn Waiter>);
         }
-        self.client.argv_bytes.store(call.words.iter().map(|word| word.len()).sum(), Relaxed);
-        self.client.set(flag::BLOCKED, true);
-        self.core.stats.parked(1);
-        *self.client.parked.lock() = Some(Arc::clone(&call) as Arc<dyn Blocked>);
-        self.waits.parked = Some(call);
-        self.waits.recheck_at = park.again_ms.map(|at| steady_after(at, ctx.now_ms()));
+        self.blocked.begin(call, &self.core, &self.client);
+        self.blocked.recheck_at(park.again_ms.map(|at| steady_after(at, ctx.now_ms())));
     }
 
     /// Runs the calls that wait for the signalled keys, in order of arrival, until the keys hold nothing for them.
@@ -185,29 +180,19 @@ impl Session {
 
     /// Unblocks the session and counts its parked call in the statistics, once the reply to that call has arrived.
     pub fn served(&mut self, stats_slot: StatsSlot<'_>) {
-        if let Some(call) = self.end_parked() {
+        if let Some(call) = self.blocked.end(&self.core, &self.client) {
             self.account_parked(&call, call.failed.get().map(String::as_str), stats_slot);
         }
-    }
-
-    fn end_parked(&mut self) -> Option<Arc<ParkedCall>> {
-        let call = self.waits.parked.take()?;
-        self.waits.recheck_at = None;
-        *self.client.parked.lock() = None;
-        self.client.argv_bytes.store(0, Relaxed);
-        self.client.set(flag::BLOCKED, false);
-        self.core.stats.parked(-1);
-        Some(call)
     }
 
     /// Handles the timers of the parked call: reruns it if a recheck is due, and writes the timeout reply if its
     /// deadline has passed. Returns false if a handler panicked, so that the connection must end.
     pub fn timed_out(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
         let now = steady_ms();
-        if self.waits.recheck_at.take_if(|at| *at <= now).is_some() && !self.recheck(local, output) {
+        if self.blocked.take_recheck(now) && !self.recheck(local, output) {
             return false;
         }
-        if self.waits.parked.as_ref().and_then(|call| call.deadline_ms).is_some_and(|at| at <= now) {
+        if self.blocked.call().and_then(|call| call.deadline_ms).is_some_and(|at| at <= now) {
             self.give_up(local, None, output);
         }
         true
@@ -232,7 +217,7 @@ impl Session {
 
     /// The hash slot of the keys that the parked call waits for.
     pub fn parked_slot(&self) -> Option<u16> {
-        let call = self.waits.parked.as_ref()?;
+        let call = self.blocked.call()?;
         call.keys().first().map(|key| redoubt_store::slot_of(key))
     }
 
@@ -249,12 +234,12 @@ impl Session {
     /// Ends the parked call with `error`, or with the timeout reply if there is none. Does nothing if the call has been
     /// served.
     fn give_up(&mut self, local: &mut WorkerLocal, error: Option<&str>, output: &mut Output) {
-        let Some(call) = self.waits.parked.clone() else { return };
+        let Some(call) = self.blocked.call().cloned() else { return };
         if !call.state.give_up() {
             return;
         }
         self.unpark(&call);
-        self.end_parked();
+        self.blocked.end(&self.core, &self.client);
         let stats_slot = StatsSlot { worker: local.index, values: &local.values, clock: &local.clock };
         self.account_parked(&call, error, stats_slot);
         let position = output.buffer.len();
@@ -269,14 +254,14 @@ impl Session {
         }
     }
 
-    /// Cancels the parked call and returns its words, so that it can run elsewhere. Returns `None` if there is none or
+    /// Cancels the parked call and returns its words, so that it can be forwarded. Returns `None` if there is none or
     /// it was served.
     pub fn take_parked(&mut self) -> Option<Vec<Box<[u8]>>> {
-        let call = self.waits.parked.clone()?;
+        let call = self.blocked.call().cloned()?;
         if !call.state.give_up() {
             return None;
         }
-        self.end_parked();
+        self.blocked.end(&self.core, &self.client);
         self.unpark(&call);
         Some(call.words.clone())
     }
@@ -284,7 +269,7 @@ impl Session {
     /// Runs the parked call again, because a stream that it needs was removed while nobody could run the call. Returns
     /// false if it panicked or its reply is void, so that the connection must end.
     pub fn recheck(&mut self, local: &mut WorkerLocal, output: &mut Output) -> bool {
-        let Some(call) = self.waits.parked.clone() else { return true };
+        let Some(call) = self.blocked.call().cloned() else { return true };
         let (values, core) = (Arc::clone(&local.values), Arc::clone(&self.core));
         let end = output.end();
         let mut batch = Batch::new(&core, &values, local, output);
@@ -297,7 +282,7 @@ impl Session {
         let partitions = call.with_args(|args| self.partitions_of(call.command, args));
         let may_run = |_: &Permit| self.lost_slot().is_none() && self.lock(&mut batch.ctx.txn, partitions);
         let Some(permit) = permit.ok().filter(may_run) else {
-            self.waits.recheck_at = Some(steady_ms() + RECHECK_AGAIN_MS);
+            self.blocked.recheck_at(Some(steady_ms() + RECHECK_AGAIN_MS));
             return true;
         };
         let goes_on = self.recheck_held(&call, permit, &mut batch);
@@ -318,11 +303,11 @@ impl Session {
         if let Some(park) = park.filter(|_| goes_on) {
             call.again_ms.store(park.again_ms.unwrap_or(i64::MAX), Release);
             call.state.wait_on();
-            self.waits.recheck_at = park.again_ms.map(|at| steady_after(at, batch.ctx.now_ms()));
+            self.blocked.recheck_at(park.again_ms.map(|at| steady_after(at, batch.ctx.now_ms())));
         } else {
             call.state.end();
             call.unpark(&mut batch.ctx.txn);
-            self.end_parked();
+            self.blocked.end(&self.core, &self.client);
             let failed = called.ok().flatten().map(|error| error.to_string());
             self.account_parked(call, failed.as_deref(), batch.stats_slot());
         }
@@ -332,7 +317,7 @@ impl Session {
 
     /// Cancels the parked call without a reply, because the connection is gone.
     pub(super) fn abandon_parked(&mut self) {
-        let Some(call) = self.end_parked() else { return };
+        let Some(call) = self.blocked.end(&self.core, &self.client) else { return };
         if !call.state.give_up() {
             return;
         }
@@ -344,40 +329,5 @@ impl Session {
         let partitions = call.with_args(|args| self.partitions_of(call.command, args));
         let call = Arc::clone(call);
         self.core.with_locked(partitions, move |txn| call.unpark(txn));
-    }
-
-    /// Has the client wait for work of another thread: its command runs again when that is done.
-    pub fn wait_for(
-        &mut self,
-        name: &str,
-        work: impl FnOnce() -> Result<(), CommandError> + Send + 'static,
-    ) -> RunStatus {
-        self.wait_for_job(BackgroundJob::start(&self.client, name, work))
-    }
-
-    /// Has the client wait until somebody finishes the job: its command runs again then.
-    pub fn wait_for_job(&mut self, job: Arc<BackgroundJob>) -> RunStatus {
-        self.set_job(Some(job));
-        // It is counted when it has its answer.
-        self.ran = None;
-        RunStatus::NotYet
-    }
-
-    /// True while the next call waits for a job, or comes for its result.
-    pub fn awaits_job(&self) -> bool {
-        self.waits.job.is_some()
-    }
-
-    /// Takes the result of the background job that this command waited for, if any.
-    pub fn job_done(&mut self) -> Option<Result<(), CommandError>> {
-        let outcome = self.waits.job.as_ref()?.outcome().cloned();
-        self.set_job(None);
-        outcome
-    }
-
-    /// Sets or clears the background job that the client waits for. The client counts as blocked while there is one.
-    pub(super) fn set_job(&mut self, job: Option<Arc<BackgroundJob>>) {
-        self.waits.job = job;
-        self.show_held();
     }
 }

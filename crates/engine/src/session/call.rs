@@ -241,7 +241,7 @@ impl Session {
         }
         if let Run::Server(op) = command.spec.run
             && command.spec.flags.any(Flags::WRITE.with(internal::ALL_PARTITIONS))
-            && self.waits.job.is_none()
+            && !self.awaits_job()
             && self.is_behind_others(|| self.partitions_of(command, args))
             && batch.host.as_ref().is_none_or(|host| host.looks_at_keys(op, args))
         {

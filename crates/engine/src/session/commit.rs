@@ -1,15 +1,19 @@
 //! Commit of a command while its partitions are locked: the log, parked clients, keyspace events and held replies.
 
 use super::{Batch, Flow, Session, stream};
+use crate::client::flag;
 use crate::commit;
 use crate::gate::LeaseCheck;
 use crate::output::Output;
 use crate::permit::Permit;
+use crate::pubsub::event_record;
 use crate::situation::Situation;
 use crate::stages::{CallStage, reach};
+use parking_lot::MutexGuard;
 use redoubt_clock::unix_ms;
 use redoubt_commands::Context;
 use redoubt_ha::release::{ReleaseSource, ReplyWait};
+use redoubt_store::Class;
 
 impl Session {
     /// Commits the changes of a command or transaction, and holds its reply, which begins at `position` of the output,
@@ -71,18 +75,44 @@ impl Session {
 
     /// Appends the effects to the log, updates the search indexes and publishes the keyspace events.
     pub fn publish(&self, permit: &Permit, ctx: &mut Context<'_>) {
+        // The events of imported keys have happened at their source.
+        if self.client.has(flag::FILLS_SLOTS) {
+            ctx.txn.events.retain(|event| event.class == Class::Changed);
+        }
+        let _order = self.record_events(ctx);
         if let Some(end) = commit::append(&self.core, permit, &mut ctx.txn) {
             self.written.set(end);
         }
         // A client that hears of a change may search for it at once.
         ctx.txn.update_indexes();
-        self.tell_events(ctx);
+        self.deliver_events(ctx);
     }
 
-    /// Hands the keyspace events to their subscribers.
+    /// Hands the keyspace events of a transaction so far to their subscribers.
     pub fn tell_events(&self, ctx: &mut Context<'_>) {
+        drop(self.record_events(ctx));
+        self.deliver_events(ctx);
+    }
+
+    #[inline]
+    fn record_events(&self, ctx: &mut Context<'_>) -> Option<MutexGuard<'_, ()>> {
+        if self.stream.is_none() { commit::record_events(&self.core, &mut ctx.txn) } else { None }
+    }
+
+    fn deliver_events(&self, ctx: &mut Context<'_>) {
         if !ctx.txn.events.is_empty() {
             commit::tell_events(&self.core, &mut ctx.txn, &mut self.delivery(), self.client.id);
+        }
+    }
+
+    /// On a node of a deployment, publishes the events of a record of the primary's stream in place of those that its commands
+    /// have made here. Does nothing for another message.
+    pub fn replay_events(&self, message: &[u8], ctx: &mut Context<'_>) {
+        if let Some(events) = event_record::decode(message).filter(|_| self.core.gate.is_some()) {
+            ctx.txn.events.retain(|event| event.class == Class::Changed);
+            if !self.is_loaded() {
+                self.core.hub.notify(&mut self.delivery(), events, ReplyWait::default());
+            }
         }
     }
 
@@ -97,9 +127,9 @@ impl Session {
         }
     }
 
-    /// Makes a reply about scripts or libraries wait for the whole log, in a deployment: another client may just have added
-    /// one, and the reply must stay true after a failover.
-    pub(super) fn show_scripts(&self, permit: &mut Permit) {
+    /// Makes a reply wait for the whole log, in a deployment. One about scripts or libraries must stay true after a failover,
+    /// although another client may just have added one.
+    pub(super) fn await_all_nodes(&self, permit: &mut Permit) {
         if self.core.gate.is_some() && self.stream.is_none() {
             permit.show_log();
         }

@@ -4,7 +4,7 @@ use super::{Batch, OpResult, RunStatus, Session};
 use crate::commit;
 use crate::interpreter::{compile_script, with_functions};
 use crate::permit::Permit;
-use crate::scripts::{KILLED, Script};
+use crate::scripts::{EVAL_RECORD, KILLED, Script};
 use crate::situation::Situation;
 use redoubt_commands::operation::{EngineOp, ScriptOp};
 use redoubt_commands::spec::Run;
@@ -37,8 +37,8 @@ impl Session {
         permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> OpResult {
-        if let Some(running) = self.long.as_mut().and_then(|long| long.script.take()) {
-            return self.run_slice(running, None, permit, batch);
+        if let Some(outcome) = self.resume_script(permit, batch) {
+            return outcome;
         }
         let core = Arc::clone(&self.core);
         let scripts = &core.scripts;
@@ -66,7 +66,7 @@ impl Session {
                     let sha = String::from_utf8_lossy(sha).to_ascii_lowercase();
                     reply.int(i64::from(scripts.get(&sha).is_some()));
                 }
-                self.show_scripts(permit);
+                self.await_all_nodes(permit);
             }
             ScriptOp::Flush => {
                 if args.len() > 3 || (args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC")) {
@@ -80,7 +80,7 @@ impl Session {
                 }
                 self.tell_of_scripts(permit, &mut batch.ctx, &[b"SCRIPT", b"FLUSH"]);
                 self.reply(batch).ok();
-                self.show_scripts(permit);
+                self.await_all_nodes(permit);
             }
             ScriptOp::Kill => self.kill_script(batch)?,
             ScriptOp::Load => {
@@ -89,7 +89,7 @@ impl Session {
                     self.learn_script(permit, &mut batch.ctx, &sha, args.get(2), true)?;
                 }
                 self.reply(batch).bulk(sha.as_bytes());
-                self.show_scripts(permit);
+                self.await_all_nodes(permit);
             }
             ScriptOp::Show => {
                 let sha = String::from_utf8_lossy(args.get(2)).to_ascii_lowercase();
@@ -161,7 +161,7 @@ impl Session {
         let known = self.core.scripts.get(sha);
         // A call that has waited for its turn may have brought the script before.
         if known.is_none() || self.long.is_some() {
-            self.show_scripts(permit);
+            self.await_all_nodes(permit);
         }
         let script = match known {
             Some(script) => script,
@@ -181,9 +181,11 @@ impl Session {
         loaded: bool,
     ) -> Result<Arc<Script>, CommandError> {
         let script = compile_script(&self.core, sha, body, loaded).map_err(CommandError::owned)?;
-        // The log has it before anybody finds it here: see `show_scripts`.
-        if loaded || !permit.situation().intersects(Situation::STANDS_STILL) {
+        // The log has it before anybody finds it here: see `await_all_nodes`.
+        if loaded {
             self.tell_of_scripts(permit, ctx, &[b"SCRIPT", b"LOAD", body]);
+        } else if self.core.gate.is_some() && !permit.situation().intersects(Situation::STANDS_STILL) {
+            self.tell_of_scripts(permit, ctx, &[b"PING", &[EVAL_RECORD, body].concat()]);
         }
         Ok(self.core.scripts.add(sha, script))
     }

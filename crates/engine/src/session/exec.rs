@@ -43,8 +43,8 @@ impl Session {
             EngineOp::Exec => return self.exec(permit, batch),
             EngineOp::Function(op) => return self.function_op(op, args, permit, batch),
             EngineOp::Script(op) => return self.script_op(op, args, permit, batch),
-            EngineOp::Publish => return self.send(false, args, batch).map(|()| RunStatus::Done),
-            EngineOp::Spublish => return self.send(true, args, batch).map(|()| RunStatus::Done),
+            EngineOp::Publish => return self.send(false, args, permit, batch).map(|()| RunStatus::Done),
+            EngineOp::Spublish => return self.send(true, args, permit, batch).map(|()| RunStatus::Done),
             EngineOp::Help(container) => {
                 redoubt_commands::introspect::help(container, &mut self.reply(batch));
                 return Ok(RunStatus::Done);
@@ -110,7 +110,7 @@ impl Session {
         self.unwatch_all();
     }
 
-    /// Takes the open MULTI out, to be run elsewhere.
+    /// Takes the open MULTI out, to be forwarded.
     pub fn take_multi(&mut self) -> Option<Multi> {
         self.transaction.end(&self.client)
     }
@@ -179,7 +179,7 @@ impl Session {
     ) -> RunStatus {
         let may_block = std::mem::replace(&mut batch.ctx.may_block, false);
         let exec = self.ran;
-        self.is_discarded = false;
+        self.script.begin_transaction();
         let step = self.run_queue(&multi, &mut next, permit, batch);
         (self.ran, batch.ctx.may_block) = (exec, may_block);
         // Whatever its commands say of their own effects.
@@ -188,7 +188,7 @@ impl Session {
         if let Some(long) = self.long.as_mut().filter(|_| step == RunStatus::Long) {
             let reply = batch.output.buffer.split_off(position.min(batch.output.buffer.len()));
             long.exec = Some(SuspendedExec { multi, next, reply });
-        } else if self.is_discarded {
+        } else if self.script.is_discarded() {
             batch.output.buffer.truncate(position);
             self.reply(batch)
                 .error("EXECABORT Transaction discarded because of: the server has ended its script");
@@ -229,12 +229,12 @@ impl Session {
                 Run::Engine(_) | Run::Server(_) => match self.run_op(queued.command, &args, permit, batch) {
                     RunStatus::Long => return RunStatus::Long,
                     RunStatus::Close => step = RunStatus::Close,
-                    _ if self.is_discarded => break,
+                    _ if self.script.is_discarded() => break,
                     _ => {}
                 },
                 Run::Container => unreachable!("containers are not queued"),
             }
-            self.note_reads(queued.command, &args, false);
+            self.tracking.note_reads(&self.core, queued.command, &args, false);
             self.ran = Some(queued.command);
             self.account(&args, started, batch);
         }
@@ -297,7 +297,7 @@ impl Session {
 
     /// Forgets all WATCHed keys. Nothing may be held.
     pub fn unwatch_all(&mut self) {
-        self.transaction.unwatch_elsewhere();
+        self.transaction.forget_remote_watches();
         if !self.transaction.has_watches() {
             return;
         }
@@ -307,30 +307,15 @@ impl Session {
     }
 
     /// Records that the client has a WATCH on another node.
-    pub fn watch_elsewhere(&mut self) {
-        self.transaction.watch_elsewhere();
-    }
-
-    /// True if another node watches keys for the client.
-    pub fn watches_elsewhere(&self) -> bool {
-        self.transaction.watches_elsewhere()
+    pub fn watch_remotely(&mut self) {
+        self.transaction.watch_remotely();
     }
 
     /// Drops the client's watches, here or on another node, so that the next EXEC aborts. Does nothing if it has none.
     pub fn lose_watches(&mut self) {
-        if self.transaction.watches_elsewhere() || self.transaction.has_watches() {
+        if self.transaction.has_remote_watches() || self.transaction.has_watches() {
             self.unwatch_all();
             self.transaction.lose_watches();
         }
-    }
-
-    /// True if the client watches keys on this node.
-    pub fn has_watches(&self) -> bool {
-        self.transaction.has_watches()
-    }
-
-    /// True if the client's watches were lost, so that EXEC must abort.
-    pub fn has_lost_watches(&self) -> bool {
-        self.transaction.has_lost_watches()
     }
 }

@@ -35,7 +35,7 @@ impl Session {
         }
         // An error may tell of libraries too: that one is there, or is not.
         if op != FunctionOp::Kill {
-            self.show_scripts(permit);
+            self.await_all_nodes(permit);
         }
         self.answer_function(op, args, batch).map(|()| RunStatus::Done)
     }

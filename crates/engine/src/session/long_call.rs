@@ -2,7 +2,6 @@
 //! goes along. A call that has begun keeps its permit, its locks and its progress, and goes on where it was.
 
 use super::exec::SuspendedExec;
-use super::script::RunningScript;
 use super::{Batch, RunStatus, Session};
 use crate::commit;
 use crate::errors::BUSY;
@@ -29,7 +28,6 @@ pub(super) struct LongCall {
     pub(super) spent: u64,
     /// Set when its client has left.
     cancelled: Arc<AtomicBool>,
-    pub(super) script: Option<RunningScript>,
     pub(super) exec: Option<SuspendedExec>,
 }
 
@@ -48,14 +46,13 @@ impl Session {
 
     /// Puts the running call into the pool's queue, or records what it is there now. The caller returns `RunStatus::Long`.
     #[cold]
-    pub(super) fn leave(&mut self, kind: CallKind, partitions: PartitionSet) -> &mut LongCall {
+    pub(super) fn leave(&mut self, kind: CallKind, partitions: PartitionSet) {
         let long = self.long.get_or_insert_with(|| {
             let (ticket, cancelled) = (self.core.pool.enter(kind, partitions), Arc::default());
-            let (begun, since, script, exec) = (None, None, None, None);
-            Box::new(LongCall { ticket, kind, partitions, begun, since, spent: 0, cancelled, script, exec })
+            let (begun, since, exec) = (None, None, None);
+            Box::new(LongCall { ticket, kind, partitions, begun, since, spent: 0, cancelled, exec })
         });
         (long.kind, long.partitions) = (kind, partitions);
-        long
     }
 
     /// Has a call that has not begun wait for these partitions, and be admitted anew when its turn comes.
@@ -94,7 +91,7 @@ impl Session {
                 Instant::now()
             });
             let threshold = || u128::from(core.config.read().number::<u64>("busy-reply-threshold"));
-            is_busy = long.script.is_some() && since.elapsed().as_millis() >= threshold();
+            is_busy = self.script.is_suspended() && since.elapsed().as_millis() >= threshold();
             long.begun = Some((permit, batch.ctx.txn.suspend()));
         } else if core.pool.read(CallQueue::busy).intersects(&long.partitions) {
             self.end_long_call();
@@ -131,7 +128,7 @@ impl Session {
             txn.resume(suspended);
             commit::by_server(&self.core, permit, &mut txn);
             self.core.log.wake_reader();
-            self.db = long.script.as_ref().map_or(self.db, RunningScript::client_db);
+            self.db = self.script.abandon().unwrap_or(self.db);
         }
         if long.begun.is_none() {
             self.end_long_call();
@@ -142,6 +139,7 @@ impl Session {
     /// Leaves the pool's queue, so that the next call there has its turn. Nothing is held.
     pub(super) fn end_long_call(&mut self) {
         self.long = None;
+        self.script.abandon();
         self.show_held();
     }
 }

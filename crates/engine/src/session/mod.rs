@@ -1,7 +1,7 @@
 //! One client's session: its state as commands see it, and the execution of its requests.
 //!
-//! The state is in parts, each with a file of its own: `transaction`, `subscriber`, `waits`, `stream`, `reply_mode`. The way of a
-//! request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
+//! The state is in parts, each with a type and a file of its own: `transaction`, `subscriber`, `tracking`, `blocked_call`,
+//! `script`, `waits`, `stream`, `reply_mode`. Each keeps its fields to itself. The way of a request is in the others: `run` plans a batch and calls handlers, `admit` says whether a command may run now, `commit` tells
 //! what it has changed, `blocking` parks calls and serves them, `exec` and `script` run other commands, `long_call`
 //! takes a call to the pool.
 //!
@@ -9,6 +9,7 @@
 
 mod account;
 mod admit;
+mod blocked_call;
 mod blocking;
 mod call;
 mod commit;
@@ -31,20 +32,20 @@ mod waits;
 
 pub use admit::Admission;
 pub use reply_mode::ReplyMode;
-pub use rights::{RELAY, Rights};
+pub use rights::Rights;
 pub(crate) use stream::CommandStream;
 pub use stream::{Fault, Origin, StreamProgress};
-pub use tracking::{TrackingMode, TrackingState};
-pub use transaction::{Multi, QueuedCommand};
+pub use subscriber::SubscriberState;
+pub use tracking::{ClientTracking, TrackingMode, TrackingState};
+pub use transaction::{Multi, QueuedCommand, Transaction};
 
 use crate::client::{Client, flag};
 use crate::core::Core;
 use crate::local::WorkerLocal;
 use crate::output::Output;
 use crate::permit::{Permit, PermitTenure};
-use crate::pubsub::{ChannelKind, Delivery, Hub, confirm};
-use crate::situation::Situation;
-use bytes::Bytes;
+use crate::pubsub::{Delivery, Hub};
+use blocked_call::BlockedCall;
 use long_call::LongCall;
 use redoubt_clock::unix_ms;
 use redoubt_commands::fieldsets::Fieldsets;
@@ -53,12 +54,11 @@ use redoubt_commands::table::{self, Audience, Command, Index};
 use redoubt_commands::{Args, CommandError, Context};
 use redoubt_config::Values;
 use redoubt_resp::Reply;
-use redoubt_store::{Txn, slot_of};
+use redoubt_store::Txn;
+use script::ScriptProgress;
 use std::cell::{Cell, RefCell, RefMut};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use subscriber::SubscriberState;
-use transaction::Transaction;
 use waits::SessionWaits;
 
 /// Result of trying to run a request.
@@ -73,7 +73,7 @@ pub enum RunStatus {
     /// The request may not run yet and must be retried.
     NotYet,
     /// Another node has to run it.
-    Elsewhere,
+    Forward,
     /// The request goes on in the pool.
     Long,
 }
@@ -92,7 +92,7 @@ pub enum Flow {
     /// Not before a parked call was answered or a pause is over.
     Wait,
     /// With the next request, which another node has to execute.
-    Elsewhere,
+    Forward,
     /// With the next request, in the pool (`Session::long_call`).
     Long,
     /// Not at all: close once the output is out.
@@ -223,11 +223,11 @@ pub struct Session {
     audience: Audience,
     /// The commands that are there for the client.
     seen: &'static Index,
-    hub: Option<Arc<Hub>>,
     transaction: Transaction,
-    listening: SubscriberState,
-    tracking: Option<Box<TrackingState>>,
-    read_elsewhere: Option<Box<tracking::ForwardedRead>>,
+    subscriber: SubscriberState,
+    tracking: ClientTracking,
+    blocked: BlockedCall,
+    script: ScriptProgress,
     waits: SessionWaits,
     /// Its commands come from a stream, not from a client.
     stream: Option<Box<CommandStream>>,
@@ -235,10 +235,6 @@ pub struct Session {
     long: Option<Box<LongCall>>,
     /// Calls may leave for the pool.
     may_leave: bool,
-    /// The server has ended a script of the running transaction, so the commands behind it must not run.
-    is_discarded: bool,
-    /// The client counts as blocked, for a pause, a job or a long call.
-    is_held: bool,
     /// The command that ran and is not accounted for yet.
     ran: Option<&'static Command>,
     /// End of the log after the last of its writes.
@@ -262,17 +258,15 @@ impl Session {
             fieldsets: None,
             audience,
             seen: table::table().seen_by(audience),
-            hub,
             transaction: Transaction::default(),
-            listening: SubscriberState::default(),
-            tracking: None,
-            read_elsewhere: None,
+            subscriber: SubscriberState::new(hub),
+            tracking: ClientTracking::default(),
+            blocked: BlockedCall::default(),
+            script: ScriptProgress::default(),
             waits: SessionWaits::default(),
             stream: None,
             long: None,
             may_leave: false,
-            is_discarded: false,
-            is_held: false,
             ran: None,
             written: Cell::new(0),
             delivery: RefCell::default(),
@@ -338,7 +332,7 @@ impl Session {
     pub fn set_resp3(&mut self, resp3: bool, output: &mut Output) {
         self.client.inbox.switch(output, resp3);
         self.resp3 = resp3;
-        self.listening.settle(&self.client, resp3);
+        self.subscriber.settle(&self.client, resp3);
         self.client.resp.store(if resp3 { 3 } else { 2 }, Relaxed);
     }
 
@@ -401,86 +395,7 @@ impl Session {
 
     /// Limits the commands that the client may run from now on, because it is a replica.
     pub fn restrict(&mut self) {
-        self.listening.restrict();
-    }
-
-    /// True if only some commands may run: with subscriptions in RESP2, under MONITOR, or for a replica.
-    pub fn is_restricted(&self) -> bool {
-        self.listening.is_restricted()
-    }
-
-    /// True if messages may be pushed to the client at any time.
-    #[inline]
-    pub fn listens(&self) -> bool {
-        self.listening.listens()
-    }
-
-    /// True if the client has subscriptions.
-    pub fn is_subscribed(&self) -> bool {
-        self.listening.is_subscribed()
-    }
-
-    /// Returns the pub/sub registry that the client uses.
-    pub fn hub(&self) -> &Hub {
-        self.hub.as_deref().unwrap_or(&self.core.hub)
-    }
-
-    /// Listens to a name. Returns the count that the confirmation carries.
-    pub fn subscribe(&mut self, kind: ChannelKind, name: &[u8]) -> usize {
-        let hub = self.hub.as_deref().unwrap_or(&self.core.hub);
-        self.listening.add(hub, kind, name, &self.client);
-        self.listening.count(kind)
-    }
-
-    /// Stops listening to a name. What was sent to it before is in the output then. Returns the count that the confirmation
-    /// carries.
-    pub fn unsubscribe(&mut self, kind: ChannelKind, name: &[u8], batch: &mut Batch<'_>) -> usize {
-        if self.listening.is_subscribed() {
-            let hub = self.hub.as_deref().unwrap_or(&self.core.hub);
-            self.listening.remove(hub, kind, name, &self.client);
-            let stats_slot = batch.stats_slot();
-            self.take_inbox(batch.output, stats_slot);
-        }
-        self.listening.count(kind)
-    }
-
-    /// Stops listening to channels of slots that others have now, and tells the client.
-    pub fn leave_slots(&mut self, is_gone: impl Fn(u16) -> bool, output: &mut Output) {
-        let kind = ChannelKind::Shard;
-        let mut names = self.listening.names(kind);
-        names.retain(|name| is_gone(slot_of(name)));
-        for name in &names {
-            let hub = self.hub.as_deref().unwrap_or(&self.core.hub);
-            self.listening.remove(hub, kind, name, &self.client);
-            let count = self.listening.count(kind);
-            confirm(&mut Reply::new(&mut output.buffer, self.resp3), "sunsubscribe", Some(name), count);
-        }
-        if !names.is_empty() {
-            self.settle_subscriptions();
-        }
-    }
-
-    /// Returns the subscribed channels or patterns of one kind.
-    pub fn subscriptions(&self, kind: ChannelKind) -> Vec<Bytes> {
-        self.listening.names(kind)
-    }
-
-    /// Returns the count for a subscribe or unsubscribe reply: shard channels for that kind, and otherwise channels
-    /// plus patterns.
-    pub fn subscription_count(&self, kind: ChannelKind) -> usize {
-        self.listening.count(kind)
-    }
-
-    /// Updates what depends on whether the client listens to anything.
-    pub fn settle_subscriptions(&mut self) {
-        self.listening.settle(&self.client, self.resp3);
-    }
-
-    /// Stops listening to anything, MONITOR included (RESET, the end of the connection).
-    fn leave_channels(&mut self) {
-        let hub = self.hub.as_deref().unwrap_or(&self.core.hub);
-        self.listening.leave(hub, &self.core.hub, &self.client);
-        self.settle_subscriptions();
+        self.subscriber.restrict();
     }
 
     /// Borrows the session's `Delivery`, which collects the clients that the running batch has sent messages to.
@@ -488,12 +403,44 @@ impl Session {
         RefMut::map(self.delivery.borrow_mut(), |delivery| &mut **delivery.get_or_insert_default())
     }
 
+    /// Returns the client's MULTI and WATCH state.
+    pub fn transaction(&self) -> &Transaction {
+        &self.transaction
+    }
+
+    /// Returns the client's subscriptions and what they restrict.
+    #[inline]
+    pub fn subscriber(&self) -> &SubscriberState {
+        &self.subscriber
+    }
+
+    /// Returns the client's CLIENT TRACKING state.
+    pub fn tracking(&self) -> &ClientTracking {
+        &self.tracking
+    }
+
+    /// As `tracking`, for changes.
+    pub fn tracking_mut(&mut self) -> &mut ClientTracking {
+        &mut self.tracking
+    }
+
+    /// True if every call concerns the session, also one that another node runs.
+    pub fn sees_every_call(&self) -> bool {
+        !self.authenticated
+            || self.multi().is_some()
+            || self.subscriber.is_restricted()
+            || self.tracking.options().is_some()
+            || self.mutes()
+            // A call whose job has run on another thread comes for its reply, also if its slot has moved since.
+            || self.awaits_job()
+    }
+
     /// The open MULTI.
     pub fn multi(&self) -> Option<&Multi> {
         self.transaction.multi()
     }
 
-    /// Flags the client so that all its data commands are refused from now on, because the node that relays it was refused.
+    /// Flags the client so that all its data commands are refused from now on, because the node that forwards it was refused.
     pub fn cut_off(&mut self) {
         self.client.set(flag::CUT_OFF, true);
     }
@@ -506,96 +453,7 @@ impl Session {
     /// Returns the bytes used by queued commands, and the bytes used by those, watched keys and subscriptions together.
     pub fn memory(&self) -> (usize, usize) {
         let (queued, watched) = self.transaction.memory();
-        (queued, queued + watched + self.listening.memory())
-    }
-
-    /// True if the next request must wait, for example for a parked call or the end of a pause.
-    pub fn is_waiting(&mut self) -> bool {
-        if self.waits.paused_until.is_some_and(|until| Some(until) != self.pause_end()) {
-            self.pause(None);
-        }
-        if self.waits.handover {
-            self.waits.handover = self.core.situation.any(Situation::HANDOVER)
-                || self.core.gate.as_ref().is_some_and(|gate| gate.holds_writes());
-        }
-        self.waits.any()
-    }
-
-    /// True if the client waits for other clients or for the end of a pause, which it gives up by closing its side of
-    /// the connection, as in Redis. `Some(false)` if it waits only for the server, and `None` if it does not wait.
-    pub fn is_blocked(&mut self) -> Option<bool> {
-        self.is_waiting()
-            .then(|| self.is_parked() || self.waits_for_word() || self.waits.paused_until.is_some())
-    }
-
-    /// Returns the time by `steady_ms` at which a paused client is admitted anew; `None` without a pause.
-    fn pause_end(&self) -> Option<i64> {
-        /// Later than any `WriteHold` ends, and no overflow for a timer.
-        const NEVER_MS: i64 = 1 << 40;
-        match self.core.pause.is_on() {
-            true => Some(self.core.pause.until_ms.load(Relaxed)),
-            false => self.core.is_paused().then_some(NEVER_MS),
-        }
-    }
-
-    /// Returns the time of the session's next timeout or retry, by `steady_ms`.
-    pub fn wakes_at(&self) -> Option<i64> {
-        self.waits.wakes_at()
-    }
-
-    /// True if the client is in a blocking call that waits for keys.
-    pub fn is_parked(&self) -> bool {
-        self.waits.parked.is_some()
-    }
-
-    /// Makes the next command wait and tries it again after `again_ms`, for at most `limit_ms` in all. False if that time
-    /// is over.
-    pub fn postpone(&mut self, limit_ms: i64, again_ms: i64) -> bool {
-        self.waits.postpone(limit_ms, again_ms)
-    }
-
-    /// Tries a postponed command again, because something has changed.
-    pub fn look_again(&mut self) {
-        self.waits.look_again();
-    }
-
-    /// Makes the client wait for an event that the server will report, until `deadline_ms` if it is given. The client
-    /// counts as blocked.
-    pub fn wait_for_word(&mut self, deadline_ms: Option<i64>) {
-        self.waits.wait_for_word(deadline_ms);
-        self.client.set(flag::BLOCKED, true);
-        self.core.stats.parked(1);
-    }
-
-    /// True during a wait begun by `wait_for_word`.
-    pub fn waits_for_word(&self) -> bool {
-        self.waits.waits_for_word()
-    }
-
-    /// Ends a wait begun by `wait_for_word`. False if the client was not waiting.
-    pub fn end_word(&mut self) -> bool {
-        let waited = self.waits.end_word();
-        if waited {
-            self.client.set(flag::BLOCKED, false);
-            self.core.stats.parked(-1);
-        }
-        waited
-    }
-
-    /// Sets or clears the time until which CLIENT PAUSE holds this client up. Meanwhile it counts as blocked, as in
-    /// Redis, but CLIENT UNBLOCK does nothing for it.
-    fn pause(&mut self, until: Option<i64>) {
-        self.waits.paused_until = until;
-        self.show_held();
-    }
-
-    /// Marks the client as blocked, or not, for CLIENT LIST.
-    fn show_held(&mut self) {
-        let is = self.waits.paused_until.is_some() || self.waits.job.is_some() || self.long.is_some();
-        if std::mem::replace(&mut self.is_held, is) != is {
-            self.client.set(flag::HELD, is);
-            self.core.stats.parked(if is { 1 } else { -1 });
-        }
+        (queued, queued + watched + self.subscriber.memory())
     }
 
     /// Puts what others have sent into the output, in the middle of a batch.
@@ -617,7 +475,7 @@ impl Session {
     /// log in again.
     pub fn reset(&mut self, authenticated: bool, output: &mut Output) {
         self.leave_channels();
-        self.stop_tracking();
+        self.track(None);
         self.unwatch_all();
         self.transaction.end(&self.client);
         self.select(0);
@@ -641,14 +499,8 @@ impl Session {
         self.set_job(None);
         self.end_word();
         self.leave_channels();
-        self.stop_tracking();
+        self.track(None);
         self.unwatch_all();
-    }
-
-    fn stop_tracking(&mut self) {
-        if self.tracking.is_some() {
-            self.track(None);
-        }
     }
 }
 

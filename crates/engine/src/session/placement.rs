@@ -42,7 +42,7 @@ impl Session {
         let values = batch.values;
         let slot = match self.slot_of(command, args) {
             Err(_) if batch.host.as_ref().is_some_and(|host| host.spreads(self, (command, args), values)) => {
-                return Ok(Some(Admission::Elsewhere));
+                return Ok(Some(Admission::Forward));
             }
             slot => slot?,
         };
@@ -50,7 +50,7 @@ impl Session {
         let watches = matches!(command.spec.run, Run::Engine(EngineOp::Exec | EngineOp::Watch));
         if serves
             && slot.is_none_or(|slot| self.core.has_slot(slot))
-            && !(watches && self.watches_elsewhere())
+            && !(watches && self.transaction.has_remote_watches())
         {
             return Ok(None);
         }

@@ -2,15 +2,18 @@
 
 use super::{Batch, Session};
 use crate::log::ReplyWait;
+use crate::permit::Permit;
+use crate::pubsub::ChannelKind::{Channel, Shard};
 use redoubt_commands::{Args, CommandError, Context};
 
 impl Session {
     /// Runs PUBLISH, or SPUBLISH if `sharded`: delivers the message, propagates it, and replies with the number of
-    /// local receivers.
+    /// receivers.
     pub(super) fn send(
         &mut self,
         sharded: bool,
         args: &Args<'_>,
+        permit: &mut Permit,
         batch: &mut Batch<'_>,
     ) -> Result<(), CommandError> {
         // Inside a transaction: what happened before this command is told before it.
@@ -21,16 +24,27 @@ impl Session {
         let (hub, hold) = (&self.core.hub, self.hold_of_message(&batch.ctx));
         let (channel, message) = (args.get(1), args.get(2));
         let count = {
-            let mut delivery = self.delivery();
+            let (mut delivery, others) = (self.delivery(), hub.others());
             match sharded {
-                false => hub.publish(&mut delivery, channel, message, hold),
-                true => hub.publish_shard(&mut delivery, channel, message, hold),
+                false => {
+                    hub.publish(&mut delivery, channel, message, hold) + others.receivers(Channel, channel)
+                }
+                true => {
+                    hub.publish_shard(&mut delivery, channel, message, hold)
+                        + others.receivers(Shard, channel)
+                }
             }
         };
         match &mut batch.host {
             // All nodes are told alike, replicas too.
             Some(host) if self.core.slots.is_some() && !sharded => host.published(channel, message),
-            _ => self.tell_replicas(args, &mut batch.ctx),
+            _ => {
+                self.tell_replicas(args, &mut batch.ctx);
+                // Otherwise a client of a replica could unsubscribe after this reply, and miss the message.
+                if hub.others().is_on() {
+                    self.await_all_nodes(permit);
+                }
+            }
         }
         self.reply(batch).int(count as i64);
         Ok(())

@@ -10,8 +10,8 @@ use redoubt_commands::table::Command;
 use redoubt_commands::{Args, CommandError, Context};
 use std::sync::Arc;
 
-/// `REPLCONF` with this: another node relays a client that it has let in.
-pub const RELAY: &str = "redoubt-relay";
+/// `REPLCONF` with this: another node forwards a client that it has let in.
+const FORWARD: &str = "redoubt-relay";
 
 /// A client's ACL user, cached since the last change of users.
 #[derive(Clone, Default)]
@@ -75,7 +75,7 @@ impl Session {
         self.look_up_rights(self.rights.generation);
         let Some(user) = &self.rights.user else { return true };
         [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard].into_iter().all(|kind| {
-            let names = self.listening.names(kind);
+            let names = self.subscriber.names(kind);
             names.iter().all(|name| user.may_listen(name, kind == ChannelKind::Pattern))
         })
     }
@@ -94,7 +94,7 @@ impl Session {
     fn check_limited(&self, ctx: &mut Context<'_>, command: &Command, args: &Args<'_>) -> Result<(), Denial> {
         let Some(user) = &self.rights.user else { return Ok(()) };
         if let Err(denial) = user.check(command, args, self.db_of_call(user)) {
-            return if self.is_from_relay(command, args) { Ok(()) } else { Err(denial) };
+            return if self.is_from_forwarder(command, args) { Ok(()) } else { Err(denial) };
         }
         if command.spec.flags.has(Flags::MOVABLEKEYS) {
             ctx.reads_all = user.may_read_all(command, args, self.db_of_call(user));
@@ -107,17 +107,21 @@ impl Session {
     #[inline]
     fn db_of_call(&self, user: &User) -> usize {
         match self.multi() {
-            Some(multi) if user.binds_databases() => multi.selects().unwrap_or(self.db()),
+            Some(multi) if user.binds_databases() => {
+                multi.selects(self.core.keyspace.databases()).unwrap_or(self.db())
+            }
             _ => self.db(),
         }
     }
 
     /// True for the commands that a node sends on a connection with a user's rights. Their handler checks the sender.
     #[cold]
-    fn is_from_relay(&self, command: &Command, args: &Args<'_>) -> bool {
+    fn is_from_forwarder(&self, command: &Command, args: &Args<'_>) -> bool {
         matches!(command.spec.run, Run::Server(ServerOp::Replication(ReplicationOp::Replconf)))
             && self.core.gate.is_some()
-            && ["redoubt", RELAY, "redoubt-unblock"].iter().any(|option| args.len() > 1 && args.is(1, option))
+            && ["redoubt", FORWARD, "redoubt-unblock"]
+                .iter()
+                .any(|option| args.len() > 1 && args.is(1, option))
     }
 
     /// Records an ACL denial in the ACL log and returns the text of its error message.

@@ -114,7 +114,7 @@ impl Session {
             if self.core.hotkeys.is_active() {
                 self.note_hot(plan, reply, batch.clock.delta_as_nanos(began, started), batch.ctx.now_ms());
             }
-            if self.listening.listens() {
+            if self.subscriber.listens() {
                 self.note_request(plan.command, &plan.args, step);
                 let stats_slot = batch.stats_slot();
                 self.take_inbox(batch.output, stats_slot);
@@ -132,7 +132,7 @@ impl Session {
                 RunStatus::Close => (plans.len(), Flow::Close),
                 RunStatus::Parked => (index + 1, Flow::Wait),
                 RunStatus::NotYet | RunStatus::Long => (index, Flow::Wait),
-                RunStatus::Elsewhere => (index, Flow::Elsewhere),
+                RunStatus::Forward => (index, Flow::Forward),
             };
         }
         (plans.len(), Flow::Continue)
@@ -243,7 +243,7 @@ impl Session {
         // Confirmations of subscriptions are pushes, not replies.
         let pushes = Flags::PUBSUB.with(Flags::NOSCRIPT);
         let subscribes = plan.command.is_some_and(|command| command.spec.flags.has(pushes));
-        if !matches!(step, RunStatus::NotYet | RunStatus::Elsewhere | RunStatus::Long)
+        if !matches!(step, RunStatus::NotYet | RunStatus::Forward | RunStatus::Long)
             && self.reply_mode.step()
             && !subscribes
         {
@@ -348,7 +348,7 @@ impl Session {
             RunStatus::Close
                 if matches!(command.spec.run, Run::Data(_)) || batch.ctx.txn.held().is_empty() => {}
             RunStatus::Done | RunStatus::Parked | RunStatus::Close => self.commit(permit, batch, position),
-            RunStatus::NotYet | RunStatus::Elsewhere => {}
+            RunStatus::NotYet | RunStatus::Forward => {}
         }
         status
     }

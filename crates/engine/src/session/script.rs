@@ -4,7 +4,8 @@
 use super::placement::slot_of_call;
 use super::{Batch, OpResult, RunStatus, Session};
 use crate::admission::{AdmissionVerdict, decide};
-use crate::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY};
+use crate::client::flag;
+use crate::errors::{FOREIGN_KEY, IMPORT_OPEN, MASTERDOWN, READ_ONLY, refusal_padding};
 use crate::interpreter::log_line;
 use crate::permit::Permit;
 use crate::pubsub::Caller;
@@ -23,7 +24,7 @@ use redoubt_store::{CallKind, SlotSnapshot, slot_of};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A script between two of its slices: its interpreter, and what it may do.
-pub(super) struct RunningScript {
+struct RunningScript {
     interpreter: Box<Interpreter>,
     limits: ScriptLimits,
     /// The database that the client has selected. The script may select others.
@@ -38,9 +39,31 @@ struct ScriptLimits {
     slots: Option<Box<(SlotSnapshot, Option<u16>)>>,
 }
 
-impl RunningScript {
-    pub(super) fn client_db(&self) -> usize {
-        self.client_db
+/// The part of a session that follows its script from one slice to the next.
+#[derive(Default)]
+pub(super) struct ScriptProgress {
+    suspended: Option<Box<RunningScript>>,
+    is_discarded: bool,
+}
+
+impl ScriptProgress {
+    /// True if a script waits for its next slice.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspended.is_some()
+    }
+
+    /// Drops a script that waits for its next slice, and returns the database that its client had selected.
+    pub(super) fn abandon(&mut self) -> Option<usize> {
+        self.suspended.take().map(|script| script.client_db)
+    }
+
+    /// True if the server has ended a script of the running transaction, so that the commands behind it must not run.
+    pub(super) fn is_discarded(&self) -> bool {
+        self.is_discarded
+    }
+
+    pub(super) fn begin_transaction(&mut self) {
+        self.is_discarded = false;
     }
 }
 
@@ -82,8 +105,14 @@ impl Session {
         self.run_slice(RunningScript { interpreter, limits, client_db: self.db }, Some(&call), permit, batch)
     }
 
+    /// Runs the next slice of a suspended script; `None` if there is none.
+    pub(super) fn resume_script(&mut self, permit: &mut Permit, batch: &mut Batch<'_>) -> Option<OpResult> {
+        let running = self.script.suspended.take()?;
+        Some(self.run_slice(*running, None, permit, batch))
+    }
+
     /// Runs a script from its beginning, or without a `call` from where it was, until it ends or its time is up.
-    pub(super) fn run_slice(
+    fn run_slice(
         &mut self,
         mut running: RunningScript,
         call: Option<&ScriptCall<'_>>,
@@ -108,7 +137,8 @@ impl Session {
         };
         (self.resp3, self.ran, batch.ctx.may_block) = (resp3, ran, may_block);
         if outcome == Err(ScriptError::Suspended) {
-            self.leave(CallKind::Holder, batch.ctx.txn.held()).script = Some(running);
+            self.leave(CallKind::Holder, batch.ctx.txn.held());
+            self.script.suspended = Some(Box::new(running));
             return Ok(RunStatus::Long);
         }
         let state = activity.end();
@@ -121,10 +151,14 @@ impl Session {
             if permit.has_written() {
                 self.core.situation.set(Situation::TORN, true);
             }
-            self.is_discarded = state != KILLED;
+            self.script.is_discarded = state != KILLED;
             return Err(CommandError::text(WAS_KILLED));
         }
         running.interpreter.give_back(&self.core, call.is_none());
+        // The forwarding node would take this reply for a refusal, and send the call again.
+        if may_block && self.client.has(flag::FORWARDED) && refusal_padding(&answer).is_some() {
+            answer.insert(answer.len() - b"\r\n".len(), b' ');
+        }
         batch.output.buffer.extend_from_slice(&answer);
         match outcome {
             Err(ScriptError::Error(text)) => Err(CommandError::owned(text)),
@@ -246,7 +280,7 @@ impl SessionScriptHost<'_, '_> {
         if session.core.hub.is_monitored() {
             session.show(command, args, Caller::Script);
         }
-        session.note_reads(command, args, false);
+        session.tracking.note_reads(&session.core, command, args, false);
         let spent = batch.clock.raw().saturating_sub(started);
         let nanos = batch.clock.delta_as_nanos(0, spent);
         let counted = batch.values.latency_tracking.then_some(nanos);

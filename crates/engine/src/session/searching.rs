@@ -103,7 +103,7 @@ impl Session {
             permit.show_log();
         }
         // The keys that a caching client reads are noted under their locks.
-        let may_unlock = self.stream.is_none() && (plan.key.is_none() || self.tracking.is_none());
+        let may_unlock = self.stream.is_none() && (plan.key.is_none() || self.tracking.options().is_none());
         batch.ctx.search_call =
             Some(SearchCall { shards, may_unlock, ..self.search_call(command, &plan.args, batch) });
         batch.ctx.txn.prime(plan.key.as_ref());

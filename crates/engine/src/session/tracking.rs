@@ -2,6 +2,7 @@
 
 use super::{RunStatus, Session};
 use crate::client::flag;
+use crate::core::Core;
 use crate::pubsub::{Delivery, Tracker};
 use redoubt_commands::keys::{KeyList, keys_of};
 use redoubt_commands::operation::{ClientOp, EngineOp, ServerOp};
@@ -40,40 +41,28 @@ pub struct TrackingState {
 }
 
 /// Keys of a forwarded read, kept for client-side cache tracking until the reply arrives.
-pub(super) struct ForwardedRead {
+struct ForwardedRead {
     keys: Vec<Box<[u8]>>,
     /// Number of invalidation messages sent to the client before the read.
     told: usize,
 }
 
-impl Session {
-    /// Returns the tracking options, if tracking is on.
-    pub fn tracking(&self) -> Option<&TrackingState> {
-        self.tracking.as_deref()
-    }
+/// The state of a client with CLIENT TRACKING on.
+struct ActiveTracking {
+    client: u64,
+    options: TrackingState,
+    forwarded: Option<ForwardedRead>,
+}
 
-    /// Turns tracking on with these options, or off.
-    pub fn track(&mut self, wanted: Option<TrackingState>) {
-        let id = self.client.id;
-        self.core.tracking.leave(id);
-        if let Some(state) = &wanted {
-            let tracker = Tracker {
-                client: Arc::clone(&self.client),
-                redirect: state.redirect,
-                no_loop: state.no_loop,
-                told: Arc::default(),
-            };
-            self.core.tracking.enter(tracker, &state.prefixes);
-        }
-        self.client.set(flag::BROKEN_REDIRECT, false);
-        self.client.set(flag::TRACKING, wanted.is_some());
-        let broadcasts = wanted.as_ref().is_some_and(|state| state.wanted == TrackingMode::Broadcast);
-        self.client.set(flag::BROADCAST, broadcasts);
-        let redirect = wanted.as_ref().map_or(-1, |state| state.redirect as i64);
-        self.client.redirect.store(redirect, Relaxed);
-        self.tracking = wanted.map(Box::new);
-        self.core.tracking.settle(&self.core.keyspace);
-        self.settle_subscriptions();
+/// A client's part of client-side caching: its options, and the keys of a read that another node has yet to answer.
+#[derive(Default)]
+pub struct ClientTracking(Option<Box<ActiveTracking>>);
+
+impl ClientTracking {
+    /// Returns the tracking options, if tracking is on.
+    #[inline]
+    pub fn options(&self) -> Option<&TrackingState> {
+        self.0.as_ref().map(|active| &active.options)
     }
 
     /// Records CLIENT CACHING YES or NO, which decides if the keys that the next command reads are tracked.
@@ -90,13 +79,87 @@ impl Session {
         const NOT_OUT: CommandError = CommandError::text(
             "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
         );
-        let state = self.tracking.as_mut().ok_or(NOT_TRACKING)?;
+        let state = &mut self.0.as_mut().ok_or(NOT_TRACKING)?.options;
         match (yes, state.wanted) {
             (true, TrackingMode::OptIn) | (false, TrackingMode::OptOut) => state.is_told = true,
             (true, _) => return Err(NOT_IN),
             (false, _) => return Err(NOT_OUT),
         }
         Ok(())
+    }
+
+    /// Tracks the keys that a call reads, if the client's tracking mode asks for that. `is_forwarded`: another node runs the
+    /// call and has yet to answer.
+    pub(super) fn note_reads(&mut self, core: &Core, command: &Command, args: &Args<'_>, is_forwarded: bool) {
+        let Some(ActiveTracking { client, options, forwarded }) = self.0.as_deref_mut() else { return };
+        let is_wanted = match options.wanted {
+            TrackingMode::Read => true,
+            TrackingMode::OptIn => options.is_told,
+            TrackingMode::OptOut => !options.is_told,
+            TrackingMode::Broadcast => is_forwarded,
+        };
+        // The calls of a script count. Those that it makes on another node are not known here, so its keys stand for them.
+        let reads = match command.spec.run {
+            Run::Engine(EngineOp::Script(_)) => is_forwarded,
+            _ => command.spec.flags.has(Flags::READONLY),
+        };
+        let mut keys = KeyList::new();
+        if !is_wanted || !reads || keys_of(command.spec, args, &mut keys).is_err() {
+            return;
+        }
+        let keys = || keys.iter().map(|key| args.get(key.index));
+        if is_forwarded {
+            let read = forwarded
+                .get_or_insert_with(|| ForwardedRead { keys: Vec::new(), told: core.tracking.told(*client) });
+            read.keys.extend(keys().map(Box::from));
+        }
+        if options.wanted != TrackingMode::Broadcast {
+            keys().for_each(|key| core.tracking.remember(key, *client));
+        }
+    }
+
+    /// Notes that a forwarded call was answered. The replication stream may have overtaken the reply, so a client that got an
+    /// invalidation meanwhile gets another.
+    pub fn note_answer(&mut self, core: &Core) {
+        let Some(active) = &mut self.0 else { return };
+        let Some(read) =
+            active.forwarded.take().filter(|read| core.tracking.told(active.client) != read.told)
+        else {
+            return;
+        };
+        let keys: Vec<&[u8]> = read.keys.iter().map(|key| &**key).collect();
+        let mut delivery = Delivery::default();
+        core.tracking.tell_again(&mut delivery, &core.clients, active.client, &keys);
+        delivery.wake_all();
+    }
+}
+
+impl Session {
+    /// Turns tracking on with these options, or off.
+    pub fn track(&mut self, wanted: Option<TrackingState>) {
+        if wanted.is_none() && self.tracking.0.is_none() {
+            return;
+        }
+        let client = self.client.id;
+        self.core.tracking.leave(client);
+        let broadcasts = wanted.as_ref().is_some_and(|state| state.wanted == TrackingMode::Broadcast);
+        self.client.set(flag::BROADCAST, broadcasts);
+        if let Some(state) = &wanted {
+            let tracker = Tracker {
+                client: Arc::clone(&self.client),
+                redirect: state.redirect,
+                no_loop: state.no_loop,
+                told: Arc::default(),
+            };
+            self.core.tracking.enter(tracker, &state.prefixes);
+        }
+        self.client.set(flag::BROKEN_REDIRECT, false);
+        self.client.set(flag::TRACKING, wanted.is_some());
+        let redirect = wanted.as_ref().map_or(-1, |state| state.redirect as i64);
+        self.client.redirect.store(redirect, Relaxed);
+        self.tracking.0 = wanted.map(|options| Box::new(ActiveTracking { client, options, forwarded: None }));
+        self.core.tracking.settle(&self.core.keyspace);
+        self.subscriber.settle(&self.client, self.resp3);
     }
 
     /// Updates CLIENT TRACKING after a request has finished or goes to another node, by recording the keys that it reads.
@@ -113,69 +176,17 @@ impl Session {
             _ => Some(command),
         };
         let Some(command) = command.filter(|_| status != RunStatus::NotYet) else { return };
-        let elsewhere = status == RunStatus::Elsewhere;
-        if elsewhere {
-            let told = self.core.tracking.told(self.client.id);
-            self.read_elsewhere = Some(Box::new(ForwardedRead { keys: Vec::new(), told }));
-        }
-        if self.multi().is_none() {
-            self.note_reads(command, args, elsewhere);
-        } else if elsewhere && let Some(multi) = self.take_multi() {
-            for queued in multi.queue() {
-                self.note_reads(queued.command(), &Args::new(&queued.words()), true);
-            }
-            self.put_multi(multi);
+        let (is_forwarded, multi) = (status == RunStatus::Forward, self.transaction.multi());
+        match multi {
+            None => self.tracking.note_reads(&self.core, command, args, is_forwarded),
+            Some(multi) if is_forwarded => multi.queue().iter().for_each(|queued| {
+                self.tracking.note_reads(&self.core, queued.command(), &Args::new(&queued.words()), true);
+            }),
+            Some(_) => return,
         }
         let is_caching = matches!(command.spec.run, Run::Server(ServerOp::Client(ClientOp::Caching)));
-        if self.multi().is_none()
-            && !is_caching
-            && let Some(state) = &mut self.tracking
-        {
-            state.is_told = false;
+        if let Some(active) = self.tracking.0.as_mut().filter(|_| !is_caching) {
+            active.options.is_told = false;
         }
-    }
-
-    /// Tracks the keys that a call reads, if the client's tracking mode asks for that. `elsewhere`: another node runs
-    /// the call and has yet to answer.
-    pub(super) fn note_reads(&mut self, command: &Command, args: &Args<'_>, elsewhere: bool) {
-        let Some(state) = &self.tracking else { return };
-        let is_wanted = match state.wanted {
-            TrackingMode::Read => true,
-            TrackingMode::OptIn => state.is_told,
-            TrackingMode::OptOut => !state.is_told,
-            TrackingMode::Broadcast => elsewhere,
-        };
-        // What a script reads there is not told here.
-        let may_read = elsewhere && matches!(command.spec.run, Run::Engine(EngineOp::Script(_)));
-        if !is_wanted || !(command.spec.flags.has(Flags::READONLY) || may_read) {
-            return;
-        }
-        let mut keys = KeyList::new();
-        if keys_of(command.spec, args, &mut keys).is_err() {
-            return;
-        }
-        let (id, is_broadcast) = (self.client.id, state.wanted == TrackingMode::Broadcast);
-        for key in keys.iter().map(|key| args.get(key.index)) {
-            if !is_broadcast {
-                self.core.tracking.remember(key, id, elsewhere);
-            }
-            if let Some(read) = self.read_elsewhere.as_mut().filter(|_| elsewhere) {
-                read.keys.push(key.into());
-            }
-        }
-    }
-
-    /// Called when a forwarded read was answered. The replication stream may have overtaken the reply, so a client that
-    /// got an invalidation meanwhile gets another.
-    pub fn answered_elsewhere(&mut self) {
-        let Some(read) = self.read_elsewhere.take() else { return };
-        let (core, id) = (&self.core, self.client.id);
-        if read.keys.is_empty() || core.tracking.told(id) == read.told {
-            return;
-        }
-        let keys: Vec<&[u8]> = read.keys.iter().map(|key| &**key).collect();
-        let mut delivery = Delivery::default();
-        core.tracking.tell_again(&mut delivery, &core.clients, id, &keys);
-        delivery.wake_all();
     }
 }

@@ -52,12 +52,15 @@ impl Multi {
         &self.queue
     }
 
-    /// The database that its last SELECT selects, if there is one.
-    pub fn selects(&self) -> Option<usize> {
-        let selects =
-            |queued: &&QueuedCommand| matches!(queued.command.spec.run, Run::Engine(EngineOp::Select));
-        let last = self.queue.iter().rev().find(selects)?;
-        Args::new(&last.words()).int(1).ok().and_then(|db| usize::try_from(db).ok())
+    /// Returns the database of its last SELECT that can succeed on a server with so many.
+    pub fn selects(&self, databases: usize) -> Option<usize> {
+        let selects = self
+            .queue
+            .iter()
+            .filter(|queued| matches!(queued.command.spec.run, Run::Engine(EngineOp::Select)));
+        let numbers =
+            selects.filter_map(|queued| usize::try_from(Args::new(&queued.words()).int(1).ok()?).ok());
+        numbers.rev().find(|db| *db < databases)
     }
 
     fn add(&mut self, command: &'static Command, args: &Args<'_>, needs: Needs) {
@@ -77,7 +80,7 @@ pub(super) struct WatchedKeys {
     /// Memory of the names, here and where they are watched, bytes.
     memory: usize,
     /// Keys are watched on another node.
-    elsewhere: bool,
+    is_remote: bool,
     /// Keys were watched where nobody looks after them any more: EXEC must not run.
     lost: bool,
 }
@@ -97,7 +100,7 @@ impl WatchedKeys {
 
 /// One client's MULTI and WATCH state: its queued commands and watched keys.
 #[derive(Default)]
-pub(super) struct Transaction {
+pub struct Transaction {
     multi: Option<Multi>,
     watched: WatchedKeys,
 }
@@ -162,7 +165,7 @@ impl Transaction {
     }
 
     /// True if any key is watched on this node.
-    pub(super) fn has_watches(&self) -> bool {
+    pub fn has_watches(&self) -> bool {
         !self.watched.keys.is_empty()
     }
 
@@ -194,24 +197,24 @@ impl Transaction {
     /// Removes and returns the keys watched on this node. The caller must still call `WatchedKeys::forget` on them.
     pub(super) fn take_watched(&mut self, client: &Client) -> WatchedKeys {
         client.watch.store(0, Relaxed);
-        let WatchedKeys { elsewhere, lost, .. } = self.watched;
+        let WatchedKeys { is_remote, lost, .. } = self.watched;
         // With a fresh mark: a late writer may still hold the old one.
-        std::mem::replace(&mut self.watched, WatchedKeys { elsewhere, lost, ..WatchedKeys::default() })
+        std::mem::replace(&mut self.watched, WatchedKeys { is_remote, lost, ..WatchedKeys::default() })
     }
 
     /// True if another node watches keys for the client.
-    pub(super) fn watches_elsewhere(&self) -> bool {
-        self.watched.elsewhere
+    pub fn has_remote_watches(&self) -> bool {
+        self.watched.is_remote
     }
 
     /// Records that another node watches keys for the client.
-    pub(super) fn watch_elsewhere(&mut self) {
-        self.watched.elsewhere = true;
+    pub(super) fn watch_remotely(&mut self) {
+        self.watched.is_remote = true;
     }
 
     /// Clears the flags that say that another node watches keys for the client and that watches were lost.
-    pub(super) fn unwatch_elsewhere(&mut self) {
-        self.watched.elsewhere = false;
+    pub(super) fn forget_remote_watches(&mut self) {
+        self.watched.is_remote = false;
         self.watched.lost = false;
     }
 
@@ -221,7 +224,7 @@ impl Transaction {
     }
 
     /// True if the watches were lost, so that EXEC must abort.
-    pub(super) fn has_lost_watches(&self) -> bool {
+    pub fn has_lost_watches(&self) -> bool {
         self.watched.lost
     }
 }

@@ -1,9 +1,13 @@
 //! The part of a session that says why the next request of its client does not run yet.
 
+use super::{RunStatus, Session};
+use crate::client::flag;
 use crate::job::BackgroundJob;
-use crate::parked::ParkedCall;
+use crate::situation::Situation;
 use redoubt_clock::steady_ms;
+use redoubt_commands::CommandError;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The deadline and next retry time of a command that waits until it is clear which node has to run it.
 #[derive(Clone, Copy, Debug)]
@@ -14,21 +18,17 @@ struct PostponedCall {
     again_ms: i64,
 }
 
-/// Everything that a client may be waiting for. Times are those of `steady_ms`.
+/// Everything but keys that a client may be waiting for. Times are those of `steady_ms`.
 #[derive(Default)]
 pub(super) struct SessionWaits {
-    /// A blocking call.
-    pub(super) parked: Option<Arc<ParkedCall>>,
-    /// Time at which the parked call runs again, because its keys could not be locked, or something comes with time.
-    pub(super) recheck_at: Option<i64>,
-    /// Execution time of the call before it was parked, in ticks of the workers' clock.
-    pub(super) spent: u64,
+    /// The client counts as blocked, for a pause, a job or a long call.
+    is_held: bool,
     /// End of the pause that delays the client.
-    pub(super) paused_until: Option<i64>,
+    paused_until: Option<i64>,
     /// A write waits for the end of a handover.
-    pub(super) handover: bool,
+    handover: bool,
     /// Work that another thread does for the client.
-    pub(super) job: Option<Arc<BackgroundJob>>,
+    job: Option<Arc<BackgroundJob>>,
     /// The client waits for an event that the server will report: until when, if it has a limit.
     told: Option<Option<i64>>,
     postponed: Option<PostponedCall>,
@@ -39,24 +39,18 @@ impl SessionWaits {
     pub(super) fn any(&self) -> bool {
         let works = self.job.as_ref().is_some_and(|job| job.outcome().is_none());
         let is_postponed = self.postponed.is_some_and(|it| it.again_ms > steady_ms());
-        is_postponed
-            || self.handover
-            || self.parked.is_some()
-            || self.told.is_some()
-            || self.paused_until.is_some()
-            || works
+        is_postponed || self.handover || self.told.is_some() || self.paused_until.is_some() || works
     }
 
     /// Returns the time of the next timeout or retry.
     pub(super) fn wakes_at(&self) -> Option<i64> {
-        match (&self.parked, self.told) {
-            (Some(call), _) => call.deadline_ms.into_iter().chain(self.recheck_at).min(),
-            (None, Some(deadline_ms)) => deadline_ms,
-            (None, None) => {
-                let postponed = self.postponed.map(|it| it.again_ms);
-                self.paused_until.into_iter().chain(postponed).min()
-            }
-        }
+        let postponed = self.postponed.map(|it| it.again_ms);
+        self.told.unwrap_or_else(|| self.paused_until.into_iter().chain(postponed).min())
+    }
+
+    /// Makes the next command wait for the end of a handover.
+    pub(super) fn await_handover(&mut self) {
+        self.handover = true;
     }
 
     /// Schedules the next command to be tried again in `again_ms`. Returns false instead once `limit_ms` have passed
@@ -77,26 +71,130 @@ impl SessionWaits {
     pub(super) fn end_postponement(&mut self) {
         self.postponed = None;
     }
+}
 
-    /// Makes a postponed command due for another attempt.
-    pub(super) fn look_again(&mut self) {
-        if let Some(it) = &mut self.postponed {
-            it.again_ms = 0;
+impl Session {
+    /// True if the next request must wait, for example for a parked call or the end of a pause.
+    pub fn is_waiting(&mut self) -> bool {
+        if self.waits.paused_until.is_some_and(|until| Some(until) != self.pause_end()) {
+            self.pause(None);
+        }
+        if self.waits.handover {
+            self.waits.handover = self.core.situation.any(Situation::HANDOVER)
+                || self.core.gate.as_ref().is_some_and(|gate| gate.holds_writes());
+        }
+        self.is_parked() || self.waits.any()
+    }
+
+    /// True if the client waits for other clients or for the end of a pause, which it gives up by closing its side of
+    /// the connection, as in Redis. `Some(false)` if it waits only for the server, and `None` if it does not wait.
+    pub fn is_blocked(&mut self) -> Option<bool> {
+        self.is_waiting()
+            .then(|| self.is_parked() || self.waits_for_word() || self.waits.paused_until.is_some())
+    }
+
+    /// Returns the time by `steady_ms` at which a paused client is admitted anew; `None` without a pause.
+    pub(super) fn pause_end(&self) -> Option<i64> {
+        /// Later than any `WriteHold` ends, and no overflow for a timer.
+        const NEVER_MS: i64 = 1 << 40;
+        match self.core.pause.is_on() {
+            true => Some(self.core.pause.until_ms.load(Relaxed)),
+            false => self.core.is_paused().then_some(NEVER_MS),
         }
     }
 
-    /// True if the client waits for an event that the server will report.
-    pub(super) fn waits_for_word(&self) -> bool {
-        self.told.is_some()
+    /// Returns the time of the session's next timeout or retry, by `steady_ms`.
+    pub fn wakes_at(&self) -> Option<i64> {
+        if self.is_parked() { self.blocked.wakes_at() } else { self.waits.wakes_at() }
     }
 
-    /// Makes the client wait for an event that the server will report, up to the deadline if there is one.
-    pub(super) fn wait_for_word(&mut self, deadline_ms: Option<i64>) {
-        self.told = Some(deadline_ms);
+    /// True if the client is in a blocking call that waits for keys.
+    pub fn is_parked(&self) -> bool {
+        self.blocked.call().is_some()
+    }
+
+    /// Makes the next command wait and tries it again after `again_ms`, for at most `limit_ms` in all. False if that time
+    /// is over.
+    pub fn postpone(&mut self, limit_ms: i64, again_ms: i64) -> bool {
+        self.waits.postpone(limit_ms, again_ms)
+    }
+
+    /// Tries a postponed command again, because something has changed.
+    pub fn look_again(&mut self) {
+        self.waits.postponed.iter_mut().for_each(|it| it.again_ms = 0);
+    }
+
+    /// Makes the client wait for an event that the server will report, until `deadline_ms` if it is given. The client
+    /// counts as blocked.
+    pub fn wait_for_word(&mut self, deadline_ms: Option<i64>) {
+        self.waits.told = Some(deadline_ms);
+        self.client.set(flag::BLOCKED, true);
+        self.core.stats.parked(1);
+    }
+
+    /// True during a wait begun by `wait_for_word`.
+    pub fn waits_for_word(&self) -> bool {
+        self.waits.told.is_some()
     }
 
     /// Ends a wait begun by `wait_for_word`. False if the client was not waiting.
-    pub(super) fn end_word(&mut self) -> bool {
-        self.told.take().is_some()
+    pub fn end_word(&mut self) -> bool {
+        let waited = self.waits.told.take().is_some();
+        if waited {
+            self.client.set(flag::BLOCKED, false);
+            self.core.stats.parked(-1);
+        }
+        waited
+    }
+
+    /// Sets or clears the time until which CLIENT PAUSE holds this client up. Meanwhile it counts as blocked, as in
+    /// Redis, but CLIENT UNBLOCK does nothing for it.
+    pub(super) fn pause(&mut self, until: Option<i64>) {
+        self.waits.paused_until = until;
+        self.show_held();
+    }
+
+    /// Marks the client as blocked, or not, for CLIENT LIST.
+    pub(super) fn show_held(&mut self) {
+        let is = self.waits.paused_until.is_some() || self.waits.job.is_some() || self.long.is_some();
+        if std::mem::replace(&mut self.waits.is_held, is) != is {
+            self.client.set(flag::HELD, is);
+            self.core.stats.parked(if is { 1 } else { -1 });
+        }
+    }
+
+    /// Has the client wait for work of another thread: its command runs again when that is done.
+    pub fn wait_for(
+        &mut self,
+        name: &str,
+        work: impl FnOnce() -> Result<(), CommandError> + Send + 'static,
+    ) -> RunStatus {
+        self.wait_for_job(BackgroundJob::start(&self.client, name, work))
+    }
+
+    /// Has the client wait until somebody finishes the job: its command runs again then.
+    pub fn wait_for_job(&mut self, job: Arc<BackgroundJob>) -> RunStatus {
+        self.set_job(Some(job));
+        // It is counted when it has its answer.
+        self.ran = None;
+        RunStatus::NotYet
+    }
+
+    /// True while the next call waits for a job, or comes for its result.
+    pub fn awaits_job(&self) -> bool {
+        self.waits.job.is_some()
+    }
+
+    /// Takes the result of the background job that this command waited for, if any.
+    pub fn job_done(&mut self) -> Option<Result<(), CommandError>> {
+        let outcome = self.waits.job.as_ref()?.outcome().cloned();
+        self.set_job(None);
+        outcome
+    }
+
+    /// Sets or clears the background job that the client waits for. The client counts as blocked while there is one.
+    pub(super) fn set_job(&mut self, job: Option<Arc<BackgroundJob>>) {
+        self.waits.job = job;
+        self.show_held();
     }
 }

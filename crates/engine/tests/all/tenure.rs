@@ -130,13 +130,13 @@ fn a_node_that_does_not_serve_runs_no_write_even_if_no_other_node_takes_it() {
     assert_eq!((output.buffer.first(), primary.log().as_str()), (Some(&b'-'), ""));
 }
 
-/// The relaying node sends a refused call and all later ones to the next primary, so they would run twice.
+/// The forwarding node sends a refused call and all later ones to the next primary, so they would run twice.
 #[test]
-fn a_relayed_client_that_was_refused_once_gets_no_later_write_through() {
+fn a_forwarded_client_that_was_refused_once_gets_no_later_write_through() {
     let primary = Primary::new();
-    let mut relayed = connect(&primary.core);
-    relayed.cut_off();
-    run_batch(&mut relayed, &["INCR k"]);
+    let mut forwarded = connect(&primary.core);
+    forwarded.cut_off();
+    run_batch(&mut forwarded, &["INCR k"]);
     assert_eq!(primary.log(), "");
 }
 

@@ -8,6 +8,7 @@ use redoubt_clock::unix_ms;
 use redoubt_engine::indexes;
 use redoubt_engine::loading::Loaded;
 use redoubt_engine::log::frame;
+use redoubt_engine::scripts::{EVAL_RECORD, SCRIPT_FIELDS};
 use redoubt_engine::situation::Situation;
 use redoubt_persistence::aof;
 use redoubt_persistence::rdb::{KeyRecord, Reader, Record, dump};
@@ -305,9 +306,11 @@ fn receive(
     for record in &mut reader {
         match record? {
             Record::Key(record) => insert(shared, &mut txn, *record, importer)?,
-            Record::Aux(name, value) if name == b"lua" => {
-                redoubt_engine::interpreter::remember_script(shared, &value);
-                append_command(importer, &[b"SCRIPT", b"LOAD", &value]);
+            Record::Aux(name, value) if SCRIPT_FIELDS.iter().any(|field| field.as_bytes() == name) => {
+                match redoubt_engine::interpreter::remember_field(shared, &name, &value) {
+                    Some(true) => append_command(importer, &[b"SCRIPT", b"LOAD", &value]),
+                    _ => append_command(importer, &[b"PING", &[EVAL_RECORD, &value].concat()]),
+                }
             }
             Record::Aux(name, value)
                 if indexes::load_field(shared, &name, &value, |call| append_command(importer, call)) => {}

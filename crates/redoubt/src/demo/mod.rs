@@ -152,7 +152,7 @@ fn introduce(nodes: &[DemoNode], folder: &Path) {
     let first = nodes.first().map_or(0, DemoNode::port);
     println!(
         "\nStatus page: http://127.0.0.1:{}\n\
-         Every node answers: those that are not the primary carry clients to it. Sentinel clients ask port {}.\n\
+         Every node answers: those that are not the primary forward their clients to it. Sentinel clients ask port {}.\n\
          A client of the demo writes all the time, and counts. Kill the primary with the command that is shown below,\n\
          or try kill -STOP and kill -CONT, or redis-cli -p {first} failover.\n\
          A node that was killed comes back after {} seconds. Ctrl-C ends all.\n",

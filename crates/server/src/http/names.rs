@@ -220,8 +220,8 @@ pub(super) const ABOUT: &[(&str, &str)] = &[
         "redoubt_ha_commit_latency_seconds",
         "Seconds until the last write that was looked at was on all nodes in sync",
     ),
-    ("redoubt_ha_relayed_clients", "Clients of this node that are carried to a primary now"),
-    ("redoubt_ha_relayed_commands_total", "Commands that were carried to a primary"),
+    ("redoubt_ha_relayed_clients", "Clients of this node that are forwarded to a primary now"),
+    ("redoubt_ha_relayed_commands_total", "Commands that were forwarded to a primary"),
     (
         "redoubt_ha_relayed_unknown_outcomes_total",
         "Those whose primary failed before it answered: clients were told that the outcome is unknown",

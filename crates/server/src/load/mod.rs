@@ -84,8 +84,9 @@ fn snapshot(shared: &Arc<Replicated>, options: &Options) -> Result<Loaded, LoadE
 
 /// Adds the Lua scripts in a snapshot's auxiliary fields, which the nodes of a deployment share, to the script cache.
 fn remember_scripts(shared: &Replicated, loaded: &Loaded) {
-    let scripts = loaded.aux.iter().filter(|(name, _)| name == b"lua");
-    scripts.for_each(|(_, body)| redoubt_engine::interpreter::remember_script(shared, body));
+    for (name, body) in &loaded.aux {
+        redoubt_engine::interpreter::remember_field(shared, name, body);
+    }
 }
 
 /// Restores what a loaded snapshot holds besides keys, such as scripts and the replication position. Returns that position.

@@ -1,14 +1,13 @@
 //! Workers: threads with a current-thread runtime each, to which connections are pinned.
 
 use super::connection::ClientConnection;
-use super::worker_state::WorkerState;
+use super::worker_state::{ConnectionGuard, WorkerState};
 use super::workers::{NewConnection, WorkerHandle};
 use redoubt_deployment::Shared;
-use redoubt_engine::core::Core;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
 use std::thread::JoinHandle;
 use tokio::runtime::{LocalOptions, LocalRuntime};
 use tokio::sync::{mpsc, oneshot};
@@ -102,25 +101,13 @@ fn begin<F: Future<Output = ()>>(
     })
 }
 
-/// Guard that keeps a connection counted until dropped, even if its task panics.
-struct ConnectionGuard {
-    core: Arc<Core>,
-    id: u64,
-    load: Arc<AtomicUsize>,
-}
-
-impl Drop for ConnectionGuard {
-    fn drop(&mut self) {
-        self.core.forget(self.id);
-        self.load.fetch_sub(1, Relaxed);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use redoubt_config::Config;
     use redoubt_engine::client::Client;
+    use redoubt_engine::core::Core;
+    use std::sync::atomic::Ordering::Relaxed;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]

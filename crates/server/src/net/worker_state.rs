@@ -1,12 +1,14 @@
 //! State that the connections of one worker share without locks.
 
 use super::turn::WorkerTurn;
-use redoubt_deployment::forward::SharedConnections;
+use redoubt_deployment::forward::WorkerLinks;
 use redoubt_engine::core::Core;
 use redoubt_engine::local::WorkerLocal;
 use redoubt_system::worker_activity::WorkerActivity;
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// State that the connections of one worker thread share without locks, such as connections to the primary and a spare
 /// read buffer. The worker's tasks never leave its thread.
@@ -14,7 +16,7 @@ pub(crate) struct WorkerState {
     pub(crate) local: RefCell<WorkerLocal>,
     pub(crate) turn: RefCell<WorkerTurn>,
     /// Connections to the primary that several clients share.
-    pub(crate) shared_connections: RefCell<SharedConnections>,
+    pub(crate) links: Rc<WorkerLinks>,
     pub(crate) activity: Arc<WorkerActivity>,
     /// Memory for the connection that reads next: those that wait for requests keep none.
     pub(crate) spare_input: Cell<Vec<u8>>,
@@ -26,9 +28,23 @@ impl WorkerState {
         WorkerState {
             local: RefCell::new(WorkerLocal::new(index, core)),
             turn: RefCell::default(),
-            shared_connections: RefCell::default(),
+            links: Rc::default(),
             activity,
             spare_input: Cell::default(),
         }
+    }
+}
+
+/// Guard that keeps a connection counted until dropped, even if its task panics.
+pub(crate) struct ConnectionGuard {
+    pub(crate) core: Arc<Core>,
+    pub(crate) id: u64,
+    pub(crate) load: Arc<AtomicUsize>,
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        self.core.forget(self.id);
+        self.load.fetch_sub(1, Relaxed);
     }
 }

@@ -1,13 +1,11 @@
 //! CLIENT and its subcommands: <https://redis.io/docs/latest/commands/client/>
 
-use super::client_filter::ClientFilter;
 use super::connection::set_name;
-use super::{ServerCall, client_tracking};
+use super::{ServerCall, client_tracking, clients};
 use redoubt_clock::steady_ms;
 use redoubt_commands::CommandError;
 use redoubt_commands::operation::ClientOp;
-use redoubt_engine::client::{Client, Mail, flag};
-use redoubt_engine::client_line::describe;
+use redoubt_engine::client::flag;
 use redoubt_engine::core::Core;
 use redoubt_engine::drain::WriteHold;
 use redoubt_engine::session::{OpResult, ReplyMode, RunStatus};
@@ -37,12 +35,11 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
         }
         ClientOp::Info => {
             call.session.show_call(Some(args));
-            let line = describe(call.client(), call.batch.ctx.now_ms()) + "\n";
+            let line = clients::lines(call, &[Arc::clone(call.client())]);
             call.session.show_call(None);
             call.reply().verbatim("txt", line.as_bytes());
         }
-        ClientOp::List => list(call)?,
-        ClientOp::Kill => return kill(call),
+        ClientOp::List | ClientOp::Kill | ClientOp::Unblock => return clients::run(call, op),
         ClientOp::Getname => getname(call),
         ClientOp::Setname => {
             set_name(call, args.get(2))?;
@@ -61,7 +58,6 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
             shared.end_pause();
             call.reply().ok();
         }
-        ClientOp::Unblock => unblock(call)?,
     }
     Ok(RunStatus::Done)
 }
@@ -79,76 +75,6 @@ fn getname(call: &mut ServerCall<'_, '_>) {
     let name = call.client().name.lock().clone();
     let mut reply = call.reply();
     if name.is_empty() { reply.null() } else { reply.bulk(&name) }
-}
-
-fn list(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let args = call.args;
-    let bad_id = (i64::MIN, CommandError::text("ERR Invalid client ID"));
-    let filter = ClientFilter::parse(args.cursor(2), &call.shared.acl.users(), false, bad_id)?;
-    let chosen = match filter.only_ids() {
-        Some(ids) => ids.iter().filter_map(|id| client_by_id(call, *id)).collect(),
-        None => filtered(call, &filter),
-    };
-    call.session.show_call(Some(args));
-    let mut text = String::new();
-    for client in chosen {
-        text.push_str(&describe(&client, call.batch.ctx.now_ms()));
-        text.push('\n');
-    }
-    call.session.show_call(None);
-    call.reply().verbatim("txt", text.as_bytes());
-    Ok(())
-}
-
-/// True if both clients use the same API: the server's or the Sentinel's.
-fn uses_same_api(call: &ServerCall<'_, '_>, other: &Client) -> bool {
-    call.session.is_sentinel() == other.has(flag::SENTINEL)
-}
-
-/// The client of this number.
-fn client_by_id(call: &ServerCall<'_, '_>, id: i64) -> Option<Arc<Client>> {
-    let shared = call.shared;
-    let client = shared.clients.get(&(id as u64)).map(|entry| Arc::clone(entry.value()));
-    client.filter(|client| uses_same_api(call, client))
-}
-
-/// Returns the clients that pass the filter, sorted by id.
-fn filtered(call: &ServerCall<'_, '_>, filter: &ClientFilter<'_>) -> Vec<Arc<Client>> {
-    let (shared, own, now_ms) = (call.shared, call.client().id, call.batch.ctx.now_ms());
-    let fits = |client: &Client| {
-        uses_same_api(call, client) && !(filter.skip_me && client.id == own) && filter.fits(client, now_ms)
-    };
-    let all = shared.clients.iter().filter(|entry| fits(entry.value()));
-    let mut chosen: Vec<Arc<Client>> = all.map(|entry| Arc::clone(entry.value())).collect();
-    chosen.sort_unstable_by_key(|client| client.id);
-    chosen
-}
-
-fn kill(call: &mut ServerCall<'_, '_>) -> OpResult {
-    let (shared, args) = (call.shared, call.args);
-    let old_form = args.len() == 3;
-    let filter = if old_form {
-        ClientFilter::at_address(args.get(2))
-    } else {
-        let bad_id = (1, CommandError::text("ERR client-id should be greater than 0"));
-        ClientFilter::parse(args.cursor(2), &shared.acl.users(), true, bad_id)?
-    };
-    let own = call.client().id;
-    let victims = filtered(call, &filter);
-    let mut step = RunStatus::Done;
-    for client in &victims {
-        if client.id == own {
-            step = RunStatus::Close;
-        } else {
-            shared.kill(client);
-        }
-    }
-    match (old_form, victims.len()) {
-        (true, 0) => return Err(CommandError::text("ERR No such client")),
-        (true, _) => call.reply().ok(),
-        (false, count) => call.reply().int(count as i64),
-    }
-    Ok(step)
 }
 
 fn setinfo(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
@@ -235,26 +161,6 @@ fn begin_pause(shared: &Core, timeout: i64, writes_only: bool) {
     pause.writes_only.store(writes_only && (!in_force || pause.writes_only.load(Relaxed)), Relaxed);
     pause.until_ms.store(until.max(before), Relaxed);
     shared.renew();
-}
-
-fn unblock(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let args = call.args;
-    let with_error = match args.len() {
-        3 => false,
-        4 if args.is(3, "TIMEOUT") => false,
-        4 if args.is(3, "ERROR") => true,
-        4 => {
-            return Err(CommandError::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
-        }
-        _ => return Err(CommandError::Syntax),
-    };
-    let id = args.int(2)?;
-    let blocked = client_by_id(call, id).filter(|client| client.has(flag::BLOCKED));
-    call.reply().int(i64::from(blocked.is_some()));
-    if let Some(client) = blocked {
-        client.mailbox.post(Mail::Unblock { with_error });
-    }
-    Ok(())
 }
 
 fn on_off(word: &[u8]) -> Result<bool, CommandError> {

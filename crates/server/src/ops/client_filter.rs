@@ -104,6 +104,15 @@ impl<'a> ClientFilter<'a> {
         }
     }
 
+    /// Returns the ids that the filter asks for.
+    pub(super) fn ids(&self) -> impl Iterator<Item = i64> {
+        let lists = self.traits.iter().filter_map(|criterion| match criterion {
+            (ClientCriterion::Ids(ids), true) => Some(ids),
+            _ => None,
+        });
+        lists.flatten().copied()
+    }
+
     /// True if the client passes all filters.
     pub(super) fn fits(&self, client: &Client, now_ms: i64) -> bool {
         self.traits.iter().all(|(one, wanted)| one.fits(client, now_ms) == *wanted)

@@ -117,7 +117,7 @@ pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError
             "ERR a witness does not learn of changed keys: track them on a server",
         ));
     } else if call.args.is(2, "ON") {
-        let state = options.join(call.session.tracking())?;
+        let state = options.join(call.session.tracking().options())?;
         call.session.track(Some(state));
     } else if call.args.is(2, "OFF") {
         call.session.track(None);
@@ -130,21 +130,21 @@ pub(super) fn tracking(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError
 
 pub(super) fn caching(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     let yes = call.args.is(2, "YES");
-    if call.session.tracking().is_some() && !yes && !call.args.is(2, "NO") {
+    if call.session.tracking().options().is_some() && !yes && !call.args.is(2, "NO") {
         return Err(CommandError::Syntax);
     }
-    call.session.tell_caching(yes)?;
+    call.session.tracking_mut().tell_caching(yes)?;
     call.reply().ok();
     Ok(())
 }
 
 pub(super) fn redirection(call: &mut ServerCall<'_, '_>) {
-    let redirect = call.session.tracking().map_or(-1, |state| state.redirect as i64);
+    let redirect = call.session.tracking().options().map_or(-1, |state| state.redirect as i64);
     call.reply().int(redirect);
 }
 
 pub(super) fn info(call: &mut ServerCall<'_, '_>) {
-    let state = call.session.tracking().cloned();
+    let state = call.session.tracking().options().cloned();
     let mut flags = vec![if state.is_some() { "on" } else { "off" }];
     if let Some(state) = &state {
         flags.extend(match (state.wanted, state.is_told) {

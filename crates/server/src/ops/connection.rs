@@ -59,7 +59,7 @@ fn ping(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
     }
     match args.len() {
         // A RESP2 client with subscriptions must be able to tell the answer from a message.
-        1 | 2 if call.session.is_subscribed() && !call.session.resp3() => {
+        1 | 2 if call.session.subscriber().is_subscribed() && !call.session.resp3() => {
             let mut reply = call.reply();
             reply.array(2);
             reply.bulk(b"pong");
@@ -97,8 +97,8 @@ fn log_in(call: &mut ServerCall<'_, '_>, name: &[u8], password: &[u8]) -> Result
         let place =
             if call.session.multi().is_some() { DenialContext::Multi } else { DenialContext::Toplevel };
         shared.acl.refused(call.client(), ("auth", place), call.args.get(0), name);
-        // The calls that another node relays must not run as the user before.
-        if call.forwarding.relays {
+        // The calls that another node forwards must not run as the user before.
+        if call.forwarding.is_forwarded {
             call.session.set_authenticated(false);
         }
         return Err(WRONGPASS);
@@ -215,7 +215,7 @@ fn read_here(call: &mut ServerCall<'_, '_>, on: bool) -> Result<(), CommandError
     Ok(())
 }
 
-/// Runs RESET: returns the connection to the state of a new one, except for its role in relaying between nodes.
+/// Runs RESET: returns the connection to the state of a new one, except for its role in forwarding between nodes.
 fn reset(call: &mut ServerCall<'_, '_>) {
     let is_known = call.client().has(flag::EMBEDDING);
     let is_surplus = call.client().has(flag::SURPLUS);

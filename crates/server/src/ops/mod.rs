@@ -5,6 +5,7 @@ mod acl;
 mod client;
 mod client_filter;
 mod client_tracking;
+mod clients;
 mod cluster;
 pub(crate) mod config;
 mod connection;

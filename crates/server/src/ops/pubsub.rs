@@ -22,7 +22,7 @@ pub(super) fn run(call: &mut ServerCall<'_, '_>, op: PubsubOp) -> Result<(), Com
         PubsubOp::Numsub => numsub(call, ChannelKind::Channel),
         PubsubOp::Shardnumsub => numsub(call, ChannelKind::Shard),
         PubsubOp::Numpat => {
-            let count = shared.hub.pattern_count();
+            let count = shared.hub.all_pattern_count();
             call.reply().int(count as i64);
         }
         PubsubOp::Monitor => monitor(call)?,
@@ -35,12 +35,12 @@ fn subscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
         let count = call.session.subscribe(kind, name);
         confirm(call, word, Some(name), count);
     }
-    call.session.settle_subscriptions();
+    call.forwarding.has_unreported = true;
 }
 
 fn unsubscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
     let args = call.args;
-    let all = if args.len() == 1 { call.session.subscriptions(kind) } else { Vec::new() };
+    let all = if args.len() == 1 { call.session.subscriber().names(kind) } else { Vec::new() };
     let names: Vec<&[u8]> =
         if args.len() == 1 { all.iter().map(|name| &**name).collect() } else { args.rest(1).to_vec() };
     for name in &names {
@@ -48,10 +48,10 @@ fn unsubscribe(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) {
         confirm(call, word, Some(name), count);
     }
     if names.is_empty() {
-        let count = call.session.subscription_count(kind);
+        let count = call.session.subscriber().count(kind);
         confirm(call, word, None, count);
     }
-    call.session.settle_subscriptions();
+    call.forwarding.has_unreported = true;
 }
 
 fn confirm(call: &mut ServerCall<'_, '_>, word: &str, name: Option<&[u8]>, count: usize) {
@@ -66,7 +66,7 @@ fn channels(call: &mut ServerCall<'_, '_>, kind: ChannelKind, word: &str) -> Res
         )));
     }
     let pattern = (args.len() == 3).then(|| args.get(2));
-    let names = shared.hub.channels(kind, pattern);
+    let names = shared.hub.all_channels(kind, pattern);
     let mut reply = call.reply();
     reply.bulk_array(&names);
     Ok(())
@@ -79,21 +79,18 @@ fn numsub(call: &mut ServerCall<'_, '_>, kind: ChannelKind) {
     reply.array(channels.len() * 2);
     for channel in channels {
         reply.bulk(channel);
-        reply.int(shared.hub.subscribers(kind, channel) as i64);
+        reply.int(shared.hub.all_subscribers(kind, channel) as i64);
     }
 }
 
 /// Runs MONITOR. A client that is already monitoring gets no reply, as in Redis.
 fn monitor(call: &mut ServerCall<'_, '_>) -> Result<(), CommandError> {
-    let shared = call.shared;
     if !call.batch.ctx.may_block {
         return Err(CommandError::text("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
     if !call.client().has(flag::MONITOR) {
         call.reply().ok();
-        call.client().set(flag::MONITOR, true);
-        shared.hub.add_monitor(call.client());
-        call.session.settle_subscriptions();
+        call.session.monitor();
     }
     Ok(())
 }

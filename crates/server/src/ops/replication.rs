@@ -109,9 +109,9 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
     call.shared.ha.as_ref()?;
     let (args, in_cluster) = (call.args, call.batch.values.ha.cluster.enabled);
     let is_allowed = match command {
-        NodeCommand::Unblock => call.forwarding.relays,
-        // Nodes of earlier versions log in as the client that they relay.
-        NodeCommand::Relay => call.shared.replication.nodes().has_shared_key(),
+        NodeCommand::Unblock => call.forwarding.is_forwarded,
+        // Nodes of earlier versions log in as the client that they forward.
+        NodeCommand::Forward => call.shared.replication.nodes().has_shared_key(),
         _ => false,
     };
     if !is_allowed && let Err(refusal) = call.require_node() {
@@ -120,10 +120,10 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
     let is_filling = call.forwarding.filled.is_some();
     let done = |()| RunStatus::Done;
     Some(match (command, args.rest(first)) {
-        (NodeCommand::Relay, [deployment]) => become_relay(call, deployment).map(done),
+        (NodeCommand::Forward, [deployment]) => begin_forwarded(call, deployment).map(done),
         (NodeCommand::User, [name]) => speak_for(call, name).map(done),
         // The call it was about was answered meanwhile.
-        (NodeCommand::Unblock, [_]) if call.forwarding.relays => Ok(RunStatus::Done),
+        (NodeCommand::Unblock, [_]) if call.forwarding.is_forwarded => Ok(RunStatus::Done),
         (NodeCommand::Messages, [deployment]) => check_deployment(call, deployment).map(|()| {
             match in_cluster {
                 true => call.forwarding.tells_messages = true,
@@ -141,6 +141,20 @@ fn from_node(call: &mut ServerCall<'_, '_>, command: NodeCommand, first: usize) 
         }
         (NodeCommand::SlotsDigest, [_, _, _, ..]) if is_filling => super::cluster::compare_taken(call, first),
         (NodeCommand::SlotsSeal, [_]) if is_filling => super::cluster::seal_taken(call, first),
+        (NodeCommand::Channels, [deployment]) => check_deployment(call, deployment).map(|()| {
+            call.forwarding.has_channels = true;
+            call.reply().ok();
+            RunStatus::Done
+        }),
+        (NodeCommand::Subscribers, [deployment, report @ ..]) => check_deployment(call, deployment)
+            .and_then(|()| {
+                redoubt_deployment::subscribers::store_report(call.shared, call.client().id, report)
+            })
+            .map(|()| call.reply().ok())
+            .map(done),
+        (NodeCommand::Client, [deployment, _, ..]) => {
+            check_deployment(call, deployment).and_then(|()| super::clients::run_for_node(call, first))
+        }
         (NodeCommand::SlotsKept, [_, _, _]) if in_cluster => super::cluster::confirm_kept(call, first),
         _ => return None,
     })
@@ -164,12 +178,12 @@ fn speak_for(call: &mut ServerCall<'_, '_>, name: &[u8]) -> Result<(), CommandEr
     Ok(())
 }
 
-/// Marks this connection as one on which another node relays a client. Commands that cannot run here are not forwarded
+/// Marks this connection as one on which another node forwards a client. Commands that cannot run here are not forwarded
 /// again.
-fn become_relay(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
+fn begin_forwarded(call: &mut ServerCall<'_, '_>, cluster: &[u8]) -> Result<(), CommandError> {
     let shared = call.shared;
     check_deployment(call, cluster)?;
-    call.forwarding.relay(&shared.forward);
+    call.forwarding.begin_forwarded(call.session.client(), shared);
     shared.note_node(call.client(), true);
     // What the client wrote before went on another connection: WAIT is about that, too.
     call.session.set_written(shared.log.end());

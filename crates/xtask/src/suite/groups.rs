@@ -24,12 +24,13 @@ const ALONE: [&str; 2] = [
 ];
 
 /// Tests whose names have one of these parts are not quick.
-const SLOW: [&str; 10] = [
+const SLOW: [&str; 11] = [
     "kubernetes/short ",
     "e2e/deployments ",
     "sim/seeds ",
     "tests/servers ",
     "::reference",
+    "::through_nodes",
     "persistence/all damage::",
     "persistence/all parts::damaged_files",
     "server/inside guards::",

@@ -150,7 +150,7 @@ impl MigrationLink {
     }
 
     /// Adds commands for this database that are RESP arrays already.
-    pub(super) fn add_frames(&mut self, db: usize, frames: &[u8]) {
+    pub(crate) fn add_frames(&mut self, db: usize, frames: &[u8]) {
         self.select(db);
         self.out.extend_from_slice(frames);
     }

@@ -107,9 +107,7 @@ impl ClientConnection {
             self.requests.input = input;
         }
         self.discard(if ran == 0 { 0 } else { request.end }, false);
-        if let Some(relay) = &mut self.relay {
-            relay.changed = true;
-        }
+        self.forwarder.iter_mut().for_each(|forwarder| forwarder.note_local_call());
         // Mail and messages that came meanwhile.
         self.client.mailbox.wake();
         true

@@ -2,10 +2,9 @@
 
 mod certified;
 mod feeding;
+mod forwarding;
 mod long_call;
-mod placed;
 mod reading;
-mod relayed;
 mod writing;
 
 use super::turn::give_way;
@@ -16,6 +15,7 @@ use redoubt_clock::steady_ms;
 use redoubt_commands::table::Audience;
 use redoubt_deployment::Shared;
 use redoubt_deployment::forward::{Forwarder, UpstreamEvent};
+use redoubt_deployment::subscribers::await_reported;
 use redoubt_engine::client::{Client, Mail, flag};
 use redoubt_engine::errors::{DEMOTED, TOO_MANY, UNBLOCKED, UNCONFIRMED};
 use redoubt_engine::local::{BATCH, recycled};
@@ -76,8 +76,8 @@ pub(crate) struct ClientConnection {
     quiet: (Instant, u64),
     /// No further request is read: close once the output is out.
     closing: bool,
-    /// The client is carried to the primary.
-    relay: Option<Box<Forwarder>>,
+    /// Set while other nodes run calls of the client.
+    forwarder: Option<Box<Forwarder>>,
     /// The client has sent its last byte, and not everything has run yet.
     ended: bool,
     /// The client sends nothing more, and is still to be answered.
@@ -105,7 +105,7 @@ impl ClientConnection {
             timer: is_surplus.then(|| Box::pin(tokio::time::sleep(PROBATION))),
             quiet: (Instant::now(), 0),
             closing: false,
-            relay: None,
+            forwarder: None,
             ended: false,
             draining: false,
         };
@@ -128,6 +128,9 @@ impl ClientConnection {
             let is_sent = self.closing && self.replies.output.pending() == 0;
             if !goes_on || is_sent || (self.draining && !self.drains()) {
                 break;
+            }
+            if self.state.forwarding.has_channels && self.replies.output.pending() == 0 {
+                return Box::pin(self.serve_channels()).await;
             }
         }
     }
@@ -154,8 +157,8 @@ impl ClientConnection {
             return Poll::Pending;
         }
         let takes_replies = !self.is_held_up();
-        if let Some(relay) = &mut self.relay
-            && let Poll::Ready(happened) = relay.poll(cx, takes_replies)
+        if let Some(forwarder) = &mut self.forwarder
+            && let Poll::Ready(happened) = forwarder.poll(cx, takes_replies)
         {
             return Poll::Ready(Ok(ConnectionEvent::Upstream(happened)));
         }
@@ -170,6 +173,28 @@ impl ClientConnection {
             return Poll::Pending;
         }
         self.poll_read(cx)
+    }
+
+    /// True if requests that the client sent before closing its side have yet to be forwarded.
+    fn has_rest(&self) -> bool {
+        let waits = |forwarder: &Forwarder| !forwarder.is_idle() && !forwarder.may_block();
+        !self.requests.is_empty() && self.forwarder.as_deref().is_some_and(waits)
+    }
+
+    /// Notes that the client has closed its side. Returns true if requests are still to run, or replies to be sent. A
+    /// blocking command is not waited for, since the element it got would be lost.
+    fn drains(&mut self) -> bool {
+        self.draining = true;
+        let forwarder = self.forwarder.as_ref().filter(|forwarder| !forwarder.is_idle());
+        let has_replies = self.replies.output.pending() > 0 && !self.session.subscriber().is_restricted();
+        let is_blocked =
+            forwarder.map(|forwarder| forwarder.may_block()).or_else(|| self.session.is_blocked());
+        is_blocked.map_or(has_replies, |is_blocked| !is_blocked)
+    }
+
+    /// True if so many bytes are unanswered that forwarding pauses.
+    fn is_choked(&self) -> bool {
+        self.forwarder.as_deref().is_some_and(Forwarder::is_choked)
     }
 
     /// True if requests are paused until the client reads some replies. Requests sent before it closed its side always
@@ -236,7 +261,7 @@ impl ClientConnection {
 
     /// Runs what has been read, then writes once. False when the connection must end at once.
     async fn work(&mut self) -> bool {
-        if self.relay.is_some() && !self.steer() {
+        if self.forwarder.is_some() && !self.steer() {
             return false;
         }
         if self.is_overdue() {
@@ -252,7 +277,7 @@ impl ClientConnection {
                 break;
             }
             if self.session.is_waiting() {
-                if self.is_blocked_relay() && self.take_unblock() {
+                if self.may_be_unblocked() && self.take_unblock() {
                     continue;
                 }
                 break;
@@ -265,13 +290,17 @@ impl ClientConnection {
             if self.requests.input.is_empty() && !self.requests.read_on() {
                 break;
             }
-            let mut goes_on = self.run_batch() || self.is_blocked_relay();
+            let mut goes_on = self.run_batch() || self.may_be_unblocked();
             if self.session.long_call().is_some() {
                 // Boxed, so that the tasks of other connections need no room for it.
                 goes_on = Box::pin(self.run_long_call()).await;
                 if !goes_on {
                     return false;
                 }
+            }
+            if std::mem::take(&mut self.state.forwarding.has_unreported) {
+                // A client that has its confirmation is counted by every node.
+                Box::pin(await_reported(&self.state.shared)).await;
             }
             requests += self.requests.batch.len();
             let has_more = if goes_on { !self.requests.is_empty() } else { self.read_on() };
@@ -287,7 +316,7 @@ impl ClientConnection {
                 tokio::task::yield_now().await;
             }
         }
-        if self.relay.is_some() && (!self.steer() || !self.push_upstream().await) {
+        if self.forwarder.is_some() && (!self.steer() || !self.push_upstream().await) {
             return false;
         }
         self.finish_work(held_up, requests).await
@@ -307,7 +336,7 @@ impl ClientConnection {
                 return false;
             }
         }
-        if self.session.listens() {
+        if self.session.subscriber().listens() {
             self.replies.output.give_back();
         }
         if self.state.replica.feed.is_some() && !self.feed().await {
@@ -356,8 +385,8 @@ impl ClientConnection {
 
     /// Parses and runs up to `BATCH` requests. False when nothing more can be done with what has been read.
     fn run_batch(&mut self) -> bool {
-        if self.relay.is_some() {
-            return self.relay_batch();
+        if self.forwarder.is_some() {
+            return self.forward_batch();
         }
         let start = self.requests.parsed();
         // A quoted line is decoded in place: if it has to wait it must be found as it came.
@@ -388,8 +417,8 @@ impl ClientConnection {
             Reply::new(&mut self.replies.output.buffer, false).error(&format!("ERR {error}"));
             self.closing = true;
         }
-        if flow == Flow::Elsewhere {
-            return self.enter_relay();
+        if flow == Flow::Forward {
+            return self.begin_forwarding();
         }
         progressed && (!waits || flow == Flow::Flush) && !self.closing
     }
@@ -435,11 +464,11 @@ impl ClientConnection {
     #[inline]
     fn conclude(&mut self, (ran, mut flow): (usize, Flow), end: u64) -> (usize, Flow) {
         match flow {
-            Flow::Continue | Flow::Wait | Flow::Flush | Flow::Elsewhere | Flow::Long => {}
+            Flow::Continue | Flow::Wait | Flow::Flush | Flow::Forward | Flow::Long => {}
             Flow::Close => self.closing = true,
             Flow::Late | Flow::Lost if self.takes_back(ran, end) => {
                 // The lease is over, and the control thread is yet to say so: a process that wakes up may be that quick.
-                let waits = self.serves() && self.session.postpone(FENCED_WITHIN_MS, 1);
+                let waits = self.state.shared.serves() && self.session.postpone(FENCED_WITHIN_MS, 1);
                 return (0, if waits { Flow::Wait } else { Flow::Flush });
             }
             Flow::Late => flow = Flow::Continue,
@@ -456,7 +485,7 @@ impl ClientConnection {
     /// Drops the bytes of requests that ran.
     fn discard(&mut self, end: usize, all: bool) {
         let is_full = self.requests.batch.len() == BATCH;
-        let goes_on = all && is_full && self.relay.is_none() && !self.session.is_waiting();
+        let goes_on = all && is_full && self.forwarder.is_none() && !self.session.is_waiting();
         self.requests.discard(end, all, goes_on);
     }
 
@@ -466,8 +495,8 @@ impl ClientConnection {
             match mail {
                 Mail::Kill => return false,
                 Mail::Unblock { with_error } => {
-                    if let Some(relay) = &mut self.relay {
-                        relay.unblock(with_error);
+                    if let Some(forwarder) = &mut self.forwarder {
+                        forwarder.unblock(with_error);
                     }
                     self.unblock(with_error);
                 }
@@ -484,7 +513,7 @@ impl ClientConnection {
                 Mail::Unconfirmed => self.give_up_replies(),
                 Mail::Rights if !self.session.may_go_on_listening() => return false,
                 Mail::Rights => {}
-                Mail::SlotsMoved if !self.serves() => self.follow_slot(),
+                Mail::SlotsMoved if !self.state.shared.serves() => self.follow_slot(),
                 // The keys of a parked call may have left and come back changed.
                 Mail::SlotsMoved | Mail::Recheck => {
                     self.follow_slot();
@@ -503,14 +532,14 @@ impl ClientConnection {
 
     /// Slots have gone to others: a parked call goes where its keys are, and channels are left.
     fn follow_slot(&mut self) {
-        if self.session.is_subscribed() {
+        if self.session.subscriber().is_subscribed() {
             // What was published before comes first.
             self.read_inbox();
             let foreign = self.state.shared.keyspace.hidden();
             self.session.leave_slots(|slot| foreign.has(slot), &mut self.replies.output);
         }
         let Some(slot) = self.session.lost_slot() else { return };
-        if self.is_carried() {
+        if self.is_forwarding() {
             // `move_parked` follows.
             return;
         }
@@ -565,7 +594,7 @@ impl ClientConnection {
 
     /// Moves the inbox to the output. False if the output limit was exceeded.
     fn read_inbox(&mut self) -> bool {
-        let is_within_reply = self.relay.as_ref().is_some_and(|relay| relay.machine.is_within_reply());
+        let is_within_reply = self.forwarder.as_ref().is_some_and(|forwarder| forwarder.is_within_reply());
         if !self.client.inbox.is_filled() || is_within_reply {
             return true;
         }
@@ -606,9 +635,9 @@ impl ClientConnection {
         let is_quiet = traffic == self.traffic();
         let exempt =
             self.session.is_waiting() || self.client.has(flag::PUBSUB) || self.client.has(flag::REPLICA);
-        // Who relays a client knows better when that was idle for too long.
-        let exempt = exempt || self.state.forwarding.relays;
-        let exempt = exempt || self.relay.as_ref().is_some_and(|relay| !relay.machine.is_idle());
+        // Who forwards a client knows better when that was idle for too long.
+        let exempt = exempt || self.client.has(flag::NODE);
+        let exempt = exempt || self.forwarder.as_ref().is_some_and(|forwarder| !forwarder.is_idle());
         limit.is_none_or(|limit| exempt || !is_quiet || since.elapsed() < limit)
     }
 
@@ -622,16 +651,15 @@ impl ClientConnection {
             return;
         }
         let (now, traffic) = (Instant::now, self.traffic());
-        let relay = self.relay.as_ref().filter(|relay| !relay.is_settled(false));
-        let relay = relay.and_then(|relay| relay.wakes_at(now()));
+        let forwarder = self.forwarder.as_ref().and_then(|forwarder| forwarder.wakes_at());
         let wait = match self.session.wakes_at() {
             Some(at) => Some(now() + Duration::from_millis((at - steady_ms()).max(0) as u64)),
             None if self.session.is_waiting() => None,
             None => match self.worker.local.borrow().values.timeout {
                 Some(_)
                     if self.timer.is_some()
-                        && self.replies.soft_until.or(relay).is_none()
-                        && self.relay.is_none() =>
+                        && self.replies.soft_until.or(forwarder).is_none()
+                        && self.forwarder.is_none() =>
                 {
                     return;
                 }
@@ -641,7 +669,7 @@ impl ClientConnection {
                 }),
             },
         };
-        let at = wait.into_iter().chain(self.replies.soft_until).chain(relay).min();
+        let at = wait.into_iter().chain(self.replies.soft_until).chain(forwarder).min();
         self.timer = at.map(|at| Box::pin(tokio::time::sleep_until(at)));
     }
 
@@ -651,10 +679,10 @@ impl ClientConnection {
         client.query_bytes.store(self.requests.input.len() + self.requests.ahead(), Relaxed);
         client.query_room.store(self.requests.input.capacity() - self.requests.input.len(), Relaxed);
         client.output_bytes.store(self.replies.output.pending(), Relaxed);
-        let relay = self.relay.as_ref().map_or(0, |relay| relay.memory());
+        let forwarder = self.forwarder.as_ref().map_or(0, |forwarder| forwarder.memory());
         let own = self.requests.memory() + self.replies.output.memory() + size_of::<Self>();
         let (queued, held) = self.session.memory();
-        client.memory.store(own + relay + held, Relaxed);
+        client.memory.store(own + forwarder + held, Relaxed);
         client.multi_memory.store(queued, Relaxed);
         client.set(flag::CLOSING, self.closing);
         self.show_blocked();
@@ -682,8 +710,9 @@ impl ClientConnection {
             self.state.shared.stats.query_buffer_limit(&self.client);
             return false;
         }
-        // What another node relays belongs to many clients, each of whom has its limits there.
-        let pending = if self.state.forwarding.relays { 0 } else { self.replies.output.pending() as u64 };
+        // What another node forwards belongs to many clients, each of whom has its limits there.
+        let pending =
+            if self.state.forwarding.is_forwarded { 0 } else { self.replies.output.pending() as u64 };
         let is_within = self.replies.is_within(pending, &limit, self.session.is_authenticated());
         if !is_within {
             self.state.shared.stats.output_buffer_limit(&self.client);

@@ -1,4 +1,4 @@
-//! State machine for a relayed client's unanswered requests: which bytes go to the primary, which replies go to the
+//! State machine for a forwarded client's unanswered requests: which bytes go to the primary, which replies go to the
 //! client, and what happens to requests when the primary is lost. No sockets, no clock.
 //!
 //! A request is in the queue until it is answered. Requests behind one another in the queue were all meant for the same
@@ -7,7 +7,7 @@
 //!
 //! No request is sent twice that could have been executed and changes anything: when the primary is lost, such requests
 //! are answered with an error. What was not sent to its end was not executed; reads are repeated; and a node that
-//! answers [`NOT_PRIMARY`] has executed neither that request nor any after it.
+//! answers `NOT_PRIMARY` has executed neither that request nor any after it.
 //!
 //! In a cluster, slots may have moved by the time that requests are sent again. Then only those at the front that are for
 //! one shard are sent, and the next when these are answered.
@@ -15,16 +15,12 @@
 #[cfg(test)]
 mod tests;
 
+use redoubt_engine::errors::refusal_padding;
 use redoubt_engine::output::{self, Output};
 use redoubt_resp::Reply;
 use redoubt_resp::{BrokenReply, ReplyScanner};
 use std::collections::VecDeque;
 
-/// Error sent on a relay connection by a node that is not the serving primary. Neither this request nor any later one
-/// on the connection is executed.
-pub(crate) const NOT_PRIMARY: &str = "NOTPRIMARY not executed: this node is not the primary";
-/// Prefix of `NOT_PRIMARY` in the reply to EXEC.
-const NOT_PRIMARY_EXEC: &str = "EXECABORT Transaction discarded because of: ";
 /// The answer to a request whose outcome nobody knows.
 const UNKNOWN: &str = "ERR the primary was lost before it answered: the outcome of this command is unknown";
 /// The same for a command that may have been waiting.
@@ -60,8 +56,8 @@ pub struct RequestTraits {
     pub slot: Option<u16>,
 }
 
-/// One unanswered request in a `RelayQueue`: its length in bytes, its traits, and the error that is to answer it, if any.
-struct RelayedRequest {
+/// One unanswered request in a `ForwardQueue`: its length in bytes, its traits, and the error that is to answer it, if any.
+struct ForwardedRequest {
     len: usize,
     traits: RequestTraits,
     /// Error that answers the request when its turn comes. Its bytes are already dropped.
@@ -70,7 +66,7 @@ struct RelayedRequest {
 
 /// Result of processing bytes from the primary.
 #[derive(Debug, PartialEq, Eq)]
-pub enum ReceiveStatus {
+pub(crate) enum ReceiveStatus {
     /// They were replies.
     Fine,
     /// The node does not lead: everything in the queue is for another.
@@ -94,13 +90,15 @@ enum UpstreamPhase {
 /// The treatment of one reply from the primary: pass it to the client, drop it, or stop reading with a status.
 enum ReplyDisposition {
     Pass,
+    /// Pass it without the blank that tells it from a refusal.
+    Unpad,
     Swallow,
     Stop(ReceiveStatus),
 }
 
 /// The state machine that forwards one client's requests, without I/O: buffers those that have no reply yet, tracks how
 /// much was sent, and matches the primary's replies to them.
-pub struct RelayQueue {
+pub(crate) struct ForwardQueue {
     /// Requests, from `front` on.
     queue: Vec<u8>,
     front: usize,
@@ -108,7 +106,7 @@ pub struct RelayQueue {
     sent: usize,
     /// Offset in `queue` from which requests are for another shard than those before.
     withheld_from: Option<usize>,
-    entries: VecDeque<RelayedRequest>,
+    entries: VecDeque<ForwardedRequest>,
     phase: UpstreamPhase,
     /// Handshake or state-changing commands, sent before the queue.
     setup: Vec<u8>,
@@ -129,9 +127,9 @@ pub struct RelayQueue {
     losses: u32,
 }
 
-impl Default for RelayQueue {
-    fn default() -> RelayQueue {
-        RelayQueue {
+impl Default for ForwardQueue {
+    fn default() -> ForwardQueue {
+        ForwardQueue {
             queue: Vec::new(),
             front: 0,
             sent: 0,
@@ -152,34 +150,34 @@ impl Default for RelayQueue {
     }
 }
 
-impl RelayQueue {
+impl ForwardQueue {
     /// True if all requests are answered.
     #[inline]
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Bytes of requests that are not answered.
     #[inline]
-    pub fn unanswered(&self) -> usize {
+    pub(crate) fn unanswered(&self) -> usize {
         self.queue.len() - self.front
     }
 
     /// True if the last reply was an array, as it is for a transaction that ran.
     #[inline]
-    pub fn has_succeeded(&self) -> bool {
+    pub(crate) fn has_succeeded(&self) -> bool {
         self.listed
     }
 
     /// True if an unanswered request may block on a key.
     #[inline]
-    pub fn may_block(&self) -> bool {
+    pub(crate) fn may_block(&self) -> bool {
         self.entries.iter().any(|entry| entry.traits.blocks)
     }
 
     /// True if the oldest request was fully sent and may block on a key.
     #[inline]
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.entries.front().is_some_and(|entry| entry.traits.blocks && self.front + entry.len <= self.sent)
     }
 
@@ -192,7 +190,7 @@ impl RelayQueue {
 
     /// Returns the memory used by the queue, bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.queue.capacity() + self.entries.capacity() * size_of::<RelayedRequest>()
+        self.queue.capacity() + self.entries.capacity() * size_of::<ForwardedRequest>()
     }
 
     /// True if any byte of an unanswered request has been sent.
@@ -207,14 +205,14 @@ impl RelayQueue {
 
     /// True if the client has got part of a reply, so that no other output may be inserted.
     #[inline]
-    pub fn is_within_reply(&self) -> bool {
+    pub(crate) fn is_within_reply(&self) -> bool {
         self.passing
     }
 
     /// Moves whole requests from the front of `input` into the queue; `requests` has the length and traits of each. Copies
     /// nothing if the queue is empty and they are all of `input`.
     #[inline]
-    pub fn carry_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
+    pub(crate) fn push_run(&mut self, input: &mut Vec<u8>, requests: &[(usize, RequestTraits)]) {
         let end = requests.iter().map(|(len, _)| len).sum();
         if self.queue.is_empty() && end == input.len() {
             std::mem::swap(&mut self.queue, input);
@@ -222,7 +220,7 @@ impl RelayQueue {
             self.queue.extend_from_slice(&input[..end]);
             input.drain(..end);
         }
-        let entry = |(len, traits): &(usize, RequestTraits)| RelayedRequest {
+        let entry = |(len, traits): &(usize, RequestTraits)| ForwardedRequest {
             len: *len,
             traits: *traits,
             error: None,
@@ -231,9 +229,9 @@ impl RelayQueue {
     }
 
     /// Appends one request to the queue.
-    pub(crate) fn carry(&mut self, request: &[u8], traits: RequestTraits) {
+    pub(crate) fn push(&mut self, request: &[u8], traits: RequestTraits) {
         self.queue.extend_from_slice(request);
-        self.entries.push_back(RelayedRequest { len: request.len(), traits, error: None });
+        self.entries.push_back(ForwardedRequest { len: request.len(), traits, error: None });
     }
 
     /// Begins to use a new upstream connection. `setup` is sent first, and gets `replies` replies.
@@ -261,13 +259,14 @@ impl RelayQueue {
         self.entries.iter().find_map(|entry| entry.traits.slot.filter(|_| entry.error.is_none()))
     }
 
-    /// Withholds the first request whose slot is `elsewhere`, and all behind it. No request may be in flight.
-    pub(crate) fn withhold(&mut self, elsewhere: impl Fn(u16) -> bool) {
+    /// Withholds the first request whose slot `is_on_other_node`, and all behind it. No request may be in flight.
+    pub(crate) fn withhold(&mut self, is_on_other_node: impl Fn(u16) -> bool) {
         debug_assert!(!self.is_in_flight());
         let mut end = self.front;
         self.withheld_from = self.entries.iter().find_map(|entry| {
             end += entry.len;
-            (entry.error.is_none() && entry.traits.slot.is_some_and(&elsewhere)).then_some(end - entry.len)
+            (entry.error.is_none() && entry.traits.slot.is_some_and(&is_on_other_node))
+                .then_some(end - entry.len)
         });
     }
 
@@ -339,7 +338,7 @@ impl RelayQueue {
 
     /// Processes bytes from the primary: moves replies to `out` and leaves an incomplete rest in `buf`. Returns whether the
     /// exchange can continue.
-    pub fn received(&mut self, buf: &mut Vec<u8>, out: &mut Output) -> ReceiveStatus {
+    pub(crate) fn received(&mut self, buf: &mut Vec<u8>, out: &mut Output) -> ReceiveStatus {
         // What stands before has been dealt with.
         let mut from = 0;
         let outcome = loop {
@@ -352,6 +351,11 @@ impl RelayQueue {
                 ReplyDisposition::Pass => {}
                 ReplyDisposition::Swallow => {
                     out.buffer.extend_from_slice(&buf[from..self.frame]);
+                    from = end;
+                }
+                ReplyDisposition::Unpad => {
+                    out.buffer.extend_from_slice(&buf[from..end - b" \r\n".len()]);
+                    out.buffer.extend_from_slice(b"\r\n");
                     from = end;
                 }
                 ReplyDisposition::Stop(why) => break why,
@@ -387,7 +391,7 @@ impl RelayQueue {
 
     /// True if the reply that begins with this byte may be streamed to the client before it is complete.
     fn may_pass(&self, first: u8) -> bool {
-        let wanted = |entry: &RelayedRequest| {
+        let wanted = |entry: &ForwardedRequest| {
             entry.error.is_none() && !entry.traits.muted && self.skipped == entry.traits.skips
         };
         self.phase == UpstreamPhase::Ready
@@ -412,7 +416,8 @@ impl RelayQueue {
         if self.front + first.len > self.sent {
             return ReplyDisposition::Stop(ReceiveStatus::Broken);
         }
-        if !self.passing && frame[0] == b'-' && is_refusal(frame) {
+        let padding = if !self.passing && frame[0] == b'-' { refusal_padding(frame) } else { None };
+        if padding == Some(0) {
             return ReplyDisposition::Stop(ReceiveStatus::NotPrimary);
         }
         if self.skipped < first.traits.skips {
@@ -422,7 +427,11 @@ impl RelayQueue {
         let muted = first.traits.muted;
         self.listed = self.passing || (frame[0] == b'*' && !frame.starts_with(b"*-1"));
         self.answered();
-        if muted { ReplyDisposition::Swallow } else { ReplyDisposition::Pass }
+        match padding {
+            _ if muted => ReplyDisposition::Swallow,
+            Some(_) => ReplyDisposition::Unpad,
+            None => ReplyDisposition::Pass,
+        }
     }
 
     /// Removes the oldest request from the queue, after its reply has arrived.
@@ -450,7 +459,7 @@ impl RelayQueue {
 
     /// Handles the loss of the connection: answers requests whose outcome is unknown with an error, and keeps the others.
     /// Returns how many got an error, or `None` if the client's connection must end because it has part of a reply.
-    pub fn lost(&mut self, out: &mut Output) -> Option<usize> {
+    pub(crate) fn lost(&mut self, out: &mut Output) -> Option<usize> {
         self.phase = UpstreamPhase::Away;
         self.setup = Vec::new();
         self.setup_sent = 0;
@@ -500,7 +509,7 @@ impl RelayQueue {
 
     /// Marks all queued requests as unsent after the node has refused them, so that they go to another node.
     #[inline]
-    pub fn refused(&mut self) {
+    pub(crate) fn refused(&mut self) {
         self.phase = UpstreamPhase::Away;
         self.rewind(self.front);
     }
@@ -529,7 +538,7 @@ impl RelayQueue {
 
     /// Answers all queued requests with an error and empties the queue. There must be no connection.
     #[inline]
-    pub fn fail(&mut self, text: &str, out: &mut Output) {
+    pub(crate) fn fail(&mut self, text: &str, out: &mut Output) {
         for entry in self.entries.drain(..).filter(|entry| !entry.traits.muted) {
             Reply::new(&mut out.buffer, false).error(entry.error.unwrap_or(text));
         }
@@ -539,7 +548,7 @@ impl RelayQueue {
 
     /// Empties the queue and returns the unanswered requests, to run on this node. Those that have failed are answered in
     /// `out` instead. There must be no connection.
-    pub fn take_back(&mut self, out: &mut Output) -> Vec<u8> {
+    pub(crate) fn take_back(&mut self, out: &mut Output) -> Vec<u8> {
         // Reads that are to be repeated before an error go with it: their answers could not come in order.
         let failed = self.entries.iter().rposition(|entry| entry.error.is_some()).map_or(0, |last| last + 1);
         for entry in self.entries.drain(..failed) {
@@ -560,10 +569,4 @@ impl RelayQueue {
 /// Returns the text of an error reply, without its type byte and line end.
 fn line(frame: &[u8]) -> String {
     String::from_utf8_lossy(&frame[1..]).trim_end().to_owned()
-}
-
-#[cold]
-fn is_refusal(frame: &[u8]) -> bool {
-    let text = &frame[1..frame.len() - 2];
-    text.strip_prefix(NOT_PRIMARY_EXEC.as_bytes()).unwrap_or(text) == NOT_PRIMARY.as_bytes()
 }

@@ -1,23 +1,21 @@
-//! A relayed client's connection to the primary: made when there is something to send, kept while its node leads.
+//! A forwarded client's connections to other nodes: made when there is something to send, kept while their node leads.
 
-use super::Figures;
-use super::action::{RelayAction, RelayInputs, RelayTimeouts, RelayTimers, next_action};
-use super::machine::{RelayQueue, RequestTraits};
+use super::action::{ForwardAction, ForwardInputs, ForwardTimeouts, ForwardTimers, next_action};
+use super::channels::Multiplexers;
+use super::queue::ForwardQueue;
 use super::shared_connection::{SharedConnHandle, SharedConnections};
-use super::split::SplitCall;
 use super::state::{SetupCommands, UpstreamState};
 use super::upstream_event::UpstreamEvent;
 use crate::Shared;
 use crate::ha::{Endpoint, Route, View};
-use redoubt_engine::output::Output;
-use redoubt_engine::renames::Renames;
-use redoubt_engine::session::{Multi, Session};
-use redoubt_replication::NodeCommand;
-use redoubt_resp::write_request;
+use redoubt_engine::session::Session;
+use redoubt_system::process::{is_for_clients, spare_files};
 use redoubt_system::socket::{Socket, poll_fill};
+use std::cell::RefCell;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
@@ -34,6 +32,13 @@ const REST_MAX: Duration = Duration::from_millis(100);
 /// A client with more than this many bytes under way, or in one reply, gets a connection of its own, so that others do
 /// not wait for it.
 const SHARED_BYTES_MAX: usize = 64 * 1024;
+
+/// The connections to other nodes that the clients of one worker have in common.
+#[derive(Default)]
+pub struct WorkerLinks {
+    shared: RefCell<SharedConnections>,
+    multiplexers: Multiplexers,
+}
 
 /// The future of a running attempt to connect to the primary.
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Socket>>>>;
@@ -55,25 +60,15 @@ struct Upstream {
     state: UpstreamState,
     /// Keys were watched on it, and the node has said so.
     watches: bool,
+    /// Counts a socket of the client's own (`Figures::sockets`).
+    _socket: Option<Arc<()>>,
 }
 
-/// A forwarded request that must be answered before the next one is sent, such as EXEC, WATCH or a call split by slots.
-pub struct ExclusiveRequest {
-    /// For EXEC: the transaction, whose commands are sent together with it.
-    pub transaction: Option<Multi>,
-    /// The client wants no reply.
-    pub muted: bool,
-    /// Set if the request is split and runs shard by shard.
-    pub split: Option<Box<SplitCall>>,
-    /// True for WATCH.
-    pub watches: bool,
-}
-
-/// Forwards one client's requests to the primary, and the replies back.
-pub struct Forwarder {
+/// One client's way to the nodes that run its requests: the requests under way, the connections, and the timers of both.
+pub(super) struct Upstreams {
     shared: Arc<Shared>,
-    /// State machine of the forwarded connection.
-    pub machine: RelayQueue,
+    links: Rc<WorkerLinks>,
+    pub(super) queue: ForwardQueue,
     upstream: Option<Upstream>,
     /// In a cluster: the slot of the keys that requests are about. Otherwise they are for the primary of this node's shard.
     slot: Option<u16>,
@@ -82,7 +77,7 @@ pub struct Forwarder {
     /// Connections to the primaries of other shards, where nothing is under way.
     others: Vec<Upstream>,
     /// Buffer of replies for the client.
-    pub replies: Vec<u8>,
+    pub(super) replies: Vec<u8>,
     read_bytes: usize,
     /// True if the client can use a shared connection, because it has sent nothing that needs its own.
     shares: bool,
@@ -90,11 +85,9 @@ pub struct Forwarder {
     moves: bool,
     views: watch::Receiver<Arc<View>>,
     route: Route,
-    limits: RelayTimeouts,
-    /// The request that must be answered first.
-    pub special: Option<ExclusiveRequest>,
+    limits: ForwardTimeouts,
     /// The client's state may differ from that of the connection.
-    pub changed: bool,
+    pub(super) changed: bool,
     waits_since: Option<Instant>,
     misrouted_since: Option<Instant>,
     is_held_up: bool,
@@ -107,16 +100,15 @@ pub struct Forwarder {
     decided_at: Instant,
 }
 
-impl Forwarder {
-    /// Creates the forwarder of a client; `None` if failover is off.
-    pub fn new(shared: &Arc<Shared>) -> Option<Box<Forwarder>> {
+impl Upstreams {
+    /// Returns `None` if failover is off.
+    pub(super) fn new(shared: &Arc<Shared>, links: &Rc<WorkerLinks>) -> Option<Upstreams> {
         let views = shared.ha.as_ref()?.watch();
         let limits = limits(&views.borrow());
-        shared.forward.relayed.fetch_add(1, Relaxed);
-        shared.forward.total.fetch_add(1, Relaxed);
-        Some(Box::new(Forwarder {
+        Some(Upstreams {
             shared: Arc::clone(shared),
-            machine: RelayQueue::default(),
+            links: Rc::clone(links),
+            queue: ForwardQueue::default(),
             upstream: None,
             slot: None,
             is_home: true,
@@ -128,7 +120,6 @@ impl Forwarder {
             views,
             route: Route::Wait,
             limits,
-            special: None,
             changed: true,
             waits_since: None,
             misrouted_since: None,
@@ -138,89 +129,76 @@ impl Forwarder {
             backoff_until: None,
             rest: REST,
             decided_at: Instant::now(),
-        }))
+        })
     }
 
-    /// Returns the server's forwarding counters, which all relays share.
-    #[inline]
-    pub fn figures(&self) -> &Figures {
-        &self.shared.forward
-    }
-
-    /// Adds the cause of a long time without a primary to a CLUSTERDOWN error.
-    pub fn explain(&self, error: redoubt_commands::CommandError) -> redoubt_commands::CommandError {
-        self.shared.ha.iter().fold(error, |error, ha| ha.explain(error))
-    }
-
-    /// Memory of its buffers, bytes.
-    #[inline]
-    pub fn memory(&self) -> usize {
-        self.machine.memory() + self.replies.capacity() + size_of::<Forwarder>()
+    /// Returns the present view of the deployment.
+    pub(super) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.views.borrow())
     }
 
     /// True if requests simply go to the primary and no routing decision is due.
     #[inline]
-    pub fn is_settled(&self, serving: bool) -> bool {
+    pub(super) fn is_settled(&self, serving: bool) -> bool {
         !serving
             && !self.changed
             && !self.moves
             && self.waits_since.is_none()
             && self.misrouted_since.is_none()
-            && self.machine.is_ready()
-            && !self.machine.withholds()
+            && self.queue.is_ready()
+            && !self.queue.withholds()
             && !self.views.has_changed().unwrap_or(false)
     }
 
-    /// True if the pending requests are for this node's shard, so that this node answers them if it serves.
+    /// True if the pending requests are for this node's shard.
     #[inline]
-    pub fn is_home(&self) -> bool {
-        // Parts of a call go to their shard like all others, be it this one's.
-        self.is_home && self.special.as_ref().is_none_or(|special| special.split.is_none())
+    pub(super) fn is_home(&self) -> bool {
+        self.is_home
     }
 
     /// The slot that requests are about.
     #[inline]
-    pub fn slot(&self) -> Option<u16> {
+    pub(super) fn slot(&self) -> Option<u16> {
         self.slot
     }
 
     /// Sets the slot that the next requests are routed by. No request may be in flight.
-    pub fn aim(&mut self, slot: Option<u16>) {
+    pub(super) fn aim(&mut self, slot: Option<u16>) {
         if self.slot == slot {
             return;
         }
-        let view = Arc::clone(&self.views.borrow());
+        let view = self.view();
         self.slot = slot;
         self.is_home = slot.is_none_or(|slot| view.has_slot(slot));
         let endpoint = view.endpoint_of(slot);
         let misrouted = |upstream: &mut Upstream| endpoint.as_ref() != Some(&upstream.endpoint);
         let Some(upstream) = self.upstream.take_if(misrouted) else { return };
-        if self.machine.is_ready() && !self.moves {
+        if self.queue.is_ready() && !self.moves {
             self.others.push(upstream);
         }
-        self.machine.refused();
+        self.queue.refused();
         self.hang_up();
         self.upstream = endpoint.and_then(|endpoint| self.take_other(&endpoint));
         if self.upstream.is_some() {
-            self.machine.attach(Vec::new(), 0);
+            self.queue.attach(Vec::new(), 0);
         }
     }
 
     /// Routes by the slot of the oldest request, and withholds those that are for another shard by now.
     fn follow_first_request(&mut self, view: &View) {
-        let Some(slot) = self.slot.and_then(|_| self.machine.first_slot()) else { return };
-        if self.machine.is_in_flight() {
+        let Some(slot) = self.slot.and_then(|_| self.queue.first_slot()) else { return };
+        if self.queue.is_in_flight() {
             (self.slot, self.is_home) = (Some(slot), view.has_slot(slot));
             return;
         }
         self.aim(Some(slot));
         let owner = view.topology.owner_of(slot);
-        self.machine.withhold(|other| view.topology.owner_of(other) != owner);
+        self.queue.withhold(|other| view.topology.owner_of(other) != owner);
     }
 
     /// Records that keys are watched on the current forwarding connection.
     #[inline]
-    pub fn note_watch(&mut self) {
+    pub(super) fn note_watch(&mut self) {
         if let Some(upstream) = &mut self.upstream {
             upstream.watches = true;
         }
@@ -228,15 +206,15 @@ impl Forwarder {
 
     /// True if keys are watched on the current connection. Another connection would not detect their changes.
     #[inline]
-    pub fn watches(&self) -> bool {
+    pub(super) fn watches(&self) -> bool {
         self.upstream.as_ref().is_some_and(|upstream| upstream.watches)
     }
 
     /// Removes and returns an earlier connection to `endpoint`, if there is one that is still usable.
     fn take_other(&mut self, endpoint: &Endpoint) -> Option<Upstream> {
         let at = self.others.iter().position(|other| other.endpoint == *endpoint)?;
-        let other = self.others.swap_remove(at);
-        let is_there = match &other.link {
+        let mut other = self.others.swap_remove(at);
+        let is_there = match &mut other.link {
             UpstreamLink::Connecting(_) => false,
             // Whatever is there to be read, it answers nothing.
             UpstreamLink::Up(stream) => stream.is_quiet(),
@@ -246,14 +224,15 @@ impl Forwarder {
     }
 
     /// Chooses the next action from the current view of the deployment. `serving`: this node is its shard's primary.
-    pub fn next_action(&mut self, serving: bool, now: Instant) -> RelayAction {
+    /// `is_split`: the requests are parts of a call, which go over a connection even to this node.
+    pub(super) fn next_action(&mut self, serving: bool, is_split: bool, now: Instant) -> ForwardAction {
         self.decided_at = now;
         let has_changed = self.views.has_changed().unwrap_or(false);
         if has_changed {
             self.backoff_until = None;
         }
-        if self.moves && !self.machine.is_in_flight() {
-            self.machine.refused();
+        if self.moves && !self.queue.is_in_flight() {
+            self.queue.refused();
             self.hang_up();
         }
         let view = Arc::clone(&self.views.borrow_and_update());
@@ -263,17 +242,16 @@ impl Forwarder {
             self.others.retain(|other| view.leads(other.endpoint.node));
         }
         self.follow_first_request(&view);
+        let is_home = self.is_home && !is_split;
         self.route = match view.route_of(self.slot) {
-            _ if serving && self.is_home() => Route::Local,
+            _ if serving && is_home => Route::Local,
             // The gate opens in a moment, or this is part of a call.
-            Route::Local => {
-                view.endpoint(view.me.node).filter(|_| !self.is_home()).map_or(Route::Wait, Route::To)
-            }
+            Route::Local => view.endpoint(view.me.node).filter(|_| !is_home).map_or(Route::Wait, Route::To),
             route => route,
         };
         let leads = self.is_led();
-        let is_ready = self.machine.is_ready();
-        let unanswered = !self.machine.is_idle();
+        let is_ready = self.queue.is_ready();
+        let unanswered = !self.queue.is_idle();
         if !unanswered {
             // What was refused has its answer: the next request has a patience of its own.
             self.refused_since = None;
@@ -286,11 +264,11 @@ impl Forwarder {
         }
         let since = |at: Option<Instant>| at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
         let connecting = self.upstream.as_ref().filter(|_| leads).map(|upstream| upstream.since);
-        next_action(&RelayInputs {
+        next_action(&ForwardInputs {
             route: &self.route,
             upstream: self.upstream.as_ref().map(|upstream| &upstream.endpoint),
             is_ready,
-            in_flight: self.machine.is_in_flight(),
+            in_flight: self.queue.is_in_flight(),
             unanswered,
             waited: since(connecting.or(self.waits_since)),
             strayed: since(self.misrouted_since),
@@ -304,7 +282,7 @@ impl Forwarder {
             self.waits_since = None;
         } else if self.waits_since.is_none() {
             self.waits_since = Some(self.refused_since.unwrap_or(now));
-            self.figures().waits.fetch_add(1, Relaxed);
+            self.shared.forward.waits.fetch_add(1, Relaxed);
         }
     }
 
@@ -314,29 +292,42 @@ impl Forwarder {
     }
 
     /// Begins to make a connection, or takes part in one.
-    pub fn connect(
-        &mut self,
-        endpoint: Endpoint,
-        now: Instant,
-        session: &Session,
-        shared_connections: &mut SharedConnections,
-    ) {
+    pub(super) fn connect(&mut self, endpoint: Endpoint, now: Instant, session: &Session) {
         self.replies.clear();
         let common =
             if self.shares { UpstreamState::of(session, self.refused_logins).common() } else { None };
+        // A node that has refused a login may have no file left.
+        let has_file = common.is_none() && self.refused_logins == 0 && self.has_spare_file();
+        let (shared, to) = (Arc::clone(&self.shared), endpoint.clone());
         let link = match common {
-            Some(state) => UpstreamLink::Shared(shared_connections.board(&self.shared, &endpoint, state)),
-            None => UpstreamLink::Connecting(open(&endpoint, Arc::clone(&self.shared))),
+            Some(state) => UpstreamLink::Shared(self.links.shared.borrow_mut().board(&shared, &to, state)),
+            None if has_file => UpstreamLink::Connecting(Box::pin(dial(shared, to))),
+            None => {
+                let channel = self.links.multiplexers.open(&shared, &to);
+                // Nodes of earlier versions have no channels.
+                UpstreamLink::Connecting(Box::pin(async move {
+                    if let Some(channel) = channel.await { Ok(channel) } else { dial(shared, to).await }
+                }))
+            }
         };
-        self.upstream =
-            Some(Upstream { endpoint, link, since: now, state: UpstreamState::default(), watches: false });
+        let (state, _socket) =
+            (UpstreamState::default(), has_file.then(|| Arc::clone(&self.shared.forward.sockets)));
+        self.upstream = Some(Upstream { endpoint, link, since: now, state, watches: false, _socket });
+    }
+
+    /// True if another socket leaves room for `maxclients` clients, here and on a primary that has the same limits and gets as
+    /// many from each other node.
+    fn has_spare_file(&self) -> bool {
+        let others = self.views.borrow().topology.members.len().saturating_sub(1).max(1);
+        let spare = spare_files(self.shared.values().maxclients as u64) / others as u64;
+        Arc::strong_count(&self.shared.forward.sockets) as u64 <= spare
     }
 
     /// Queues the handshake for a newly made connection.
-    pub fn greet(&mut self, session: &Session) {
+    pub(super) fn greet(&mut self, session: &Session) {
         let Some(upstream) = &mut self.upstream else { return };
         if matches!(upstream.link, UpstreamLink::Shared(_)) {
-            self.machine.attach(Vec::new(), 0);
+            self.queue.attach(Vec::new(), 0);
             // The client's state may be another by now.
             self.changed = true;
             return;
@@ -344,19 +335,18 @@ impl Forwarder {
         upstream.state = UpstreamState::of(session, self.refused_logins);
         let SetupCommands { bytes, count, .. } =
             upstream.state.greeting(&self.shared, upstream.endpoint.node);
-        self.machine.attach(bytes, count);
+        self.queue.attach(bytes, count);
         self.changed = false;
     }
 
     /// Queues the commands that bring the forwarding connection to the client's current session state, once no request
     /// is in flight. For a shared connection whose state differs, marks the client to be moved to another connection
     /// instead.
-    pub fn adjust(&mut self, session: &Session) {
-        let Some(upstream) = self.upstream.as_mut().filter(|_| self.changed && self.machine.is_ready())
-        else {
+    pub(super) fn adjust(&mut self, session: &Session) {
+        let Some(upstream) = self.upstream.as_mut().filter(|_| self.changed && self.queue.is_ready()) else {
             return;
         };
-        if self.machine.is_in_flight() {
+        if self.queue.is_in_flight() {
             return;
         }
         self.changed = false;
@@ -370,42 +360,35 @@ impl Forwarder {
         upstream.state = wanted;
         if count > 0 {
             upstream.since = Instant::now();
-            self.machine.begin(bytes, count);
+            self.queue.begin(bytes, count);
         }
     }
 
     /// Stops using the shared connection, because the client sends a command that needs its own.
     #[inline]
-    pub fn keep_apart(&mut self) {
+    pub(super) fn keep_apart(&mut self) {
         self.shares = false;
         self.moves |= matches!(&self.upstream, Some(Upstream { link: UpstreamLink::Shared(_), .. }));
     }
 
     /// True if the connection is due to be replaced.
     #[inline]
-    pub fn is_moving(&self) -> bool {
-        self.moves && !self.machine.is_in_flight()
+    pub(super) fn is_moving(&self) -> bool {
+        self.moves && !self.queue.is_in_flight()
     }
 
-    /// Updates the recorded state of the connection after a transaction: no keys are watched, and `db`, if given, is
-    /// selected.
-    #[inline]
-    pub fn note_transaction(&mut self, db: Option<usize>) {
+    /// Updates the recorded state of the connection after a transaction: no keys are watched. If it `selects`, the
+    /// database is selected anew, so that both ends agree whatever has become of its SELECTs.
+    pub(super) fn note_transaction(&mut self, selects: bool) {
         if let Some(upstream) = &mut self.upstream {
             (upstream.state.watches, upstream.watches) = (false, false);
-            upstream.state.db = db.unwrap_or(upstream.state.db);
+            upstream.state.db = if selects { usize::MAX } else { upstream.state.db };
         }
+        self.changed |= selects;
     }
 
-    /// Queues a request to the primary to unblock this client's blocked command (CLIENT UNBLOCK).
-    #[inline]
-    pub fn unblock(&mut self, with_error: bool) {
-        let protocol = self.shared.replication.node_protocol();
-        self.machine.interrupt(unblock_request(with_error, self.shared.renamed.as_ref(), protocol));
-    }
-
-    /// Closes the connection, if there is one. The machine has been told.
-    pub fn hang_up(&mut self) {
+    /// Closes the connection, if there is one. The queue has been told.
+    pub(super) fn hang_up(&mut self) {
         if let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream
             && !handle.is_open()
         {
@@ -421,30 +404,30 @@ impl Forwarder {
 
     /// Backs off after the node could not be reached, or refused.
     #[inline]
-    pub fn rest(&mut self, now: Instant) {
+    pub(super) fn rest(&mut self, now: Instant) {
         self.backoff_until = Some(now + self.rest);
         self.rest = (self.rest * 2).min(REST_MAX);
     }
 
     /// Records that this node's login was refused, so that the next connection tries another.
     #[inline]
-    pub fn note_refused_login(&mut self) {
+    pub(super) fn note_refused_login(&mut self) {
         self.refused_logins += 1;
     }
 
     /// Records that the node has refused requests because it is not the primary, and retires a shared connection to it.
     #[inline]
-    pub fn note_refusal(&mut self, now: Instant) {
+    pub(super) fn note_refusal(&mut self, now: Instant) {
         if let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream {
             handle.retire();
         }
         self.refused_since.get_or_insert(now);
-        self.figures().rerouted.fetch_add(1, Relaxed);
+        self.shared.forward.rerouted.fetch_add(1, Relaxed);
     }
 
     /// Resets the refusal timer and the backoff, because a reply or part of one has arrived.
     #[inline]
-    pub fn note_progress(&mut self) {
+    pub(super) fn note_progress(&mut self) {
         self.refused_since = None;
         self.rest = REST;
         self.spare();
@@ -453,7 +436,7 @@ impl Forwarder {
     /// Records whether the client has stopped reading replies. Meanwhile nothing is read from the other node, so it does not
     /// count as silent.
     #[inline]
-    pub fn note_held_up(&mut self, is_held_up: bool) {
+    pub(super) fn note_held_up(&mut self, is_held_up: bool) {
         if std::mem::replace(&mut self.is_held_up, is_held_up) || is_held_up {
             self.spare();
         }
@@ -463,34 +446,34 @@ impl Forwarder {
     /// that reply, however long it is, unless it falls silent.
     #[inline]
     fn spare(&mut self) {
-        if self.misrouted_since.is_some() && self.machine.is_within_reply() {
+        if self.misrouted_since.is_some() && self.queue.is_within_reply() {
             self.misrouted_since = Some(Instant::now());
         }
     }
 
     /// Returns the time of the next timeout or retry.
-    pub fn wakes_at(&self, now: Instant) -> Option<Instant> {
-        if self.machine.is_idle() && self.upstream.is_none() {
+    pub(super) fn wakes_at(&self, now: Instant) -> Option<Instant> {
+        if self.queue.is_idle() && self.upstream.is_none() {
             return None;
         }
         let is_settled = matches!(self.route, Route::To(_));
-        let deadlines = RelayTimers {
+        let deadlines = ForwardTimers {
             decided_at: self.decided_at,
             backoff_until: self.backoff_until.filter(|_| self.upstream.is_none()),
             looks_again: self.waits_since.is_some() && !is_settled,
             waits_since: self.waits_since,
-            misrouted_since: self.misrouted_since.filter(|_| self.machine.is_in_flight()),
+            misrouted_since: self.misrouted_since.filter(|_| self.queue.is_in_flight()),
             connects_since: self
                 .upstream
                 .as_ref()
-                .filter(|_| !self.machine.is_ready())
+                .filter(|_| !self.queue.is_ready())
                 .map(|upstream| upstream.since),
         };
         deadlines.first(now, &self.limits)
     }
 
     /// Waits for the connection. Reads only if there is `room` for replies.
-    pub fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, room: bool) -> Poll<UpstreamEvent> {
         let Some(upstream) = &mut self.upstream else { return Poll::Pending };
         match &mut upstream.link {
             UpstreamLink::Connecting(connecting) => {
@@ -525,7 +508,7 @@ impl Forwarder {
             return event;
         };
         match event {
-            UpstreamEvent::Lost | UpstreamEvent::Refused => self.machine.unwrote(handle.unwritten()),
+            UpstreamEvent::Lost | UpstreamEvent::Refused => self.queue.unwrote(handle.unwritten()),
             UpstreamEvent::Read if self.replies.len() >= SHARED_BYTES_MAX => self.keep_apart(),
             _ => {}
         }
@@ -552,21 +535,21 @@ impl Forwarder {
     }
 
     /// Writes what there is, as far as the socket takes it.
-    pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
+    pub(super) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamEvent> {
         let may_send = self.is_led() && !self.moves;
         let stream = match &mut self.upstream {
             Some(Upstream { link: UpstreamLink::Up(stream), .. }) => stream,
-            Some(Upstream { link: UpstreamLink::Shared(_), .. }) => return self.push(may_send),
+            Some(Upstream { link: UpstreamLink::Shared(_), .. }) => return self.push_shared(may_send),
             _ => return Poll::Pending,
         };
         let mut wrote = false;
         loop {
-            let bytes = self.machine.unsent(may_send);
+            let bytes = self.queue.unsent(may_send);
             if bytes.is_empty() {
                 break;
             }
             match stream.poll_write(cx, bytes) {
-                Poll::Ready(Ok(n)) if n > 0 => self.machine.wrote(n),
+                Poll::Ready(Ok(n)) if n > 0 => self.queue.wrote(n),
                 Poll::Pending => break,
                 Poll::Ready(_) => return Poll::Ready(UpstreamEvent::Lost),
             }
@@ -576,12 +559,12 @@ impl Forwarder {
     }
 
     /// Hands all there is to the shared connection.
-    fn push(&mut self, may_send: bool) -> Poll<UpstreamEvent> {
-        if self.machine.unsent(may_send).len() > SHARED_BYTES_MAX {
+    fn push_shared(&mut self, may_send: bool) -> Poll<UpstreamEvent> {
+        if self.queue.unsent(may_send).len() > SHARED_BYTES_MAX {
             self.keep_apart();
             return Poll::Ready(UpstreamEvent::Wrote);
         }
-        let bytes = self.machine.unsent(may_send);
+        let bytes = self.queue.unsent(may_send);
         let Some(Upstream { link: UpstreamLink::Shared(handle), .. }) = &self.upstream else {
             return Poll::Pending;
         };
@@ -589,101 +572,25 @@ impl Forwarder {
         if bytes.is_empty() || handle.is_lost() {
             return Poll::Pending;
         }
-        handle.push(bytes, self.machine.unsent_replies());
-        self.machine.wrote(bytes.len());
+        handle.push(bytes, self.queue.unsent_replies());
+        self.queue.wrote(bytes.len());
         Poll::Ready(UpstreamEvent::Wrote)
     }
-
-    /// Takes over the transaction that EXEC ends, to be sent in one piece.
-    pub fn carry_transaction(&mut self, transaction: Multi, traits: RequestTraits) {
-        self.keep_apart();
-        let mut request = SetupCommands::new(self.shared.renamed.as_ref());
-        request.add(b"MULTI", &[]);
-        transaction.queue().iter().for_each(|queued| write_request(&mut request.bytes, &queued.words()));
-        let count = transaction.queue().len();
-        request.add(b"EXEC", &[]);
-        self.machine.carry(&request.bytes, RequestTraits { skips: count + 1, ..traits });
-        self.special = Some(ExclusiveRequest {
-            transaction: Some(transaction),
-            muted: traits.muted,
-            split: None,
-            watches: false,
-        });
-    }
-
-    /// Takes a request that must be answered before another goes.
-    #[inline]
-    pub fn carry_special(&mut self, words: &[&[u8]], traits: RequestTraits) {
-        self.keep_apart();
-        let mut request = Vec::new();
-        write_request(&mut request, words);
-        self.machine.carry(&request, traits);
-        self.special =
-            Some(ExclusiveRequest { transaction: None, muted: traits.muted, split: None, watches: false });
-    }
-
-    /// Queues the parts of a split call that go to the next shard, and returns `None`. Returns the call if no parts are
-    /// left.
-    pub fn carry_parts(&mut self, mut split: Box<SplitCall>, muted: bool) -> Option<Box<SplitCall>> {
-        let Some(slot) = split.next_slot() else { return Some(split) };
-        self.aim(Some(slot));
-        let view = Arc::clone(&self.views.borrow());
-        let owner = view.topology.owner_of(slot);
-        let together = |other: u16| other == slot || view.topology.owner_of(other) == owner;
-        for (request, traits) in split.requests(together) {
-            self.machine.carry(&request, traits);
-        }
-        self.special =
-            Some(ExclusiveRequest { transaction: None, muted, split: Some(split), watches: false });
-        None
-    }
-
-    /// Returns the request queue and the output for its replies: the client's, or the buffer of the split call in progress.
-    pub fn answering<'r>(&'r mut self, client: &'r mut Output) -> (&'r mut RelayQueue, &'r mut Output) {
-        let split = self.special.as_mut().and_then(|special| special.split.as_mut());
-        (&mut self.machine, split.map_or(client, |split| &mut split.replies))
-    }
 }
 
-impl Drop for Forwarder {
-    fn drop(&mut self) {
-        self.shared.forward.relayed.fetch_sub(1, Relaxed);
+async fn dial(shared: Arc<Shared>, to: Endpoint) -> io::Result<Socket> {
+    let stream = shared.dial_node(&to.host, to.port).await?;
+    if !is_for_clients(stream.fd()) {
+        return Err(io::Error::other("too many open files: the rest is for the nodes"));
     }
+    Ok(stream)
 }
 
-fn open(endpoint: &Endpoint, shared: Arc<Shared>) -> Connecting {
-    let (host, port) = (endpoint.host.clone(), endpoint.port);
-    Box::pin(async move {
-        let stream = shared.dial_node(&host, port).await?;
-        if !redoubt_system::process::is_for_clients(stream.fd()) {
-            return Err(std::io::Error::other("too many open files: the rest is for the nodes"));
-        }
-        Ok(stream)
-    })
-}
-
-fn limits(view: &View) -> RelayTimeouts {
+fn limits(view: &View) -> ForwardTimeouts {
     let time = |span: redoubt_ha::TimeSpan| Duration::from_micros(span.0);
-    RelayTimeouts {
+    ForwardTimeouts {
         max_wait: 2 * time(view.timing.handover),
         grace: time(view.timing.reachable),
         connect: time(view.timing.with_slack(view.timing.node_timeout)),
     }
-}
-
-/// Builds the request with which a relaying node unblocks its client's blocked command. It gets no reply.
-pub fn unblock_request(with_error: bool, renames: Option<&Renames>, protocol: u8) -> Vec<u8> {
-    let mut request = SetupCommands::new(renames);
-    request.add(
-        b"REPLCONF",
-        &NodeCommand::Unblock.words(protocol, &[if with_error { b"error" } else { b"timeout" }]),
-    );
-    request.bytes
-}
-
-/// The request EXEC.
-pub fn exec_request(renames: Option<&Renames>) -> Vec<u8> {
-    let mut request = SetupCommands::new(renames);
-    request.add(b"EXEC", &[]);
-    request.bytes
 }

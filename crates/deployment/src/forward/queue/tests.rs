@@ -3,6 +3,7 @@
 
 use super::*;
 use proptest::prelude::*;
+use redoubt_engine::errors::NOT_PRIMARY;
 use redoubt_engine::log::Log;
 
 fn plain(len: usize) -> (usize, RequestTraits) {
@@ -26,12 +27,12 @@ fn sent(output: &mut Output) -> String {
     }
 }
 
-fn ready(machine: &mut RelayQueue) {
+fn ready(machine: &mut ForwardQueue) {
     machine.attach(Vec::new(), 0);
 }
 
 /// Has the machine write all it has, in pieces of up to `piece`, at most `most` bytes.
-fn write(machine: &mut RelayQueue, piece: usize, most: usize) -> Vec<u8> {
+fn write(machine: &mut ForwardQueue, piece: usize, most: usize) -> Vec<u8> {
     let mut wire = Vec::new();
     while wire.len() < most {
         let bytes = machine.unsent(true);
@@ -47,9 +48,9 @@ fn write(machine: &mut RelayQueue, piece: usize, most: usize) -> Vec<u8> {
 
 #[test]
 fn requests_for_another_shard_wait_until_those_before_are_answered() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     for (number, slot) in [Some(1), None, Some(2), Some(1)].into_iter().enumerate() {
-        machine.carry(&request(number), RequestTraits { slot, ..RequestTraits::default() });
+        machine.push(&request(number), RequestTraits { slot, ..RequestTraits::default() });
     }
     for (slot, numbers) in [(1, 0..2), (2, 2..3), (1, 3..4)] {
         ready(&mut machine);
@@ -64,11 +65,11 @@ fn requests_for_another_shard_wait_until_those_before_are_answered() {
 
 #[test]
 fn replies_go_through_without_a_copy() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
     let mut input = [request(1), request(2)].concat();
     let (address, len) = (input.as_ptr(), input.len());
-    machine.carry_run(&mut input, &[plain(len / 2), plain(len / 2)]);
+    machine.push_run(&mut input, &[plain(len / 2), plain(len / 2)]);
     assert!(input.is_empty());
     assert_eq!(machine.unsent(true).as_ptr(), address);
     machine.wrote(len);
@@ -81,8 +82,8 @@ fn replies_go_through_without_a_copy() {
 
 #[test]
 fn what_the_connection_begins_with_is_seen_by_nobody() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
-    machine.carry(&request(1), RequestTraits::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
+    machine.push(&request(1), RequestTraits::default());
     machine.attach(b"setup".to_vec(), 2);
     assert_eq!(write(&mut machine, 3, 100), b"setup");
     let mut replies = b"+OK\r\n%1\r\n+a\r\n:1\r\n".to_vec();
@@ -101,11 +102,11 @@ fn what_the_connection_begins_with_is_seen_by_nobody() {
 
 #[test]
 fn pushes_pass_and_muted_replies_do_not() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
-    machine.carry(b"a", RequestTraits { muted: true, ..RequestTraits::default() });
-    machine.carry(b"b", RequestTraits { skips: 2, ..RequestTraits::default() });
-    machine.carry(b"c", RequestTraits::default());
+    machine.push(b"a", RequestTraits { muted: true, ..RequestTraits::default() });
+    machine.push(b"b", RequestTraits { skips: 2, ..RequestTraits::default() });
+    machine.push(b"c", RequestTraits::default());
     write(&mut machine, 1, 3);
     let mut replies = b":1\r\n>1\r\n+push\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n:3\r\n".to_vec();
     assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::Fine);
@@ -116,10 +117,12 @@ fn pushes_pass_and_muted_replies_do_not() {
 
 #[test]
 fn a_node_that_does_not_lead_has_executed_nothing() {
-    for refusal in [NOT_PRIMARY.to_owned(), format!("{NOT_PRIMARY_EXEC}{NOT_PRIMARY}")] {
-        let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    for refusal in
+        [NOT_PRIMARY.to_owned(), format!("EXECABORT Transaction discarded because of: {NOT_PRIMARY}")]
+    {
+        let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
         ready(&mut machine);
-        (1..4).for_each(|number| machine.carry(&request(number), RequestTraits::default()));
+        (1..4).for_each(|number| machine.push(&request(number), RequestTraits::default()));
         let wire = write(&mut machine, 100, 1000);
         let mut replies = format!(":1\r\n-{refusal}\r\n:3\r\n").into_bytes();
         assert_eq!(machine.received(&mut replies, &mut output), ReceiveStatus::NotPrimary);
@@ -135,9 +138,9 @@ fn a_node_that_does_not_lead_has_executed_nothing() {
 
 #[test]
 fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
-    machine.carry(b"GET", RequestTraits { reads: true, ..RequestTraits::default() });
+    machine.push(b"GET", RequestTraits { reads: true, ..RequestTraits::default() });
     write(&mut machine, 100, 100);
     let value = "x".repeat(WHOLE_BYTES_MAX);
     let reply = format!("${}\r\n{value}\r\n", value.len());
@@ -156,14 +159,14 @@ fn a_large_reply_passes_in_pieces_and_cannot_be_taken_back() {
 
 #[test]
 fn reads_are_repeated_and_errors_keep_their_places() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
     let traits = |reads, blocks| RequestTraits { reads, blocks, ..RequestTraits::default() };
-    machine.carry(b"write1", traits(false, false));
-    machine.carry(b"read2", traits(true, false));
-    machine.carry(b"block3", traits(false, true));
-    machine.carry(b"write4", traits(false, false));
-    machine.carry(b"read5", traits(true, false));
+    machine.push(b"write1", traits(false, false));
+    machine.push(b"read2", traits(true, false));
+    machine.push(b"block3", traits(false, true));
+    machine.push(b"write4", traits(false, false));
+    machine.push(b"read5", traits(true, false));
     write(&mut machine, 100, "write1read2block3wri".len());
     assert_eq!(machine.lost(&mut output), Some(3));
     // The blocked call may have taken what the read before it would have shown.
@@ -180,8 +183,8 @@ fn reads_are_repeated_and_errors_keep_their_places() {
 
 #[test]
 fn a_read_that_ends_its_connection_is_not_repeated_for_ever() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
-    machine.carry(b"read", RequestTraits { reads: true, ..RequestTraits::default() });
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
+    machine.push(b"read", RequestTraits { reads: true, ..RequestTraits::default() });
     for _ in 0..REPEATS_MAX {
         ready(&mut machine);
         assert_eq!(write(&mut machine, 100, 100), b"read");
@@ -196,11 +199,11 @@ fn a_read_that_ends_its_connection_is_not_repeated_for_ever() {
 
 #[test]
 fn what_comes_home_is_what_has_no_answer() {
-    let (mut machine, mut output) = (RelayQueue::default(), Output::default());
+    let (mut machine, mut output) = (ForwardQueue::default(), Output::default());
     ready(&mut machine);
-    machine.carry(b"read1", RequestTraits { reads: true, ..RequestTraits::default() });
-    machine.carry(b"write2", RequestTraits::default());
-    machine.carry(b"write3", RequestTraits::default());
+    machine.push(b"read1", RequestTraits { reads: true, ..RequestTraits::default() });
+    machine.push(b"write2", RequestTraits::default());
+    machine.push(b"write3", RequestTraits::default());
     write(&mut machine, 100, "read1write2".len());
     machine.lost(&mut output);
     assert_eq!(machine.take_back(&mut output), b"write3");
@@ -233,7 +236,7 @@ impl ModelPrimary {
 
 /// One event of a generated history.
 #[derive(Clone, Debug)]
-enum RelayStep {
+enum QueueStep {
     /// The client asks for this many more; every so manieth reads.
     Ask(usize, usize),
     Write(usize, usize),
@@ -245,26 +248,26 @@ enum RelayStep {
     Demote,
 }
 
-fn step() -> impl Strategy<Value = RelayStep> {
+fn step() -> impl Strategy<Value = QueueStep> {
     prop_oneof![
-        3 => (1..5usize, 1..4usize).prop_map(|(count, reads)| RelayStep::Ask(count, reads)),
-        4 => (1..40usize, 1..200usize).prop_map(|(piece, most)| RelayStep::Write(piece, most)),
-        4 => (1..5usize).prop_map(RelayStep::Execute),
-        4 => (1..60usize).prop_map(RelayStep::Receive),
-        1 => Just(RelayStep::Kill),
-        1 => Just(RelayStep::Demote),
+        3 => (1..5usize, 1..4usize).prop_map(|(count, reads)| QueueStep::Ask(count, reads)),
+        4 => (1..40usize, 1..200usize).prop_map(|(piece, most)| QueueStep::Write(piece, most)),
+        4 => (1..5usize).prop_map(QueueStep::Execute),
+        4 => (1..60usize).prop_map(QueueStep::Receive),
+        1 => Just(QueueStep::Kill),
+        1 => Just(QueueStep::Demote),
     ]
 }
 
 /// Runs a history; `home` at its end instead of a last primary.
-fn history(steps: &[RelayStep]) -> (Vec<bool>, Vec<usize>, String) {
+fn history(steps: &[QueueStep]) -> (Vec<bool>, Vec<usize>, String) {
     let (mut machine, mut output, mut primary) =
-        (RelayQueue::default(), Output::default(), ModelPrimary::default());
+        (ForwardQueue::default(), Output::default(), ModelPrimary::default());
     let (mut reads, mut executed, mut told, mut buf) = (Vec::new(), Vec::new(), String::new(), Vec::new());
     ready(&mut machine);
     for step in steps {
         match *step {
-            RelayStep::Ask(count, every) => {
+            QueueStep::Ask(count, every) => {
                 let mut input = Vec::new();
                 let mut run = Vec::new();
                 for _ in 0..count {
@@ -278,21 +281,21 @@ fn history(steps: &[RelayStep]) -> (Vec<bool>, Vec<usize>, String) {
                     reads.push(traits.reads);
                     executed.push(0);
                 }
-                machine.carry_run(&mut input, &run);
+                machine.push_run(&mut input, &run);
             }
-            RelayStep::Write(piece, most) => primary.wire.extend(write(&mut machine, piece, most)),
-            RelayStep::Execute(most) => primary.run(&mut executed, most),
-            RelayStep::Receive(most) => {
+            QueueStep::Write(piece, most) => primary.wire.extend(write(&mut machine, piece, most)),
+            QueueStep::Execute(most) => primary.run(&mut executed, most),
+            QueueStep::Receive(most) => {
                 let some = primary.replies.len().min(most);
                 buf.extend(primary.replies.drain(..some));
                 assert_eq!(machine.received(&mut buf, &mut output), ReceiveStatus::Fine);
             }
-            RelayStep::Kill => {
+            QueueStep::Kill => {
                 machine.lost(&mut output).expect("replies are small");
                 (primary, buf) = (ModelPrimary::default(), Vec::new());
                 ready(&mut machine);
             }
-            RelayStep::Demote => {
+            QueueStep::Demote => {
                 let refusal = format!("-{NOT_PRIMARY}\r\n");
                 let asked = primary.wire.len() >= request(0).len();
                 if !asked {
@@ -336,7 +339,7 @@ proptest! {
                 prop_assert!(*reads, "{number} changes something");
             } else if let Some(rest) = answers.strip_prefix(&format!("-{UNANSWERED}\r\n")) {
                 answers = rest;
-                let losses = steps.iter().filter(|step| matches!(step, RelayStep::Kill)).count();
+                let losses = steps.iter().filter(|step| matches!(step, QueueStep::Kill)).count();
                 prop_assert!(*reads && losses > REPEATS_MAX as usize, "{number} after {losses} losses");
             } else {
                 prop_assert!(false, "{} is not answered: {}", number, answers);
@@ -353,11 +356,11 @@ fn a_primary_may_be_lost_at_every_byte() {
         for executed in 0..=3 {
             for received in 0..=36 {
                 let steps = [
-                    RelayStep::Ask(3, 4),
-                    RelayStep::Write(7, cut),
-                    RelayStep::Execute(executed),
-                    RelayStep::Receive(received),
-                    RelayStep::Kill,
+                    QueueStep::Ask(3, 4),
+                    QueueStep::Write(7, cut),
+                    QueueStep::Execute(executed),
+                    QueueStep::Receive(received),
+                    QueueStep::Kill,
                 ];
                 let (_, executed, told) = history(&steps);
                 assert!(executed[1..].iter().all(|times| *times <= 1), "{steps:?}: {executed:?}");

@@ -1,0 +1,87 @@
+//! The state of a client that decides where its calls run, and that of a connection from another node.
+
+use crate::Shared;
+use parking_lot::Mutex;
+use redoubt_commands::CommandError;
+use redoubt_config::{Routing, Values};
+use redoubt_engine::client::{Client, flag};
+use redoubt_engine::errors::{DEMOTED, NOT_PRIMARY};
+use redoubt_engine::session::Session;
+use redoubt_engine::slots::SlotBounds;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The per-client state that forwarding needs: the client's READONLY mode and remotely watched slot, and flags that mark
+/// a connection from another node. The forwarding connection is not kept here.
+#[derive(Default)]
+pub struct ForwardingState {
+    /// The connection has logged in as a node, and does not act for a user.
+    pub is_node: bool,
+    /// Number of users removed by the ACL DELUSER in progress.
+    pub removed_users: Option<usize>,
+    /// The client has sent READONLY: this node answers its reads.
+    pub reads_here: bool,
+    /// Another node forwards its own clients on this connection.
+    pub is_forwarded: bool,
+    /// Another node of the cluster tells of messages that were published there.
+    pub tells_messages: bool,
+    /// The rest of the connection has channels, each of which is a connection of another node.
+    pub has_channels: bool,
+    /// The client's subscriptions have changed, and the other nodes may not know yet.
+    pub has_unreported: bool,
+    /// The answers of the other nodes to the CLIENT command in progress.
+    pub answers: Option<Arc<Mutex<Vec<Vec<u8>>>>>,
+    /// A slot whose keys are watched on another node.
+    pub watched: Option<u16>,
+    /// Another node of the cluster fills these slots, which are about to be this one's.
+    pub filled: Option<SlotBounds>,
+    /// `Keyspace::flushes` at the time when the filling began.
+    pub flushes_before: usize,
+}
+
+impl ForwardingState {
+    /// Handles RESET. A connection on which another node forwards clients stays one.
+    pub fn reset(&mut self) {
+        let is_forwarded = self.is_forwarded;
+        *self = ForwardingState { is_forwarded, has_unreported: true, ..ForwardingState::default() };
+    }
+
+    /// True if this client's calls for other nodes are forwarded instead of redirected.
+    pub fn forwards(&self, values: &Values) -> bool {
+        values.ha.route == Routing::Forward && !self.is_forwarded
+    }
+
+    /// True if the client may send the commands that exist for nodes. Nodes of earlier versions may log in with
+    /// `masterauth`, so while the deployment has any, a user who may do everything counts too.
+    pub fn has_node_rights(&self, shared: &Shared, session: &Session) -> bool {
+        let may_do_all = || session.user().is_none_or(|user| user.may_do_all());
+        self.is_node || (shared.replication.nodes().has_shared_key() && may_do_all())
+    }
+
+    /// Marks this connection as one on which another node forwards a client, and counts it.
+    pub fn begin_forwarded(&mut self, client: &Client, shared: &Shared) {
+        client.set(flag::FORWARDED, true);
+        if !std::mem::replace(&mut self.is_forwarded, true) {
+            shared.forward.serves.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Removes a closing connection from the count of forwarded clients, if it was one.
+    pub fn leave(&self, shared: &Shared) {
+        if self.is_forwarded {
+            shared.forward.serves.fetch_sub(1, Relaxed);
+        }
+    }
+
+    /// Returns the error for a client that waits for something only a primary can do, after this server has become a
+    /// replica. A forwarded client is also cut off, and the forwarding node asks the next primary.
+    #[inline]
+    pub fn demoted(&self, session: &mut Session) -> CommandError {
+        if self.is_forwarded {
+            session.cut_off();
+            CommandError::text(NOT_PRIMARY)
+        } else {
+            DEMOTED
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Reports the numbers of this node's subscribers to the other nodes, so that PUBLISH and PUBSUB count those of all.
+//!
+//! A thread that starts with the first subscription keeps a connection to each node. It sends all counts, and then those that
+//! change. A report holds for as long as its connection.
+
+use crate::Shared;
+use crate::ha::Endpoint;
+use crate::node_link;
+use redoubt_commands::CommandError;
+use redoubt_engine::pubsub::{ChangedName, ChannelKind};
+use redoubt_ha::NodeId;
+use redoubt_replication::NodeCommand;
+use redoubt_system::socket::Socket;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
+use tokio::time::timeout;
+
+/// The kinds of subscriptions, by their numbers in a report.
+const KINDS: [ChannelKind; 3] = [ChannelKind::Channel, ChannelKind::Pattern, ChannelKind::Shard];
+/// Names in one report.
+const NAMES_MAX: usize = 1000;
+/// Time for connecting, and for an answer.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The pause after a connection has failed, at first and at most.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+
+/// The start of the reporting thread, and the number of the last change that all nodes it reaches have confirmed.
+#[derive(Default)]
+pub(crate) struct SubscriberReports {
+    start: OnceLock<()>,
+    confirmed: watch::Sender<u64>,
+}
+
+/// The reports to one node.
+#[derive(Default)]
+struct ReportLink {
+    unsent: RefCell<HashSet<ChangedName>>,
+    /// The number of the last change that is in `unsent` or was sent, and of the last that the node has confirmed.
+    given: Cell<u64>,
+    confirmed: Cell<u64>,
+    /// True after a failure, until the node has all counts again. Nobody waits for it meanwhile.
+    is_lost: Cell<bool>,
+    has_news: Notify,
+}
+
+/// Waits until the other nodes count this node's subscribers as they are now. A node that does not answer delays that by at most
+/// the time after which it is down.
+pub async fn await_reported(shared: &Arc<Shared>) {
+    let others = shared.hub.others();
+    let Some(ha) = shared.ha.as_ref().filter(|_| others.is_on()) else { return };
+    let (number, mut confirmed) = (others.last_change(), shared.reports.confirmed.subscribe());
+    if *confirmed.borrow() < number {
+        start(shared);
+        let timing = &ha.view().timing;
+        // The client's subscription holds in any case.
+        let _ =
+            timeout(timing.with_slack(timing.lease).into(), confirmed.wait_for(|last| *last >= number)).await;
+    }
+}
+
+/// Follows changes of the members, and drops the reports of those that are down. Called every second.
+pub fn follow_members(shared: &Arc<Shared>) {
+    let Some(ha) = &shared.ha else { return };
+    let (view, now, others) = (ha.view(), redoubt_consensus::now(), shared.hub.others());
+    for (_, client) in others.reporters().into_iter().filter(|(node, _)| view.is_down(NodeId(*node), now)) {
+        let client = shared.clients.get(&client).map(|client| Arc::clone(&client));
+        client.into_iter().for_each(|client| shared.kill(&client));
+    }
+    if shared.hub.client_count() > 0 || others.last_change() > *shared.reports.confirmed.borrow() {
+        if others.is_on() {
+            start(shared);
+        }
+        others.wake();
+    }
+}
+
+/// Stores the report `<node> [<kind> <name> <count>]...` that has come on the connection `client`.
+///
+/// # Errors
+/// When it is malformed.
+pub fn store_report(shared: &Shared, client: u64, words: &[&[u8]]) -> Result<(), CommandError> {
+    let number = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u64>().ok();
+    // The first command of a connection only asks whether this version takes reports.
+    let [node, rest @ ..] = words else { return Ok(()) };
+    let counts = rest.chunks(3).map(|chunk| {
+        let [kind, name, count] = chunk else { return None };
+        Some((*KINDS.get(number(kind)? as usize)?, *name, u32::try_from(number(count)?).ok()? as usize))
+    });
+    let (node, counts) = number(node).zip(counts.collect::<Option<Vec<_>>>()).ok_or(CommandError::Syntax)?;
+    shared.hub.others().store(node, client, counts.into_iter());
+    Ok(())
+}
+
+fn start(shared: &Arc<Shared>) {
+    let thread = ("subscribers", "other nodes do not count the subscribers of this one");
+    shared.reports.start.get_or_init(|| node_link::spawn(shared, thread, distribute));
+}
+
+/// Gives the changes to a link for each node that is up, and publishes how far all have confirmed them.
+async fn distribute(shared: Arc<Shared>) {
+    let Some(ha) = &shared.ha else { return };
+    let mut links: BTreeMap<NodeId, (Endpoint, Rc<ReportLink>, AbortHandle)> = BTreeMap::new();
+    loop {
+        let (number, names) = shared.hub.others().take_changes().await;
+        let (view, now, is_on) = (ha.view(), redoubt_consensus::now(), shared.hub.others().is_on());
+        let wanted: Vec<Endpoint> = view.others().filter(|to| is_on && !view.is_down(to.node, now)).collect();
+        let has_subscribers = shared.hub.client_count() > 0;
+        links.retain(|_, (to, link, task)| {
+            let stays = wanted.contains(to) && (has_subscribers || !link.is_lost.get());
+            if !stays {
+                task.abort();
+            }
+            stays
+        });
+        for to in wanted.into_iter().filter(|_| has_subscribers) {
+            links.entry(to.node).or_insert_with(|| {
+                let link = Rc::<ReportLink>::default();
+                let task = tokio::task::spawn_local(keep_reporting(
+                    Arc::clone(&shared),
+                    to.clone(),
+                    Rc::clone(&link),
+                ));
+                (to, link, task.abort_handle())
+            });
+        }
+        for (_, link, _) in links.values().filter(|(_, link, _)| link.given.get() < number) {
+            link.unsent.borrow_mut().extend(names.iter().cloned());
+            link.given.set(number);
+            link.has_news.notify_one();
+        }
+        let awaited = links.values().filter(|(_, link, _)| !link.is_lost.get());
+        shared
+            .reports
+            .confirmed
+            .send_replace(awaited.map(|(_, link, _)| link.confirmed.get()).min().unwrap_or(number));
+    }
+}
+
+async fn keep_reporting(shared: Arc<Shared>, to: Endpoint, link: Rc<ReportLink>) {
+    let mut pause = PAUSE.0;
+    loop {
+        let Err(error) = report(&shared, &to, &link).await;
+        tracing::debug!("{}:{} does not count the subscribers of this node: {error}", to.host, to.port);
+        pause = if link.is_lost.replace(true) { (pause * 2).min(PAUSE.1) } else { PAUSE.0 };
+        shared.hub.others().wake();
+        tokio::time::sleep(pause).await;
+        link.unsent.take();
+    }
+}
+
+/// Reports on one connection until it fails.
+async fn report(shared: &Shared, to: &Endpoint, link: &ReportLink) -> io::Result<std::convert::Infallible> {
+    let (mut socket, _) =
+        timeout(PATIENCE, node_link::connect(shared, to, NodeCommand::Subscribers)).await??;
+    let all = KINDS
+        .into_iter()
+        .flat_map(|kind| shared.hub.channels(kind, None).into_iter().map(move |name| (kind, name)));
+    link.unsent.borrow_mut().extend(all);
+    loop {
+        let (number, names) = (link.given.get(), Vec::from_iter(link.unsent.take()));
+        for names in names.chunks(NAMES_MAX) {
+            timeout(PATIENCE, send(shared, &mut socket, names)).await??;
+        }
+        link.confirmed.set(number);
+        link.is_lost.set(false);
+        shared.hub.others().wake();
+        tokio::select! {
+            () = link.has_news.notified() => {}
+            // The node says nothing unasked, so this is the end of the connection.
+            _ = socket.read_u8() => return Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+}
+
+/// Sends the present counts of these names, and waits for the answer.
+async fn send(shared: &Shared, socket: &mut Socket, names: &[ChangedName]) -> io::Result<()> {
+    let own = shared.ha.as_ref().map_or(0, |ha| ha.view().me.node.0).to_string();
+    let numbers = |(kind, name): &ChangedName| {
+        [*kind as usize, shared.hub.subscribers(*kind, name)].map(|number| number.to_string())
+    };
+    let numbers: Vec<[String; 2]> = names.iter().map(numbers).collect();
+    let entries = names
+        .iter()
+        .zip(&numbers)
+        .flat_map(|((_, name), [kind, count])| [kind.as_bytes(), name, count.as_bytes()]);
+    let (words, mut request) = (Vec::from_iter(std::iter::once(own.as_bytes()).chain(entries)), Vec::new());
+    node_link::add_request(&mut request, shared, NodeCommand::Subscribers, &words);
+    socket.write_all(&request).await?;
+    node_link::read_replies(socket, 1).await.map(drop)
+}

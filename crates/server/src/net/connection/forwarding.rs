@@ -1,0 +1,280 @@
+//! A connection whose client has calls that other nodes run.
+//!
+//! Those go to its `Forwarder`, as many as come. Any other runs here when nothing is under way any more, so that replies keep
+//! their order and the state of the connection has one owner: the session.
+
+use super::ClientConnection;
+use super::reading::ParsedRequest;
+use crate::net::worker_state::{ConnectionGuard, WorkerState};
+use redoubt_clock::unix_ms;
+use redoubt_commands::table::Command;
+use redoubt_deployment::Shared;
+use redoubt_deployment::forward::{
+    ClientSide, Forwarder, Steering, UpstreamEvent, serve_channels, traits_of, unblock_request,
+};
+use redoubt_deployment::ha::Route;
+use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_engine::session::Flow;
+use redoubt_resp::Reply;
+use redoubt_system::socket::Socket;
+use smallvec::SmallVec;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+use tokio::io::DuplexStream;
+
+impl ClientConnection {
+    /// Gives the client a forwarder, unless it has one. Returns false if forwarding is not available.
+    pub(super) fn begin_forwarding(&mut self) -> bool {
+        if self.forwarder.is_none() {
+            self.forwarder = Forwarder::new(&self.state.shared, &self.worker.links, &mut self.session);
+        }
+        self.forwarder.is_some()
+    }
+
+    fn forwarding(&mut self) -> Option<(&mut Forwarder, ClientSide<'_>)> {
+        let (state, output) = (&mut self.state.forwarding, &mut self.replies.output);
+        Some((self.forwarder.as_deref_mut()?, ClientSide { session: &mut self.session, state, output }))
+    }
+
+    /// True if a call for another node is forwarded, by this node or by the one that it came from, instead of redirected.
+    pub(super) fn is_forwarding(&self) -> bool {
+        let state = &self.state.forwarding;
+        state.is_forwarded || state.forwards(&self.worker.local.borrow().values)
+    }
+
+    /// Has the forwarder follow the deployment. False if the connection must end.
+    pub(super) fn steer(&mut self) -> bool {
+        let is_held_up = self.is_held_up();
+        let Some((forwarder, mut client)) = self.forwarding() else { return true };
+        match forwarder.steer(&mut client, is_held_up) {
+            Steering::Stay => {}
+            Steering::Close => return false,
+            Steering::Home(requests) => {
+                self.forwarder = None;
+                self.client.set(flag::BLOCKED, false);
+                self.requests.put_first(requests);
+            }
+        }
+        true
+    }
+
+    /// Handles an event of the forwarder. False if the connection must end.
+    pub(super) fn on_upstream(&mut self, event: UpstreamEvent) -> bool {
+        let goes_on =
+            self.forwarding().is_none_or(|(forwarder, mut client)| forwarder.handle(event, &mut client));
+        // Before the reply is written: who has it may be unblocked no more.
+        self.show_blocked();
+        goes_on && (!self.session.subscriber().listens() || self.read_inbox())
+    }
+
+    /// One attempt to write to the other node; what does not fit stays for `poll_event`. False if the connection must end.
+    pub(super) async fn push_upstream(&mut self) -> bool {
+        let flushed = poll_fn(|cx| {
+            Poll::Ready(
+                self.forwarding()
+                    .map_or(Some(false), |(forwarder, mut client)| forwarder.flush(cx, &mut client)),
+            )
+        });
+        flushed.await.is_some_and(|is_due| !is_due || self.steer())
+    }
+
+    /// Parses what has been read and forwards it, or runs it here. False when nothing more can be done now.
+    pub(super) fn forward_batch(&mut self) -> bool {
+        let Some(forwarder) = &self.forwarder else { return true };
+        let idle = forwarder.is_idle();
+        if !forwarder.takes_more() || (!idle && self.requests.is_quoted_line()) {
+            return false;
+        }
+        let as_it_came = self.requests.copy_of_quoted();
+        let failed = self.requests.parse(&self.limits()).err();
+        if self.forward_run() {
+            return true;
+        }
+        if self.requests.batch.is_empty() && failed.is_none() {
+            // Blank lines, or part of a request.
+            let blank = self.requests.parsed();
+            self.discard(blank, true);
+            return blank > 0;
+        }
+        if !idle {
+            // Nothing was changed by looking at it.
+            self.requests.rewind();
+            return false;
+        }
+        if let Some(error) = failed.filter(|_| self.requests.batch.is_empty()) {
+            self.state.shared.stats.protocol_error(&self.client, &error);
+            Reply::new(&mut self.replies.output.buffer, false).error(&format!("ERR {error}"));
+            self.closing = true;
+            return false;
+        }
+        self.run_first(as_it_came)
+    }
+
+    /// Forwards the requests at the front of the batch that go as they are. False if there is none.
+    fn forward_run(&mut self) -> bool {
+        let (Some(forwarder), mut at) = (&self.forwarder, 0) else { return false };
+        let calls = self.requests.batch.iter().map_while(|request| {
+            // Inline requests go as the words they are made of.
+            let start = Some(std::mem::replace(&mut at, request.end))
+                .filter(|at| self.requests.input[*at] == b'*')?;
+            Some((request.end - start, self.command_of(*request)?, self.requests.words_of(*request)))
+        });
+        let run = forwarder
+            .plan_run((&self.session, &self.state.forwarding, &self.worker.local.borrow().values), calls);
+        let Some(forwarder) = &mut self.forwarder else { return false };
+        let count = forwarder.send_run(&run, &mut self.requests.input, &self.session);
+        if count > 0 {
+            self.requests.taken(self.requests.batch[count - 1].end, count == self.requests.batch.len());
+        }
+        count > 0
+    }
+
+    fn command_of(&self, request: ParsedRequest) -> Option<&'static Command> {
+        let mut words = self.requests.words_of(request);
+        let command = self.session.lookup(words.next()?)?;
+        if command.subcommands.is_empty() { Some(command) } else { command.subcommand(words.next()?) }
+    }
+
+    /// Passes the first request alone to the session, and forwards it if it belongs to another node. No request may be in
+    /// flight. Returns false if the request has to wait or the connection is closing.
+    fn run_first(&mut self, as_it_came: Option<Vec<u8>>) -> bool {
+        self.requests.batch.truncate(1);
+        let request = self.requests.batch[0];
+        let (ran, flow) = self.execute();
+        if ran == 0 && flow != Flow::Forward {
+            if let Some(input) = as_it_came {
+                self.requests.input = input;
+            }
+            self.requests.rewind();
+            return false;
+        }
+        let forwarded = self.command_of(request).filter(|_| flow == Flow::Forward);
+        if let Some(forwarder) = &mut self.forwarder {
+            if let Some(command) = forwarded {
+                let words: SmallVec<[&[u8]; 8]> = self.requests.words_of(request).collect();
+                let (state, output) = (&mut self.state.forwarding, &mut self.replies.output);
+                forwarder.send_call(
+                    command,
+                    &words,
+                    &mut ClientSide { session: &mut self.session, state, output },
+                );
+            }
+            forwarder.note_local_call();
+        }
+        self.discard(request.end, false);
+        !self.closing && flow != Flow::Wait
+    }
+
+    /// Revokes the replies of the batch's first `ran` requests, which begin at `end`, if these only read, so that they can
+    /// run again on another node. Returns true if it did. Used when this node was fenced or lost its lease while they ran.
+    pub(super) fn takes_back(&mut self, ran: usize, end: u64) -> bool {
+        let reads = |request: &ParsedRequest| {
+            self.command_of(*request).map(traits_of).is_some_and(|traits| traits.reads && !traits.blocks)
+        };
+        let session = &self.session;
+        let is_plain = session.multi().is_none() && !session.subscriber().listens() && !session.mutes();
+        // A call on its way to the pool is taken back too, or the first request would get its reply.
+        let long = usize::from(session.long_call().is_some());
+        let is_revoked = is_plain
+            && !session.awaits_job()
+            && self.requests.batch[..ran + long].iter().all(reads)
+            && self.replies.output.revoke(end);
+        if is_revoked {
+            self.session.abandon_long_call();
+        }
+        is_revoked
+    }
+
+    /// Updates the client's `BLOCKED` flag: set while its command is blocked on the primary or on this node.
+    pub(super) fn show_blocked(&self) {
+        let Some(forwarder) = &self.forwarder else { return };
+        let blocked = self.session.is_parked() || self.session.waits_for_word() || forwarder.is_blocked();
+        if self.client.has(flag::BLOCKED) != blocked {
+            self.client.set(flag::BLOCKED, blocked);
+        }
+    }
+
+    /// True if a client of another node is blocked here and that node has sent more input.
+    pub(super) fn may_be_unblocked(&self) -> bool {
+        self.state.forwarding.is_forwarded && self.client.has(flag::BLOCKED) && !self.requests.is_empty()
+    }
+
+    /// Takes the forwarding node's unblock request out of the input behind a parked call and acts on it. True if there
+    /// was one.
+    pub(super) fn take_unblock(&mut self) -> bool {
+        let renames = self.state.shared.renamed.as_ref();
+        let forms = [(false, 0), (true, 0), (false, 1), (true, 1)];
+        let words = forms.map(|(with_error, protocol)| unblock_request(with_error, renames, protocol));
+        let found = self.requests.take_out(&words, &self.limits());
+        if let Some(form) = found {
+            self.unblock(forms[form].0);
+        }
+        found.is_some()
+    }
+
+    /// Forwards a blocked command to the primary once this node no longer serves its keys. A client whose commands are not
+    /// forwarded gets an error instead.
+    pub(super) fn move_parked(&mut self) {
+        if !self.session.is_parked() {
+            return;
+        }
+        // Clients of a cluster that are not forwarded are told where their keys have gone (`follow_slot`).
+        if self.state.shared.serves() && !(self.is_forwarding() && self.session.lost_slot().is_some()) {
+            return;
+        }
+        let slot = self.session.parked_slot().filter(|_| self.state.shared.slots.is_some());
+        let Some(ha) = &self.state.shared.ha else { return };
+        if !matches!(ha.view().route_of(slot), Route::To(_)) {
+            return;
+        }
+        let Some(words) = self.session.take_parked() else { return };
+        let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
+        if !self.state.forwarding.forwards(&self.worker.local.borrow().values) {
+            let error = self.state.forwarding.demoted(&mut self.session).to_string();
+            Reply::new(&mut self.replies.output.buffer, false).error(&error);
+        } else if self.begin_forwarding()
+            && let Some(forwarder) = &mut self.forwarder
+        {
+            forwarder.send_parked(&words, slot, &self.session);
+        }
+    }
+
+    /// Serves each channel that another node opens on this connection as a connection of that node, until this one ends.
+    pub(super) async fn serve_channels(&mut self) {
+        let (client, shared, worker) = (&self.client, &self.state.shared, &self.worker);
+        let killed = poll_fn(|cx| {
+            client.mailbox.poll(cx.waker());
+            if client.mailbox.take().iter().any(|mail| matches!(mail, Mail::Kill)) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
+        tokio::select! {
+            _ = serve_channels(&mut self.socket, |channel| adopt_channel(channel, client, shared, worker)) => {}
+            () = killed => {}
+        }
+    }
+}
+
+/// Serves a channel of the connection `parent` on the same worker. It logs in by itself, and never counts towards `maxclients`.
+fn adopt_channel(channel: DuplexStream, parent: &Client, shared: &Arc<Shared>, worker: &Rc<WorkerState>) {
+    let (addr, laddr) = (parent.addr.clone(), parent.laddr.clone());
+    let client = Arc::new(Client::new(shared.next_client_id(), addr, laddr, -1, unix_ms()));
+    let counted = ConnectionGuard { core: Arc::clone(shared), id: client.id, load: Arc::new(1.into()) };
+    shared.connected.fetch_add(1, Relaxed);
+    shared.note_node(&client, true);
+    shared.clients.insert(client.id, Arc::clone(&client));
+    let connection =
+        ClientConnection::new(Socket::Memory(channel), Arc::clone(shared), client, Rc::clone(worker));
+    // Boxed as a trait object, because a connection's task starts this one.
+    let task: Pin<Box<dyn Future<Output = ()>>> = Box::pin(Box::new(connection).run());
+    tokio::task::spawn_local(async move {
+        let _counted = counted;
+        task.await;
+    });
+}

@@ -1,0 +1,183 @@
+//! CLIENT LIST, KILL and UNBLOCK: the commands about other clients. Where the nodes of a deployment are one server to their clients,
+//! the list has those of all nodes, and an id reaches a client on any of them.
+
+use super::ServerCall;
+use super::client_filter::ClientFilter;
+use parking_lot::Mutex;
+use redoubt_commands::operation::ClientOp;
+use redoubt_commands::{Args, CommandError};
+use redoubt_config::join_host_port;
+use redoubt_deployment::cluster::ask_other_nodes;
+use redoubt_deployment::is_one_server;
+use redoubt_engine::client::{Client, Mail, flag};
+use redoubt_engine::client_line::describe;
+use redoubt_engine::session::{OpResult, RunStatus};
+use redoubt_replication::NodeCommand;
+use std::fmt::Write;
+use std::sync::Arc;
+
+/// A parsed command about other clients.
+enum ClientQuery<'a> {
+    List(ClientFilter<'a>),
+    Kill(ClientFilter<'a>),
+    Unblock { id: i64, with_error: bool },
+}
+
+impl<'a> ClientQuery<'a> {
+    fn parse(
+        call: &ServerCall<'_, '_>,
+        op: ClientOp,
+        args: &'a Args<'a>,
+    ) -> Result<ClientQuery<'a>, CommandError> {
+        let filter = |skip_me, least, error| {
+            ClientFilter::parse(
+                args.cursor(2),
+                &call.shared.acl.users(),
+                skip_me,
+                (least, CommandError::text(error)),
+            )
+        };
+        let unblock = |with_error| Ok(ClientQuery::Unblock { id: args.int(2)?, with_error });
+        match (op, args.len()) {
+            (ClientOp::List, _) => filter(false, i64::MIN, "ERR Invalid client ID").map(ClientQuery::List),
+            (ClientOp::Kill, 3) => Ok(ClientQuery::Kill(ClientFilter::at_address(args.get(2)))),
+            (ClientOp::Kill, _) => {
+                filter(true, 1, "ERR client-id should be greater than 0").map(ClientQuery::Kill)
+            }
+            (_, 3) => unblock(false),
+            (_, 4) if args.is(3, "TIMEOUT") || args.is(3, "ERROR") => unblock(args.is(3, "ERROR")),
+            (_, 4) => Err(CommandError::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+            _ => Err(CommandError::Syntax),
+        }
+    }
+
+    /// True if clients of other nodes may be meant.
+    fn reaches_beyond(&self, call: &ServerCall<'_, '_>) -> bool {
+        let is_unknown = |id: i64| !call.shared.clients.contains_key(&(id as u64));
+        match self {
+            ClientQuery::List(filter) => filter.ids().next().is_none() || filter.ids().any(is_unknown),
+            ClientQuery::Kill(filter) => filter.ids().any(is_unknown),
+            ClientQuery::Unblock { id, .. } => is_unknown(*id),
+        }
+    }
+
+    /// Returns the clients of this node that it is about, in the order of the list.
+    fn choose(&self, call: &ServerCall<'_, '_>) -> Vec<Arc<Client>> {
+        let (shared, own, now_ms) = (call.shared, call.client().id, call.batch.ctx.now_ms());
+        let by_id = |id: &i64| shared.clients.get(&(*id as u64)).map(|entry| Arc::clone(entry.value()));
+        let mut chosen: Vec<Arc<Client>> = match self {
+            ClientQuery::Unblock { id, .. } => {
+                by_id(id).filter(|client| client.has(flag::BLOCKED)).into_iter().collect()
+            }
+            ClientQuery::List(filter) if filter.only_ids().is_some() => {
+                filter.ids().filter_map(|id| by_id(&id)).collect()
+            }
+            ClientQuery::List(filter) | ClientQuery::Kill(filter) => {
+                let fits =
+                    |client: &Client| !(filter.skip_me && client.id == own) && filter.fits(client, now_ms);
+                let all = shared.clients.iter().filter(|entry| fits(entry.value()));
+                let mut all: Vec<Arc<Client>> = all.map(|entry| Arc::clone(entry.value())).collect();
+                all.sort_unstable_by_key(|client| client.id);
+                all
+            }
+        };
+        // The server's clients and the Sentinel's do not see each other.
+        chosen.retain(|client| call.session.is_sentinel() == client.has(flag::SENTINEL));
+        chosen
+    }
+
+    /// Kills or unblocks these clients, but not the caller.
+    fn act(&self, call: &ServerCall<'_, '_>, clients: &[Arc<Client>]) {
+        for client in clients.iter().filter(|client| client.id != call.client().id) {
+            match self {
+                ClientQuery::List(_) => {}
+                ClientQuery::Kill(_) => call.shared.kill(client),
+                ClientQuery::Unblock { with_error, .. } => {
+                    client.mailbox.post(Mail::Unblock { with_error: *with_error })
+                }
+            }
+        }
+    }
+}
+
+/// Runs CLIENT LIST, KILL or UNBLOCK. If other nodes have to be asked, it runs again with their answers.
+pub(super) fn run(call: &mut ServerCall<'_, '_>, op: ClientOp) -> OpResult {
+    let answers = call.forwarding.answers.take().map(|answers| std::mem::take(&mut *answers.lock()));
+    call.session.job_done().transpose()?;
+    let args = call.args;
+    let query = ClientQuery::parse(call, op, args)?;
+    let is_one = is_one_server(call.batch.values) && !call.session.is_sentinel();
+    // A transaction cannot wait.
+    if answers.is_none() && is_one && call.batch.ctx.may_block && query.reaches_beyond(call) {
+        return Ok(ask_others(call));
+    }
+    let (mut clients, answers) = (query.choose(call), answers.unwrap_or_default().concat());
+    if is_one {
+        // Another node's connection stands for clients that are listed and killed there.
+        clients.retain(|client| {
+            !client.has(flag::NODE) || client.has(flag::REPLICA) || client.id == call.client().id
+        });
+    }
+    let count = clients.len() + answers.iter().filter(|byte| **byte == b'\n').count();
+    query.act(call, &clients);
+    match query {
+        ClientQuery::List(_) => {
+            call.session.show_call(Some(args));
+            let text = [lines(call, &clients).into_bytes(), answers].concat();
+            call.session.show_call(None);
+            call.reply().verbatim("txt", &text);
+            return Ok(RunStatus::Done);
+        }
+        ClientQuery::Kill(_) if args.len() == 3 && count == 0 => {
+            return Err(CommandError::text("ERR No such client"));
+        }
+        ClientQuery::Kill(_) if args.len() == 3 => call.reply().ok(),
+        _ => call.reply().int(count as i64),
+    }
+    let kills_itself = clients.iter().any(|client| client.id == call.client().id);
+    Ok(if kills_itself { RunStatus::Close } else { RunStatus::Done })
+}
+
+fn ask_others(call: &mut ServerCall<'_, '_>) -> RunStatus {
+    let (shared, answers) = (Arc::clone(call.shared), Arc::new(Mutex::new(Vec::new())));
+    let words: Vec<Box<[u8]>> = call.args.rest(1).iter().map(|word| Box::from(*word)).collect();
+    call.forwarding.answers = Some(Arc::clone(&answers));
+    call.session.wait_for("clients", move || {
+        *answers.lock() =
+            ask_other_nodes(&shared, NodeCommand::Client, &Vec::from_iter(words.iter().map(|word| &**word)));
+        Ok(())
+    })
+}
+
+/// Runs the command of another node's client, whose subcommand follows the word at index `at`. Answers with the lines of the
+/// clients that it has concerned.
+pub(super) fn run_for_node(call: &mut ServerCall<'_, '_>, at: usize) -> OpResult {
+    let args = Args::new(call.args.rest(at));
+    let known = [("LIST", ClientOp::List), ("KILL", ClientOp::Kill), ("UNBLOCK", ClientOp::Unblock)];
+    let (_, op) = known.into_iter().find(|(name, _)| args.is(1, name)).ok_or(CommandError::Syntax)?;
+    let query = ClientQuery::parse(call, op, &args)?;
+    let mut clients = query.choose(call);
+    clients.retain(|client| ![flag::NODE, flag::REPLICA, flag::PRIMARY].iter().any(|kind| client.has(*kind)));
+    let text = lines(call, &clients);
+    query.act(call, &clients);
+    call.reply().bulk(text.as_bytes());
+    Ok(RunStatus::Done)
+}
+
+/// Returns the lines of CLIENT LIST for clients of this node. In a deployment each ends with the node's address.
+pub(super) fn lines(call: &ServerCall<'_, '_>, clients: &[Arc<Client>]) -> String {
+    let node = call.shared.ha.as_ref().filter(|_| !call.session.is_sentinel()).map(|ha| {
+        let view = ha.view();
+        let own = view.endpoint(view.me.node).map(|own| join_host_port(&own.host, own.port));
+        format!(" node={}", own.unwrap_or_default())
+    });
+    clients.iter().fold(String::new(), |mut text, client| {
+        let _ = writeln!(
+            text,
+            "{}{}",
+            describe(client, call.batch.ctx.now_ms()),
+            node.as_deref().unwrap_or_default()
+        );
+        text
+    })
+}
